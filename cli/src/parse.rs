@@ -30,7 +30,7 @@ pub enum Invocation {
 pub fn parse(arguments: &[OsString]) -> Result<Invocation, Error> {
     let mut command = tree::command();
     let matches = command.try_get_matches_from_mut(arguments);
-    let matches = matches.map_err(|error| suggest_new_place(error, arguments))?;
+    let matches = matches.map_err(|error| suggest_new_spelling(error, arguments))?;
     let no_command = || tree::root().error(ErrorKind::MissingSubcommand, "give a command");
     let (name, inner) = matches.subcommand().ok_or_else(no_command)?;
 
@@ -57,13 +57,13 @@ pub fn parse(arguments: &[OsString]) -> Result<Invocation, Error> {
 }
 
 /// If the unknown first word is a command of a separate program, suggests its `tributary` spelling.
-fn suggest_new_place(mut error: Error, arguments: &[OsString]) -> Error {
+fn suggest_new_spelling(mut error: Error, arguments: &[OsString]) -> Error {
     let word = |index: usize| arguments.get(index).and_then(|word| word.to_str());
     let Some(ContextValue::String(unknown)) = error.get(ContextKind::InvalidSubcommand) else {
         return error;
     };
     let unknown = unknown.as_str();
-    let places = match (word(1), word(2)) {
+    let spellings = match (word(1), word(2)) {
         (Some("simulate"), Some(command)) if unknown == "simulate" => {
             let old = format!("simulate {command}");
             Some(spelling::respell_commands(&old)).filter(|new| *new != old).into_iter().collect()
@@ -71,12 +71,12 @@ fn suggest_new_place(mut error: Error, arguments: &[OsString]) -> Error {
         (first, second)
             if first == Some(unknown) || (first, second) == (Some("help"), Some(unknown)) =>
         {
-            spelling::places(unknown).into_iter().map(str::to_owned).collect()
+            spelling::spellings_of(unknown).into_iter().map(str::to_owned).collect()
         }
         _ => Vec::new(),
     };
-    if !places.is_empty() {
-        let tip = StyledStr::from(format!("use `{}`", places.join("` or `")));
+    if !spellings.is_empty() {
+        let tip = StyledStr::from(format!("use `{}`", spellings.join("` or `")));
         error.remove(ContextKind::SuggestedSubcommand);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip]));
     }

@@ -58,7 +58,7 @@ fn respell_start(text: &str) -> Option<(&'static str, &str)> {
 }
 
 /// The `tributary` command lines of the top-level commands that any program calls `word`.
-pub(crate) fn places(word: &str) -> Vec<&'static str> {
+pub(crate) fn spellings_of(word: &str) -> Vec<&'static str> {
     let places = SPELLINGS.values().filter_map(|lines| lines.get(word));
     places.map(String::as_str).collect()
 }

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn every_command_of_every_program_has_a_place() {
+    fn every_command_of_every_program_is_routed() {
         let tree = command();
         for program in Program::ALL {
             for original in program.command().get_subcommands() {

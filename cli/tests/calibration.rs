@@ -17,9 +17,9 @@ fn simulate(folder: &Path, arguments: &str) -> (Option<i32>, String) {
 }
 
 fn succeed(folder: &Path, arguments: &str) -> String {
-    let (code, said) = simulate(folder, arguments);
-    assert_eq!(code, Some(0), "{said}");
-    said
+    let (code, printed) = simulate(folder, arguments);
+    assert_eq!(code, Some(0), "{printed}");
+    printed
 }
 
 fn read_json(path: &Path) -> Value {
@@ -48,13 +48,13 @@ fn project(options: &str) -> tempfile::TempDir {
 const RUN: &str = "run job/scenario.toml --out out --no-comparisons";
 
 #[test]
-fn a_default_run_shows_its_calibration_and_has_no_remark() {
+fn default_run_reports_calibration_without_warnings() {
     for epsilon in ["2", "none"] {
         let dir = project(&format!("--epsilon {epsilon} --family trees"));
-        let said = succeed(dir.path(), RUN);
+        let printed = succeed(dir.path(), RUN);
         assert!(
-            said.contains("for a constant prediction") && said.contains("% observed"),
-            "{said}"
+            printed.contains("for a constant prediction") && printed.contains("% observed"),
+            "{printed}"
         );
         let summary = read_json(&dir.path().join("out/summary.json"));
         assert_eq!((summary.get("remarks"), &summary["default_training"]), (None, &true.into()));
@@ -70,9 +70,9 @@ fn a_small_clip_norm_is_warned_of_in_the_summary_and_on_the_card() {
     let job =
         fs::read_to_string(&path).unwrap().replace("[privacy]\n", "[privacy]\nclip_norm = 0.3\n");
     fs::write(&path, job + "\n[evaluation]\nnoise_multiplier = 2.0\n").unwrap();
-    let said = succeed(dir.path(), RUN);
-    assert!(said.contains("warning    the model is miscalibrated"), "{said}");
-    assert!(said.contains("set training.calibration_rounds = "), "{said}");
+    let printed = succeed(dir.path(), RUN);
+    assert!(printed.contains("warning    the model is miscalibrated"), "{printed}");
+    assert!(printed.contains("set training.calibration_rounds = "), "{printed}");
     let page = fs::read_to_string(dir.path().join("out/model-card.md")).unwrap();
     assert!(page.contains("Warning: the model is miscalibrated"), "{page}");
     succeed(dir.path(), "verify out");
@@ -83,8 +83,8 @@ fn a_small_clip_norm_is_warned_of_in_the_summary_and_on_the_card() {
     fs::remove_file(dir.path().join("out/model-card.md")).unwrap();
     card["calibration"]["measured"]["means"][0]["is_biased"] = false.into();
     fs::write(&path, card.to_string()).unwrap();
-    let (code, said) = simulate(dir.path(), "verify out");
-    assert!(code == Some(3) && said.contains("is_biased"), "{said}");
+    let (code, printed) = simulate(dir.path(), "verify out");
+    assert!(code == Some(3) && printed.contains("is_biased"), "{printed}");
     card.as_object_mut().unwrap().remove("calibration");
     fs::write(&path, card.to_string()).unwrap();
     let is_older =
@@ -105,13 +105,13 @@ fn the_demo_is_calibrated_and_prints_no_warning() {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
-    let said = succeed(dir.path(), "demo --out demo --no-comparisons");
-    assert!(!said.contains("warning") && !said.contains("still learning"), "{said}");
+    let printed = succeed(dir.path(), "demo --out demo --no-comparisons");
+    assert!(!printed.contains("warning") && !printed.contains("still learning"), "{printed}");
     let summary = read_json(&dir.path().join("demo/summary.json"));
     assert_eq!((summary.get("remarks"), summary["trainer"].as_str()), (None, Some("trees")));
     let number = |pointer: &str| summary.pointer(pointer).and_then(Value::as_f64).unwrap();
     let mean = |name: &str| number(&format!("/calibration/means/0/overall/{name}"));
-    assert!((mean("predicted") / mean("observed") - 1.0).abs() < 0.1, "{said}");
-    assert!(number("/test_log_loss") < 0.9 * number("/calibration/loss/constant"), "{said}");
-    assert!(number("/test_auc") > 0.745, "{said}");
+    assert!((mean("predicted") / mean("observed") - 1.0).abs() < 0.1, "{printed}");
+    assert!(number("/test_log_loss") < 0.9 * number("/calibration/loss/constant"), "{printed}");
+    assert!(number("/test_auc") > 0.745, "{printed}");
 }

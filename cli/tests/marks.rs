@@ -18,7 +18,7 @@ fn simulate(folder: &Path, arguments: &str) -> Result<(), String> {
 }
 
 #[test]
-fn a_simulated_model_with_table_bounds_says_both_and_the_marks_are_verified() {
+fn simulation_and_table_bounds_are_disclosed_and_verified() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let rows: String =
@@ -27,7 +27,8 @@ fn a_simulated_model_with_table_bounds_says_both_and_the_marks_are_verified() {
     simulate(folder, "new t.csv --target y --family trees --out job").unwrap();
     simulate(folder, "run job/scenario.toml --out run --rounds 3 --no-comparisons").unwrap();
     let read = |name: &str| fs::read(folder.join("run").join(name)).unwrap();
-    let says = |name: &str, words: &str| String::from_utf8_lossy(&read(name)).contains(words);
+    let file_contains =
+        |name: &str, words: &str| String::from_utf8_lossy(&read(name)).contains(words);
     for name in [
         "privacy-statement.json",
         "model-card.md",
@@ -35,10 +36,11 @@ fn a_simulated_model_with_table_bounds_says_both_and_the_marks_are_verified() {
         "report.html",
         "xgboost.json",
     ] {
-        assert!(says(name, "not covered by epsilon"), "{name}");
+        assert!(file_contains(name, "not covered by epsilon"), "{name}");
     }
     assert!(
-        says("model.safetensors", "protects nobody") && says("xgboost.json", "protects nobody")
+        file_contains("model.safetensors", "protects nobody")
+            && file_contains("xgboost.json", "protects nobody")
     );
     simulate(folder, "verify --run run").unwrap();
 

@@ -17,7 +17,7 @@ fn simulate(arguments: &[&str]) -> (i32, String, String) {
     (output.status.code().unwrap(), text(&output.stdout), text(&output.stderr))
 }
 
-fn words(line: &str) -> (i32, String, String) {
+fn run_line(line: &str) -> (i32, String, String) {
     simulate(&line.split_whitespace().collect::<Vec<_>>())
 }
 
@@ -58,24 +58,24 @@ fn write(dir: &Path, statement: &PrivacyStatement) -> PathBuf {
 
 #[test]
 fn the_calculator_answers_in_text_and_json() {
-    let (code, text, _) = words("--epsilon 2 --sampling-rate 0.1 --rounds 200");
+    let (code, text, _) = run_line("--epsilon 2 --sampling-rate 0.1 --rounds 200");
     assert_eq!(code, 0);
     assert!(text.contains("noise multiplier z   3.57") && text.contains("estimate"), "{text}");
     let line = "--noise-multiplier 2 --sampling-rate 0.04 --rounds 300 --nodes 20 \
                 --min-survivors 17 --colluders 2 --dim 1e4 --json";
-    let (code, text, _) = words(line);
+    let (code, text, _) = run_line(line);
     assert_eq!(code, 0);
     let answer: serde_json::Value = serde_json::from_str(&text).unwrap();
     assert_eq!(answer["adversaries"].as_array().unwrap().len(), 4);
     assert!((answer["epsilon_bound"].as_f64().unwrap() - 1.88).abs() < 0.01);
     assert!(answer["epsilon_estimate"].as_f64() < answer["epsilon_bound"].as_f64());
     assert!(answer["lanes"]["bits"].as_u64().unwrap() >= 8);
-    let (code, text, _) = words("--sampling-rate 0.1 --table --rounds 100");
+    let (code, text, _) = run_line("--sampling-rate 0.1 --table --rounds 100");
     assert_eq!((code, text.lines().filter(|l| l.contains(" 100 ")).count()), (0, 5), "{text}");
 }
 
 #[test]
-fn mistakes_are_refused_with_what_to_do() {
+fn invalid_arguments_are_refused_with_a_remedy() {
     for (line, code, part) in [
         ("", 1, "give exactly three of --epsilon"),
         ("--epsilon 1 --rounds 10", 1, "give exactly three of --epsilon"),
@@ -86,16 +86,16 @@ fn mistakes_are_refused_with_what_to_do() {
         ("verify", 2, "STATEMENT.json"),
         ("verify nowhere.json", 1, "nowhere.json"),
     ] {
-        let (found, _, error) = words(line);
+        let (found, _, error) = run_line(line);
         assert_eq!(found, code, "{line}: {error}");
         assert!(error.contains(part), "{line}: {error}");
     }
-    let (code, help, _) = words("--help");
+    let (code, help, _) = run_line("--help");
     assert!(code == 0 && help.contains("verify") && help.contains("--noise-multiplier"), "{help}");
 }
 
 #[test]
-fn a_statement_that_holds_is_verified_and_one_that_does_not_is_refused() {
+fn verify_accepts_valid_and_rejects_tampered_statements() {
     let dir = tempfile::tempdir().unwrap();
     let path = write(dir.path(), &statement());
     let file = path.to_str().unwrap();
@@ -104,15 +104,15 @@ fn a_statement_that_holds_is_verified_and_one_that_does_not_is_refused() {
     for part in ["every claim was recomputed", "AGAINST WHOM", "NOT COVERED", "estimate"] {
         assert!(text.contains(part), "no {part} in {text}");
     }
-    let lies: [fn(&mut PrivacyStatement); 4] = [
+    let forgeries: [fn(&mut PrivacyStatement); 4] = [
         |s| s.claims.as_mut().unwrap().epsilon *= 0.99,
         |s| s.claims.as_mut().unwrap().releases[0].count -= 1,
         |s| s.claims.as_mut().unwrap().adversaries[3].pld_estimate = Some(0.1),
         |s| s.trust[0] = "nobody".to_owned(),
     ];
-    for (i, lie) in lies.into_iter().enumerate() {
+    for (i, forgery) in forgeries.into_iter().enumerate() {
         let mut stated = statement();
-        lie(&mut stated);
+        forgery(&mut stated);
         let path = write(dir.path(), &stated);
         let (code, _, error) = simulate(&["verify", path.to_str().unwrap()]);
         assert_eq!(code, 3, "{i}: {error}");
@@ -143,9 +143,9 @@ fn a_statement_is_shown_as_text_and_as_a_page() {
     assert!(page.contains("&lt;b&gt;&amp;") && !page.contains("<b>&"), "text is escaped");
     assert!(!page.contains("<script") && !page.contains("http"), "self-contained");
     // A statement that fails verification is shown with a warning.
-    let mut lie = statement();
-    lie.claims.as_mut().unwrap().epsilon = 0.1;
-    let path = write(dir.path(), &lie);
+    let mut forgery = statement();
+    forgery.claims.as_mut().unwrap().epsilon = 0.1;
+    let path = write(dir.path(), &forgery);
     let (code, _, error) = simulate(&["show", path.to_str().unwrap()]);
     assert!(code == 0 && error.contains("does NOT hold"), "{error}");
 }

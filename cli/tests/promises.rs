@@ -42,21 +42,21 @@ fn forecast_for_agencies(agencies: usize) -> Forecast {
     };
     let entries: Vec<Entry> = (0..agencies).map(entry).collect();
     let question = ParsedQuery::parse(SQL).unwrap();
-    let inquiry =
+    let prepared =
         PreparedQuery::new(None, None, &question, &entries, None, Noise::Multiplier(20.0)).unwrap();
-    inquiry.forecast(&inquiry.connected_agencies()).unwrap()
+    prepared.forecast(&prepared.connected_agencies()).unwrap()
 }
 
 #[test]
-fn simulated_and_real_agencies_promise_the_same() {
+fn simulated_and_real_forecasts_are_equal() {
     let folder = tempfile::tempdir().unwrap();
     let row = |row: usize| format!("{},{}\n", ["EWR", "JFK"][row % 2], row % 10);
     let table: String = std::iter::once("port,delay\n".into()).chain((0..ROWS).map(row)).collect();
     for agencies in 1..=12 {
         // Folder names need not be valid agency names.
-        let own = folder.path().join(format!("Agency {agencies}"));
-        std::fs::create_dir(&own).unwrap();
-        std::fs::write(own.join("flights.csv"), &table).unwrap();
+        let agency_dir = folder.path().join(format!("Agency {agencies}"));
+        std::fs::create_dir(&agency_dir).unwrap();
+        std::fs::write(agency_dir.join("flights.csv"), &table).unwrap();
         let (sql, data) = (SQL.to_owned(), folder.path().to_owned());
         let files = FileSettings::default();
         let request = QueryRequest { sql, data, files, noise: 20.0, person: None, seed: None };
@@ -66,6 +66,10 @@ fn simulated_and_real_agencies_promise_the_same() {
         }
         let (simulated, real) = (request.plan().unwrap().0, forecast_for_agencies(agencies));
         assert_eq!(simulated.cost, real.cost, "{agencies} agencies");
-        assert_eq!((simulated.count, simulated.widths), (real.count, real.widths), "{agencies}");
+        assert_eq!(
+            (simulated.count_half_width, simulated.widths),
+            (real.count_half_width, real.widths),
+            "{agencies}"
+        );
     }
 }

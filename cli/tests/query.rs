@@ -20,8 +20,8 @@ fn query(data: &Path, arguments: &[&str]) -> (i32, String, String) {
 fn tables() -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     for agency in 0..10 {
-        let own = folder.path().join(format!("agency{agency}"));
-        std::fs::create_dir(&own).unwrap();
+        let agency_dir = folder.path().join(format!("agency{agency}"));
+        std::fs::create_dir(&agency_dir).unwrap();
         let mut text = "Origin,delay\n".to_owned();
         for flight in 0..200 {
             let origin = ["JFK", "EWR"][flight % 2];
@@ -30,7 +30,7 @@ fn tables() -> tempfile::TempDir {
         if agency == 3 {
             text += "ISP,400\n";
         }
-        std::fs::write(own.join("flights.csv"), text).unwrap();
+        std::fs::write(agency_dir.join("flights.csv"), text).unwrap();
     }
     folder
 }
@@ -41,23 +41,23 @@ const BY_ORIGIN: &str = "SELECT origin, COUNT(*) AS n, AVG(delay) AS late FROM f
 fn without_noise_the_answer_is_exact() {
     let folder = tables();
     let arguments = ["--noise", "0", "--format", "csv", BY_ORIGIN];
-    let (code, csv, said) = query(folder.path(), &arguments);
-    assert_eq!(code, 0, "{said}");
+    let (code, csv, stderr) = query(folder.path(), &arguments);
+    assert_eq!(code, 0, "{stderr}");
     let lines: Vec<&str> = csv.lines().collect();
     assert_eq!(lines[0], "origin,n,late");
     assert_eq!((&lines[1][..8], &lines[2][..8], lines[3]), ("EWR,1000", "JFK,1000", "ISP,1,400"));
-    assert!(said.contains("nothing is protected"), "{said}");
+    assert!(stderr.contains("nothing is protected"), "{stderr}");
     let (_, table, _) = query(folder.path(), &["--noise", "0", "SELECT COUNT(*) FROM FLIGHTS"]);
     assert!(table.contains("2,001") && table.contains("10 agencies, 2,001 rows."), "{table}");
 }
 
 #[test]
-fn with_noise_small_groups_are_put_together_and_a_seed_repeats_it() {
+fn noisy_answer_merges_small_groups_and_is_reproducible_by_seed() {
     let folder = tables();
     let ask = |seed: &str| {
-        let (code, json, said) =
+        let (code, json, stderr) =
             query(folder.path(), &["--seed", seed, "--format", "json", BY_ORIGIN]);
-        assert_eq!(code, 0, "{said}");
+        assert_eq!(code, 0, "{stderr}");
         json
     };
     let json = ask("7");
@@ -78,10 +78,10 @@ fn with_noise_small_groups_are_put_together_and_a_seed_repeats_it() {
 }
 
 #[test]
-fn a_plan_says_what_leaves_and_how_exact_the_answer_will_be() {
+fn plan_shows_released_sums_cost_and_precision() {
     let folder = tables();
-    let (code, plan, said) = query(folder.path(), &["--plan", BY_ORIGIN]);
-    assert_eq!(code, 0, "{said}");
+    let (code, plan, stderr) = query(folder.path(), &["--plan", BY_ORIGIN]);
+    assert_eq!(code, 0, "{stderr}");
     for part in
         ["for each Origin", "the number of rows", "0.36 % of a budget", "± 62", "100,000 rows"]
     {
@@ -94,14 +94,14 @@ fn a_plan_says_what_leaves_and_how_exact_the_answer_will_be() {
 }
 
 #[test]
-fn mistakes_name_who_what_and_what_to_do() {
+fn errors_name_the_agency_the_problem_and_the_remedy() {
     let folder = tables();
     let other = folder.path().join("agency4/flights.csv");
     std::fs::write(&other, "origin,late\nJFK,1\n").unwrap();
     let fails = |arguments: &[&str], parts: &[&str]| {
-        let (code, _, said) = query(folder.path(), arguments);
-        assert_eq!(code, 1, "{said}");
-        parts.iter().for_each(|part| assert!(said.contains(part), "{part}: {said}"));
+        let (code, _, stderr) = query(folder.path(), arguments);
+        assert_eq!(code, 1, "{stderr}");
+        parts.iter().for_each(|part| assert!(stderr.contains(part), "{part}: {stderr}"));
     };
     fails(&[BY_ORIGIN], &["agency4", "no column \"delay\""]);
     fails(&["SELECT MAX(delay) FROM flights"], &["line 1, column 8: MAX shows a single record"]);
@@ -118,7 +118,7 @@ fn mistakes_name_who_what_and_what_to_do() {
         std::fs::create_dir(two.path().join(agency)).unwrap();
         std::fs::write(two.path().join(agency).join("t.csv"), "x\n1\n").unwrap();
     }
-    let (code, _, said) = query(two.path(), &["SELECT COUNT(*) FROM t"]);
-    assert!(code == 1 && said.contains("fewer than three"), "{said}");
+    let (code, _, stderr) = query(two.path(), &["SELECT COUNT(*) FROM t"]);
+    assert!(code == 1 && stderr.contains("fewer than three"), "{stderr}");
     assert_eq!(query(two.path(), &["--noise", "0", "SELECT COUNT(*) FROM t"]).0, 0);
 }

@@ -12,17 +12,18 @@ type File<'a> = (&'a str, Vec<u8>);
 fn run_query(files: &[File<'_>], arguments: &[&str]) -> (Result<String, String>, String) {
     let folder = tempfile::tempdir().unwrap();
     for (agency, (name, content)) in files.iter().enumerate() {
-        let own = folder.path().join(format!("agency{agency}"));
-        std::fs::create_dir(&own).unwrap();
-        std::fs::write(own.join(name), content).unwrap();
+        let agency_dir = folder.path().join(format!("agency{agency}"));
+        std::fs::create_dir(&agency_dir).unwrap();
+        std::fs::write(agency_dir.join(name), content).unwrap();
     }
     let mut command = Command::new(env!("CARGO_BIN_EXE_simulate"));
     command.arg("query").arg("--data").arg(folder.path()).args(["--noise", "0", "--format", "csv"]);
     let output = command.args(arguments).output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let said = text(&output.stderr);
-    let answer = if output.status.success() { Ok(text(&output.stdout)) } else { Err(said.clone()) };
-    (answer, said)
+    let stderr = text(&output.stderr);
+    let answer =
+        if output.status.success() { Ok(text(&output.stdout)) } else { Err(stderr.clone()) };
+    (answer, stderr)
 }
 
 /// Encodes text as windows-1252.
@@ -33,35 +34,35 @@ fn encode_windows_1252(text: &str) -> Vec<u8> {
 const BY_TOWN: &str = "SELECT town, SUM(x) AS x FROM t GROUP BY town";
 
 #[test]
-fn tables_of_many_programs_give_one_answer() {
-    let wide = "x\ttown\r\n1234,5\tKöln\r\n2\tBonn\r\n";
-    let wide = [0xfeff].into_iter().chain(wide.encode_utf16()).flat_map(u16::to_le_bytes);
+fn mixed_formats_and_encodings_give_a_consistent_answer() {
+    let utf16 = "x\ttown\r\n1234,5\tKöln\r\n2\tBonn\r\n";
+    let utf16 = [0xfeff].into_iter().chain(utf16.encode_utf16()).flat_map(u16::to_le_bytes);
     // The decimal comma appears only in late rows.
     let late = format!("x,town\n{}\"1234,5\",Köln\n", "0,Bonn\n".repeat(1500));
     let files: [File<'_>; 6] = [
         ("t.csv", "x,town\n1234.5,Köln\n2,Bonn\n".into()),
         ("t.csv", "Auszug;\n;\nx;town\n1.234,50;Köln\n2;Bonn\n".into()),
         ("t.csv", encode_windows_1252("x;town;note\n1234,5;Köln;größer\n2;Bonn;\n")),
-        ("t.txt", wide.collect()),
+        ("t.txt", utf16.collect()),
         (
             "t.jsonl",
             "{\"x\": \"1.234,5\", \"town\": \"Köln\"}\n{\"x\": 2, \"town\": \"Bonn\"}\n".into(),
         ),
         ("t.csv", late.into()),
     ];
-    let (answer, said) = run_query(&files, &["--encoding", "windows-1252", BY_TOWN]);
-    assert_eq!(answer.as_deref(), Ok("town,x\nBonn,10\nKöln,7407\n"), "{said}");
+    let (answer, stderr) = run_query(&files, &["--encoding", "windows-1252", BY_TOWN]);
+    assert_eq!(answer.as_deref(), Ok("town,x\nBonn,10\nKöln,7407\n"), "{stderr}");
     let days: [File<'_>; 3] = [
         ("t.csv", "day\n2024-01-31\n2024-01-31\n2024-02-01\n".into()),
         ("t.csv", "day\n1/31/2024\n1/31/2024\n2/1/2024\n".into()),
         ("t.csv", "day\n31-1-2024\n31-1-2024\n1-2-2024\n".into()),
     ];
-    let (answer, said) = run_query(&days, &["SELECT day, COUNT(*) AS n FROM t GROUP BY day"]);
-    assert_eq!(answer.as_deref(), Ok("day,n\n2024-01-31,6\n2024-02-01,3\n"), "{said}");
+    let (answer, stderr) = run_query(&days, &["SELECT day, COUNT(*) AS n FROM t GROUP BY day"]);
+    assert_eq!(answer.as_deref(), Ok("day,n\n2024-01-31,6\n2024-02-01,3\n"), "{stderr}");
 }
 
 #[test]
-fn a_row_that_cannot_be_read_is_never_left_out() {
+fn unreadable_row_is_an_error_and_is_never_skipped() {
     let sum = "SELECT SUM(x) AS x FROM t";
     let fine: File<'_> = ("t.csv", "x,town\n1,Bonn\n".into());
     for (name, content, sql, expected) in [
@@ -95,7 +96,7 @@ fn a_row_that_cannot_be_read_is_never_left_out() {
 }
 
 #[test]
-fn what_a_file_does_not_show_has_an_option() {
+fn ambiguous_formats_are_resolved_by_options() {
     let sum = "SELECT SUM(x) AS x FROM t";
     let thousands: File<'_> = ("t.csv", "x;y\n1.234;1\n2.345;2\n".into());
     let points: File<'_> = ("t.csv", "x,y\n1.234,1\n0.25,2\n0.25,2\n".into());
@@ -123,10 +124,10 @@ fn what_a_file_does_not_show_has_an_option() {
     assert!(error.contains("--encoding: unknown encoding"), "{error}");
 
     let words: [File<'_>; 1] = [("t.csv", "x,y\n1,\n2,\n4,\nunknown,\n".into())];
-    let (answer, said) = run_query(&words, &["SELECT AVG(x) AS x FROM t"]);
+    let (answer, stderr) = run_query(&words, &["SELECT AVG(x) AS x FROM t"]);
     assert_eq!(answer.as_deref(), Ok("x\n2.33333333333\n"));
     for part in ["1 cells of x are not numbers and count as missing", "line 5"] {
-        assert!(said.contains(part), "{part}: {said}");
+        assert!(stderr.contains(part), "{part}: {stderr}");
     }
     let units: [File<'_>; 1] = [("t.csv", "x\n3 kg\n4 kg\n".into())];
     let error = run_query(&units, &[sum]).0.unwrap_err();
@@ -142,15 +143,18 @@ fn what_a_file_does_not_show_has_an_option() {
 
 /// Covers two-digit years, dates without separators, and times of day.
 #[test]
-fn days_that_only_their_owner_can_read_have_options() {
+fn unusual_date_formats_are_resolved_by_options() {
     let by_day = "SELECT day, COUNT(*) AS n FROM t GROUP BY day";
     let late = "SELECT COUNT(*) AS n FROM t WHERE day >= '2024-03-11'";
     let oracle: [File<'_>; 2] = [
         ("t.csv", "day\n10-MAR-24\n11-MAR-24\n".into()),
         ("t.csv", "day\n2024-03-10\n2024-03-11\n".into()),
     ];
-    let said = run_query(&oracle, &[late]).1;
-    assert!(said.contains("--date \"D-MON-YY\"") && said.contains("--first-year 1930"), "{said}");
+    let stderr = run_query(&oracle, &[late]).1;
+    assert!(
+        stderr.contains("--date \"D-MON-YY\"") && stderr.contains("--first-year 1930"),
+        "{stderr}"
+    );
     let century = ["--date", "D-MON-YY", "--first-year", "1930"];
     let (answer, _) = run_query(&oracle, &[&century[..], &[late]].concat());
     assert_eq!(answer.as_deref(), Ok("n\n2\n"));
@@ -174,63 +178,63 @@ fn days_that_only_their_owner_can_read_have_options() {
 
 /// Ambiguous cells are reported, and values that cannot be ordered match no range.
 #[test]
-fn cells_that_are_something_else_are_named() {
+fn cells_of_an_unexpected_type_are_reported() {
     let late = "SELECT COUNT(*) AS n FROM t WHERE x >= '2024-03-11'";
     let serial: [File<'_>; 2] = [
         ("t.csv", "x\n45361\n45362\n45363\n".into()),
         ("t.csv", "x\n2024-03-10\n2024-03-11\n".into()),
     ];
-    let (answer, said) = run_query(&serial, &[late]);
+    let (answer, stderr) = run_query(&serial, &[late]);
     assert_eq!(answer.as_deref(), Ok("n\n1\n"));
-    assert!(said.contains("3 cells of x are not days"), "{said}");
+    assert!(stderr.contains("3 cells of x are not days"), "{stderr}");
     let money: [File<'_>; 1] = [("t.csv", "x\n100 JPY\n5 EUR\n".into())];
-    let (answer, said) = run_query(&money, &["SELECT AVG(x) FROM t"]);
-    assert!(answer.unwrap_err().contains("x has amounts in EUR and JPY"), "{said}");
+    let (answer, stderr) = run_query(&money, &["SELECT AVG(x) FROM t"]);
+    assert!(answer.unwrap_err().contains("x has amounts in EUR and JPY"), "{stderr}");
     let gaps: [File<'_>; 2] =
         [("t.csv", "x,y\nNA,1\nm,2\n".into()), ("t.csv", "x,y\n,1\nf,2\n".into())];
-    let said = run_query(&gaps, &["SELECT x, COUNT(*) FROM t GROUP BY x"]).1;
-    assert!(said.contains("use --missing NA"), "{said}");
+    let stderr = run_query(&gaps, &["SELECT x, COUNT(*) FROM t GROUP BY x"]).1;
+    assert!(stderr.contains("use --missing NA"), "{stderr}");
     let blank: [File<'_>; 1] = [("t.csv", "x,y\n1,a\n,\n\n2,b\n,\n".into())];
-    let (answer, said) = run_query(&blank, &["SELECT COUNT(*) AS n FROM t"]);
+    let (answer, stderr) = run_query(&blank, &["SELECT COUNT(*) AS n FROM t"]);
     assert!(
-        answer.is_ok_and(|n| n == "n\n2\n") && said.contains("1 rows without any value"),
-        "{said}"
+        answer.is_ok_and(|n| n == "n\n2\n") && stderr.contains("1 rows without any value"),
+        "{stderr}"
     );
-    let kept: [File<'_>; 2] =
+    let excel_codes: [File<'_>; 2] =
         [("t.csv", "x,y\n\"=\"\"01001\"\"\",1\n".into()), ("t.csv", "x,y\n01001,2\n".into())];
-    let (answer, said) = run_query(&kept, &["SELECT x, COUNT(*) AS n FROM t GROUP BY x"]);
-    assert_eq!(answer.as_deref(), Ok("x,n\n01001,2\n"), "{said}");
+    let (answer, stderr) = run_query(&excel_codes, &["SELECT x, COUNT(*) AS n FROM t GROUP BY x"]);
+    assert_eq!(answer.as_deref(), Ok("x,n\n01001,2\n"), "{stderr}");
     let marks: [File<'_>; 1] = [("t.csv", "x\n1-\n2\n2-\n3\n4\n".into())];
-    let (answer, said) =
+    let (answer, stderr) =
         run_query(&marks, &["SELECT x, COUNT(*) AS n FROM t GROUP BY x ORDER BY x"]);
-    assert_eq!(answer.as_deref(), Ok("x,n\n1-,1\n2,1\n2-,1\n3,1\n4,1\n"), "{said}");
+    assert_eq!(answer.as_deref(), Ok("x,n\n1-,1\n2,1\n2-,1\n3,1\n4,1\n"), "{stderr}");
 }
 
 #[test]
-fn rows_of_nobody_are_counted_for_the_reader() {
+fn rows_without_a_person_identifier_are_reported() {
     let rows: [File<'_>; 2] =
         [("t.csv", "who\na\nb\n".into()), ("t.csv", "who,x\na,1\n,2\nNA,3\n".into())];
-    let (answer, said) = run_query(&rows, &["--person", "who", "SELECT COUNT(*) AS n FROM t"]);
-    assert_eq!(answer.as_deref(), Ok("n\n3\n"), "{said}");
-    assert!(said.contains("2 rows do not count: who does not identify their person"), "{said}");
-    assert!(said.contains("agency1: ") && said.contains("line 3"), "{said}");
+    let (answer, stderr) = run_query(&rows, &["--person", "who", "SELECT COUNT(*) AS n FROM t"]);
+    assert_eq!(answer.as_deref(), Ok("n\n3\n"), "{stderr}");
+    assert!(stderr.contains("2 rows do not count: who does not identify their person"), "{stderr}");
+    assert!(stderr.contains("agency1: ") && stderr.contains("line 3"), "{stderr}");
 }
 
 #[test]
-fn texts_of_a_writer_who_knows_numbers_stay_texts() {
+fn json_strings_that_look_numeric_stay_text() {
     let codes: [File<'_>; 1] =
         [("t.jsonl", "{\"x\": \"1E2\"}\n{\"x\": \"100\"}\n{\"x\": \"100\"}\n".into())];
-    let (answer, said) = run_query(&codes, &["SELECT x, COUNT(*) AS n FROM t GROUP BY x"]);
-    assert_eq!(answer.as_deref(), Ok("x,n\n100,2\n1E2,1\n"), "{said}");
+    let (answer, stderr) = run_query(&codes, &["SELECT x, COUNT(*) AS n FROM t GROUP BY x"]);
+    assert_eq!(answer.as_deref(), Ok("x,n\n100,2\n1E2,1\n"), "{stderr}");
 }
 
 #[test]
-fn rows_that_may_have_become_a_text_are_told_of() {
+fn rows_swallowed_by_a_stray_quote_are_reported() {
     let sum = "SELECT SUM(x) AS x FROM t";
     let swallowed: [File<'_>; 1] = [("t.csv", "x,y,z\n1,a,\"b\n2,c,d\n3,e,f\"\n4,g,h\n".into())];
-    let (answer, said) = run_query(&swallowed, &[sum]);
-    let told = said.contains("agency0: ") && said.contains("a stray quotation mark");
-    assert!(told, "{answer:?} {said}");
+    let (answer, stderr) = run_query(&swallowed, &[sum]);
+    let is_reported = stderr.contains("agency0: ") && stderr.contains("a stray quotation mark");
+    assert!(is_reported, "{answer:?} {stderr}");
     let letters: [File<'_>; 1] = [("t.csv", "x,y\n1,\"Dear Sir,\n\nyours\"\n2,b\n".into())];
     assert_eq!(run_query(&letters, &[sum]).0.as_deref(), Ok("x\n3\n"));
 }

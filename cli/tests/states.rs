@@ -26,7 +26,7 @@ use tributary_training::batch::SUM_GROUP_ROWS;
 use tributary_training::{Rows, Trainer, evaluate};
 
 /// The states whose tables are biased.
-const FAULTY: [&str; 2] = ["mo", "ks"];
+const BIASED_STATES: [&str; 2] = ["mo", "ks"];
 
 /// The total privacy budget of each agency's dataset.
 const BUDGET: f64 = 4.0;
@@ -67,16 +67,16 @@ fn repaired(job: &JobSpec, found: &Fairness) -> JobSpec {
 /// Returns whether the biased states are the two whose removal would shrink the gap most.
 fn biased_states_rank_first(found: &Fairness) -> bool {
     let first = &found.attribution.as_ref().unwrap().agencies[..2];
-    first.iter().all(|part| FAULTY.contains(&part.agency.as_str()))
+    first.iter().all(|part| BIASED_STATES.contains(&part.agency.as_str()))
 }
 
 /// Returns the held-out accuracy, and the ratio of women's to men's true positive rate.
-fn figures(found: &Fairness) -> [f64; 2] {
+fn accuracy_and_ratio(found: &Fairness) -> [f64; 2] {
     let checked = found.checked.as_ref().unwrap();
     let groups = || checked.figures[0].groups.iter().take(2);
-    let right = groups().map(|group| group.records * group.figures[&Metric::Accuracy].value);
-    let right = right.sum::<f64>() / groups().map(|group| group.records).sum::<f64>();
-    [right, checked.lines[0].value.unwrap().value]
+    let accuracy = groups().map(|group| group.records * group.figures[&Metric::Accuracy].value);
+    let accuracy = accuracy.sum::<f64>() / groups().map(|group| group.records).sum::<f64>();
+    [accuracy, checked.lines[0].value.unwrap().value]
 }
 
 fn trainer(job: &JobSpec) -> Box<dyn Trainer> {
@@ -88,11 +88,11 @@ fn trainer(job: &JobSpec) -> Box<dyn Trainer> {
 fn accuracy_by_state<'a>(replayed: &Replay, tables: &'a Tables) -> Vec<(&'a str, f64)> {
     let (mut trainer, released) = (trainer(replayed.job.spec()), replayed.released());
     let (parameters, norm) = (&released.parameters, &released.normalisation);
-    let of = |(agency, data): &'a (String, Dataset)| {
+    let state_accuracy = |(agency, data): &'a (String, Dataset)| {
         let measured = evaluate(trainer.as_mut(), parameters, data, &all_rows(data), norm);
         (agency.as_str(), measured.unwrap().accuracy.unwrap())
     };
-    let mut all: Vec<_> = tables.silos.iter().map(of).collect();
+    let mut all: Vec<_> = tables.silos.iter().map(state_accuracy).collect();
     all.sort_by(|one, other| one.1.total_cmp(&other.1));
     all
 }
@@ -101,10 +101,10 @@ fn accuracy_by_state<'a>(replayed: &Replay, tables: &'a Tables) -> Vec<(&'a str,
 fn check_accuracy_shows_nothing(by_state: &[(&str, f64)]) {
     let suspects = &by_state[..by_state.len() / 2];
     let is_suspect = |state: &&str| suspects.iter().any(|(name, _)| name == state);
-    assert!(!FAULTY.iter().any(is_suspect), "{by_state:?}");
+    assert!(!BIASED_STATES.iter().any(is_suspect), "{by_state:?}");
 }
 
-fn check_account(replayed: &Replay) {
+fn check_budget(replayed: &Replay) {
     let (spec, plan) = (replayed.job.spec(), replayed.job.plan());
     let unit = ProtectedUnit::from_job(spec, plan.main().version).unwrap_or_default();
     let cost = JobCost::from_privacy(plan.privacy.as_ref().unwrap(), unit, 0).unwrap();
@@ -113,13 +113,13 @@ fn check_account(replayed: &Replay) {
 }
 
 #[test]
-fn the_states_with_the_fault_come_first_and_a_repair_closes_the_gap() {
+fn attribution_ranks_biased_states_first_and_repair_closes_the_gap() {
     let (scenario, folder) = (scenario(), tempfile::tempdir().unwrap());
     let data = scenario.data(folder.path()).unwrap();
     let tables = data.load(&scenario.job.agencies, &scenario.job.data).unwrap();
     let (replayed, found) = run(&scenario.job, (&data, &tables), scenario.seed);
     assert!(found.verdict() == Some(Verdict::Fail) && biased_states_rank_first(&found), "{found}");
-    check_account(&replayed);
+    check_budget(&replayed);
     check_accuracy_shows_nothing(&accuracy_by_state(&replayed, &tables));
     // The attribution also shows the cause: the agency has hardly any women with a high income.
     let agencies = &found.attribution.as_ref().unwrap().agencies;
@@ -129,9 +129,10 @@ fn the_states_with_the_fault_come_first_and_a_repair_closes_the_gap() {
     let next = repaired(&scenario.job, &found);
     let (_, after) = run(&next, (&data, &tables), scenario.seed);
     assert!(after.passes() && after.attribution.is_none(), "{after}");
-    let ([right, ratio], [right_after, ratio_after]) = (figures(&found), figures(&after));
+    let ([accuracy, ratio], [accuracy_after, ratio_after]) =
+        (accuracy_and_ratio(&found), accuracy_and_ratio(&after));
     assert!(ratio < 0.7 && ratio_after > 0.85, "{ratio} {ratio_after}");
-    assert!(right - right_after < 0.04, "{right} {right_after}");
+    assert!(accuracy - accuracy_after < 0.04, "{accuracy} {accuracy_after}");
 }
 
 /// How much higher the model's mean probability is for men with a high income than for such women.
@@ -163,8 +164,8 @@ fn gap_without(state: Option<&str>, job: &JobSpec, (data, tables): (&DataDir, &T
         (PrivacyMode::None, None, 1.0);
     job.fairness.as_mut().unwrap().attribution = false;
     job.validate().unwrap();
-    let left = data.load(&job.agencies, &job.data).unwrap();
-    gap(&run(&job, (data, &left), 0).0, tables)
+    let remaining_tables = data.load(&job.agencies, &job.data).unwrap();
+    gap(&run(&job, (data, &remaining_tables), 0).0, tables)
 }
 
 /// Writes census tables with the job's column names and values. Two states use variants that lack many women with a
@@ -181,7 +182,7 @@ fn census(root: &Path, states: &[String]) -> Option<DataDir> {
     }
     let data = DataDir::new(root);
     for state in states {
-        let kind = if FAULTY.contains(&state.as_str()) { ".injected_attribute" } else { "" };
+        let kind = if BIASED_STATES.contains(&state.as_str()) { ".injected_attribute" } else { "" };
         let file = raw.join(format!("{}{kind}.csv", state.to_uppercase()));
         fs::create_dir_all(root.join(state)).unwrap();
         fs::write(data.train(state), table(&fs::read_to_string(file).unwrap())).unwrap();
@@ -207,34 +208,34 @@ fn table(raw: &str) -> String {
 
 /// The figures of `docs/reference/accuracy.md`.
 #[test]
-fn on_a_census_noise_hardly_ever_hides_the_states_with_the_fault() {
+fn attribution_finds_biased_states_in_most_census_runs() {
     let (job, folder) = (scenario().job, tempfile::tempdir().unwrap());
     let Some(data) = census(folder.path(), &job.agencies) else { return };
     let tables = data.load(&job.agencies, &job.data).unwrap();
-    let (mut both, mut failed, mut each) = (0, 0, Vec::new());
+    let (mut both, mut failed, mut per_run) = (0, 0, Vec::new());
     for seed in 0..RUNS {
         let (replayed, found) = run(&job, (&data, &tables), seed);
         both += usize::from(biased_states_rank_first(&found));
         failed += usize::from(found.verdict() == Some(Verdict::Fail));
-        each.push(figures(&found));
+        per_run.push(accuracy_and_ratio(&found));
         if seed == 0 {
             let by_state = accuracy_by_state(&replayed, &tables);
             println!("{found}\naccuracy by state: {by_state:.3?}");
             check_accuracy_shows_nothing(&by_state);
-            check_account(&replayed);
+            check_budget(&replayed);
             let (_, after) = run(&repaired(&job, &found), (&data, &tables), seed);
-            println!("repaired:\n{after}\naccuracy and ratio: {:.3?}", figures(&after));
+            println!("repaired:\n{after}\naccuracy and ratio: {:.3?}", accuracy_and_ratio(&after));
             assert!(after.passes(), "{after}");
         }
     }
-    println!("accuracy and ratio in each run: {each:.3?}");
+    println!("accuracy and ratio in each run: {per_run:.3?}");
     println!("of {RUNS} runs {failed} say that the model fails, and {both} have both states first");
     assert!(both >= MIN_DETECTIONS, "{both} of {RUNS}");
 }
 
 /// The figures of `docs/reference/accuracy.md` about a clip norm that clips a quarter of the gradients.
 #[test]
-fn on_a_census_what_is_said_of_a_state_is_what_training_without_it_does() {
+fn census_attribution_matches_leave_one_out_retraining() {
     let (mut job, folder) = (scenario().job, tempfile::tempdir().unwrap());
     // The prediction assumes that training has converged.
     (job.privacy.clip_norm, job.training.rounds) = (1.0, 60);
@@ -245,19 +246,19 @@ fn on_a_census_what_is_said_of_a_state_is_what_training_without_it_does() {
     let real = |state: &String| (state.clone(), gap_without(Some(state), &job, both) - whole);
     let real: BTreeMap<String, f64> = job.agencies.iter().map(real).collect();
     println!("by training again: {real:.4?}");
-    let (mut held, mut product, mut square) = (0, 0.0, 0.0);
+    let (mut covered, mut product, mut square) = (0, 0.0, 0.0);
     for seed in 0..RETRAINED {
         let (_, found) = run(&job, both, seed);
         for part in found.attribution.unwrap().agencies {
-            let (said, real) = (part.change.unwrap(), real[&part.agency]);
-            held += usize::from(said.low <= real && real <= said.high);
-            product += said.value * real;
+            let (predicted, real) = (part.change.unwrap(), real[&part.agency]);
+            covered += usize::from(predicted.low <= real && real <= predicted.high);
+            product += predicted.value * real;
             square += real * real;
         }
     }
     let (ratio, all) = (product / square, RETRAINED as usize * job.agencies.len());
     println!(
-        "changes are {ratio:.2} of those by training again, and {held} of {all} intervals hold"
+        "changes are {ratio:.2} of those by training again, and {covered} of {all} intervals hold"
     );
-    assert!((0.85..1.1).contains(&ratio) && 10 * held >= 9 * all, "{ratio} {held}");
+    assert!((0.85..1.1).contains(&ratio) && 10 * covered >= 9 * all, "{ratio} {covered}");
 }

@@ -56,20 +56,20 @@ fn runs(out: &Path) -> Vec<Value> {
 const MODES: &str = "[[vary]]\nmode = [\"none\", \"record\"]";
 
 #[test]
-fn tasks_that_share_a_folder_come_to_the_same_as_one_run() {
+fn parallel_tasks_give_the_same_results_as_one_run() {
     let dir = tempfile::tempdir().unwrap();
     let file = scenario(dir.path(), MODES);
     let [alone, shared] = ["alone", "shared"].map(|name| dir.path().join(name));
     let table = run(&file, &alone, None).unwrap();
     // Both tasks start at once and need the same tables. The last to finish writes the results; both may do so.
-    let said = std::thread::scope(|scope| {
+    let reported = std::thread::scope(|scope| {
         let task = |task| {
             let (file, shared) = (&file, &shared);
             scope.spawn(move || run(file, shared, Some(task)))
         };
         [task("0/2"), task("1/2")].map(|task| task.join().unwrap())
     });
-    assert!(said.contains(&Some(table.clone())), "{said:?}");
+    assert!(reported.contains(&Some(table.clone())), "{reported:?}");
     assert_eq!(runs(&shared), runs(&alone));
     assert_eq!(run(&file, &shared, None), Some(table));
     for name in ["results.csv", "results.parquet", "rounds.parquet", "means.csv"] {
@@ -81,17 +81,17 @@ fn tasks_that_share_a_folder_come_to_the_same_as_one_run() {
 
 /// Five agencies cannot form a sum that requires at least nine.
 #[test]
-fn cells_that_no_plan_allows_are_named_before_the_others_are_trained() {
+fn infeasible_cells_are_reported_before_training() {
     let dir = tempfile::tempdir().unwrap();
     let file = scenario(dir.path(), "[[vary]]\nsecure_aggregation.min_survivors = [9, 4]");
     let out = dir.path().join("out");
     let mut program = Command::new(env!("CARGO_BIN_EXE_simulate"));
     program.args(["sweep", "--seeds", "2", "--trainer", "reference", "--progress", "json"]);
     let done = program.arg("--out").arg(&out).arg(&file).output().unwrap();
-    let said = String::from_utf8_lossy(&done.stderr);
-    let first = said.lines().position(|line| line.contains("min-survivors-9-2 is left out"));
-    let trained = said.lines().position(|line| line.contains("\"event\":\"cell\""));
-    assert!(done.status.success() && first.is_some() && first < trained, "{said}");
+    let reported = String::from_utf8_lossy(&done.stderr);
+    let first = reported.lines().position(|line| line.contains("min-survivors-9-2 is left out"));
+    let trained = reported.lines().position(|line| line.contains("\"event\":\"cell\""));
+    assert!(done.status.success() && first.is_some() && first < trained, "{reported}");
     assert_eq!(runs(&out).len(), 2);
     let table = std::fs::read_to_string(out.join("results.md")).unwrap();
     assert!(table.contains("Left out: toy-record-secure-aggregation"), "{table}");
@@ -120,7 +120,7 @@ fn the_last_task_writes_the_tables_although_cells_have_failed() {
 }
 
 #[test]
-fn a_killed_sweep_goes_on_where_it_was() {
+fn killed_sweep_resumes_and_keeps_finished_cells() {
     let dir = tempfile::tempdir().unwrap();
     let (file, out) = (scenario(dir.path(), MODES), dir.path().join("out"));
     let mut program = Command::new(env!("CARGO_BIN_EXE_simulate"));
@@ -142,12 +142,12 @@ fn a_killed_sweep_goes_on_where_it_was() {
     }
     child.kill().unwrap();
     child.wait().unwrap();
-    let kept = finished();
+    let finished_before = finished();
     run(&file, &out, None).unwrap();
     let all = finished();
     assert_eq!(all.len(), 4);
     // Finished runs keep their original timings.
-    assert!(kept.iter().all(|(path, text)| all.get(path) == Some(text)));
+    assert!(finished_before.iter().all(|(path, text)| all.get(path) == Some(text)));
 }
 
 /// Otherwise the model would always predict the other value and score perfectly.
@@ -165,7 +165,7 @@ fn a_label_that_no_row_has_is_refused() {
 
 /// A diverged multiclass model gets every prediction wrong, which must not be reported as an accuracy of 0 %.
 #[test]
-fn a_model_that_diverged_is_a_cell_that_failed() {
+fn diverged_model_fails_its_cell() {
     let dir = tempfile::tempdir().unwrap();
     let (file, out) = (diverging(dir.path()), dir.path().join("out"));
     let problem = try_run(&file, &out, None).unwrap_err().to_string();
@@ -190,7 +190,7 @@ fn diverging(folder: &Path) -> PathBuf {
 }
 
 #[test]
-fn lists_may_change_the_tables_and_all_cells_of_a_list_share_them() {
+fn cells_with_the_same_data_settings_share_their_tables() {
     let dir = tempfile::tempdir().unwrap();
     let vary = "[[vary]]\nmode = \"none\"\nsynthetic.spread = [0.0, 2.0]";
     let (file, out) = (scenario(dir.path(), vary), dir.path().join("out"));

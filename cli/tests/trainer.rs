@@ -9,9 +9,9 @@ use std::process::Command;
 use tributary_training::{Compute, remote};
 
 #[test]
-fn a_trainer_elsewhere_gets_the_environment_of_one_here() {
+fn worker_trainer_gets_the_same_filtered_environment_as_a_local_one() {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    // `simulate` starts the trainer in its own directory. This mock prints its arguments.
+    // `simulate` starts the trainer in its own directory. This mock prints its environment.
     let [simulate, program] = ["simulate", remote::PROGRAM].map(|name| folder.path().join(name));
     std::fs::hard_link(env!("CARGO_BIN_EXE_simulate"), &simulate).unwrap();
     std::fs::write(&program, "#!/bin/sh\nenv\n").unwrap();

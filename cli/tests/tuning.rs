@@ -17,7 +17,7 @@ use tributary_federation::trainers::program_is_built;
 const WIDTH: usize = 24;
 
 /// Writes a tiny base model with the GPT-2 architecture.
-fn base(folder: &Path) {
+fn write_base_model(folder: &Path) {
     fs::create_dir(folder).unwrap();
     let words = "kind one two three note is always the same text";
     let tokenizer = train_tokenizer(&[words.repeat(3)], 280).unwrap();
@@ -80,13 +80,13 @@ fn output_text(output: &Output) -> String {
 }
 
 #[test]
-fn a_base_named_by_its_folder_is_tuned_and_asked() {
+fn local_base_model_is_fine_tuned_and_generates_text() {
     if !program_is_built() {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
-    base(&folder.join("small"));
+    write_base_model(&folder.join("small"));
     let mut table = "kind,note\n".to_owned();
     for row in 0..240 {
         let kind = ["one", "two", "three"][row % 3];
@@ -107,9 +107,12 @@ fn a_base_named_by_its_folder_is_tuned_and_asked() {
         let run = simulate(folder, &run);
         output_text(&run);
         // Progress is reported for the final evaluation, and the replay does not repeat it.
-        let said = String::from_utf8_lossy(&run.stderr);
-        assert!(said.contains("the model after round 20: 24 of 24 test records"), "{said}");
-        assert!(!said.contains(", measured on") && !said.contains("the released model"), "{said}");
+        let stderr = String::from_utf8_lossy(&run.stderr);
+        assert!(stderr.contains("the model after round 20: 24 of 24 test records"), "{stderr}");
+        assert!(
+            !stderr.contains(", measured on") && !stderr.contains("the released model"),
+            "{stderr}"
+        );
         let summary: Value =
             serde_json::from_slice(&fs::read(folder.join(out).join("summary.json")).unwrap())
                 .unwrap();
@@ -122,9 +125,12 @@ fn a_base_named_by_its_folder_is_tuned_and_asked() {
     assert!(after < 0.5 * before && epsilon.is_none(), "{before} {after}");
     let private =
         "mode = \"record\"\nepsilon = 8.0\ndelta = 1e-5\nclip_norm = 1.0\nsampling_rate = 0.5";
-    let (same, hidden, epsilon) = losses(private, "private");
-    assert_eq!(same, before);
-    assert!(hidden < 0.9 * before && hidden > after, "{before} {hidden} {after}");
+    let (private_before, private_after, epsilon) = losses(private, "private");
+    assert_eq!(private_before, before);
+    assert!(
+        private_after < 0.9 * before && private_after > after,
+        "{before} {private_after} {after}"
+    );
     assert!(epsilon.unwrap() <= 8.0);
 
     // PEFT finds the base by its name alone.
@@ -138,8 +144,8 @@ fn a_base_named_by_its_folder_is_tuned_and_asked() {
     let (tuned, base) = answer.split_once("the base alone:").unwrap();
     assert!(tuned.contains("note is always") && !base.contains("always"), "{answer}");
     let refused = simulate(folder, &["generate", "plain"]);
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(!refused.status.success() && said.contains("--ask \"kind=...\""), "{said}");
+    let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
+    assert!(!refused.status.success() && stderr.contains("--ask \"kind=...\""), "{stderr}");
 }
 
 /// Everything that a command prints.
@@ -152,7 +158,7 @@ fn printed(folder: &Path, arguments: &[&str]) -> String {
 fn conversations_are_drafted_checked_and_tuned() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
-    base(&folder.join("small"));
+    write_base_model(&folder.join("small"));
     let template = "{% for m in messages %}{{ m.role[0] }}:{{ m.content }};{% endfor %}";
     fs::write(folder.join("small/chat_template.jinja"), template).unwrap();
     let line = |number: usize| {
@@ -211,10 +217,10 @@ fn conversations_are_drafted_checked_and_tuned() {
 }
 
 #[test]
-fn a_folder_of_documents_is_a_table_of_texts() {
+fn folder_of_documents_is_read_as_a_text_dataset() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
-    base(&folder.join("small"));
+    write_base_model(&folder.join("small"));
     for number in 0..30 {
         let agency = folder.join("documents").join(["a", "b", "c"][number % 3]);
         fs::create_dir_all(&agency).unwrap();
@@ -228,7 +234,7 @@ fn a_folder_of_documents_is_a_table_of_texts() {
 
 /// A custom network's first layer is frozen at the weights of a public file, and only the head is transmitted.
 #[test]
-fn a_network_learns_on_the_weights_of_a_public_file() {
+fn head_trains_on_frozen_pretrained_weights() {
     if !program_is_built() {
         return;
     }
@@ -271,6 +277,6 @@ fn a_network_learns_on_the_weights_of_a_public_file() {
     // A file with the agreed name but different content is rejected.
     fs::write(&path, &file[..file.len() - 1]).unwrap();
     let refused = simulate(folder, &["run", "scenario.toml", "--out", "other"]);
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(!refused.status.success() && said.contains(&sha256[..12]), "{said}");
+    let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
+    assert!(!refused.status.success() && stderr.contains(&sha256[..12]), "{stderr}");
 }

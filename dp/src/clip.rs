@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn factor_edges() {
+    fn clip_factor_handles_edge_cases() {
         assert_eq!(clip_factor(0.0, 1.0), 1.0);
         assert_eq!(clip_factor(1.0, 1.0), 1.0);
         assert!(clip_factor(2.0, 1.0) < 0.5 && clip_factor(2.0, 1.0) > 0.4999999);
@@ -149,24 +149,24 @@ mod tests {
     #[test]
     fn non_finite_contributions_add_nothing() {
         for bad in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY] {
-            for place in 0..3 {
+            for index in 0..3 {
                 let mut g = [1.0, 2.0, 3.0];
-                g[place] = bad;
+                g[index] = bad;
                 let mut sum = [0.5; 3];
                 add_clipped(&g, 1.0, &mut sum).unwrap();
-                assert_eq!(sum, [0.5; 3], "{bad} at {place}");
+                assert_eq!(sum, [0.5; 3], "{bad} at {index}");
             }
         }
         assert!(add_clipped(&[1.0], 1.0, &mut [0.0; 2]).is_err());
     }
 
     #[test]
-    fn clipping_in_place_is_adding_to_zeros() {
+    fn clip_in_place_matches_add_clipped() {
         for (scale, within) in [(1e-3, true), (1.0, false), (f64::NAN, false), (1e300, false)] {
             let values: Vec<f64> = (1..40).map(|i| f64::from(i) * scale).collect();
-            let (mut sum, mut own) = (vec![0.0; values.len()], values.clone());
+            let (mut sum, mut clipped) = (vec![0.0; values.len()], values.clone());
             add_clipped(&values, 1.0, &mut sum).unwrap();
-            assert_eq!((clip_in_place(&mut own, 1.0) <= 1.0, own), (within, sum));
+            assert_eq!((clip_in_place(&mut clipped, 1.0) <= 1.0, clipped), (within, sum));
         }
     }
 

@@ -41,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn lanes_wrap_like_two_complement() {
+    fn lanes_wrap_as_twos_complement() {
         let values = [0, 1, -1, i64::from(i32::MAX), i64::from(i32::MIN), -123_456_789];
         assert_eq!(from_lanes(&to_lanes(&values), 32), values);
         assert_eq!(to_lanes(&[-1, 1 << 32]), [u32::MAX, 0]);
@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ends_of_the_range() {
+    fn boundary_values_are_sign_extended() {
         assert_eq!(from_lanes(&[127, 128, 255, 256, 0xffff_ff80], 8), [127, -128, -1, 0, -128]);
         assert_eq!(from_narrow_lanes(&[127, 128, 255, 256, 0xff80], 8), [127, -128, -1, 0, -128]);
         assert_eq!(from_narrow_lanes(&[32_767, 32_768, 65_535], 16), [32_767, -32_768, -1]);
@@ -63,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn impossible_widths_count_as_the_nearer_end() {
+    fn out_of_range_bit_widths_are_clamped() {
         let (wide, narrow) = ([0, 1, 77, u32::MAX], [0, 1, 77, u16::MAX]);
         assert_eq!(from_lanes(&wide, 0), from_lanes(&wide, 1));
         assert_eq!(from_lanes(&wide, 255), from_lanes(&wide, 32));

@@ -67,7 +67,7 @@ mod tests {
     use crate::rng::SecretRng;
 
     #[test]
-    fn edges() {
+    fn boundary_rates_work_and_invalid_rates_are_rejected() {
         let mut rng = SecretRng::danger_deterministic([3; 32]);
         assert_eq!(poisson_sample(4, 1.0, &mut rng).unwrap(), [0, 1, 2, 3]);
         assert!(poisson_sample(1000, 0.0, &mut rng).unwrap().is_empty());
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_byte_decides_as_a_word_does() {
+    fn bytewise_sampling_matches_wordwise_distribution() {
         let n = MAX_UNITS_FOR_FULL_WORDS as u32 * 2 + 5;
         let mut rng = SecretRng::danger_deterministic([5; 32]);
         for q in [1e-5, 0.003_906_25, 0.01, 0.7, 0.999] {
@@ -88,8 +88,12 @@ mod tests {
             assert!((size - mean).abs() < 6.0 * (mean * (1.0 - q)).sqrt(), "{q}: {size}");
         }
         // The most significant byte is always 0, so the other seven decide.
-        let all = |word, threshold| sample_by_bytes(9999, threshold, &mut Constant(word)).len();
-        assert_eq!([all(41, 42), all(42, 42), all(0, 0), all(7, 1 << 56)], [10_000, 0, 0, 10_000]);
+        let sample_size =
+            |word, threshold| sample_by_bytes(9999, threshold, &mut Constant(word)).len();
+        assert_eq!(
+            [sample_size(41, 42), sample_size(42, 42), sample_size(0, 0), sample_size(7, 1 << 56)],
+            [10_000, 0, 0, 10_000]
+        );
     }
 
     /// A generator that always returns the same word.
@@ -110,7 +114,7 @@ mod tests {
     impl CryptoRng for Constant {}
 
     #[test]
-    fn exactly_the_words_below_the_threshold_include() {
+    fn unit_is_sampled_only_below_the_threshold() {
         for (q, threshold) in [(0.5, 1_u64 << 63), (0.75, 3 << 62), (2.0_f64.powi(-64), 1)] {
             assert_eq!(poisson_sample(3, q, &mut Constant(threshold - 1)).unwrap(), [0, 1, 2]);
             assert!(poisson_sample(3, q, &mut Constant(threshold)).unwrap().is_empty());

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn os_seeds_differ_and_nothing_is_printed() {
+    fn os_seeds_differ_and_debug_is_redacted() {
         let (mut a, mut b) = (SecretRng::from_os().unwrap(), SecretRng::from_os().unwrap());
         assert_ne!([a.next_u64(), a.next_u64()], [b.next_u64(), b.next_u64()]);
         assert_eq!(format!("{a:?}"), "SecretRng(<redacted>)");

@@ -65,9 +65,9 @@ impl Rotation {
     /// Returns the blocks' offsets in the order in which they are rotated.
     fn block_starts(&self) -> impl Iterator<Item = usize> + use<> {
         let block = Self::block_size(self.len).max(1);
-        let whole = self.len / block;
+        let full_blocks = self.len / block;
         let rest = (!self.len.is_multiple_of(block)).then(|| self.len - block);
-        (0..whole).map(move |i| i * block).chain(rest)
+        (0..full_blocks).map(move |i| i * block).chain(rest)
     }
 
     /// Applies a block's random signs, which are AES-256-CTR keystream bits. Each block has its own counter range.
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn two_by_two() {
+    fn hadamard_of_length_two_matches_definition() {
         let mut v = [3.0, 1.0];
         hadamard(&mut v);
         let root = 2.0_f64.sqrt();
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn tiles_do_not_matter() {
+    fn tiled_transform_matches_untiled() {
         let n = 4 * TILE;
         let v: Vec<f64> = (0..n).map(|i| ((i * 7919) % 101) as f64).collect();
         let (mut a, mut b) = (v.clone(), v);
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_have_signs_of_their_own() {
+    fn signs_are_independent_across_blocks_and_keys() {
         let mut v = vec![1.0; 4096 * 3];
         Rotation { len: 4096 * 3, key: [1; 32] }.flip_signs(0, &mut v[..4096]);
         Rotation { len: 4096 * 3, key: [1; 32] }.flip_signs(1, &mut v[4096..8192]);
@@ -179,7 +179,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn lengths_are_kept_and_it_can_be_undone(
+        fn rotation_preserves_norms_and_is_invertible(
             len in 0..5000_usize, key: [u8; 32], seed in 1..1000_u64,
         ) {
             let value = |i: usize| ((i as u64 * seed * 2_654_435_761) % 1009) as f64 - 504.0;

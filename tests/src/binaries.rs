@@ -71,8 +71,12 @@ pub fn folder() -> PathBuf {
 /// # Panics
 /// If the test was not started from a cargo target folder.
 pub fn target_folder() -> PathBuf {
-    let own = std::env::current_exe().expect("the path of this test");
-    own.ancestors().nth(2).expect("this test runs from a cargo target folder").to_owned()
+    let test_executable = std::env::current_exe().expect("the path of this test");
+    test_executable
+        .ancestors()
+        .nth(2)
+        .expect("this test runs from a cargo target folder")
+        .to_owned()
 }
 
 fn up_to_date(program: Program) -> PathBuf {
@@ -112,10 +116,10 @@ fn build(program: Program, folder: &Path) {
 
 /// Whether a binary is there and not older than any source that its dep-info names.
 fn is_current(binary: &Path, dep_info: &Path) -> bool {
-    let (Some(made), Ok(text)) = (modified(binary), std::fs::read_to_string(dep_info)) else {
+    let (Some(built_at), Ok(text)) = (modified(binary), std::fs::read_to_string(dep_info)) else {
         return false;
     };
-    sources(&text).iter().all(|source| modified(source).is_some_and(|m| m <= made))
+    sources(&text).iter().all(|source| modified(source).is_some_and(|m| m <= built_at))
 }
 
 fn modified(path: &Path) -> Option<SystemTime> {
@@ -144,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_changed_or_missing_source_makes_a_binary_old() {
+    fn changed_or_missing_source_makes_a_binary_stale() {
         let dir = tempfile::tempdir().unwrap();
         let (source, binary) = (dir.path().join("a.rs"), dir.path().join("a"));
         let dep_info = dir.path().join("a.d");

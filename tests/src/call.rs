@@ -81,9 +81,9 @@ impl Outcome {
 ///
 /// # Panics
 /// If one is missing.
-pub fn expect_words(whose: &str, message: &str, words: &[&str]) {
+pub fn expect_words(context: &str, message: &str, words: &[&str]) {
     for word in words {
-        assert!(message.contains(word), "{whose}: {word:?} is not in the message: {message}");
+        assert!(message.contains(word), "{context}: {word:?} is not in the message: {message}");
     }
 }
 
@@ -96,26 +96,26 @@ mod tests {
     }
 
     #[test]
-    fn both_ways_out() {
+    fn outcome_captures_success_and_failure() {
         assert_eq!(shell("echo a; echo b; echo note >&2").last_line(), "b");
         shell("echo no such file >&2; exit 1").refused(&["such", "file"]);
     }
 
     #[test]
     #[should_panic(expected = "was not refused")]
-    fn success_is_no_refusal() {
+    fn refused_panics_on_success() {
         shell("true").refused(&[]);
     }
 
     #[test]
     #[should_panic(expected = "crashed")]
-    fn a_crash_is_no_refusal() {
+    fn refused_panics_on_a_crash() {
         shell("exit 101").refused(&[]);
     }
 
     #[test]
     #[should_panic(expected = "is not in the message")]
-    fn a_refusal_must_say_why() {
+    fn refused_panics_without_the_expected_words() {
         shell("echo something >&2; exit 1").refused(&["port"]);
     }
 }

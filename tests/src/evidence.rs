@@ -69,11 +69,11 @@ impl Evidence {
     pub fn rounds_without(&self, agency: &str) -> Vec<(u32, bool)> {
         let without = self.rounds.iter().filter(|r| !self.survived(agency, r));
         let aborts: Vec<AbortEntry> = bodies(&self.entries, KIND_ABORT);
-        let was_asked = |entry: &RoundEntry| {
+        let was_invited = |entry: &RoundEntry| {
             let earlier = aborts.iter().filter(|abort| abort.round == entry.round);
             earlier.flat_map(|abort| &abort.cohort).chain(&entry.cohort).any(|name| name == agency)
         };
-        without.map(|r| (r.round, was_asked(r))).collect()
+        without.map(|r| (r.round, was_invited(r))).collect()
     }
 }
 

@@ -32,9 +32,9 @@ struct State {
     closed: AtomicBool,
     /// Bytes that may still pass towards the aggregator before all connections are cut. `u64::MAX` means no limit.
     bytes_until_cut: AtomicU64,
-    up: AtomicU64,
+    bytes_up: AtomicU64,
     connections: AtomicU32,
-    open: Mutex<Vec<TcpStream>>,
+    open_streams: Mutex<Vec<TcpStream>>,
     /// Requirements for `CONNECT` requests, or `None` for a plain relay.
     proxy: Option<ProxyRule>,
     proxy_requests: Mutex<Vec<String>>,
@@ -67,8 +67,8 @@ impl LossyRelay {
     fn start(to: SocketAddr, proxy: Option<ProxyRule>) -> Self {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let address = listener.local_addr().expect("an address");
-        let fuse = AtomicU64::new(u64::MAX);
-        let state = Arc::new(State { bytes_until_cut: fuse, proxy, ..State::default() });
+        let cut_budget = AtomicU64::new(u64::MAX);
+        let state = Arc::new(State { bytes_until_cut: cut_budget, proxy, ..State::default() });
         let shared = state.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
@@ -119,7 +119,7 @@ impl LossyRelay {
 
     /// Bytes that went towards the aggregator.
     pub fn bytes_up(&self) -> u64 {
-        self.state.up.load(Ordering::Relaxed)
+        self.state.bytes_up.load(Ordering::Relaxed)
     }
 
     /// Connections so far.
@@ -144,7 +144,7 @@ impl Drop for LossyRelay {
 
 impl State {
     fn cut(&self) {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open_streams.lock().unwrap_or_else(PoisonError::into_inner);
         for stream in open.drain(..) {
             let _ = stream.shutdown(Shutdown::Both);
         }
@@ -163,15 +163,15 @@ impl State {
         let _ = (down.set_nodelay(true), up.set_nodelay(true));
         let (Ok(down_again), Ok(up_again)) = (down.try_clone(), up.try_clone()) else { return };
         if let (Ok(a), Ok(b)) = (down.try_clone(), up.try_clone()) {
-            self.open.lock().unwrap_or_else(PoisonError::into_inner).extend([a, b]);
+            self.open_streams.lock().unwrap_or_else(PoisonError::into_inner).extend([a, b]);
         }
         let other = self.clone();
-        let back = std::thread::spawn(move || other.pass(up_again, down_again, false));
-        self.pass(down, up, true);
+        let back = std::thread::spawn(move || other.forward(up_again, down_again, false));
+        self.forward(down, up, true);
         let _ = back.join();
     }
 
-    fn pass(&self, mut from: TcpStream, to: TcpStream, upwards: bool) {
+    fn forward(&self, mut from: TcpStream, to: TcpStream, upwards: bool) {
         let (line, arriving) = mpsc::sync_channel(IN_FLIGHT);
         let Ok(again) = from.try_clone() else { return };
         std::thread::scope(|scope| {
@@ -179,10 +179,10 @@ impl State {
                 self.deliver(arriving, to, upwards);
                 let _ = again.shutdown(Shutdown::Both);
             });
-            let mut piece = vec![0; CHUNK_BYTES];
-            while let Ok(length @ 1..) = from.read(&mut piece) {
+            let mut chunk = vec![0; CHUNK_BYTES];
+            while let Ok(length @ 1..) = from.read(&mut chunk) {
                 let delay = Duration::from_millis(self.delay_millis.load(Ordering::Relaxed));
-                if line.send((Instant::now() + delay, piece[..length].to_vec())).is_err() {
+                if line.send((Instant::now() + delay, chunk[..length].to_vec())).is_err() {
                     break;
                 }
             }
@@ -192,9 +192,9 @@ impl State {
 
     /// Forwards each chunk when its delay has elapsed.
     fn deliver(&self, line: mpsc::Receiver<(Instant, Vec<u8>)>, mut to: TcpStream, upwards: bool) {
-        for (due, piece) in line {
+        for (due, chunk) in line {
             std::thread::sleep(due.saturating_duration_since(Instant::now()));
-            let length = piece.len();
+            let length = chunk.len();
             let rate = self.rate.load(Ordering::Relaxed);
             if rate > 0 {
                 std::thread::sleep(Duration::from_secs_f64(length as f64 / rate as f64));
@@ -202,16 +202,16 @@ impl State {
             while self.silent.load(Ordering::Relaxed) {
                 std::thread::sleep(POLL_INTERVAL);
             }
-            let mut data = piece.as_slice();
+            let mut data = chunk.as_slice();
             if upwards {
-                self.up.fetch_add(length as u64, Ordering::Relaxed);
-                let fuse = self.bytes_until_cut.load(Ordering::SeqCst);
-                if fuse != u64::MAX {
-                    let left = fuse.saturating_sub(length as u64);
+                self.bytes_up.fetch_add(length as u64, Ordering::Relaxed);
+                let cut_budget = self.bytes_until_cut.load(Ordering::SeqCst);
+                if cut_budget != u64::MAX {
+                    let left = cut_budget.saturating_sub(length as u64);
                     self.bytes_until_cut.store(left, Ordering::SeqCst);
                     if left == 0 {
                         // Cut at the exact byte, regardless of frame boundaries.
-                        data = &data[..(fuse as usize).min(length)];
+                        data = &data[..(cut_budget as usize).min(length)];
                         let _ = to.write_all(data);
                         self.bytes_until_cut.store(u64::MAX, Ordering::SeqCst);
                         self.cut();
@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_passes_bytes_and_breaks_where_it_is_told_to() {
+    fn relay_forwards_bytes_and_cuts_at_the_requested_offset() {
         let echo = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let line = LossyRelay::to(echo.local_addr().unwrap());
         std::thread::spawn(move || {

@@ -42,8 +42,8 @@ impl Process {
     #[track_caller]
     pub fn wait_for_more_log(&mut self, offset: usize, words: &str, within: Duration) {
         let what = format!("say {words:?} once more");
-        let says = |log: &str| log.get(offset..).is_some_and(|more| more.contains(words));
-        self.0.wait_until(&what, within, |process| says(&process.log())).unwrap();
+        let has_words = |log: &str| log.get(offset..).is_some_and(|more| more.contains(words));
+        self.0.wait_until(&what, within, |process| has_words(&process.log())).unwrap();
     }
 
     /// Returns the current length of the log in bytes.

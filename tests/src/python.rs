@@ -40,15 +40,15 @@ pub fn environment(home: &Path) -> Result<Command, String> {
         pip
     };
     // Unpacking a separate pip takes seconds. Since 22.3, the system's pip can install into another environment.
-    let (system, own) = (Path::new("python3"), interpreter(home));
+    let (system, venv_python) = (Path::new("python3"), interpreter(home));
     let help = pip(system).arg("--help").output().map_err(|error| format!("python3: {error}"))?;
     let uses_system_pip = String::from_utf8_lossy(&help.stdout).contains("--python ");
     let mut venv = Command::new(system);
     venv.args(["-m", "venv"]).args(uses_system_pip.then_some("--without-pip")).arg(home);
     succeeds(&mut venv, "python3 makes no virtual environment")?;
-    let mut install = pip(if uses_system_pip { system } else { &own });
+    let mut install = pip(if uses_system_pip { system } else { &venv_python });
     if uses_system_pip {
-        install.arg("--python").arg(&own);
+        install.arg("--python").arg(&venv_python);
     }
     // Compiling all modules takes longer than most tests, which import few of them.
     install.args(["install", "--quiet", "--no-compile"]);
@@ -70,26 +70,28 @@ fn find(module: &str, requirements: &str, temporary: &Path) -> Result<PathBuf, S
     let lock = lock.map_err(|e| e.to_string())?;
     lock.lock().map_err(|error| error.to_string())?;
     let home = temporary.join(format!("{requirements}.venv"));
-    let own = interpreter(&home);
-    if !can_import(&own, module) {
+    let venv_python = interpreter(&home);
+    if !can_import(&venv_python, module) {
         let mut install = environment(&home)?;
         install.arg("-r").arg(folder().join("requirements").join(requirements));
         succeeds(&mut install, "pip does not install the library")?;
-        if !can_import(&own, module) {
+        if !can_import(&venv_python, module) {
             return Err(format!("{requirements} is installed, and {module} cannot be imported"));
         }
     }
-    Ok(own)
+    Ok(venv_python)
 }
 
 fn can_import(python: &Path, module: &str) -> bool {
     succeeds(Command::new(python).args(["-c", &format!("import {module}")]), "").is_ok()
 }
 
-fn succeeds(command: &mut Command, otherwise: &str) -> Result<(), String> {
+fn succeeds(command: &mut Command, failure_message: &str) -> Result<(), String> {
     match command.output() {
         Ok(output) if output.status.success() => Ok(()),
-        Ok(output) => Err(format!("{otherwise}: {}", String::from_utf8_lossy(&output.stderr))),
-        Err(error) => Err(format!("{otherwise}: {error}")),
+        Ok(output) => {
+            Err(format!("{failure_message}: {}", String::from_utf8_lossy(&output.stderr)))
+        }
+        Err(error) => Err(format!("{failure_message}: {error}")),
     }
 }

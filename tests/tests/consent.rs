@@ -27,7 +27,7 @@ fn kinds(node: &Node) -> Vec<String> {
 }
 
 #[test]
-fn a_job_waits_for_a_steward_runs_when_approved_and_the_record_says_so() {
+fn job_waits_for_steward_approval_and_the_audit_log_records_it() {
     let mut federation = Federation::enrolled(&AGENCIES);
     let peers = fingerprints(&federation);
     federation.nodes.iter().for_each(|node| node.pin(&peers));
@@ -81,7 +81,7 @@ fn a_job_waits_for_a_steward_runs_when_approved_and_the_record_says_so() {
     let log = south.process().log();
     assert_eq!(log.matches("session with the aggregator is open").count(), 1, "{log}");
 
-    check_record(south, &hash, evidence.rounds.len());
+    check_audit_log(south, &hash, evidence.rounds.len());
     check_end_while_away(&mut federation);
     check_tampering(&federation);
 }
@@ -103,7 +103,7 @@ fn check_end_while_away(federation: &mut Federation) {
 }
 
 /// Checks that the audit log is complete and contains no data values or keys.
-fn check_record(node: &Node, hash: &str, rounds: usize) {
+fn check_audit_log(node: &Node, hash: &str, rounds: usize) {
     let entries = node.audit();
     let kinds: Vec<_> = entries.iter().map(|e| e.kind.as_str()).collect();
     let expected = ["enrolled", "dataset-added", "peer", "steward", "policy-loaded", "offer-seen"];
@@ -149,8 +149,8 @@ fn check_tampering(federation: &Federation) {
         fs::write(&file, lines.join("\n") + "\n").unwrap();
         node.call(&[&["audit", "verify", path][..], more].concat())
     };
-    let said = verify(&lines, &["--key", public]).ok();
-    let head = said.split("head ").nth(1).unwrap().split_whitespace().next().unwrap().to_owned();
+    let output = verify(&lines, &["--key", public]).ok();
+    let head = output.split("head ").nth(1).unwrap().split_whitespace().next().unwrap().to_owned();
     verify(&lines, &[]).ok();
     verify(&lines[..5], &["--key", public]).ok();
     verify(&lines[..5], &["--key", public, "--head", &head])
@@ -169,7 +169,7 @@ fn check_tampering(federation: &Federation) {
 }
 
 #[test]
-fn a_revocation_ends_the_job_at_that_agency_before_it_pays_again() {
+fn revoked_approval_stops_the_agency_before_its_next_charge() {
     let mut federation = Federation::enrolled(&["north", "east", "south", "west", "isle"]);
     let key = federation.node("west").require_approval();
     let key = key.to_str().unwrap().to_owned();
@@ -192,12 +192,16 @@ fn a_revocation_ends_the_job_at_that_agency_before_it_pays_again() {
     let record = fs::read_to_string(federation.export(&job).join("rounds.jsonl")).unwrap();
     assert!(record.contains("approval-refused") && !record.contains("withdrew"), "{record}");
     let kinds = kinds(federation.node("west"));
-    let of = |kind: &str| kinds.iter().position(|k| k == kind).unwrap();
-    assert!(of("approved") < of("revoked") && of("revoked") < of("job-paused"), "{kinds:?}");
+    let position_of = |kind: &str| kinds.iter().position(|k| k == kind).unwrap();
+    assert!(
+        position_of("approved") < position_of("revoked")
+            && position_of("revoked") < position_of("job-paused"),
+        "{kinds:?}"
+    );
 }
 
 #[test]
-fn an_agency_that_nobody_knows_finds_no_place_in_a_roster() {
+fn roster_with_an_unpinned_agency_is_refused() {
     let mut federation = Federation::enrolled(&AGENCIES);
     let peers = fingerprints(&federation);
     let all = fs::read_to_string(&peers).unwrap();

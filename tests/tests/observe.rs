@@ -24,7 +24,12 @@ pub(crate) fn get(address: SocketAddr, path: &str) -> (String, String) {
     (head.lines().next().unwrap().to_owned(), body.to_owned())
 }
 
-fn until(address: SocketAddr, path: &str, what: &str, wanted: impl Fn(&(String, String)) -> bool) {
+fn poll_until(
+    address: SocketAddr,
+    path: &str,
+    what: &str,
+    wanted: impl Fn(&(String, String)) -> bool,
+) {
     let deadline = Instant::now() + SHORT_TIMEOUT;
     loop {
         let page = get(address, path);
@@ -37,33 +42,34 @@ fn until(address: SocketAddr, path: &str, what: &str, wanted: impl Fn(&(String, 
 }
 
 /// Returns an unused address.
-pub(crate) fn free() -> SocketAddr {
+pub(crate) fn unused_address() -> SocketAddr {
     TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap()
 }
 
 /// A federation whose aggregator and first node have a listener for metrics each.
 fn monitored_federation() -> (Federation, SocketAddr, SocketAddr) {
     let mut federation = Federation::enrolled(&AGENCIES);
-    let (central, local) = (free(), free());
+    let (aggregator_metrics, node_metrics) = (unused_address(), unused_address());
     assert_eq!(federation.aggregator.terminate(), Some(0));
     let config = federation.aggregator.dir().join("aggregator.toml");
     let text = std::fs::read_to_string(&config).unwrap();
     let follow = "[[follow]]\nto = \"file:copy.jsonl\"\n";
-    std::fs::write(&config, format!("metrics = \"{central}\"\n{text}\n{follow}")).unwrap();
+    std::fs::write(&config, format!("metrics = \"{aggregator_metrics}\"\n{text}\n{follow}"))
+        .unwrap();
     // Start as a service would, without `NO_COLOR`.
     federation.aggregator.serve_with(&[("NO_COLOR", "")]);
-    let line = format!("metrics = \"{local}\"\n");
+    let line = format!("metrics = \"{node_metrics}\"\n");
     federation.nodes[0].edit("node.toml", |t| format!("{line}{t}\n{follow}"));
-    (federation, central, local)
+    (federation, aggregator_metrics, node_metrics)
 }
 
 #[test]
 fn metrics_health_and_readiness_follow_a_job() {
-    let (mut federation, central, local) = monitored_federation();
-    assert!(get(central, "/healthz").0.contains("200"));
-    until(central, "/readyz", "ready", |(status, _)| status.contains("200"));
+    let (mut federation, aggregator_metrics, node_metrics) = monitored_federation();
+    assert!(get(aggregator_metrics, "/healthz").0.contains("200"));
+    poll_until(aggregator_metrics, "/readyz", "ready", |(status, _)| status.contains("200"));
     federation.serve_nodes();
-    until(local, "/readyz", "ready", |(status, _)| status.contains("200"));
+    poll_until(node_metrics, "/readyz", "ready", |(status, _)| status.contains("200"));
     let job = federation.aggregator.submit(&federation.job(4));
     federation.aggregator.wait_until_done(&job);
     federation.nodes.iter().for_each(|node| drop(node.settled_budget("toy")));
@@ -72,7 +78,7 @@ fn metrics_health_and_readiness_follow_a_job() {
         let found = text.lines().find_map(|l| l.strip_prefix(&format!("{name} ")));
         found.unwrap_or_else(|| panic!("no {name} in {text}")).parse().unwrap()
     };
-    let (_, text) = get(central, "/metrics");
+    let (_, text) = get(aggregator_metrics, "/metrics");
     assert_eq!(line(&text, "tributary_aggregator_sessions"), 3.0);
     assert_eq!(line(&text, "tributary_aggregator_rounds_certified_total"), 5.0);
     assert_eq!(line(&text, "tributary_aggregator_jobs_ended_total{outcome=\"completed\"}"), 1.0);
@@ -83,7 +89,7 @@ fn metrics_health_and_readiness_follow_a_job() {
         "tributary_aggregator_certificate_not_after_timestamp_seconds{certificate=\"server\"}";
     assert!(line(&text, end) > 1.7e9);
 
-    let (_, node) = get(local, "/metrics");
+    let (_, node) = get(node_metrics, "/metrics");
     assert_eq!(line(&node, "tributary_node_charges_total"), 5.0);
     let budget = federation.nodes[0].budget("toy");
     let left = line(&node, "tributary_node_budget_epsilon_left{dataset=\"toy\"}");
@@ -92,9 +98,9 @@ fn metrics_health_and_readiness_follow_a_job() {
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let module = "prometheus_client.openmetrics.parser";
     if let Some(python) = python::interpreter_with(module, "metrics.txt", temporary) {
-        for (text, least) in [(&text, 40), (&node, 20)] {
+        for (text, min_samples) in [(&text, 40), (&node, 20)] {
             let samples = parse(&python, text).unwrap_or_else(|e| panic!("{e}\n{text}"));
-            assert!(samples.as_array().unwrap().len() >= least, "{samples}");
+            assert!(samples.as_array().unwrap().len() >= min_samples, "{samples}");
         }
         // Negative control: the parser rejects malformed input.
         assert!(parse(&python, text.trim_end_matches("# EOF\n")).is_err());
@@ -105,18 +111,21 @@ fn metrics_health_and_readiness_follow_a_job() {
     federation.aggregator.wait_for_round(&open, 1);
     federation.nodes[2].kill();
     let paused = format!("job_paused{{job_id=\"{open}\",reason=\"too-few-agencies\"}} 1");
-    until(central, "/metrics", "a paused job", |(_, body)| body.contains(&paused));
-    let with_job = get(central, "/metrics").1;
-    crate::deployment::monitoring::uses_only_what_is_exported(&format!("{text}{with_job}"), &node);
+    poll_until(aggregator_metrics, "/metrics", "a paused job", |(_, body)| body.contains(&paused));
+    let with_job = get(aggregator_metrics, "/metrics").1;
+    crate::deployment::monitoring::assert_rules_use_exported_metrics(
+        &format!("{text}{with_job}"),
+        &node,
+    );
 
     // Without the aggregator, the node is healthy but not ready, and reports why.
     federation.aggregator.kill();
-    until(local, "/readyz", "not ready", |(status, body)| {
+    poll_until(node_metrics, "/readyz", "not ready", |(status, body)| {
         status.contains("503") && body.contains("no session with the aggregator")
     });
-    assert!(get(local, "/healthz").0.contains("200"));
+    assert!(get(node_metrics, "/healthz").0.contains("200"));
     federation.aggregator.serve();
-    until(local, "/readyz", "ready again", |(status, _)| status.contains("200"));
+    poll_until(node_metrics, "/readyz", "ready again", |(status, _)| status.contains("200"));
 }
 
 fn parse(python: &Path, text: &str) -> Result<Value, String> {
@@ -138,7 +147,7 @@ fn parse(python: &Path, text: &str) -> Result<Value, String> {
 
 #[test]
 fn logs_and_metrics_hold_no_records_and_no_secrets() {
-    let (mut federation, central, local) = monitored_federation();
+    let (mut federation, aggregator_metrics, node_metrics) = monitored_federation();
     // One cell with a unique value, and one that is not a number.
     let table = format!(
         "{}1.23456789,0.5,red,1\nzebra-7731,0.1,blue,0\n",
@@ -157,7 +166,7 @@ fn logs_and_metrics_hold_no_records_and_no_secrets() {
     };
     let log = federation.root().join("loud.log");
     let mut command = debug(&federation.nodes[0]);
-    let loud = tributary_tests::Process::spawn("the loud node", &mut command, &log);
+    let verbose_node = tributary_tests::Process::spawn("the loud node", &mut command, &log);
     for node in &mut federation.nodes[1..] {
         node.serve();
     }
@@ -175,20 +184,20 @@ fn logs_and_metrics_hold_no_records_and_no_secrets() {
     federation.aggregator.wait_until_done(&behind);
     federation.aggregator.call(&["job", "cancel", &waiting]).ok();
 
-    let mut said = vec![loud.log(), federation.aggregator.process().log()];
-    assert!(said.iter().all(|log| !log.contains('\u{1b}')), "colour codes in a file");
-    said.push(get(central, "/metrics").1);
-    said.push(get(local, "/metrics").1);
-    said.push(federation.nodes[0].call(&["status", "--json"]).ok());
+    let mut outputs = vec![verbose_node.log(), federation.aggregator.process().log()];
+    assert!(outputs.iter().all(|log| !log.contains('\u{1b}')), "colour codes in a file");
+    outputs.push(get(aggregator_metrics, "/metrics").1);
+    outputs.push(get(node_metrics, "/metrics").1);
+    outputs.push(federation.nodes[0].call(&["status", "--json"]).ok());
     let dir = federation.nodes[0].dir().to_owned();
-    assert_eq!(loud.terminate(SHORT_TIMEOUT), Some(0));
+    assert_eq!(verbose_node.terminate(SHORT_TIMEOUT), Some(0));
     let read = |name: &str| std::fs::read_to_string(dir.join(name)).unwrap();
     let key = read("signing-key.hex").trim().to_owned();
     let pem: String = read("key.pem").lines().filter(|l| !l.starts_with('-')).collect();
     let token = federation.aggregator.token("fresh");
     assert!(key.len() > 60 && pem.len() > 60 && token.len() > 40);
     let cells: Vec<String> = read("toy.csv").lines().skip(1).map(str::to_owned).collect();
-    for text in &said {
+    for text in &outputs {
         assert!(text.len() > 100, "nothing was said: {text}");
         for secret in ["zebra-7731", "1.23456789", &key, &pem, &token[5..]] {
             assert!(!text.contains(secret), "{secret} was said: {text}");
@@ -234,8 +243,8 @@ fn status_and_health_follow_daemon_session_and_files() {
 }
 
 #[test]
-fn a_job_that_waits_for_a_steward_is_counted_and_the_operators_program_is_called_once() {
-    let (mut federation, _, local) = monitored_federation();
+fn pending_approval_is_counted_and_runs_the_on_request_hook_once() {
+    let (mut federation, _, node_metrics) = monitored_federation();
     let called = federation.root().join("called");
     let file = called.to_str().unwrap().to_owned();
     let north = &federation.nodes[0];
@@ -248,7 +257,7 @@ fn a_job_that_waits_for_a_steward_is_counted_and_the_operators_program_is_called
     let hash = federation.nodes[0].wait_for_request();
     let waiting = |n: u32| {
         let line = format!("tributary_node_requests_waiting {n}\n");
-        until(local, "/metrics", "counted", |(_, text)| text.contains(&line));
+        poll_until(node_metrics, "/metrics", "counted", |(_, text)| text.contains(&line));
     };
     waiting(1);
     let status = federation.nodes[0].call(&["status"]).ok();
@@ -275,7 +284,7 @@ fn a_job_that_waits_for_a_steward_is_counted_and_the_operators_program_is_called
 }
 
 #[test]
-fn a_retired_dataset_gets_no_new_job_until_that_is_taken_back() {
+fn retired_dataset_gets_no_job_until_retirement_is_undone() {
     let mut federation = Federation::enrolled(&AGENCIES);
     federation.serve_nodes();
     let north = &mut federation.nodes[0];
@@ -296,7 +305,7 @@ fn a_retired_dataset_gets_no_new_job_until_that_is_taken_back() {
 }
 
 #[test]
-fn a_reader_that_hangs_up_is_no_crash() {
+fn closed_stdout_pipe_does_not_cause_a_panic() {
     let federation = Federation::enrolled(&["north"]);
     let show = federation.nodes[0].command(&[]);
     // This command takes no data directory.
@@ -308,7 +317,7 @@ fn a_reader_that_hangs_up_is_no_crash() {
         .unwrap();
     drop(child.stdout.take());
     let output = child.wait_with_output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(!said.contains("panicked"), "{said}");
+    let outputs = String::from_utf8_lossy(&output.stderr);
+    assert!(!outputs.contains("panicked"), "{outputs}");
     assert!(matches!(output.status.code(), Some(0 | 141)), "{:?}", output.status);
 }

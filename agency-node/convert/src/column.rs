@@ -21,7 +21,7 @@ const SAS_PLAIN_FORMATS: [&str; 24] = [
 pub(crate) struct Column {
     pub(crate) name: String,
     /// The type of the raw values.
-    stored: Type,
+    storage_type: Type,
     temporal: Option<Temporal>,
     /// Labels by the text of their codes. Those of missing codes are left out.
     labels: HashMap<String, String>,
@@ -51,7 +51,7 @@ impl Column {
             Temporal::from_format(format, &variable.format).filter(|_| stored != Type::Text);
         let mut column = Self {
             name: variable.name.clone(),
-            stored,
+            storage_type: stored,
             temporal,
             labels: HashMap::new(),
             missing: variable.missing.clone(),
@@ -65,7 +65,7 @@ impl Column {
         if matches!(format, StatisticalFormat::SasDataSet | StatisticalFormat::SasTransport) {
             let name = dates::format_name(&variable.format);
             match catalog.iter().find(|(known, _)| dates::format_name(known) == name) {
-                Some((_, of_format)) => labels = of_format,
+                Some((_, format_labels)) => labels = format_labels,
                 None if SAS_PLAIN_FORMATS.contains(&name.as_str()) => {}
                 None => column.unknown_format = Some(name),
             }
@@ -90,7 +90,7 @@ impl Column {
         match self.temporal {
             Some(temporal) => temporal.output_type(),
             None if self.has_labels() => Type::Text,
-            None => self.stored,
+            None => self.storage_type,
         }
     }
 
@@ -146,7 +146,7 @@ impl Column {
                 Some(text.trim_end().to_owned()).filter(|text| !text.is_empty())
             }
             // Adding 0 turns -0 into 0.
-            (_, Some(number)) if self.stored == Type::Single => {
+            (_, Some(number)) if self.storage_type == Type::Single => {
                 Some((number as f32 + 0.0).to_string())
             }
             (_, number) => number.map(|number| (number + 0.0).to_string()),

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_date_outside_the_calendar_is_missing_and_changes_no_other() {
+    fn out_of_range_date_becomes_missing_without_affecting_others() {
         for format in ["%td", "%tc", "%tC", "%tm", "%tw"] {
             let temporal = Temporal::from_format(Stata, format).unwrap();
             assert_eq!(

@@ -23,12 +23,12 @@ impl Input {
     /// Recognises the file by its content. A temporary copy goes beside `out`, where records are allowed to be.
     pub(crate) fn open(options: &Options, out: &Path) -> Result<Self, ConvertError> {
         let path = &options.file;
-        let refused = |error: DataError| match error {
+        let to_convert_error = |error: DataError| match error {
             DataError::Io { source, .. } => ConvertError::for_path(path, source),
             error => ConvertError::for_path(path, error),
         };
         let part = Part { member: options.member.clone(), ..Part::default() };
-        let mut file = open_unpacked(path, &part).map_err(refused)?;
+        let mut file = open_unpacked(path, &part).map_err(to_convert_error)?;
         let format = StatisticalFormat::from_signature(&file.start).ok_or_else(|| {
             let problem = match tributary_data::source::signature::foreign_format(&file.start) {
                 Some(other) if other.contains("SAS") || other.contains("SPSS") => format!("it is {other}"),
@@ -37,7 +37,7 @@ impl Input {
             ConvertError::for_path(path, problem)
         })?;
         let mut copy = None;
-        if Container::detect(path).map_err(refused)? != Container::Plain {
+        if Container::detect(path).map_err(to_convert_error)? != Container::Plain {
             let temporary = copy.insert(temporary_beside(out)?);
             io::copy(&mut file.bytes, temporary).map_err(|e| ConvertError::for_path(path, e))?;
         }
@@ -64,8 +64,8 @@ fn catalog(options: &Options, format: StatisticalFormat) -> Result<Option<PathBu
         None if !is_sas || options.no_labels => Ok(None),
         None => {
             let beside = |name| options.file.with_file_name(format!("{name}.sas7bcat"));
-            let places = [table_name(&options.file), "formats".to_owned()].map(beside);
-            Ok(places.into_iter().find(|place| place.is_file()))
+            let candidates = [table_name(&options.file), "formats".to_owned()].map(beside);
+            Ok(candidates.into_iter().find(|candidate| candidate.is_file()))
         }
     }
 }

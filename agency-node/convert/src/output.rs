@@ -98,16 +98,16 @@ impl Output {
                 Writer::Parquet(writer) => drop(writer.close()?),
                 Writer::Csv(mut writer) => writer.flush()?,
             }
-            let model = fs::metadata(&path).or_else(|_| fs::metadata(original))?;
+            let permission_source = fs::metadata(&path).or_else(|_| fs::metadata(original))?;
             // If the group cannot be set, clear the group permissions so that they do not apply to another group.
-            let mask = if fchown(temporary.as_file(), None, Some(model.gid())).is_ok() {
+            let mask = if fchown(temporary.as_file(), None, Some(permission_source.gid())).is_ok() {
                 0o666
             } else {
                 0o606
             };
-            temporary
-                .as_file()
-                .set_permissions(fs::Permissions::from_mode(model.mode() & mask | 0o600))?;
+            temporary.as_file().set_permissions(fs::Permissions::from_mode(
+                permission_source.mode() & mask | 0o600,
+            ))?;
             temporary.as_file().sync_all()?;
             temporary.persist(&path)?;
             Ok(())

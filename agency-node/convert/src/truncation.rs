@@ -33,7 +33,7 @@ pub(crate) fn check_transport(path: &Path, rows: u64, row_bytes: u64) -> Result<
     let size = file.metadata().map_err(|error| error.to_string())?.len();
     let (mut source, mut record) = (BufReader::with_capacity(1 << 16, file), [0; RECORD_BYTES]);
     // The offset at which the rows that were read end, once the header before them is found.
-    let (mut rows_end, mut has_rest) = (None, false);
+    let (mut rows_end, mut has_trailing_data) = (None, false);
     for offset in (0..size).step_by(RECORD_BYTES) {
         source.read_exact(&mut record).map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof => TRUNCATED.to_owned(),
@@ -54,9 +54,10 @@ pub(crate) fn check_transport(path: &Path, rows: u64, row_bytes: u64) -> Result<
             }
             Some(end) => {
                 let in_rows = usize::try_from(end.saturating_sub(offset)).unwrap_or(usize::MAX);
-                has_rest |= record.iter().skip(in_rows).any(|byte| !matches!(byte, b' ' | 0));
+                has_trailing_data |=
+                    record.iter().skip(in_rows).any(|byte| !matches!(byte, b' ' | 0));
             }
         }
     }
-    if has_rest || rows_end.is_none() { Err(TRUNCATED.to_owned()) } else { Ok(()) }
+    if has_trailing_data || rows_end.is_none() { Err(TRUNCATED.to_owned()) } else { Ok(()) }
 }

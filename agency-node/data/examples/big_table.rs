@@ -23,13 +23,15 @@ const KINDS: [&str; 5] = ["red", "green", "blue", "white", "black"];
 const PLACES: [&str; 8] = ["n", "ne", "e", "se", "s", "sw", "w", "nw"];
 
 /// Number of records in the small sample.
-const SAMPLE: usize = 4096;
+const SAMPLE_SIZE: usize = 4096;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let asked: Vec<u64> = std::env::args().skip(1).map(|n| n.parse()).collect::<Result<_, _>>()?;
+    let requested_millions: Vec<u64> =
+        std::env::args().skip(1).map(|n| n.parse()).collect::<Result<_, _>>()?;
     let folder = tempfile::tempdir()?;
     let path = folder.path().join("table.csv");
-    for millions in if asked.is_empty() { vec![1, 10, 50] } else { asked } {
+    for millions in if requested_millions.is_empty() { vec![1, 10, 50] } else { requested_millions }
+    {
         write(&path, millions * 1_000_000)?;
         measure(&path, millions)?;
     }
@@ -37,34 +39,37 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 fn measure(path: &Path, millions: u64) -> Result<(), Box<dyn Error>> {
-    let (start, before) = (Instant::now(), memory("VmHWM:"));
+    let (start, before) = (Instant::now(), memory_mib("VmHWM:"));
     let (data, skipped) = Dataset::load_tolerant(path, &spec(), &Assets::none())?;
-    let read = start.elapsed().as_secs_f64();
-    let (after, kept) = (memory("VmHWM:"), memory("VmRSS:"));
+    let read_seconds = start.elapsed().as_secs_f64();
+    let (after, resident_mib) = (memory_mib("VmHWM:"), memory_mib("VmRSS:"));
 
     let start = Instant::now();
-    let step = (data.len() / SAMPLE).max(1);
-    let sample: Vec<u32> = (0..data.len() as u32).step_by(step).take(SAMPLE).collect();
+    let step = (data.len() / SAMPLE_SIZE).max(1);
+    let sample: Vec<u32> = (0..data.len() as u32).step_by(step).take(SAMPLE_SIZE).collect();
     let mut inputs = Vec::new();
     data.features(&sample, &Normalisation::identity(data.numeric_count()), &mut inputs);
-    let sampled = start.elapsed().as_secs_f64();
+    let sample_seconds = start.elapsed().as_secs_f64();
 
     let start = Instant::now();
     let all: Vec<u32> = (0..data.len() as u32).collect();
     let sums = data.statistics_contribution(&all);
-    let summed = start.elapsed().as_secs_f64();
+    let sum_seconds = start.elapsed().as_secs_f64();
 
     let start = Instant::now();
-    let held = all.iter().filter(|row| data.is_held_out(**row, 0.1)).count();
-    let found = start.elapsed().as_secs_f64();
+    let held_out = all.iter().filter(|row| data.is_held_out(**row, 0.1)).count();
+    let split_seconds = start.elapsed().as_secs_f64();
 
     let (records, size) = (data.len(), std::fs::metadata(path)?.len() as f64 / 1e6);
-    println!("{millions} million rows, {size:.0} MB: {records} records in {read:.1} s");
-    println!("  memory {kept} MiB now, {after} MiB at most ({before} before)");
-    println!("  a sample of {}: {:.2} ms", sample.len(), sampled * 1e3);
-    println!("  statistics of {} cells: {summed:.2} s", sums.first().copied().unwrap_or_default());
-    println!("  {held} held out: {found:.1} s; {} MiB at most", memory("VmHWM:"));
-    if skipped.beyond_cap {
+    println!("{millions} million rows, {size:.0} MB: {records} records in {read_seconds:.1} s");
+    println!("  memory {resident_mib} MiB now, {after} MiB at most ({before} before)");
+    println!("  a sample of {}: {:.2} ms", sample.len(), sample_seconds * 1e3);
+    println!(
+        "  statistics of {} cells: {sum_seconds:.2} s",
+        sums.first().copied().unwrap_or_default()
+    );
+    println!("  {held_out} held out: {split_seconds:.1} s; {} MiB at most", memory_mib("VmHWM:"));
+    if skipped.over_record_limit {
         println!("  there are more rows than a job may have: the rest was not read");
     }
     Ok(())
@@ -97,7 +102,7 @@ fn write(path: &Path, rows: u64) -> std::io::Result<()> {
 }
 
 /// Returns a memory statistic of this process in MiB, or 0 if the system does not report it.
-fn memory(field: &str) -> u64 {
+fn memory_mib(field: &str) -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix(field));
     let number = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());

@@ -69,14 +69,14 @@ impl Assets {
         let Some(folder) = &self.0 else {
             return Err(AssetError::NoFolder { what, sha256: owned() });
         };
-        let failed = |source| AssetError::Io { path: folder.clone(), source };
+        let to_io_error = |source| AssetError::Io { path: folder.clone(), source };
         let mut paths = Vec::new();
         let entries = match std::fs::read_dir(folder) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
-            entries => Some(entries.map_err(failed)?),
+            entries => Some(entries.map_err(to_io_error)?),
         };
         for entry in entries.into_iter().flatten() {
-            let path = entry.map_err(failed)?.path();
+            let path = entry.map_err(to_io_error)?.path();
             match path.metadata() {
                 Ok(file) if file.is_file() => paths.push((file.len(), path)),
                 _ => {}
@@ -103,16 +103,17 @@ impl Assets {
 /// A cached [`file_sha256`], keyed by path, length and modification time. Hashing a base model takes seconds, and every
 /// trainer looks it up.
 fn cached_sha256(path: &Path) -> Result<String, AssetError> {
-    static KNOWN: Mutex<BTreeMap<(PathBuf, u64, SystemTime), String>> = Mutex::new(BTreeMap::new());
-    let failed = |source| AssetError::Io { path: path.to_owned(), source };
-    let metadata = path.metadata().map_err(failed)?;
-    let key = (path.to_owned(), metadata.len(), metadata.modified().map_err(failed)?);
-    let known = || KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(sha256) = known().get(&key) {
+    static HASH_CACHE: Mutex<BTreeMap<(PathBuf, u64, SystemTime), String>> =
+        Mutex::new(BTreeMap::new());
+    let to_io_error = |source| AssetError::Io { path: path.to_owned(), source };
+    let metadata = path.metadata().map_err(to_io_error)?;
+    let key = (path.to_owned(), metadata.len(), metadata.modified().map_err(to_io_error)?);
+    let lock_cache = || HASH_CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(sha256) = lock_cache().get(&key) {
         return Ok(sha256.clone());
     }
     let sha256 = file_sha256(path)?;
-    known().insert(key, sha256.clone());
+    lock_cache().insert(key, sha256.clone());
     Ok(sha256)
 }
 
@@ -121,12 +122,12 @@ fn cached_sha256(path: &Path) -> Result<String, AssetError> {
 /// # Errors
 /// [`AssetError::Io`].
 pub fn file_sha256(path: &Path) -> Result<String, AssetError> {
-    let failed = |source| AssetError::Io { path: path.to_owned(), source };
-    let mut file = File::open(path).map_err(failed)?;
+    let to_io_error = |source| AssetError::Io { path: path.to_owned(), source };
+    let mut file = File::open(path).map_err(to_io_error)?;
     let mut context = aws_lc_rs::digest::Context::new(&aws_lc_rs::digest::SHA256);
     let mut buffer = vec![0; 1 << 16];
     loop {
-        let read = file.read(&mut buffer).map_err(failed)?;
+        let read = file.read(&mut buffer).map_err(to_io_error)?;
         if read == 0 {
             break;
         }
@@ -140,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_found_by_its_content_and_what_is_missing_is_said() {
+    fn asset_is_found_by_hash_and_missing_asset_is_reported() {
         let folder = tempfile::tempdir().unwrap();
         std::fs::write(folder.path().join("a"), b"x").unwrap();
         std::fs::write(folder.path().join("any name"), b"abc").unwrap();

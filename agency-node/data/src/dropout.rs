@@ -30,7 +30,7 @@ impl Dropout {
         self.0.map(u64::cast_signed)
     }
 
-    /// The inverse of [`status_to_error`](Self::words).
+    /// The inverse of [`Self::words`].
     pub fn from_words(words: [i64; 4]) -> Self {
         Self(words.map(i64::cast_unsigned))
     }
@@ -45,8 +45,9 @@ impl Dropout {
         let mut rng = ChaCha20Rng::from_seed(seed);
         rng.set_stream(u64::from(step));
         let drop_threshold = (rate * (1u64 << 32) as f64) as u64;
-        let kept = (1.0 / (1.0 - rate)) as f32;
-        let factor = move || if u64::from(rng.next_u32()) < drop_threshold { 0.0 } else { kept };
+        let keep_scale = (1.0 / (1.0 - rate)) as f32;
+        let factor =
+            move || if u64::from(rng.next_u32()) < drop_threshold { 0.0 } else { keep_scale };
         std::iter::repeat_with(factor)
     }
 }
@@ -55,31 +56,31 @@ impl Dropout {
 mod tests {
     use super::*;
 
-    fn first(row: &[f32], parameter: f32, step: u32, rate: f64) -> Vec<f32> {
+    fn first_factors(row: &[f32], parameter: f32, step: u32, rate: f64) -> Vec<f32> {
         let dropout = Dropout::from_row(row, &Salt::from_parameters(&[parameter]));
         assert_eq!(dropout, Dropout::from_words(dropout.words()));
         dropout.factors(step, rate).take(4000).collect()
     }
 
     #[test]
-    fn a_share_is_left_out_and_the_others_make_up_for_it() {
+    fn dropout_zeroes_its_rate_of_inputs_and_rescales_the_rest() {
         for rate in [0.0, 0.1, 0.5, 0.9] {
-            let factors = first(&[1.0, 2.0], 0.5, 3, rate);
-            let gone = factors.iter().filter(|factor| **factor == 0.0).count();
-            assert!((gone as f64 / 4000.0 - rate).abs() < 0.03, "{rate}: {gone}");
-            let kept = (1.0 / (1.0 - rate)) as f32;
-            assert!(factors.iter().all(|factor| *factor == 0.0 || *factor == kept));
+            let factors = first_factors(&[1.0, 2.0], 0.5, 3, rate);
+            let dropped = factors.iter().filter(|factor| **factor == 0.0).count();
+            assert!((dropped as f64 / 4000.0 - rate).abs() < 0.03, "{rate}: {dropped}");
+            let keep_scale = (1.0 / (1.0 - rate)) as f32;
+            assert!(factors.iter().all(|factor| *factor == 0.0 || *factor == keep_scale));
         }
     }
 
     #[test]
-    fn the_choice_follows_from_the_record_the_parameters_and_the_step() {
-        let one = first(&[1.0, 2.0], 0.5, 3, 0.5);
-        assert_eq!(one, first(&[1.0, 2.0], 0.5, 3, 0.5));
+    fn mask_is_determined_by_record_parameters_and_step() {
+        let one = first_factors(&[1.0, 2.0], 0.5, 3, 0.5);
+        assert_eq!(one, first_factors(&[1.0, 2.0], 0.5, 3, 0.5));
         for other in [
-            first(&[1.0, -2.0], 0.5, 3, 0.5),
-            first(&[1.0, 2.0], 0.25, 3, 0.5),
-            first(&[1.0, 2.0], 0.5, 4, 0.5),
+            first_factors(&[1.0, -2.0], 0.5, 3, 0.5),
+            first_factors(&[1.0, 2.0], 0.25, 3, 0.5),
+            first_factors(&[1.0, 2.0], 0.5, 4, 0.5),
         ] {
             let same = one.iter().zip(&other).filter(|(a, b)| a == b).count();
             assert!((1800..2200).contains(&same), "{same}");

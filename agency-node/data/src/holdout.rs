@@ -41,12 +41,12 @@ fn partitioned_split_keys(
     }
     let mut keys = vec![0; count];
     for part in 0..parts {
-        let mut draw = SplitKeyGenerator::default();
+        let mut generator = SplitKeyGenerator::default();
         for (unit, split_key) in keys.iter_mut().enumerate() {
-            if unit_partitions.get(unit).is_none_or(|own| usize::from(*own) == part) {
+            if unit_partitions.get(unit).is_none_or(|partition| usize::from(*partition) == part) {
                 buffer.clear();
                 content(unit, &mut buffer);
-                *split_key = draw.next_key(&buffer);
+                *split_key = generator.next_key(&buffer);
             }
         }
     }
@@ -116,13 +116,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equal_records_are_shared_out_and_one_more_moves_no_other() {
+    fn duplicates_are_split_and_an_added_record_changes_no_other_key() {
         let keys = |contents: &[u8]| {
-            let mut draw = SplitKeyGenerator::default();
-            contents.iter().map(|content| draw.next_key(&[*content])).collect::<Vec<_>>()
+            let mut generator = SplitKeyGenerator::default();
+            contents.iter().map(|content| generator.next_key(&[*content])).collect::<Vec<_>>()
         };
-        let few = keys(&[7; 10_000]);
-        let held = few.iter().filter(|split_key| is_held_out(**split_key, 0.2)).count();
+        let duplicate_keys = keys(&[7; 10_000]);
+        let held = duplicate_keys.iter().filter(|split_key| is_held_out(**split_key, 0.2)).count();
         assert!((1800..2200).contains(&held), "{held}");
         let mut contents: Vec<u8> = (0..200).map(|i| i % 3).collect();
         let mut before = keys(&contents);
@@ -130,17 +130,17 @@ mod tests {
         let mut after = keys(&contents);
         before.sort_unstable();
         after.sort_unstable();
-        let news =
+        let new_keys =
             after.iter().filter(|split_key| before.binary_search(split_key).is_err()).count();
-        assert_eq!((news, after.len()), (1, before.len() + 1));
+        assert_eq!((new_keys, after.len()), (1, before.len() + 1));
     }
 
     #[test]
-    fn places_do_not_depend_on_the_number_of_parts() {
+    fn split_keys_are_independent_of_partition_count() {
         let content = |unit: usize, out: &mut Vec<u8>| out.extend((unit % 97).to_le_bytes());
         let whole = split_keys(1000, content);
-        let mut draw = SplitKeyGenerator::default();
-        let one_by_one = (0..1000_usize).map(|unit| draw.next_key(&(unit % 97).to_le_bytes()));
+        let mut generator = SplitKeyGenerator::default();
+        let one_by_one = (0..1000_usize).map(|unit| generator.next_key(&(unit % 97).to_le_bytes()));
         assert!(whole.iter().copied().eq(one_by_one));
         for parts in [2, 7, 256] {
             assert_eq!(partitioned_split_keys(parts, 1000, content), whole, "{parts}");
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn the_share_is_about_what_was_asked_for_and_nested() {
+    fn holdout_sets_have_the_requested_size_and_are_nested() {
         let keys: Vec<u32> =
             (0..20_000_u32).map(|i| ContentHash::digest(&i.to_le_bytes())).collect();
         for share in [0.0, 0.1, 0.2, 0.5] {

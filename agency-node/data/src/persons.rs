@@ -59,8 +59,8 @@ impl PersonKey {
         let mut name = [0; KEY_BYTES];
         let [length, rest @ ..] = &mut name;
         match rest.get_mut(..text.len()) {
-            Some(own) => {
-                own.copy_from_slice(text);
+            Some(inline_bytes) => {
+                inline_bytes.copy_from_slice(text);
                 *length = text.len() as u8;
             }
             None => {
@@ -118,21 +118,26 @@ impl Grouping {
 
     /// Builds the groups after the last row.
     pub(crate) fn finish(self) -> Persons {
-        let Self { indices: numbers, record_persons: of_record, counts: mut left, .. } = self;
+        let Self {
+            indices: person_indices,
+            record_persons: person_of_record,
+            counts: mut remaining,
+            ..
+        } = self;
         // Free the largest structure before allocating more.
-        drop(numbers);
-        let mut starts = Vec::with_capacity(left.len() + 1);
+        drop(person_indices);
+        let mut starts = Vec::with_capacity(remaining.len() + 1);
         let mut next = 0;
         starts.push(next);
-        for count in &left {
+        for count in &remaining {
             next += count;
             starts.push(next);
         }
-        let mut rows = vec![0; of_record.count()];
-        for (record, person) in (0..).zip(of_record.values()) {
+        let mut rows = vec![0; person_of_record.count()];
+        for (record, person) in (0..).zip(person_of_record.values()) {
             let person = person as usize;
-            rows[(starts[person + 1] - left[person]) as usize] = record;
-            left[person] -= 1;
+            rows[(starts[person + 1] - remaining[person]) as usize] = record;
+            remaining[person] -= 1;
         }
         Persons { rows, starts }
     }
@@ -185,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_told_apart_whatever_their_length() {
+    fn identifiers_of_any_length_are_distinguished() {
         let long = "a name that is longer than what is kept of it";
         let mut names: Vec<String> = (0..long.len()).map(|end| long[..end].to_owned()).collect();
         names.extend(["a\0".into(), "a\0\0".into(), format!("{long}."), format!("{long},")]);
@@ -200,13 +205,13 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_person_that_a_job_may_allow_fits_a_microbatch() {
+    fn max_records_per_person_fit_in_a_microbatch() {
         let max_records = MAX_RECORDS_PER_PERSON as usize;
         assert!(max_records <= crate::sums::MICROBATCH);
     }
 
     #[test]
-    fn a_text_has_its_first_windows_and_no_other() {
+    fn window_grouping_keeps_only_the_first_windows_of_a_text() {
         let mut texts = WindowGrouping::default();
         for row in 0..300 {
             texts.push(row, row > 1);
@@ -219,7 +224,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_kept_of_a_person_depends_on_no_other(cells in
+        fn a_persons_retained_rows_are_independent_of_other_persons(cells in
             proptest::collection::vec(0u8..5, 0..60), other in 0u8..5) {
             let run = |cells: &[u8]| {
                 let mut grouping = Grouping::new(3);

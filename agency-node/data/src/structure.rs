@@ -82,16 +82,16 @@ mod tests {
     use crate::source::CsvTable;
 
     #[test]
-    fn a_table_is_counted_and_everything_else_is_refused_with_its_line() {
+    fn valid_table_is_counted_and_malformed_table_is_rejected() {
         let check = |text: &[u8]| count_valid_rows(&mut CsvTable::new(text, b',')?, 3);
         assert_eq!(check(b"a,b\n1,\xff\n\n2,\n").unwrap(), 2);
         assert!(matches!(check(b""), Err(DataError::Empty)));
         assert!(matches!(check(b"a,b\n"), Err(DataError::Empty)));
         let ragged = check(b"a,b\n1,2\n1\n");
         assert!(matches!(ragged, Err(DataError::Ragged { line: 3, expected: 2, found: 1 })));
-        let foreign = check(b"a,\xff\n1,2\n").unwrap_err();
-        assert!(matches!(foreign, DataError::Malformed(_)), "{foreign}");
-        assert!(foreign.to_string().contains("name its encoding"), "{foreign}");
+        let encoding_error = check(b"a,\xff\n1,2\n").unwrap_err();
+        assert!(matches!(encoding_error, DataError::Malformed(_)), "{encoding_error}");
+        assert!(encoding_error.to_string().contains("name its encoding"), "{encoding_error}");
         let many = check(b"a\n1\n2\n3\n4\n").unwrap_err();
         assert!(many.to_string().contains("more than 3 rows"), "{many}");
         let counted = |text: &[u8], rows| check_counted(&CsvTable::new(text, b',')?, rows, 0);
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_file_is_named() {
+    fn missing_file_error_includes_the_path() {
         let error = check_structure(Path::new("none.csv")).unwrap_err();
         assert!(error.to_string().starts_with("none.csv: "), "{error}");
     }

@@ -77,7 +77,10 @@ fn three_million_rows_are_streamed() {
     let start = Instant::now();
     let report = Report::from_table(&mut mapped(&path, &mapping), &spec()).unwrap();
     assert_eq!(report.rows, 3_000_000);
-    assert_eq!((report.beyond_cap, report.used + report.skipped.unknown_labels), (0, report.rows));
+    assert_eq!(
+        (report.over_record_limit, report.used + report.skipped.unknown_labels),
+        (0, report.rows)
+    );
     print_progress("every cell counted for the report", start);
     println!("{}", report.display(false));
 
@@ -87,7 +90,7 @@ fn three_million_rows_are_streamed() {
     let mut table = mapped(&path, &third);
     let (data, skipped) =
         Dataset::read_table_tolerant(&mut table, &spec(), &Assets::none()).unwrap();
-    assert!(!skipped.beyond_cap, "{skipped:?}");
+    assert!(!skipped.over_record_limit, "{skipped:?}");
     assert!((900_000..1_048_576).contains(&data.len()), "{}", data.len());
     print_progress(&format!("a third of it loaded for a job, {} records", data.len()), start);
 }

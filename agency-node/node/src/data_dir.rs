@@ -53,7 +53,7 @@ impl DataDir {
         Ok(dir)
     }
 
-    /// A directory for a new node; refuses one that is enrolled.
+    /// Creates the directory of a new node. Refuses a directory that is already enrolled.
     ///
     /// # Errors
     /// If it is in use or cannot be made.
@@ -77,7 +77,7 @@ impl DataDir {
     }
 
     /// The key that signs protocol messages, PKCS#8 in hex.
-    pub fn signing_key(&self) -> PathBuf {
+    pub fn signing_key_file(&self) -> PathBuf {
         self.0.join("signing-key.hex")
     }
 
@@ -103,7 +103,7 @@ impl DataDir {
     /// # Errors
     /// If the file is missing, readable by others or no key.
     pub fn identity(&self) -> anyhow::Result<Identity> {
-        signing_key::load(&self.signing_key())
+        signing_key::load(&self.signing_key_file())
     }
 
     /// Stores a new signing identity.
@@ -111,7 +111,7 @@ impl DataDir {
     /// # Errors
     /// From the file system.
     pub fn save_identity(&self, identity: &Identity) -> anyhow::Result<()> {
-        signing_key::save(&self.signing_key(), identity)
+        signing_key::save(&self.signing_key_file(), identity)
     }
 
     /// Certificates and key of the connection.
@@ -268,17 +268,20 @@ fn dataset_source(
     let version = crate::datasets::version::VersionTracker::for_dataset(row, salt);
     let version = Box::new(move || version.current().map_err(VersionError::Unreadable));
     let declared_records = row.declared_records;
-    (row.name.clone(), DatasetSource { declared_records, load, count, read_analysis, version })
+    (
+        row.name.clone(),
+        DatasetSource { declared_records, load, compute_sums: count, read_analysis, version },
+    )
 }
 
 /// Converts a read error to a dataset problem whose message names the file.
 fn dataset_problem(path: &Path, error: DataError) -> DatasetProblem {
     // An I/O error already names the file.
-    let is_named = matches!(error, DataError::Io { .. });
-    let named = |text| if is_named { text } else { format!("{}: {text}", path.display()) };
+    let includes_path = matches!(error, DataError::Io { .. });
+    let with_path = |text| if includes_path { text } else { format!("{}: {text}", path.display()) };
     match DatasetProblem::from(error) {
-        DatasetProblem::SchemaMismatch(text) => DatasetProblem::SchemaMismatch(named(text)),
-        DatasetProblem::Unreadable(text) => DatasetProblem::Unreadable(named(text)),
+        DatasetProblem::SchemaMismatch(text) => DatasetProblem::SchemaMismatch(with_path(text)),
+        DatasetProblem::Unreadable(text) => DatasetProblem::Unreadable(with_path(text)),
     }
 }
 
@@ -289,18 +292,18 @@ fn query_counter(
 ) -> QueryCounter {
     Box::new(move |spec: &QuerySpec, hidden: &[String], grid: Grid, rng: &mut SecretRng| {
         let records = records.as_ref().map_err(Clone::clone)?;
-        let counted = records.compute_sums_at_source(spec, hidden, grid, rng);
+        let query_sums = records.compute_sums_at_source(spec, hidden, grid, rng);
         formats.check(records);
-        let QueryOutcome { sums: counted, covers_all_rows: is_whole, received } =
-            counted.map_err(|error| dataset_problem(records.path(), error))?;
+        let QueryOutcome { sums: query_sums, covers_all_rows: is_whole, received } =
+            query_sums.map_err(|error| dataset_problem(records.path(), error))?;
         if let Some(rows) = received {
             tracing::debug!(path = %records.path().display(), rows, "from the database for a query");
         }
         if is_whole {
-            watch.record_count(counted.rows);
+            watch.record_count(query_sums.rows);
         }
-        log_unusable(records, &counted);
-        Ok(counted.sums)
+        log_unusable(records, &query_sums);
+        Ok(query_sums.sums)
     })
 }
 
@@ -313,29 +316,29 @@ fn analysis_reader(
         let records = records.as_ref().map_err(Clone::clone)?;
         let read = records.read_analysis(spec, hidden, rng);
         formats.check(records);
-        let (table, counted) = read.map_err(|error| dataset_problem(records.path(), error))?;
-        watch.record_count(counted.rows);
-        log_unusable(records, &counted);
+        let (table, query_sums) = read.map_err(|error| dataset_problem(records.path(), error))?;
+        watch.record_count(query_sums.rows);
+        log_unusable(records, &query_sums);
         Ok(table)
     })
 }
 
 /// Logs the rows and cells that a query or analysis could not use as they are.
-fn log_unusable(records: &Records, counted: &QuerySums) {
-    if counted.skipped_rows > 0 {
+fn log_unusable(records: &Records, query_sums: &QuerySums) {
+    if query_sums.skipped_rows > 0 {
         // The count depends on the records, so it goes only to the local log.
         tracing::warn!(
-            path = %records.path().display(), rows = counted.skipped_rows,
+            path = %records.path().display(), rows = query_sums.skipped_rows,
             "rows that cannot be read, or have no person identifier, are left out of answers"
         );
     }
-    if counted.bad_numbers > 0 {
+    if query_sums.bad_numbers > 0 {
         tracing::warn!(
-            path = %records.path().display(), cells = counted.bad_numbers,
+            path = %records.path().display(), cells = query_sums.bad_numbers,
             "cells that are not numbers count as missing in answers; `agency-node study show` names the columns"
         );
     }
-    for (column, share) in &counted.clamped_columns {
+    for (column, share) in &query_sums.clamped_columns {
         tracing::warn!(
             path = %records.path().display(), column,
             "{share} % of the numbers are outside the query's bounds and are clamped: is the unit right?"
@@ -349,7 +352,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn a_new_directory_is_its_owners_alone() {
+    fn new_directory_has_mode_0700() {
         use std::os::unix::fs::PermissionsExt;
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("a/b");
@@ -359,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn a_registered_file_is_read_whatever_its_cells_hold() {
+    fn malformed_cells_do_not_prevent_reading_a_dataset() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("t.csv");
         std::fs::write(&path, "x,y\n1,0\nNaN,1\n3,maybe\n4\n").unwrap();
@@ -376,20 +379,22 @@ mod tests {
         assert_eq!((source.load)(&spec.data).unwrap().len(), 2);
         (source.version)().unwrap();
         let mut rng = SecretRng::danger_deterministic([1; 32]);
-        let mut ask = |hidden: &[String]| {
+        let mut run_query = |hidden: &[String]| {
             let job = crate::fixtures::questions::job();
             let grid = job.plan().main().release().unwrap().grid().unwrap();
-            let sums = (source.count)(job.spec().query.as_ref().unwrap(), hidden, grid, &mut rng);
+            let sums =
+                (source.compute_sums)(job.spec().query.as_ref().unwrap(), hidden, grid, &mut rng);
             sums.map(|sums| {
                 sums.iter().step_by(3).map(|sum| sum / grid.steps()).collect::<Vec<_>>()
             })
         };
-        // One row of each y that is listed, and one of another; the last has too few cells.
-        assert_eq!(ask(&[]).unwrap(), [1, 1, 1, 0]);
+        // One row for each listed value of y, and one for an unlisted value. The last row has too few cells and is
+        // skipped.
+        assert_eq!(run_query(&[]).unwrap(), [1, 1, 1, 0]);
         assert_eq!(crate::datasets::declared::recorded_counts(dir.path())["d"], 4);
-        assert!(ask(&["X".to_owned()]).unwrap_err().to_string().contains("no column \"x\""));
+        assert!(run_query(&["X".to_owned()]).unwrap_err().to_string().contains("no column \"x\""));
         std::fs::remove_file(&path).unwrap();
-        assert!(ask(&[]).is_err());
+        assert!(run_query(&[]).is_err());
         assert!((source.load)(&spec.data).is_err());
     }
 }

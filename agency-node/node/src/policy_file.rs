@@ -22,15 +22,16 @@ pub fn load(path: &Path) -> Result<Policy, PolicyError> {
 
 /// Parses the result of reading the policy file.
 fn parse_contents(path: &Path, text: io::Result<String>) -> Result<Policy, PolicyError> {
-    let wrong = |problem: String| PolicyError(format!("policy {}: {problem}", path.display()));
+    let policy_error =
+        |problem: String| PolicyError(format!("policy {}: {problem}", path.display()));
     match text {
-        Ok(text) => Policy::parse(&text).map_err(|error| wrong(error.to_string())),
+        Ok(text) => Policy::parse(&text).map_err(|error| policy_error(error.to_string())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(PolicyError(format!(
             "no policy at {}: without one nothing may run; start from `agency-node policy example > {}`",
             path.display(),
             quoted(path)
         ))),
-        Err(error) => Err(wrong(error.to_string())),
+        Err(error) => Err(policy_error(error.to_string())),
     }
 }
 
@@ -75,30 +76,30 @@ mod tests {
     use crate::policy::EXAMPLE;
 
     #[test]
-    fn no_file_means_no_work_and_says_what_to_do() {
+    fn missing_policy_error_gives_the_remedy() {
         let dir = tempfile::tempdir().unwrap();
         let error = load(&dir.path().join("policy.toml")).unwrap_err();
         assert!(error.to_string().contains("policy example"), "{error}");
     }
 
     #[test]
-    fn a_change_is_told_once_and_a_broken_file_is_no_policy() {
+    fn watcher_reports_each_change_or_error_once() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("policy.toml");
         std::fs::write(&path, EXAMPLE).unwrap();
-        let mut saved = PolicyWatcher::new(path.clone());
-        assert!(saved.poll().is_none());
+        let mut watcher = PolicyWatcher::new(path.clone());
+        assert!(watcher.poll().is_none());
         std::fs::write(&path, EXAMPLE.replace("min_survivors = ", "min_survivors = 1")).unwrap();
-        assert!(saved.poll().unwrap().unwrap().min_survivors >= 10);
-        assert!(saved.poll().is_none());
+        assert!(watcher.poll().unwrap().unwrap().min_survivors >= 10);
+        assert!(watcher.poll().is_none());
         std::fs::write(&path, "datasets = ").unwrap();
-        assert!(saved.poll().unwrap().is_err() && saved.poll().is_none());
+        assert!(watcher.poll().unwrap().is_err() && watcher.poll().is_none());
         std::fs::remove_file(&path).unwrap();
-        let gone = saved.poll().unwrap().unwrap_err().to_string();
+        let gone = watcher.poll().unwrap().unwrap_err().to_string();
         assert!(gone.contains("policy.toml") && gone.contains("policy example"), "{gone}");
-        assert!(saved.poll().is_none());
+        assert!(watcher.poll().is_none());
         // Restoring the old policy makes it effective again.
         std::fs::write(&path, EXAMPLE).unwrap();
-        assert!(saved.poll().unwrap().is_ok());
+        assert!(watcher.poll().unwrap().is_ok());
     }
 }

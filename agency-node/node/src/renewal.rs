@@ -41,7 +41,12 @@ impl CertificateRenewal {
         used: &NodeCredentials,
     ) -> Option<Self> {
         let used = used.certificate().map(|c| c.serial).unwrap_or_default();
-        let check = RenewalCheck { channel, dir: dir.clone(), config: config.clone(), used };
+        let check = RenewalCheck {
+            channel,
+            dir: dir.clone(),
+            config: config.clone(),
+            connection_serial: used,
+        };
         // Check before the session opens, so that a node whose sessions are refused still renews its certificate.
         let mut backoff = check.backoff();
         let NextAction::Wait(wait) = check.check_once(&mut backoff).await else { return None };
@@ -62,16 +67,16 @@ impl Drop for CertificateRenewal {
     }
 }
 
-/// Key, chain and authorities as they are now.
+/// Loads the current private key, certificate chain and CA certificates.
 ///
 /// # Errors
 /// If a file is missing, readable by others or malformed.
-pub fn load(dir: &Path, own: Option<&OwnTls>) -> anyhow::Result<NodeCredentials> {
-    let Some(own) = own else { return Ok(NodeCredentials::load(dir)?) };
+pub fn load(dir: &Path, own_tls: Option<&OwnTls>) -> anyhow::Result<NodeCredentials> {
+    let Some(own_tls) = own_tls else { return Ok(NodeCredentials::load(dir)?) };
     Ok(NodeCredentials {
         ca_pem: tributary_files::read_text(&dir.join(CA_FILE))?,
-        chain_pem: tributary_files::read_text(&dir.join(&own.certificate))?,
-        key_pem: tributary_files::read_secret(&dir.join(&own.key))?,
+        chain_pem: tributary_files::read_text(&dir.join(&own_tls.certificate))?,
+        key_pem: tributary_files::read_secret(&dir.join(&own_tls.key))?,
     })
 }
 
@@ -82,7 +87,7 @@ struct RenewalCheck {
     dir: DataDir,
     config: Config,
     /// Serial number of the connection's certificate.
-    used: String,
+    connection_serial: String,
 }
 
 impl RenewalCheck {
@@ -111,7 +116,7 @@ impl RenewalCheck {
         // Use a separate task, so that an issued certificate is stored even if the session ends.
         let check = self.clone();
         let outcome = tokio::spawn(async move {
-            renew_if_due(&check.channel, &check.dir, &check.config, &check.used).await
+            renew_if_due(&check.channel, &check.dir, &check.config, &check.connection_serial).await
         });
         match outcome.await.map_err(anyhow::Error::from).and_then(|outcome| outcome) {
             Ok(NextAction::Wait(wait)) => {
@@ -150,9 +155,9 @@ async fn renew_if_due(
         return Ok(NextAction::Reconnect);
     }
     let refreshed = refresh(channel.clone(), &credentials).await?;
-    let own = config.tls.is_some();
+    let own_tls = config.tls.is_some();
     let due = credentials.renewal_due()?;
-    if !own && (refreshed.renew_now || SystemTime::now() >= due) {
+    if !own_tls && (refreshed.renew_now || SystemTime::now() >= due) {
         let fresh = renew(channel.clone(), &credentials, &ClientOptions::default()).await?;
         fresh.save(dir.path()).context("storing the fresh certificate")?;
         let (serial, until) = (fresh.certificate()?.serial, certificate::utc(fresh.not_after()?));
@@ -168,7 +173,7 @@ async fn renew_if_due(
     }
     // A certificate from the agency's own authority is polled for, not renewed.
     let left = due.duration_since(SystemTime::now()).unwrap_or_default();
-    Ok(NextAction::Wait(if own { Duration::MAX } else { left.max(Duration::from_secs(1)) }))
+    Ok(NextAction::Wait(if own_tls { Duration::MAX } else { left.max(Duration::from_secs(1)) }))
 }
 
 /// Logs a failed renewal, as an error if the certificate expires soon.
@@ -213,11 +218,11 @@ mod tests {
 
     /// A kill at any step of storing a fresh certificate leaves a pair that TLS can use.
     #[test]
-    fn a_kill_between_two_files_leaves_a_usable_pair() {
+    fn interrupted_save_leaves_a_matching_key_and_certificate() {
         let root = tempfile::tempdir().unwrap();
         let dir = root.path();
         let (old, new) = (credentials(), credentials());
-        let usable = |expected: &NodeCredentials| {
+        let assert_loads = |expected: &NodeCredentials| {
             let loaded = load(dir, None).unwrap();
             loaded.check(&TrustDomain::default()).unwrap();
             assert_eq!(loaded.chain_pem, expected.chain_pem);
@@ -228,18 +233,18 @@ mod tests {
         };
         for renamed in 0..=3 {
             old.save(dir).unwrap();
-            usable(&old);
+            assert_loads(&old);
             secret("key.pem.new", &new.key_pem);
-            usable(&old);
+            assert_loads(&old);
             write("chain.pem.new", &new.chain_pem);
             write("ca.pem.new", &new.ca_pem);
-            usable(&old);
+            assert_loads(&old);
             // From here on the change is final, however many files are in place.
             write("credentials.commit", "");
             for name in ["key.pem", "chain.pem", "ca.pem"].iter().take(renamed) {
                 std::fs::rename(dir.join(format!("{name}.new")), dir.join(name)).unwrap();
             }
-            usable(&new);
+            assert_loads(&new);
         }
         // The control: a pair that does not belong together is noticed.
         let entries = [
@@ -252,21 +257,22 @@ mod tests {
     }
 
     #[test]
-    fn certificates_of_one_s_own_authority_are_read_from_where_they_lie() {
+    fn agency_issued_certificate_is_read_from_the_configured_path() {
         let root = tempfile::tempdir().unwrap();
-        let theirs = credentials();
+        let agency_issued = credentials();
         let elsewhere = root.path().join("pki");
         std::fs::create_dir(&elsewhere).unwrap();
-        std::fs::write(elsewhere.join("node.pem"), &theirs.chain_pem).unwrap();
-        tributary_files::save(&elsewhere.join("node.key"), theirs.key_pem.as_bytes(), true)
+        std::fs::write(elsewhere.join("node.pem"), &agency_issued.chain_pem).unwrap();
+        tributary_files::save(&elsewhere.join("node.key"), agency_issued.key_pem.as_bytes(), true)
             .unwrap();
         let dir = root.path().join("data");
         std::fs::create_dir(&dir).unwrap();
-        std::fs::write(dir.join(CA_FILE), &theirs.ca_pem).unwrap();
-        let own = OwnTls { certificate: "../pki/node.pem".into(), key: elsewhere.join("node.key") };
-        let loaded = load(&dir, Some(&own)).unwrap();
-        assert_eq!(loaded.chain_pem, theirs.chain_pem);
+        std::fs::write(dir.join(CA_FILE), &agency_issued.ca_pem).unwrap();
+        let own_tls =
+            OwnTls { certificate: "../pki/node.pem".into(), key: elsewhere.join("node.key") };
+        let loaded = load(&dir, Some(&own_tls)).unwrap();
+        assert_eq!(loaded.chain_pem, agency_issued.chain_pem);
         std::fs::remove_file(elsewhere.join("node.key")).unwrap();
-        assert!(load(&dir, Some(&own)).unwrap_err().to_string().contains("node.key"));
+        assert!(load(&dir, Some(&own_tls)).unwrap_err().to_string().contains("node.key"));
     }
 }

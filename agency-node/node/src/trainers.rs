@@ -111,9 +111,9 @@ impl Trainers {
         let assets = self.assets_for(model, data)?;
         if self.machine().uses_transformers((model, data), Some(allowed)) {
             let opened = self.open_transformers((model, data), &assets, allowed);
-            let (trainer, running) = opened.map_err(MakeTrainerError::Factory)?;
-            record_device(&self.data_dir, model.policy_name(), &running);
-            tracing::info!("{TRANSFORMERS_PROGRAM} trains this job {}", describe_runtime(&running));
+            let (trainer, status) = opened.map_err(MakeTrainerError::Factory)?;
+            record_device(&self.data_dir, model.policy_name(), &status);
+            tracing::info!("{TRANSFORMERS_PROGRAM} trains this job {}", describe_runtime(&status));
             return Ok(Box::new(trainer));
         }
         let process = Arc::new(Process::new(self.program.clone()));
@@ -126,9 +126,9 @@ impl Trainers {
         })
         .map_err(MakeTrainerError::Factory)?;
         if uses_program.get() {
-            let running = process.ensure_running().map_err(MakeTrainerError::Factory)?;
-            record_device(&self.data_dir, model.policy_name(), &running);
-            tracing::info!("{PROGRAM} trains this job {}", describe_runtime(&running));
+            let status = process.ensure_running().map_err(MakeTrainerError::Factory)?;
+            record_device(&self.data_dir, model.policy_name(), &status);
+            tracing::info!("{PROGRAM} trains this job {}", describe_runtime(&status));
         }
         Ok(trainer)
     }
@@ -137,8 +137,8 @@ impl Trainers {
     /// trains what it can on the CPU.
     pub(crate) fn compute(&self) -> Compute {
         let compute = self.program.compute;
-        let is_alone = compute.device == Device::Auto && !self.program.is_installed();
-        Compute { device: if is_alone { Device::Cpu } else { compute.device }, ..compute }
+        let falls_back_to_cpu = compute.device == Device::Auto && !self.program.is_installed();
+        Compute { device: if falls_back_to_cpu { Device::Cpu } else { compute.device }, ..compute }
     }
 
     /// Returns whether the node must refuse to start if its trainer program does not work. An operator who requests a
@@ -168,33 +168,34 @@ impl Trainers {
 
     fn describe(&self, policy: &Policy, starts_python: bool) -> Result<String, String> {
         let Compute { threads, device, .. } = self.compute();
-        let itself = format!("{threads} thread{}", if threads.get() == 1 { "" } else { "s" });
+        let thread_summary =
+            format!("{threads} thread{}", if threads.get() == 1 { "" } else { "s" });
         let mut families = trainers::libtorch_families(self.kind, device);
         families.retain(|family| policy.model_families.iter().any(|allowed| allowed == family));
         // The record of an earlier start may be outdated.
         let _ = std::fs::remove_file(self.data_dir.join(TRAINER_INFO_FILE));
-        let mut used = vec![itself];
+        let mut used = vec![thread_summary];
         let types = policy.allowed_model_types();
         if !types.is_empty() && self.kind != TrainerKind::Reference {
-            let place = if starts_python {
-                let running = Process::new(self.transformers()).ensure_running()?;
-                record_device(&self.data_dir, "transformers", &running);
-                describe_runtime(&running)
+            let runtime_text = if starts_python {
+                let status = Process::new(self.transformers()).ensure_running()?;
+                record_device(&self.data_dir, "transformers", &status);
+                describe_runtime(&status)
             } else {
                 let path = transformers_program(self.transformers_program.as_deref())?;
                 path.display().to_string()
             };
-            used.push(format!("the transformers trainer {place}: {}", types.join(", ")));
+            used.push(format!("the transformers trainer {runtime_text}: {}", types.join(", ")));
             // A node that has only this trainer needs no other for the models that it allows.
             if !self.program.is_installed() {
                 families.retain(|family| !["pretrained", "cnn", "encoder"].contains(family));
             }
         }
         if !families.is_empty() {
-            let running = Process::new(self.program.clone()).ensure_running()?;
+            let status = Process::new(self.program.clone()).ensure_running()?;
             let families = families.join(", ");
-            record_device(&self.data_dir, &families, &running);
-            used.push(format!("larger models {}: {families}", describe_runtime(&running)));
+            record_device(&self.data_dir, &families, &status);
+            used.push(format!("larger models {}: {families}", describe_runtime(&status)));
         }
         Ok(used.join("; "))
     }
@@ -224,10 +225,10 @@ pub(crate) fn describe_runtime(TrainerStatus { device, sandbox, .. }: &TrainerSt
 }
 
 /// Records the device of these model families, for display only. Other families on the same device are kept.
-fn record_device(data_dir: &Path, families: &str, running: &TrainerStatus) {
-    let place = format!("{}: ", describe_runtime(running));
-    let known =
-        recorded_device(data_dir).and_then(|known| Some(known.strip_prefix(&place)?.to_owned()));
+fn record_device(data_dir: &Path, families: &str, status: &TrainerStatus) {
+    let runtime_text = format!("{}: ", describe_runtime(status));
+    let known = recorded_device(data_dir)
+        .and_then(|known| Some(known.strip_prefix(&runtime_text)?.to_owned()));
     let families = match known {
         Some(known) if known.split(", ").any(|family| family == families) => return,
         Some(known) => format!("{known}, {families}"),
@@ -236,7 +237,7 @@ fn record_device(data_dir: &Path, families: &str, running: &TrainerStatus) {
     // Another user's file can be removed where it cannot be written.
     let file = data_dir.join(TRAINER_INFO_FILE);
     let _ = std::fs::remove_file(&file);
-    let _ = std::fs::write(file, place + &families);
+    let _ = std::fs::write(file, runtime_text + &families);
 }
 
 /// Returns the trainer program's last recorded device, if it has ever run.
@@ -269,23 +270,23 @@ mod tests {
     }
 
     #[test]
-    fn models_that_take_long_to_load_have_a_thread_of_their_own() {
+    fn slow_models_load_on_a_separate_thread() {
         let folder = tempfile::tempdir().unwrap();
         let factory = trainers(TrainerKind::Auto, Device::Cpu, folder.path()).factory();
         let data = &tributary_job::JobSpec::from_toml(crate::fixtures::JOB).unwrap().data;
-        let made = |model: &str| {
+        let open_trainer = |model: &str| {
             factory(&serde_json::from_str(model).unwrap(), data, &crate::fixtures::policy())
         };
-        let small = made(r#"{"family": "mlp", "hidden": [3]}"#);
+        let small = open_trainer(r#"{"family": "mlp", "hidden": [3]}"#);
         assert!(matches!(small, TrainerHandle::Ready(Ok(_))));
-        let own = made(r#"{"family": "graph", "inputs": [], "steps": [], "tensors": []}"#);
+        let own = open_trainer(r#"{"family": "graph", "inputs": [], "steps": [], "tensors": []}"#);
         let TrainerHandle::Loading(thread) = own else { panic!("nothing waits for its program") };
         let problem = thread.join().unwrap().err().unwrap().to_string();
         assert!(problem.contains("/no/such/program"), "{problem}");
     }
 
     #[test]
-    fn a_start_asks_the_program_about_images_where_a_cuda_device_computes_them() {
+    fn image_models_probe_the_trainer_program_only_with_cuda() {
         let folder = tempfile::tempdir().unwrap();
         let used = |kind, device, family: &str| {
             let model_families = vec!["mlp".to_owned(), family.to_owned()];
@@ -305,11 +306,11 @@ mod tests {
     }
 
     #[test]
-    fn without_the_program_this_one_trains_what_it_can() {
+    fn missing_trainer_program_falls_back_to_the_cpu() {
         let folder = tempfile::tempdir().unwrap();
         let program = folder.path().join("program");
-        for (is_there, device) in [(false, Device::Cpu), (true, Device::Auto)] {
-            if is_there {
+        for (is_installed, device) in [(false, Device::Cpu), (true, Device::Auto)] {
+            if is_installed {
                 std::fs::write(&program, "").unwrap();
             }
             let with = |device| {
@@ -319,18 +320,18 @@ mod tests {
             };
             assert_eq!(with(Device::Auto).compute().device, device);
             assert_eq!(with(Device::Cuda).compute().device, Device::Cuda);
-            assert_eq!(with(Device::Cuda).required_at_start(), is_there);
+            assert_eq!(with(Device::Cuda).required_at_start(), is_installed);
             assert!(!with(Device::Auto).required_at_start());
         }
     }
 
     #[test]
-    fn families_that_one_device_computes_are_noted_together() {
+    fn families_on_the_same_device_are_recorded_together() {
         let folder = tempfile::tempdir().unwrap();
         let noted_after = |families: &str, device: &str| {
-            let running =
+            let status =
                 TrainerStatus { device: device.into(), sandbox: "no network".into(), gpus: 0 };
-            record_device(folder.path(), families, &running);
+            record_device(folder.path(), families, &status);
             recorded_device(folder.path()).unwrap()
         };
         let cuda = "CUDA device 0";

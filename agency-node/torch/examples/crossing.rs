@@ -29,14 +29,14 @@ fn main() -> Result<(), TrainerError> {
         assets: None,
         timeout: Duration::from_secs(600),
     }));
-    let mut inside = ImageTrainer::new(&model, 784, 10)?;
+    let mut in_process = ImageTrainer::new(&model, 784, 10)?;
     let model = ModelSpec::Cnn(model);
     let mut program = RemoteTrainer::open(process, &model, 784, 10)?;
-    let inside = seconds(&mut inside, &model, 784, 10)?;
+    let in_process = seconds(&mut in_process, &model, 784, 10)?;
     let program = seconds(&mut program, &model, 784, 10)?;
     println!(
-        "{{\"model\":\"{model:?}\",\"rows\":{ROWS},\"inside_s\":{inside:.5},\"program_s\":{program:.5},\"ratio\":{:.3}}}",
-        program / inside
+        "{{\"model\":\"{model:?}\",\"rows\":{ROWS},\"inside_s\":{in_process:.5},\"program_s\":{program:.5},\"ratio\":{:.3}}}",
+        program / in_process
     );
     Ok(())
 }

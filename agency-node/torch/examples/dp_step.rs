@@ -35,12 +35,13 @@ fn measure_all() -> Result<(), Failure> {
     let microbatch = arguments.next().and_then(|n| n.parse().ok());
     tch::manual_seed(1);
     let wanted = |name: &str| only.as_deref().is_none_or(|only| only == name);
-    let whole = |below: i64, count: usize| {
+    let random_integers = |below: i64, count: usize| {
         Vec::<i64>::try_from(Tensor::randint(below, [count as i64], (Kind::Int64, Device::Cpu)))
     };
     let rows = || Inputs::new(vec![false; BATCH]);
     let pixels = Tensor::randn([BATCH as i64 * 784], (Kind::Float, Device::Cpu));
-    let images = rows().with_floats(pixels.try_into()?, 784).with_labels(whole(10, BATCH)?);
+    let images =
+        rows().with_floats(pixels.try_into()?, 784).with_labels(random_integers(10, BATCH)?);
     if wanted("cnn") {
         let mut parameters = Parameters::new(Kind::Float, 1);
         let network = models::cnn(&mut parameters)?;
@@ -54,8 +55,9 @@ fn measure_all() -> Result<(), Failure> {
     if wanted("embedding") {
         let mut parameters = Parameters::new(Kind::Float, 1);
         let network = models::embedding_classifier(&mut parameters, 10_000, 128, 512, 10)?;
-        let inputs =
-            rows().with_integers(whole(10_000, BATCH * 32)?, 32, 0).with_labels(whole(10, BATCH)?);
+        let inputs = rows()
+            .with_integers(random_integers(10_000, BATCH * 32)?, 32, 0)
+            .with_labels(random_integers(10, BATCH)?);
         measure("embedding", &network, &parameters, &inputs, microbatch.unwrap_or(64), repeats)?;
     }
     Ok(())

@@ -29,7 +29,8 @@ fn main() -> Result<(), Failure> {
 fn measure() -> Result<(), Failure> {
     let mut arguments = std::env::args().skip(1);
     let folder = PathBuf::from(arguments.next().ok_or("which folder has the base?")?);
-    let mut number = |usual: usize| arguments.next().and_then(|n| n.parse().ok()).unwrap_or(usual);
+    let mut number =
+        |default: usize| arguments.next().and_then(|n| n.parse().ok()).unwrap_or(default);
     let (records, tokens, repeats) = (number(8), number(128), number(5));
     let config = std::fs::read(folder.join("config.json"))?;
     let network = DecoderNetwork::from_config(&serde_json::from_slice(&config)?)?;
@@ -56,11 +57,12 @@ fn measure() -> Result<(), Failure> {
     let rows = Rows::new(&values, width)?;
     // Each text is one privacy unit, as at a node.
     let lengths = vec![1; records];
-    let (hidden, batch) = (Batch::with_units(rows, &labels, &lengths)?, Batch::new(rows, &labels)?);
+    let (unit_batch, batch) =
+        (Batch::with_units(rows, &labels, &lengths)?, Batch::new(rows, &labels)?);
     let mut times = [Vec::new(), Vec::new()];
     for _ in 0..repeats {
         let start = Instant::now();
-        trainer.clipped_gradient_sum(&parameters, &hidden, 1.0)?;
+        trainer.clipped_gradient_sum(&parameters, &unit_batch, 1.0)?;
         times[0].push(start.elapsed().as_secs_f64());
         let start = Instant::now();
         trainer.gradient_sum(&parameters, &batch)?;

@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_expects_a_device_is_told_what_is_missing() {
+    fn unavailable_cuda_error_names_the_missing_component() {
         assert!(no_cuda_reason(false, false).contains("PrivateDevices"));
         assert!(no_cuda_reason(true, false).contains("LIBTORCH"));
         assert!(no_cuda_reason(true, true).contains("CUDA_VISIBLE_DEVICES"));

@@ -11,7 +11,7 @@ use tch::Tensor;
 use tributary_data::language::masking::fingerprint;
 use tributary_training::cache::{CacheStatus, RecordCache};
 
-use crate::private::PrivateError;
+use crate::private::PerSampleError;
 
 type Store = RecordCache<[u8; 32], Vec<Tensor>>;
 
@@ -52,8 +52,8 @@ impl FrozenCache {
     pub(crate) fn fetch_or_compute(
         &self,
         record: &[f32],
-        make: impl FnOnce() -> Result<Vec<Tensor>, PrivateError>,
-    ) -> Result<Vec<Tensor>, PrivateError> {
+        make: impl FnOnce() -> Result<Vec<Tensor>, PerSampleError>,
+    ) -> Result<Vec<Tensor>, PerSampleError> {
         let copy = |values: &Vec<Tensor>| values.iter().map(Tensor::shallow_clone).collect();
         let key = fingerprint(record);
         if let Some(values) = self.store.get(&key, copy) {
@@ -70,7 +70,7 @@ impl FrozenCache {
 }
 
 /// Copies a tensor, because a view would keep its whole parent alive.
-fn deep_copy(value: &Tensor) -> Result<Tensor, PrivateError> {
+fn deep_copy(value: &Tensor) -> Result<Tensor, PerSampleError> {
     let mut copy = Tensor::f_zeros(value.size(), (value.kind(), value.device()))?;
     copy.f_copy_(value)?;
     Ok(copy)

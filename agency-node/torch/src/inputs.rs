@@ -135,16 +135,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_are_cut_out_and_filled_up() {
+    fn row_ranges_are_sliced_and_padded() {
         let inputs = Inputs::new(vec![false, true, false])
             .with_integers(vec![1, 2, 3, 4, 5, 6], 2, -1)
             .with_floats(vec![0.5, 1.5, 2.5], 1)
             .with_labels(vec![0, 1, 2]);
         let tensors = inputs.tensors(1, 3, 3, Device::Cpu).unwrap();
-        let whole = |tensor: &Tensor| Vec::<i64>::try_from(tensor.flatten(0, -1)).unwrap();
-        assert_eq!((tensors[0].size(), whole(&tensors[0])), (vec![3, 2], vec![3, 4, 5, 6, -1, -1]));
+        let integers = |tensor: &Tensor| Vec::<i64>::try_from(tensor.flatten(0, -1)).unwrap();
+        assert_eq!(
+            (tensors[0].size(), integers(&tensors[0])),
+            (vec![3, 2], vec![3, 4, 5, 6, -1, -1])
+        );
         assert_eq!(Vec::<f32>::try_from(tensors[1].flatten(0, -1)).unwrap(), [1.5, 2.5, 0.0]);
-        assert_eq!((tensors[2].size(), whole(&tensors[2])), (vec![3], vec![1, 2, IGNORED]));
+        assert_eq!((tensors[2].size(), integers(&tensors[2])), (vec![3], vec![1, 2, IGNORED]));
         assert!(inputs.any_bad() && inputs.is_bad(1) && !inputs.is_bad(2) && inputs.is_bad(3));
         assert_eq!((inputs.len(), inputs.units()), (3, None));
     }

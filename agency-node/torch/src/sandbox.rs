@@ -38,8 +38,8 @@ pub fn lock_files(assets: Option<&Path>, gpu: Option<&Confinement>) -> Result<Fi
         let libraries = gpu.readable.iter().cloned().chain(torch);
         let libraries: Vec<_> = libraries.filter_map(|path| path.canonicalize().ok()).collect();
         // The node's keys are in the parent directory of its base models.
-        let beside = assets.and_then(Path::parent).and_then(|folder| folder.canonicalize().ok());
-        if let Some(folder) = libraries.iter().find(|f| beside.iter().any(|b| b.starts_with(f))) {
+        let data_dir = assets.and_then(Path::parent).and_then(|folder| folder.canonicalize().ok());
+        if let Some(folder) = libraries.iter().find(|f| data_dir.iter().any(|b| b.starts_with(f))) {
             return Err(format!(
                 "the data directory is in {}, which a trainer on a GPU must read: move it elsewhere",
                 folder.display()
@@ -137,9 +137,9 @@ mod tests {
             std::fs::write(file, "x").unwrap();
         }
         std::os::unix::fs::symlink(dir.path().join("linked"), assets.join("link")).unwrap();
-        let tried = std::thread::spawn(move || {
+        let sandboxed_thread = std::thread::spawn(move || {
             let lock = lock_files(Some(&assets), None).unwrap();
-            let says = filter_calls_with(&lock, seccompiler::apply_filter).unwrap();
+            let description = filter_calls_with(&lock, seccompiler::apply_filter).unwrap();
             let read = |path: &Path| std::fs::read(path).map(|_| ()).map_err(|e| e.kind());
             let inside = [read(&assets.join("base")), read(&assets.join("link"))];
             let denied = [
@@ -151,12 +151,12 @@ mod tests {
                 Command::new("true").status().map(drop).map_err(|e| e.kind()),
                 std::thread::spawn(move || read(&outside)).join().unwrap(),
             ];
-            (says, inside, denied)
+            (description, inside, denied)
         });
-        let (says, inside, denied) = tried.join().unwrap();
+        let (description, inside, denied) = sandboxed_thread.join().unwrap();
         assert_eq!(inside, [Ok(()); 2]);
-        assert!(says.contains("no network"), "{says}");
-        if says.contains("no files") {
+        assert!(description.contains("no network"), "{description}");
+        if description.contains("no files") {
             assert_eq!(denied, [Err(PermissionDenied); 6]);
         } else {
             println!("skipped: this kernel has no Landlock");
@@ -174,7 +174,7 @@ mod tests {
         let mut gpu = Confinement::new(true);
         gpu.devices.push(device.clone());
         let exposed = Confinement { readable: vec![dir.path().to_owned()], ..gpu.clone() };
-        let tried = std::thread::spawn(move || {
+        let sandboxed_thread = std::thread::spawn(move || {
             assert!(lock_files(Some(&assets), Some(&exposed)).unwrap_err().contains("move it"));
             let lock = lock_files(Some(&assets), Some(&gpu)).unwrap();
             std::fs::write(&device, "y").unwrap();
@@ -182,7 +182,7 @@ mod tests {
             std::fs::write("/proc/thread-self/comm", "named").unwrap();
             (lock.is_enforced, std::fs::read(&key).map_err(|e| e.kind()))
         });
-        match tried.join().unwrap() {
+        match sandboxed_thread.join().unwrap() {
             (true, key) => assert_eq!(key, Err(PermissionDenied)),
             (false, _) => println!("skipped: this kernel has no Landlock"),
         }

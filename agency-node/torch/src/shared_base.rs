@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 
 use tch::Tensor;
 
-use crate::private::{Parameters, PrivateError};
+use crate::private::{Parameters, PerSampleError};
 
 /// Returns the tensors cached under `name`, and calls `read` on first use.
 ///
@@ -13,8 +13,8 @@ use crate::private::{Parameters, PrivateError};
 /// As `read`.
 pub(crate) fn tensors(
     name: String,
-    read: impl FnOnce() -> Result<Vec<Tensor>, PrivateError>,
-) -> Result<Vec<Tensor>, PrivateError> {
+    read: impl FnOnce() -> Result<Vec<Tensor>, PerSampleError>,
+) -> Result<Vec<Tensor>, PerSampleError> {
     static LOADED: Mutex<BTreeMap<String, Vec<Tensor>>> = Mutex::new(BTreeMap::new());
     let mut loaded = LOADED.lock().unwrap_or_else(PoisonError::into_inner);
     let copy = |tensors: &[Tensor]| tensors.iter().map(Tensor::shallow_clone).collect();
@@ -33,11 +33,11 @@ pub(crate) fn tensors(
 pub(crate) fn load(
     hash: &str,
     parameters: &mut Parameters,
-    load: impl FnOnce(&mut Parameters) -> Result<(), PrivateError>,
-) -> Result<(), PrivateError> {
+    load: impl FnOnce(&mut Parameters) -> Result<(), PerSampleError>,
+) -> Result<(), PerSampleError> {
     let shape: Vec<_> = parameters.all().map(|(_, name, value)| (name, value.size())).collect();
-    let place = (parameters.device(), parameters.products());
-    let name = format!("{hash} {shape:?} {place:?}");
+    let device_and_precision = (parameters.device(), parameters.products());
+    let name = format!("{hash} {shape:?} {device_and_precision:?}");
     let tensors = tensors(name, || {
         load(parameters)?;
         Ok(parameters.all().map(|(_, _, value)| value.shallow_clone()).collect())

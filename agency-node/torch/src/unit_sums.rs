@@ -18,7 +18,9 @@ use crate::inputs::Inputs;
 use crate::private::kernels::add_row;
 use crate::private::nn::SIMD_BLOCK;
 use crate::private::step::{clipped_sum, read_gradient};
-use crate::private::{Network, Parameters, PrivateError, Tape, plain_gradient, probe_independence};
+use crate::private::{
+    Network, Parameters, PerSampleError, Tape, plain_gradient, probe_independence,
+};
 use crate::workers::{fold, sum_vectors};
 
 /// A network with its parameters.
@@ -74,7 +76,7 @@ impl<N: Network> TrainerCore<N> {
     /// Runs `forward` as a forward pass without gradients, and gives it the device for its tensors.
     pub(crate) fn infer<T>(
         &self,
-        forward: impl FnOnce(&N, &mut Tape<'_>, Device) -> Result<T, PrivateError>,
+        forward: impl FnOnce(&N, &mut Tape<'_>, Device) -> Result<T, PerSampleError>,
     ) -> Result<T, TrainerError> {
         let parameters = &self.parameters;
         let pass = || forward(&self.network, &mut Tape::plain(parameters), parameters.device());
@@ -86,7 +88,7 @@ impl<N: Network> TrainerCore<N> {
     pub(crate) fn infer_rows<T: Send>(
         &self,
         inputs: &Inputs,
-        forward: impl Fn(&N, &mut Tape<'_>, &[Tensor]) -> Result<T, PrivateError> + Sync,
+        forward: impl Fn(&N, &mut Tape<'_>, &[Tensor]) -> Result<T, PerSampleError> + Sync,
     ) -> Result<Vec<T>, TrainerError> {
         self.infer_groups(inputs, 1, forward)
     }
@@ -96,7 +98,7 @@ impl<N: Network> TrainerCore<N> {
         &self,
         inputs: &Inputs,
         size: usize,
-        forward: impl Fn(&N, &mut Tape<'_>, &[Tensor]) -> Result<T, PrivateError> + Sync,
+        forward: impl Fn(&N, &mut Tape<'_>, &[Tensor]) -> Result<T, PerSampleError> + Sync,
     ) -> Result<Vec<T>, TrainerError> {
         let (network, start) = (&self.network, || (self.parameters.shared(), Vec::new()));
         let parts = fold(0, inputs.len().div_ceil(size), start, |(parameters, out), group| {
@@ -104,7 +106,7 @@ impl<N: Network> TrainerCore<N> {
             let tensors = inputs.tensors(row, end, end - row, parameters.device())?;
             let value = no_grad(|| forward(network, &mut Tape::plain(parameters), &tensors))?;
             out.push((row, value));
-            Ok::<_, PrivateError>(())
+            Ok::<_, PerSampleError>(())
         });
         let parts = parts.map_err(crate::backend_error)?.into_iter();
         let mut all: Vec<_> = parts.flat_map(|(_, values)| values).collect();

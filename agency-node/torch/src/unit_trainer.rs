@@ -158,7 +158,7 @@ impl<F: Family> Trainer for UnitTrainer<F> {
         self.core.gradient_sum(&self.family.inputs(batch, parameters))
     }
 
-    fn descend(
+    fn try_local_sgd(
         &mut self,
         parameters: &mut [f32],
         learning_rate: f32,

@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_number_is_worked_on_once_and_in_order() {
+    fn each_index_is_processed_once_and_in_order() {
         for threads in [1, 2, 3, 8] {
             let push = |state: &mut Vec<usize>, number| {
                 state.push(number);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn the_guide_says_what_a_further_thread_takes() {
+    fn guide_states_the_memory_per_extra_thread() {
         let guide = include_str!("../../../docs/agency-it.md");
         let guide = guide.split_whitespace().collect::<Vec<_>>().join(" ");
         let words = format!(
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn totals_are_sums() {
+    fn sum_vectors_adds_elementwise() {
         let parts = |count: usize| (0..count).map(|i| vec![1.0, 2.0, i as f64]).collect::<Vec<_>>();
         assert_eq!(sum_vectors(parts(1)), [1.0, 2.0, 0.0]);
         assert_eq!(sum_vectors(parts(4)), [4.0, 8.0, 6.0]);

@@ -46,9 +46,9 @@ fn run_comparison(python: &Path, kind: &str, folder: &Path, case: &Value) -> Val
     let output = Command::new(python).arg(script).arg(kind).arg(folder).output().unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{kind}: {errors}");
-    let told: Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert!(told["largest_difference"].as_f64().unwrap() < 1e-4, "{kind}: {told}");
-    told
+    let comparison: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert!(comparison["largest_difference"].as_f64().unwrap() < 1e-4, "{kind}: {comparison}");
+    comparison
 }
 
 fn data(context: u32, masked: bool) -> DataSpec {
@@ -69,8 +69,9 @@ fn data(context: u32, masked: bool) -> DataSpec {
 /// Writes a model with parameters away from the initial values, norms included; returns them.
 fn release(folder: &Path, model: ModelSpec, data: &DataSpec) -> Vec<f32> {
     let layout = model.family().layout(data.input_width(), data.output_width());
-    let moved = |(i, v): (usize, &f32)| v * 1.5 + 0.05 * (i as f32).sin();
-    let parameters: Vec<f32> = layout.initial_parameters(3).iter().enumerate().map(moved).collect();
+    let perturb = |(i, v): (usize, &f32)| v * 1.5 + 0.05 * (i as f32).sin();
+    let parameters: Vec<f32> =
+        layout.initial_parameters(3).iter().enumerate().map(perturb).collect();
     let path = folder.join("model.safetensors");
     let description = ModelDescription {
         personal: Vec::new(),
@@ -86,7 +87,7 @@ fn release(folder: &Path, model: ModelSpec, data: &DataSpec) -> Vec<f32> {
 }
 
 #[test]
-fn a_released_decoder_says_the_same_in_transformers() {
+fn released_decoder_logits_match_transformers() {
     let Some(python) = python() else { return };
     for norm in [NormKind::Rms, NormKind::Layer] {
         let model = Decoder {
@@ -112,8 +113,8 @@ fn a_released_decoder_says_the_same_in_transformers() {
             .map(|row| row[..inputs - 1].iter().map(|v| *v as u32).collect())
             .collect();
         let case = json!({ "tokens": tokens, "logits": logits });
-        let told = run_comparison(&python, "decoder", folder.path(), &case);
-        let found = told["parameters"].as_u64().unwrap();
+        let comparison = run_comparison(&python, "decoder", folder.path(), &case);
+        let found = comparison["parameters"].as_u64().unwrap();
         assert_eq!(found, parameters.len() as u64, "no tensor was left to chance");
     }
 }
@@ -133,7 +134,7 @@ fn texts(masked: bool) -> Vec<f32> {
 
 /// Trained as a whole: a `BertForMaskedLM`, or a `BertModel` with a head of our own.
 #[test]
-fn a_released_encoder_says_the_same_in_transformers() {
+fn released_encoder_outputs_match_transformers() {
     let Some(python) = python() else { return };
     let encoder = |masking| Encoder {
         kind: EncoderKind::Bert,

@@ -26,10 +26,10 @@ use crate::hugging_face::python;
 /// Tokens of the small models.
 pub(crate) const TOKENS: usize = 61;
 
-pub(crate) fn run_pretrained_script(python: &Path, what: &str, folder: &Path) -> Value {
+pub(crate) fn run_pretrained_script(python: &Path, action: &str, folder: &Path) -> Value {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/pretrained.py");
-    let output = Command::new(python).arg(script).arg(what).arg(folder).output().unwrap();
-    assert!(output.status.success(), "{what}: {}", String::from_utf8_lossy(&output.stderr));
+    let output = Command::new(python).arg(script).arg(action).arg(folder).output().unwrap();
+    assert!(output.status.success(), "{action}: {}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
@@ -68,7 +68,7 @@ fn difference(found: &[f32], wanted: &Value) -> f64 {
 }
 
 #[test]
-fn pretrained_decoders_say_the_same_in_transformers_and_their_adapters_in_peft() {
+fn pretrained_decoders_and_adapters_match_transformers_and_peft() {
     let Some(python) = python() else { return };
     let folder = tempfile::tempdir().unwrap();
     let made = run_pretrained_script(&python, "make", folder.path());
@@ -93,8 +93,8 @@ fn pretrained_decoders_say_the_same_in_transformers_and_their_adapters_in_peft()
         let mut parameters = layout.initial_parameters(1);
         let windows = Rows::new(&rows, width).unwrap();
         let logits = trainer.logits(&parameters, windows).unwrap();
-        let far = difference(&logits, &case["logits"]);
-        assert!(far < 2e-5, "{name}: {far}");
+        let max_error = difference(&logits, &case["logits"]);
+        assert!(max_error < 2e-5, "{name}: {max_error}");
 
         for (i, value) in parameters.iter_mut().enumerate() {
             *value += 0.2 * (i as f32).sin();
@@ -106,8 +106,8 @@ fn pretrained_decoders_say_the_same_in_transformers_and_their_adapters_in_peft()
             let text = Rows::new(&rows[..length], length).unwrap();
             let next = trainer.next_logits(&parameters, text).unwrap();
             let wanted = &logits[(length - 1) * TOKENS..][..TOKENS];
-            let far = next.iter().zip(wanted).map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
-            assert!(far < 1e-5, "{name}, {length} tokens: {far}");
+            let max_error = next.iter().zip(wanted).map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
+            assert!(max_error < 1e-5, "{name}, {length} tokens: {max_error}");
         }
         let adapters = base.join("adapters");
         std::fs::create_dir(&adapters).unwrap();
@@ -139,15 +139,17 @@ fn pretrained_decoders_say_the_same_in_transformers_and_their_adapters_in_peft()
         std::fs::write(adapters.join("case.json"), json!({ "logits": logits }).to_string())
             .unwrap();
     }
-    for (name, far) in run_pretrained_script(&python, "load", folder.path()).as_object().unwrap() {
-        assert!(far.as_f64().unwrap() < 2e-5, "{name}: {far}");
+    for (name, max_error) in
+        run_pretrained_script(&python, "load", folder.path()).as_object().unwrap()
+    {
+        assert!(max_error.as_f64().unwrap() < 2e-5, "{name}: {max_error}");
     }
 }
 
-/// Checks the assumptions of clipping without Python: a record's gradient is independent of other records, padding and
+/// Checks the assumptions of clipping: a record's gradient is independent of other records, padding and
 /// input-only tokens have no loss, and an invalid record affects only itself.
 #[test]
-fn a_record_counts_for_itself_and_only_its_answer_is_learned() {
+fn gradients_are_per_record_and_cover_only_answer_tokens() {
     let Some(python) = python() else { return };
     let folder = tempfile::tempdir().unwrap();
     run_pretrained_script(&python, "make", folder.path());
@@ -162,9 +164,11 @@ fn a_record_counts_for_itself_and_only_its_answer_is_learned() {
         .enumerate()
         .map(|(i, v)| v + 0.1 * (i as f32).cos())
         .collect();
-    let row = |read: usize, learned: usize, salt: usize| -> Vec<f32> {
+    let row = |prompt_tokens: usize, answer_tokens: usize, salt: usize| -> Vec<f32> {
         let token = |i: usize| ((i * 5 + salt) % TOKENS) as f32;
-        let all = (0..read).map(|i| -2.0 - token(i)).chain((read..read + learned).map(token));
+        let all = (0..prompt_tokens)
+            .map(|i| -2.0 - token(i))
+            .chain((prompt_tokens..prompt_tokens + answer_tokens).map(token));
         let mut row: Vec<f32> = all.collect();
         row.resize(width, PADDING);
         row

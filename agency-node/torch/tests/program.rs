@@ -38,7 +38,7 @@ fn images(count: usize, inputs: usize) -> (Vec<f32>, Vec<f32>) {
 }
 
 #[test]
-fn conforms() {
+fn passes_the_conformance_suite() {
     let process = process(Path::new(PROGRAM));
     let (small, inputs) = model(6);
     conformance::suite_with_separate_unit_path(
@@ -53,7 +53,7 @@ fn conforms() {
 }
 
 #[test]
-fn killed_in_the_middle_of_a_call_another_one_gives_the_same_bits() {
+fn killed_process_is_restarted_and_gives_identical_results() {
     let process = process(Path::new(PROGRAM));
     let (model, inputs) = model(28);
     let mut trainer = RemoteTrainer::open(process.clone(), &model, inputs, 1).unwrap();
@@ -84,34 +84,38 @@ fn wrapped(folder: &Path, script: &str) -> PathBuf {
 const ADDRESS_SPACE_KIB: u32 = 800_000;
 
 #[test]
-fn out_of_memory_it_costs_the_call_and_after_two_of_them_the_job() {
+fn out_of_memory_fails_the_call_and_twice_in_a_row_stops_the_job() {
     let folder = tempfile::tempdir().unwrap();
     let process = process(&wrapped(folder.path(), &format!("ulimit -v {ADDRESS_SPACE_KIB}")));
     let (model, inputs) = model(28);
     let mut trainer = RemoteTrainer::open(process.clone(), &model, inputs, 1).unwrap();
     let parameters = vec![0.05; trainer.dimension()];
     let (values, labels) = images(100_000, inputs);
-    let much = Batch::new(Rows::new(&values, inputs).unwrap(), &labels).unwrap();
-    let little = Batch::new(Rows::new(&values[..inputs], inputs).unwrap(), &labels[..1]).unwrap();
+    let huge_batch = Batch::new(Rows::new(&values, inputs).unwrap(), &labels).unwrap();
+    let tiny_batch =
+        Batch::new(Rows::new(&values[..inputs], inputs).unwrap(), &labels[..1]).unwrap();
     let mut sum = |batch| trainer.gradient_sum(&parameters, batch).map_err(|e| e.to_string());
-    let error = sum(&much).unwrap_err();
+    let error = sum(&huge_batch).unwrap_err();
     assert!(error.contains("memory"), "{error}");
-    sum(&little).unwrap();
-    sum(&much).unwrap_err();
-    sum(&much).unwrap_err();
-    let refused = sum(&little).unwrap_err();
+    sum(&tiny_batch).unwrap();
+    sum(&huge_batch).unwrap_err();
+    sum(&huge_batch).unwrap_err();
+    let refused = sum(&tiny_batch).unwrap_err();
     assert!(refused.contains("has stopped training the job"), "{refused}");
     assert_eq!(process.id(), None);
 }
 
 #[test]
-fn a_program_that_cannot_work_says_why() {
+fn start_failures_report_their_cause() {
     let folder = tempfile::tempdir().unwrap();
     let missing = process(&wrapped(folder.path(), "exit 127")).ensure_running().unwrap_err();
     assert!(missing.contains("libtorch") && missing.contains("pip install"), "{missing}");
     let other = process(&wrapped(folder.path(), "exit 3")).ensure_running().unwrap_err();
     assert!(other.contains("ended with status 3"), "{other}");
     let by_hand = Command::new(PROGRAM).output().unwrap();
-    let said = String::from_utf8_lossy(&by_hand.stderr).into_owned();
-    assert!(!by_hand.status.success() && said.contains("not meant to be run by hand"), "{said}");
+    let stderr = String::from_utf8_lossy(&by_hand.stderr).into_owned();
+    assert!(
+        !by_hand.status.success() && stderr.contains("not meant to be run by hand"),
+        "{stderr}"
+    );
 }

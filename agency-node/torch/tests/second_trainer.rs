@@ -46,12 +46,12 @@ fn package() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../python/src").canonicalize().unwrap()
 }
 
-fn run_script(python: &Path, what: &str, folder: &Path) -> Value {
+fn run_script(python: &Path, action: &str, folder: &Path) -> Value {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/second_trainer.py");
     let mut command = Command::new(python);
     let output =
-        command.arg(script).arg(what).arg(folder).env("PYTHONPATH", package()).output().unwrap();
-    assert!(output.status.success(), "{what}: {}", String::from_utf8_lossy(&output.stderr));
+        command.arg(script).arg(action).arg(folder).env("PYTHONPATH", package()).output().unwrap();
+    assert!(output.status.success(), "{action}: {}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
@@ -172,12 +172,12 @@ fn data(task: Task) -> DataSpec {
 fn records(data: &DataSpec) -> (Vec<Vec<f32>>, Vec<f32>) {
     let width = data.input_width();
     let row = |number: usize| {
-        let value = |place: usize| {
-            let token = (3 + (place * 7 + number * 11) % (TOKENS - 4)) as u32;
+        let value = |position: usize| {
+            let token = (3 + (position * 7 + number * 11) % (TOKENS - 4)) as u32;
             match data.text {
                 None => token as f32 / TOKENS as f32,
-                Some(_) if place >= width - 2 * number => PADDING,
-                Some(_) if !data.has_label() && place <= number => input_only_token(token),
+                Some(_) if position >= width - 2 * number => PADDING,
+                Some(_) if !data.has_label() && position <= number => input_only_token(token),
                 Some(_) => token as f32,
             }
         };
@@ -218,26 +218,32 @@ fn both_trainers_compute_the_same_sums_losses_and_logits() {
     for name in ["gpt2", "llama", "llama3", "mistral", "qwen2", "qwen3"] {
         let job = fixture.decoder_job(name);
         let network = fixture.network(name, &job, &Compute::default());
-        let mut second = RemoteTrainer::open_network(process.clone(), network).unwrap();
+        let mut transformers_trainer =
+            RemoteTrainer::open_network(process.clone(), network).unwrap();
         let assets = Assets::new(fixture.folder.join(name));
-        let mut first = tributary_torch::trainer(&job.0, CONTEXT + 1, TOKENS, &assets).unwrap();
+        let mut libtorch_trainer =
+            tributary_torch::trainer(&job.0, CONTEXT + 1, TOKENS, &assets).unwrap();
         for clip_norm in [0.01, 1e6] {
             let error = relative_error(
-                &clipped(&mut second, &job, clip_norm),
-                &clipped(first.as_mut(), &job, clip_norm),
+                &clipped(&mut transformers_trainer, &job, clip_norm),
+                &clipped(libtorch_trainer.as_mut(), &job, clip_norm),
             );
             println!("{name}, clip norm {clip_norm}: {error:.1e}");
             assert!(error < 1e-5, "{name}: {error}");
         }
         let (values, parameters) = (records(&job.1).0.concat(), parameters(&job));
-        let [found, expected] = [&mut second as &mut dyn Trainer, first.as_mut()].map(|trainer| {
-            let losses = trainer
-                .token_losses(&parameters, Rows::new(&values, CONTEXT + 1).unwrap())
-                .unwrap();
-            let logits =
-                trainer.next_logits(&parameters, Rows::new(&[5.0, 9.0, 4.0], 3).unwrap()).unwrap();
-            (losses, logits.into_iter().map(f64::from).collect::<Vec<_>>())
-        });
+        let [found, expected] =
+            [&mut transformers_trainer as &mut dyn Trainer, libtorch_trainer.as_mut()].map(
+                |trainer| {
+                    let losses = trainer
+                        .token_losses(&parameters, Rows::new(&values, CONTEXT + 1).unwrap())
+                        .unwrap();
+                    let logits = trainer
+                        .next_logits(&parameters, Rows::new(&[5.0, 9.0, 4.0], 3).unwrap())
+                        .unwrap();
+                    (losses, logits.into_iter().map(f64::from).collect::<Vec<_>>())
+                },
+            );
         assert_eq!((found.0.tokens, found.0.correct), (expected.0.tokens, expected.0.correct));
         assert!(
             (found.0.nats / expected.0.nats - 1.0).abs() < 1e-5
@@ -355,7 +361,7 @@ fn the_conformance_suite_holds() {
 }
 
 #[test]
-fn a_bad_text_costs_only_itself() {
+fn invalid_text_does_not_affect_other_records() {
     let Some(fixture) = fixture() else { return };
     let job = fixture.job("qwen3_moe", None);
     let network = fixture.network("qwen3_moe", &job, &Compute::default());

@@ -156,9 +156,9 @@ pub fn read(
 
 /// Possible names of a tensor, the usual one first.
 fn candidate_names(name: &str, kind: EncoderKind) -> Vec<String> {
-    let older = LEGACY_SUFFIXES.iter().find_map(|(now, then)| {
-        let module = name.strip_suffix(now)?;
-        Some(format!("{module}{then}"))
+    let older = LEGACY_SUFFIXES.iter().find_map(|(current_suffix, legacy_suffix)| {
+        let module = name.strip_suffix(current_suffix)?;
+        Some(format!("{module}{legacy_suffix}"))
     });
     let names = std::iter::once(kind.name(name)).chain(older);
     names.flat_map(|name| [name.clone(), format!("{}{name}", kind.name_prefix())]).collect()
@@ -196,7 +196,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn odd_files_are_refused_in_plain_words() {
+    fn malformed_checkpoints_give_clear_errors() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("base");
         let wanted = [("a".to_owned(), vec![1])];
@@ -206,14 +206,14 @@ mod tests {
         };
         let header =
             |length: u64, text: &str| [&length.to_le_bytes()[..], text.as_bytes()].concat();
-        let far = r#"{"a":{"dtype":"F32","shape":[1],"data_offsets":[0,4]}}"#;
+        let missing_data = r#"{"a":{"dtype":"F32","shape":[1],"data_offsets":[0,4]}}"#;
         let huge = r#"{"a":{"dtype":"F32","shape":[4294967296,4294967296],"data_offsets":[0,4]}}"#;
         for bytes in [
             Vec::new(),
             vec![1; 7],
             header(u64::MAX, "{}"),
             header(3, "{}"),
-            header(far.len() as u64, far),
+            header(missing_data.len() as u64, missing_data),
             header(huge.len() as u64, huge),
         ] {
             let error = refused(&bytes);

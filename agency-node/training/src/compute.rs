@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_those_of_configuration_files() {
+    fn parsed_names_match_the_serialised_names() {
         for name in Device::NAMES {
             let device: Device = name.parse().unwrap();
             assert_eq!(serde_json::to_value(device).unwrap(), name);

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn units_have_their_own_records() {
+    fn rows_returns_the_records_of_each_unit() {
         let mut alone = SelectedUnits::default();
         alone.append(&[5, 3], None);
         alone.append(&[8], None);

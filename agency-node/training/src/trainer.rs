@@ -137,7 +137,7 @@ pub trait Trainer: Send {
     ///
     /// # Errors
     /// As [`Trainer::gradient_sum`]; [`TrainerError::NonFinite`] if the final parameters are not finite.
-    fn descend(
+    fn try_local_sgd(
         &mut self,
         _parameters: &mut [f32],
         _learning_rate: f32,
@@ -308,7 +308,7 @@ pub struct EventLosses {
     /// model or a label is not.
     pub nats: f64,
     /// Number of records whose outcome at the end of the last interval is known.
-    pub known: u64,
+    pub known_outcomes: u64,
     /// Number of known outcomes that the model predicted correctly.
     pub correct: u64,
 }

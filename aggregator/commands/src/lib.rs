@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn the_place_is_named_anywhere_in_a_command() {
+    fn identity_option_is_accepted_in_any_position() {
         for line in
             ["job list --identity ada", "job --identity ada list", "job list a --identity ada b"]
         {
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_held_job_is_resumed_under_the_old_name_too() {
+    fn job_release_is_an_alias_of_job_resume() {
         for name in ["resume", "release"] {
             let cli = Cli::try_parse_from(["aggregator", "job", name, "toy-1"]).unwrap();
             let Command::Job(group) = cli.command else { panic!("{name}") };

@@ -100,10 +100,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_option_names_the_place_that_is_opened() {
+    fn cli_option_addresses_the_selected_aggregator() {
         let (data_dir, identity) = (Some(PathBuf::from("/srv/agg 1")), Some(PathBuf::from("ada")));
-        let here = TargetArgs { data_dir: data_dir.clone(), identity: None };
-        assert_eq!(here.to_cli_option(), "--data-dir '/srv/agg 1'");
+        let local = TargetArgs { data_dir: data_dir.clone(), identity: None };
+        assert_eq!(local.to_cli_option(), "--data-dir '/srv/agg 1'");
         // As in `open`, an identity comes first.
         assert_eq!(TargetArgs { data_dir, identity }.to_cli_option(), "--identity ada");
     }

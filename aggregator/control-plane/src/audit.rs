@@ -30,7 +30,7 @@ pub(crate) const AWAY_PREFIX: &str = "away ";
 pub enum AuditEvent {
     /// The service started.
     ServiceStarted {
-        /// Its version.
+        /// The software version.
         version: &'static str,
     },
     /// The service shut down cleanly.
@@ -182,7 +182,7 @@ pub enum AuditEvent {
     ProjectCreated {
         /// The project's name.
         project: String,
-        /// Its first members.
+        /// The project's initial members.
         members: Vec<String>,
     },
     /// A project's membership changed.
@@ -270,7 +270,7 @@ pub enum AuditEvent {
     },
     /// A new certificate authority began to issue certificates.
     AuthorityRotated {
-        /// Its fingerprint.
+        /// The new authority's fingerprint.
         authority: String,
     },
     /// The old certificate authority is trusted no more.
@@ -282,7 +282,7 @@ pub enum AuditEvent {
     KeysExported,
     /// A backup was created.
     BackupMade {
-        /// Whether the keys are in it.
+        /// Whether the backup contains the secret keys.
         keys: bool,
         /// The file of its base, if it is incremental.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -311,7 +311,7 @@ pub enum AuditEvent {
     ObjectStoreAdopted {
         /// The folder of its objects.
         objects: Option<String>,
-        /// How many objects it lacks.
+        /// The number of objects missing from that store.
         lost: usize,
     },
     /// A job's log, sums and model were moved out of the state.
@@ -342,7 +342,7 @@ pub enum AuditEvent {
 
 impl AuditEvent {
     /// Returns the deduplication key of an event that must be logged only once, however many processes detect it.
-    pub(crate) fn occasion(&self) -> Option<PendingEvent> {
+    pub(crate) fn dedup_key(&self) -> Option<PendingEvent> {
         Some(match self {
             Self::JobEnded { job, .. } => PendingEvent::JobEnd(job.clone()),
             Self::AccessDecided { study, agency, answer } => {
@@ -402,16 +402,17 @@ impl Actor {
     /// # Errors
     /// If it cannot be made durable.
     pub async fn log_event(&self, store: &Store, event: AuditEvent) -> Result<(), StoreError> {
-        let occasion = event.occasion();
-        self.log_event_once(store, event, occasion).await.map(drop)
+        let dedup_key = event.dedup_key();
+        self.log_event_once(store, event, dedup_key).await.map(drop)
     }
 
-    /// Marks `occasion` as logged and appends the event in one transaction. Returns false if there was nothing to mark.
+    /// Marks `dedup_key` as logged and appends the event in one transaction. Returns false if there was nothing to
+    /// mark.
     pub(crate) async fn log_event_once(
         &self,
         store: &Store,
         event: AuditEvent,
-        occasion: Option<PendingEvent>,
+        dedup_key: Option<PendingEvent>,
     ) -> Result<bool, StoreError> {
         const CORRUPT: StoreError = StoreError::Corrupt("the aggregator's audit log");
         let mut is_appended = false;
@@ -435,7 +436,7 @@ impl Actor {
             let entry = entry.map_err(|_| CORRUPT)?;
             Ok((entry.sequence, entry.to_line().map_err(|_| CORRUPT)?))
         };
-        store.append_audit_entry(occasion.as_ref(), make).await?;
+        store.append_audit_entry(dedup_key.as_ref(), make).await?;
         Ok(is_appended)
     }
 }
@@ -472,7 +473,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn entries_follow_each_other_from_several_processes_and_a_change_is_noticed() {
+    async fn concurrent_appends_form_one_chain_and_tampering_is_detected() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("aggregator.db");
         let identity = Arc::new(Identity::generate().unwrap());
@@ -496,18 +497,18 @@ mod tests {
         assert_eq!(entry.kind, "token-issued");
         assert_eq!(entry.body["member"], "nih");
         // The log contains an earlier head, but a truncated log lacks the latest one.
-        let cut = verify_log(&lines[..20], &key, None).unwrap();
-        assert_eq!(verify_log(&lines, &key, Some(&cut)).unwrap(), head);
-        assert!(verify_log(&lines[..19], &key, Some(&cut)).is_err());
+        let earlier_head = verify_log(&lines[..20], &key, None).unwrap();
+        assert_eq!(verify_log(&lines, &key, Some(&earlier_head)).unwrap(), head);
+        assert!(verify_log(&lines[..19], &key, Some(&earlier_head)).is_err());
         // Modified, missing and reordered entries, and a wrong signing key.
-        let changed = |change: &dyn Fn(&mut Vec<String>)| {
+        let assert_rejected = |change: &dyn Fn(&mut Vec<String>)| {
             let mut lines = lines.clone();
             change(&mut lines);
             verify_log(&lines, &key, None).unwrap_err();
         };
-        changed(&|lines| lines[3] = lines[3].replace("nih", "nsa"));
-        changed(&|lines| drop(lines.remove(3)));
-        changed(&|lines| lines.swap(3, 4));
+        assert_rejected(&|lines| lines[3] = lines[3].replace("nih", "nsa"));
+        assert_rejected(&|lines| drop(lines.remove(3)));
+        assert_rejected(&|lines| lines.swap(3, 4));
         let other = Identity::generate().unwrap().verifying_key();
         verify_log(&lines, &other, None).unwrap_err();
     }

@@ -161,7 +161,7 @@ async fn end_work_of(
         match id {
             WorkId::Job(job) => {
                 match cancellation::cancel(store, &job, &cause, None, service).await {
-                    // A job that has ended meanwhile is refused.
+                    // Cancellation is refused if the job has ended meanwhile, which is not a failure.
                     Ok(()) | Err(OperationError::Refused(_)) => {}
                     Err(error) => {
                         tracing::warn!(%job, "cancellation for {cause} will be retried: {error}")
@@ -206,7 +206,7 @@ async fn has_lost_role(
     let current = current_roles(store, Some(settings), &account).await?;
     let may_hold = |role: Role| {
         current.contains(&role)
-            || (account.email.is_empty() && settings.gives_by_email(role))
+            || (account.email.is_empty() && settings.grants_by_email(role))
             || account.group_roles.iter().any(|given| given == role.as_str())
     };
     Ok(!may_hold(*role) && !may_hold(Role::Operator))

@@ -40,7 +40,7 @@ pub struct Project {
     pub hide_datasets: bool,
     /// Maximum total epsilon that the project's jobs may spend on each dataset.
     pub epsilon: f64,
-    /// Its last day, `YYYY-MM-DD`.
+    /// The project's last day, `YYYY-MM-DD`.
     pub until: String,
 }
 
@@ -91,8 +91,8 @@ impl Project {
 
     /// Whether the project covers this dataset of this agency.
     pub fn covers(&self, agency: &str, dataset: &str) -> bool {
-        self.datasets.iter().any(|own| own == dataset)
-            && (self.agencies.is_empty() || self.agencies.iter().any(|own| own == agency))
+        self.datasets.iter().any(|listed| listed == dataset)
+            && (self.agencies.is_empty() || self.agencies.iter().any(|listed| listed == agency))
     }
 
     /// Returns the canonical text of the charter that agencies are asked to approve, for each dataset.
@@ -121,12 +121,12 @@ impl Project {
             }
             // Validate the charter by parsing it as agencies will.
             Study::from_canonical(&text).map(|_| text).map_err(|error| {
-                let each = error.mistakes.iter().map(|mistake| match mistake.field.as_str() {
+                let messages = error.mistakes.iter().map(|mistake| match mistake.field.as_str() {
                     "project" => format!("name: {}", mistake.problem),
                     "dataset" => format!("datasets: {}", mistake.problem),
                     _ => mistake.to_string(),
                 });
-                each.collect::<Vec<_>>().join("; ")
+                messages.collect::<Vec<_>>().join("; ")
             })
         };
         self.datasets.iter().map(charter).collect()

@@ -32,12 +32,12 @@ pub const MAX_REFUSALS: usize = 20;
 const MAX_WARNINGS: usize = 3;
 
 /// Placeholder for an agency's record count while the real one is unknown.
-const STAND_IN_RECORDS: u64 = 10_000;
+const PLACEHOLDER_RECORDS: u64 = 10_000;
 
 /// A queued job.
 #[derive(Debug)]
 pub struct Submission {
-    /// Its identifier.
+    /// The job's identifier.
     pub id: String,
     /// Which defaults were chosen, and why.
     pub default_notes: Vec<String>,
@@ -50,11 +50,11 @@ pub struct Submission {
 pub struct Preview {
     /// The job with its defaults chosen.
     pub spec: JobSpec,
-    /// Its plan, with stand-ins for the agencies' record counts.
+    /// The job's plan, with placeholders for the agencies' record counts.
     pub plan: Plan,
     /// Which defaults were chosen, and why.
     pub default_notes: Vec<String>,
-    /// Its cost, and warnings that do not stop it.
+    /// Notes on the job's cost, and warnings that do not prevent submission.
     pub notes: Vec<String>,
     /// Every foreseeable refusal, one line each. The job is only queued if there is none.
     pub refusals: Vec<String>,
@@ -103,23 +103,23 @@ pub async fn preview(
     submitter: &str,
 ) -> Result<Preview, OperationError> {
     let view = &View::for_submitter(store, submitter);
-    let (mut settled, mut default_notes, mut notes) = (spec.clone(), Vec::new(), Vec::new());
+    let (mut resolved_spec, mut default_notes, mut notes) = (spec.clone(), Vec::new(), Vec::new());
     let versions = store.manifest_versions().await?;
     if spec.open.any() {
         // A job that has no manifest is refused below.
-        if let Some(other) = from_job
-            && let Ok(earlier) = predecessor::parse_manifest(&*find_by_id(view, other).await?)
+        if let Some(parent_job) = from_job
+            && let Ok(earlier) = predecessor::parse_manifest(&*find_by_id(view, parent_job).await?)
         {
-            default_notes.extend(older_software::inherit(&mut settled, earlier.spec()));
+            default_notes.extend(older_software::inherit(&mut resolved_spec, earlier.spec()));
         }
-        default_notes.extend(older_software::limit_to_agencies(&mut settled, &versions));
-        default_notes.extend(older_software::limit_evaluations(&mut settled, &versions));
+        default_notes.extend(older_software::limit_to_agencies(&mut resolved_spec, &versions));
+        default_notes.extend(older_software::limit_evaluations(&mut resolved_spec, &versions));
         let offered = view.offered().await?.into_iter();
         let offered = offered.map(|offer| (offer.agency, offer.dataset, offer.records));
-        default_notes.extend(open_settings::choose_defaults(&mut settled, offered));
+        default_notes.extend(open_settings::choose_defaults(&mut resolved_spec, offered));
     }
-    older_software::limit_attempts(&mut settled, &versions);
-    let spec = &settled;
+    older_software::limit_attempts(&mut resolved_spec, &versions);
+    let spec = &resolved_spec;
     let plan = provisional_plan(spec, from_job.is_some())?;
     spec.check_person_column(str::to_lowercase).map_err(invalid)?;
     if spec.has_name_of_another_query() {
@@ -128,17 +128,18 @@ pub async fn preview(
             spec.name
         )));
     }
-    if let Some(other) = from_job {
-        find_by_id(view, other).await?;
-        predecessor::check_can_continue(store, other, spec).await?;
+    if let Some(parent_job) = from_job {
+        find_by_id(view, parent_job).await?;
+        predecessor::check_can_continue(store, parent_job, spec).await?;
         notes.push(format!(
-            "note: it continues from the model of {other}; for records that are in both jobs their costs add up, and \
+            "note: it continues from the model of {parent_job}; for records that are in both jobs their costs add up, and \
              the plan covers only this job"
         ));
     }
     let mut refusals = Vec::new();
-    let of_project = projects::check_job(view, spec).await;
-    for checked in [of_project, studies::check_job(store, spec, &plan.kinds(), submitter).await] {
+    let project_check = projects::check_job(view, spec).await;
+    for checked in [project_check, studies::check_job(store, spec, &plan.kinds(), submitter).await]
+    {
         match checked {
             Ok(more) => notes.extend(more),
             Err(error @ (OperationError::Unknown(_) | OperationError::Store(_))) => {
@@ -150,9 +151,12 @@ pub async fn preview(
     let entries = catalogue::dataset_entries(view, &spec.dataset).await?;
     let findings = forecast::findings(spec, &plan, &entries, &allowances(view, spec).await?);
     refusals.extend(forecast::lines(findings.iter().filter(|finding| finding.is_certain)));
-    let doubts = forecast::lines(findings.iter().filter(|finding| !finding.is_certain));
+    let possible_refusals = forecast::lines(findings.iter().filter(|finding| !finding.is_certain));
     notes.extend(
-        doubts.iter().take(MAX_WARNINGS).map(|doubt| format!("warning: it may be refused {doubt}")),
+        possible_refusals
+            .iter()
+            .take(MAX_WARNINGS)
+            .map(|possible_refusal| format!("warning: it may be refused {possible_refusal}")),
     );
     let planned = plan.epsilon().map_err(invalid)?;
     if let Some(epsilon) = &planned {
@@ -187,10 +191,10 @@ pub async fn preview(
             unknown.join(", ")
         ));
     }
-    Ok(Preview { spec: settled, plan, default_notes, notes, refusals })
+    Ok(Preview { spec: resolved_spec, plan, default_notes, notes, refusals })
 }
 
-/// The epsilon of the job's study and project, with what their other jobs have taken.
+/// Returns the epsilon limits of the job's study and project, with the spending of their other jobs.
 async fn allowances(view: &View, spec: &JobSpec) -> Result<Vec<Allowance>, OperationError> {
     let mut all = Vec::new();
     if let Some(hash) = &spec.study {
@@ -199,18 +203,19 @@ async fn allowances(view: &View, spec: &JobSpec) -> Result<Vec<Allowance>, Opera
         all.push(Allowance {
             name,
             epsilon,
-            spending: Spending::of_study(view, &status.hash).await?,
+            spending: Spending::for_study(view, &status.hash).await?,
         });
     }
     if let Some(name) = &spec.project {
         let epsilon = projects::status(view, name).await?.project.epsilon;
-        let spending = Spending::of_project(view, name, &spec.dataset).await?;
+        let spending = Spending::for_project(view, name, &spec.dataset).await?;
         all.push(Allowance { name: format!("project {name}"), epsilon, spending });
     }
     Ok(all)
 }
 
-/// One refusal as it is, or several under a heading. The message travels in an HTTP header, so its lines are bounded.
+/// Formats a single refusal unchanged, or several under a heading. The message travels in an HTTP header, so its lines
+/// are bounded.
 fn refusal_message(refusals: &[String]) -> String {
     if let [only] = refusals {
         return only.clone();
@@ -238,8 +243,8 @@ pub async fn request_study(
     actor: &Actor,
 ) -> Result<studies::SubmittedStudy, OperationError> {
     let at = unix_now();
-    let asked = StudyRequester { by: submitter.to_owned(), on: format_utc_date(at) };
-    let study = Study::from_toml(study_toml, asked).map_err(invalid)?;
+    let requester = StudyRequester { by: submitter.to_owned(), on: format_utc_date(at) };
+    let study = Study::from_toml(study_toml, requester).map_err(invalid)?;
     let view = &View::for_submitter(store, submitter);
     let wanted_until = study.until.clone();
     let study = projects::check_study(view, study).await?;
@@ -277,7 +282,7 @@ pub fn provisional_plan(spec: &JobSpec, continues_job: bool) -> Result<Plan, Ope
                 .to_owned(),
         ));
     }
-    Plan::expected(spec, &vec![STAND_IN_RECORDS; spec.agencies.len()], continues_job)
+    Plan::expected(spec, &vec![PLACEHOLDER_RECORDS; spec.agencies.len()], continues_job)
         .map_err(|e| OperationError::Invalid(format!("the job cannot run as it is: {e}")))
 }
 
@@ -293,7 +298,7 @@ mod tests {
     const JOB: &str = include_str!("../../../simulations/scenarios/toy-job.toml");
 
     #[tokio::test]
-    async fn a_column_that_identifies_persons_is_no_feature_in_other_letters() {
+    async fn person_column_cannot_be_a_feature_in_any_letter_case() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         let actor = Actor::new(Arc::new(Identity::generate().unwrap()), "test");
@@ -305,7 +310,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_fills_the_queue_or_takes_the_name_of_a_question() {
+    async fn queue_quota_and_reserved_query_names_are_enforced() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         let actor = Actor::new(Arc::new(Identity::generate().unwrap()), "test");

@@ -22,7 +22,7 @@ pub fn sanitize_json(value: &mut Value) {
     let text =
         |text: &str| text.replace(|letter: char| letter != '\n' && !is_printable(letter), " ");
     match value {
-        Value::String(own) => *own = text(own),
+        Value::String(string) => *string = text(string),
         Value::Array(all) => all.iter_mut().for_each(sanitize_json),
         Value::Object(fields) => {
             let cleaned = std::mem::take(fields).into_iter().map(|(name, mut value)| {

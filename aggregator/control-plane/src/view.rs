@@ -55,7 +55,7 @@ pub struct JobVisibility {
 /// The datasets that open projects hide from a viewer.
 #[derive(Debug, Default)]
 pub struct HiddenDatasets {
-    seen: Vec<Project>,
+    visible_projects: Vec<Project>,
     /// The projects that the viewer cannot see and that hide their datasets.
     hiding: Vec<Project>,
 }
@@ -160,7 +160,7 @@ impl View {
     /// Returns the withdrawn datasets, except those that a project hides.
     pub async fn withdrawals(&self) -> Result<Vec<StoredWithdrawal>, StoreError> {
         let (mut all, hidden) = (self.store.withdrawals().await?, self.hidden_datasets().await?);
-        all.retain(|gone| !hidden.contains(&gone.agency, &gone.dataset));
+        all.retain(|withdrawal| !hidden.contains(&withdrawal.agency, &withdrawal.dataset));
         Ok(all)
     }
 
@@ -170,7 +170,7 @@ impl View {
         for stored in visibility.projects.iter().filter(|stored| stored.closed_at.is_none()) {
             let project = Project::from_stored(stored)?;
             if visibility.sees(&stored.name) {
-                found.seen.push(project);
+                found.visible_projects.push(project);
             } else if project.hide_datasets {
                 found.hiding.push(project);
             }
@@ -243,8 +243,8 @@ impl ProjectVisibility {
 impl HiddenDatasets {
     /// Whether an agency's dataset is hidden. A dataset in one of the viewer's own projects is always visible.
     pub fn contains(&self, agency: &str, dataset: &str) -> bool {
-        let has = |project: &Project| project.covers(agency, dataset);
-        self.hiding.iter().any(has) && !self.seen.iter().any(has)
+        let covers_dataset = |project: &Project| project.covers(agency, dataset);
+        self.hiding.iter().any(covers_dataset) && !self.visible_projects.iter().any(covers_dataset)
     }
 
     /// Whether no project hides anything from the viewer.
@@ -261,8 +261,8 @@ impl JobVisibility {
 
     /// Redacts hidden jobs from a service message. A wait reason, for example, names the job that runs first.
     pub fn redact(&self, text: &str) -> String {
-        let is_gap = |letter: char| !letter.is_ascii_alphanumeric() && letter != '-';
-        let hidden = text.split(is_gap).filter(|word| !self.is_visible(word));
+        let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && letter != '-';
+        let hidden = text.split(is_separator).filter(|word| !self.is_visible(word));
         hidden.fold(text.to_owned(), |text, job| text.replace(job, HIDDEN_JOB))
     }
 }

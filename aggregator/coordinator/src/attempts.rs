@@ -12,23 +12,23 @@ use tributary_job::{AttemptKind, AttemptPlan, Job, OperationPlan, PlanError};
 /// Rounds without a dropout that it takes to try the whole cohort again after the first failure.
 const FIRST_BACKOFF: u32 = 4;
 
-/// Minimum number of attempts a round must have for its first one to be risked: two tolerant ones remain.
+/// Minimum attempts per round for the first to be a whole-cohort attempt, so that two dropout-tolerant attempts remain.
 const MIN_ATTEMPTS: u16 = 3;
 
 /// The history on which the choice of the next attempt depends. It is part of the coordinator's snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AttemptPolicy {
-    /// Whether agencies may have paid for the one attempt of the current round. It is set when the attempt begins, so that
-    /// it holds after a crash.
+    /// Whether agencies may have been charged for the current round's only charged attempt. It is set when the attempt
+    /// begins, so that it survives a crash.
     is_paid: bool,
     /// Training rounds that stayed empty.
     empty_rounds: u32,
-    /// How many of those were the last rounds, in a row.
+    /// The number of consecutive empty rounds immediately before the current one.
     empty_in_a_row: u16,
     /// Rounds without a dropout that were required after the last failure.
     backoff: u32,
-    /// How many of those are still missing.
+    /// The number of dropout-free rounds that are still required before the next whole-cohort attempt.
     calm_rounds_needed: u32,
 }
 
@@ -37,11 +37,11 @@ pub struct AttemptPolicy {
 pub struct NextAttempt<'a> {
     /// The plan of its round.
     pub operation: &'a OperationPlan,
-    /// Its number in the round, from 0.
+    /// The attempt's number within the round, from 0.
     pub number: u16,
     /// The number of agencies that are invited.
     pub cohort: usize,
-    /// Attempts so far that may have been paid for, less the certified rounds.
+    /// The number of possibly charged attempts so far, minus the number of certified rounds.
     pub repeated: u32,
 }
 
@@ -72,7 +72,8 @@ impl AttemptPolicy {
         if self.is_paid && self.empty_rounds >= plan.max_empty_rounds {
             return Err(AttemptError::SpareAttemptsSpent(plan.max_empty_rounds));
         }
-        // A failure that repeats itself, such as a model that overflows, ends the job as soon as with repeated rounds.
+        // A persistent failure, such as an overflowing model, ends the job after as many empty rounds as a repeated
+        // round has attempts.
         if self.is_paid && self.empty_in_a_row + 1 >= plan.max_attempts {
             return Err(AttemptError::FailsRepeatedly(self.empty_in_a_row + 1));
         }
@@ -103,7 +104,7 @@ impl AttemptPolicy {
     }
 
     /// Notes a failed attempt. `granted` says whether agencies were allowed to upload, which is when they pay.
-    pub fn aborted(&mut self, kind: AttemptKind, granted: bool) {
+    pub fn record_abort(&mut self, kind: AttemptKind, granted: bool) {
         if kind != AttemptKind::Empty && !granted {
             self.is_paid = false;
         }
@@ -114,7 +115,7 @@ impl AttemptPolicy {
     }
 
     /// Notes a certified round.
-    pub fn certified(&mut self, kind: AttemptKind, had_dropouts: bool) {
+    pub fn record_certified(&mut self, kind: AttemptKind, had_dropouts: bool) {
         self.is_paid = false;
         let is_empty = kind == AttemptKind::Empty;
         self.empty_rounds += u32::from(is_empty);
@@ -129,7 +130,7 @@ impl AttemptPolicy {
         self.empty_rounds
     }
 
-    /// Whether nothing has happened that a restart must know.
+    /// Whether the history is still in its initial state, so that a snapshot can omit it.
     #[must_use]
     pub fn is_initial(&self) -> bool {
         *self == Self::default()

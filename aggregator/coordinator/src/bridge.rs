@@ -11,7 +11,7 @@ use tributary_wire::Text;
 use tributary_wire::limits::{MAX_OFFER_BYTES, MAX_STATE_CHUNK_BYTES};
 use tributary_wire::reasons::RefusalReason;
 use tributary_wire::session::{
-    Checkpoint, FromNode, Hello, JobAnswer, JobEnd, JobOffer, JobOutcome, JobStart, RefusalCode,
+    Checkpoint, FromNode, Hello, JobDecision, JobEnd, JobOffer, JobOutcome, JobStart, RefusalCode,
     RefusalDetail, ReportCode, Secagg, StateChunk, ToNode,
 };
 
@@ -62,14 +62,14 @@ impl Bridge {
     /// If the two are too large for one offer.
     pub fn with_predecessor(
         mut self,
-        other: &Job,
+        predecessor: &Job,
         round: u32,
         state: Bytes,
         certificate: Vec<u8>,
     ) -> Result<Self, OfferError> {
-        let job = other.hash().0;
+        let job = predecessor.hash().0;
         self.start = Some(StateTransfer { job, round, state, certificate: certificate.clone() });
-        let manifest = other.text().as_bytes().to_vec();
+        let manifest = predecessor.text().as_bytes().to_vec();
         self.offer.start = Some(JobStart { manifest, certificate });
         let size = self.offer.size();
         if size > MAX_OFFER_BYTES {
@@ -138,8 +138,8 @@ impl Bridge {
             | FromNode::Card(_)
             | FromNode::StudyReply(_) => None,
             FromNode::JobReply(reply) if reply.job == self.job => Some(match reply.answer {
-                JobAnswer::Accepted => Event::Accepted(node),
-                JobAnswer::Refused { code, detail, text } => {
+                JobDecision::Accepted => Event::Accepted(node),
+                JobDecision::Refused { code, detail, text } => {
                     let is_unreadable = detail == Some(RefusalDetail::DatasetUnreadable);
                     let refusal = match code {
                         RefusalCode::Busy => Refusal::Busy,
@@ -148,12 +148,12 @@ impl Bridge {
                         _ => Refusal::Final,
                     };
                     // For these details, the code would wrongly blame the schema or a data steward.
-                    let what = match detail.filter(|detail| detail.replaces_code()) {
+                    let label = match detail.filter(|detail| detail.replaces_code()) {
                         Some(RefusalDetail::DatasetUnreadable) => UNREADABLE_PREFIX,
                         Some(detail) => detail.as_str(),
                         None => code.as_str(),
                     };
-                    let text = join(what, &text);
+                    let text = join(label, &text);
                     Event::Refused(node, refusal, RefusalReason { code: Some(code), detail, text })
                 }
             }),
@@ -275,31 +275,31 @@ mod tests {
     }
 
     #[test]
-    fn what_an_answer_means_follows_from_its_code() {
+    fn refusal_and_report_codes_map_to_events() {
         let (bridge, job, text) = (bridge(), [1; 32], Text::clipped(""));
-        for (code, meant) in [
+        for (code, expected) in [
             (RefusalCode::Busy, Refusal::Busy),
             (RefusalCode::NotApproved, Refusal::NotYet),
             (RefusalCode::OutsideHours, Refusal::NotYet),
             (RefusalCode::ApprovalRefused, Refusal::Final),
             (RefusalCode::SchemaMismatch, Refusal::Final),
         ] {
-            let answer = JobAnswer::Refused { code, detail: None, text: text.clone() };
+            let answer = JobDecision::Refused { code, detail: None, text: text.clone() };
             let event = bridge
                 .event(NodeIndex(2), FromNode::JobReply(JobReply { job, answer, source: None }));
             let reason = RefusalReason { code: Some(code), detail: None, text: code.to_string() };
-            assert_eq!(event, Some(Event::Refused(NodeIndex(2), meant, reason)));
+            assert_eq!(event, Some(Event::Refused(NodeIndex(2), expected, reason)));
         }
-        for (code, meant) in [
+        for (code, expected) in [
             (RefusalCode::SchemaMismatch, Refusal::Unable),
             (RefusalCode::NotApproved, Refusal::NotYet),
         ] {
             let detail = Some(RefusalDetail::DatasetUnreadable);
-            let answer = JobAnswer::Refused { code, detail, text: Text::clipped("any wording") };
+            let answer = JobDecision::Refused { code, detail, text: Text::clipped("any wording") };
             let reply = FromNode::JobReply(JobReply { job, answer, source: None });
             let text = "technical problem there: any wording".to_owned();
             let reason = RefusalReason { code: Some(code), detail, text };
-            let event = Event::Refused(NodeIndex(2), meant, reason);
+            let event = Event::Refused(NodeIndex(2), expected, reason);
             assert_eq!(bridge.event(NodeIndex(2), reply), Some(event));
         }
         for (code, lacks) in [(ReportCode::StateMissing, true), (ReportCode::Busy, false)] {
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn the_pieces_of_a_state_share_its_bytes() {
+    fn state_chunks_share_the_states_buffer() {
         let bridge = bridge();
         let state = Bytes::from(vec![7; 2 * MAX_STATE_CHUNK_BYTES + 5]);
         let (completed, certificate) = (3, vec![9]);

@@ -16,7 +16,7 @@ pub struct Gathering {
     continues_job: bool,
     /// Caches [`Version::needs_headroom`] for the connected agencies. It is needed several times a second, and
     /// computing it derives a plan.
-    needs_room: OnceLock<bool>,
+    needs_headroom: OnceLock<bool>,
 }
 
 /// The values that a connected agency declares.
@@ -31,7 +31,7 @@ impl Gathering {
     /// Starts gathering for a validated specification.
     pub fn new(spec: JobSpec) -> Self {
         let needs_room = OnceLock::new();
-        Self { spec, declared: BTreeMap::new(), continues_job: false, needs_room }
+        Self { spec, declared: BTreeMap::new(), continues_job: false, needs_headroom: needs_room }
     }
 
     /// Marks the job as continuing another job's model. The caller must set the manifest's `start`.
@@ -50,10 +50,10 @@ impl Gathering {
     pub fn mark_present(&mut self, agency: &str, declared_records: u64, manifest_version: u32) {
         if declared_records > 0 && self.spec.agencies.iter().any(|a| a == agency) {
             let max_version = manifest_version.clamp(1, MANIFEST_VERSION);
-            let present = AgencyDeclaration { records: declared_records, max_version };
-            let before = self.declared.insert(agency.to_owned(), present);
+            let declaration = AgencyDeclaration { records: declared_records, max_version };
+            let before = self.declared.insert(agency.to_owned(), declaration);
             if before.is_none_or(|before| before.records != declared_records) {
-                self.needs_room = OnceLock::new();
+                self.needs_headroom = OnceLock::new();
             }
         }
     }
@@ -62,32 +62,34 @@ impl Gathering {
     /// final once no agency is missing.
     pub fn outdated(&self) -> Vec<&str> {
         let min_version = match self.continues_job {
-            _ if self.lacks_room() => Version::WITH_HEADROOM,
+            _ if self.lacks_headroom() => Version::WITH_HEADROOM,
             true => Version::minimum_for(&self.spec).max(Version::WITH_CONTINUATION),
             false => Version::minimum_for(&self.spec),
         };
-        let old = |present: &AgencyDeclaration| {
-            Version::new(present.max_version).is_none_or(|max_version| max_version < min_version)
+        let old = |declaration: &AgencyDeclaration| {
+            Version::new(declaration.max_version)
+                .is_none_or(|max_version| max_version < min_version)
         };
         self.declared.iter().filter(|(_, p)| old(p)).map(|(agency, _)| agency.as_str()).collect()
     }
 
     /// Whether an agency's software lacks the lane headroom for counts on which the model depends.
-    fn lacks_room(&self) -> bool {
+    fn lacks_headroom(&self) -> bool {
         let needs_room = || {
             let declared = |agency: &String| Some(self.declared.get(agency)?.records);
             let declared: Option<Vec<u64>> = self.spec.agencies.iter().map(declared).collect();
             declared
                 .is_some_and(|all| Version::needs_headroom(&self.spec, &all, self.continues_job))
         };
-        let is_old =
-            |present: &AgencyDeclaration| present.max_version < Version::WITH_HEADROOM.number();
-        self.declared.values().any(is_old) && *self.needs_room.get_or_init(needs_room)
+        let is_old = |declaration: &AgencyDeclaration| {
+            declaration.max_version < Version::WITH_HEADROOM.number()
+        };
+        self.declared.values().any(is_old) && *self.needs_headroom.get_or_init(needs_room)
     }
 
     /// Describes what the outdated agencies' software would do, for the wait message.
     pub fn outdated_consequence(&self) -> &'static str {
-        if self.lacks_room() {
+        if self.lacks_headroom() {
             return Version::LACKS_HEADROOM;
         }
         // Report the job's other requirements instead if they need at least as new a version.
@@ -152,15 +154,15 @@ mod tests {
 
     const JOB: &str = include_str!("../../../simulations/scenarios/demo/flights.toml");
 
-    /// Connects all agencies. The first supports manifest versions up to `last`.
-    fn gathered(gathering: Gathering, last: u32) -> Gathering {
-        declaring(100, gathering, last)
+    /// Connects all agencies. The first supports manifest versions up to `max_version`.
+    fn gathered(gathering: Gathering, max_version: u32) -> Gathering {
+        declaring(100, gathering, max_version)
     }
 
     /// Connects all agencies, each declaring `records` records.
-    fn declaring(records: u64, mut gathering: Gathering, last: u32) -> Gathering {
+    fn declaring(records: u64, mut gathering: Gathering, max_version: u32) -> Gathering {
         for (i, agency) in gathering.spec().agencies.clone().iter().enumerate() {
-            gathering.mark_present(agency, records, if i == 0 { last } else { 99 });
+            gathering.mark_present(agency, records, if i == 0 { max_version } else { 99 });
         }
         gathering
     }
@@ -171,14 +173,18 @@ mod tests {
     }
 
     #[test]
-    fn only_a_job_that_goes_on_from_another_asks_for_the_version_that_knows_how() {
+    fn only_a_continuing_job_requires_manifest_version_4() {
         let spec = JobSpec::from_toml(JOB).unwrap();
-        let fresh = |last| gathered(Gathering::new(spec.clone()), last);
-        assert_eq!([0, 1, 2, 3, 4, 9].map(|last| version(&fresh(last))), [1, 1, 2, 3, 3, 3]);
+        let fresh = |max_version| gathered(Gathering::new(spec.clone()), max_version);
+        assert_eq!(
+            [0, 1, 2, 3, 4, 9].map(|max_version| version(&fresh(max_version))),
+            [1, 1, 2, 3, 3, 3]
+        );
         // The job specifies an epsilon, which needs less noise if all agencies support manifest version 11.
-        assert_eq!([10, 11].map(|last| version(&fresh(last))), [3, 11]);
+        assert_eq!([10, 11].map(|max_version| version(&fresh(max_version))), [3, 11]);
         assert!(fresh(3).outdated().is_empty());
-        let next = |last| gathered(Gathering::new(spec.clone()).with_predecessor(), last);
+        let next =
+            |max_version| gathered(Gathering::new(spec.clone()).with_predecessor(), max_version);
         assert_eq!(version(&next(4)), 4);
         assert_eq!(next(3).outdated(), [spec.agencies[0].as_str()]);
         assert!(next(3).outdated_consequence().contains("another job's model"));
@@ -187,20 +193,20 @@ mod tests {
 
     /// Older software compares groups, too, and explains a gap by its own formulas.
     #[test]
-    fn a_job_that_compares_groups_runs_with_the_first_version_that_can() {
+    fn fairness_job_requires_manifest_version_7() {
         let mut spec = JobSpec::from_toml(JOB).unwrap();
         spec.data.groups = vec![GroupSpec {
             column: "origin".into(),
             values: ["EWR", "JFK"].map(str::to_owned).to_vec(),
             edges: Vec::new(),
         }];
-        let comparing = |last| gathered(Gathering::new(spec.clone()), last);
-        assert_eq!([7, 8, 9].map(|last| version(&comparing(last))), [7, 8, 8]);
-        assert_eq!([6, 7].map(|last| comparing(last).outdated().len()), [1, 0]);
+        let comparing = |max_version| gathered(Gathering::new(spec.clone()), max_version);
+        assert_eq!([7, 8, 9].map(|max_version| version(&comparing(max_version))), [7, 8, 8]);
+        assert_eq!([6, 7].map(|max_version| comparing(max_version).outdated().len()), [1, 0]);
     }
 
     /// A job of a hundred agencies.
-    fn of_many(text: &str) -> JobSpec {
+    fn with_hundred_agencies(text: &str) -> JobSpec {
         let mut spec = JobSpec::from_toml(text).unwrap();
         spec.agencies = (0..100).map(|i| format!("a{i}")).collect();
         spec
@@ -209,25 +215,27 @@ mod tests {
     /// With older software the job still runs, but its evaluation figures may be wrong, which is reported where it may
     /// have happened.
     #[test]
-    fn only_a_job_whose_counts_need_it_asks_for_the_version_that_makes_room() {
+    fn headroom_version_is_chosen_only_for_large_record_counts() {
         let text = JOB.replace("kind = \"numeric\"", "kind = \"numeric\"\nscaling = \"unit\"");
-        let spec = of_many(&format!("{text}\n[evaluation]\n"));
-        let with = |records, last| declaring(records, Gathering::new(spec.clone()), last);
+        let spec = with_hundred_agencies(&format!("{text}\n[evaluation]\n"));
+        let with =
+            |records, max_version| declaring(records, Gathering::new(spec.clone()), max_version);
         assert_eq!([1000, 5_000_000].map(|records| version(&with(records, 9))), [3, 9]);
-        assert_eq!([2, 3, 8].map(|last| version(&with(5_000_000, last))), [2, 3, 3]);
+        assert_eq!([2, 3, 8].map(|max_version| version(&with(5_000_000, max_version))), [2, 3, 3]);
         assert!(with(5_000_000, 3).outdated().is_empty());
     }
 
     /// Standardising by truncated counts would make the columns useless, while the cost would still be charged.
     #[test]
-    fn a_job_waits_for_whoever_would_spoil_its_model() {
-        let spec = of_many(JOB);
-        let with = |records, last| declaring(records, Gathering::new(spec.clone()), last);
+    fn job_waits_for_an_agency_that_lacks_required_lane_headroom() {
+        let spec = with_hundred_agencies(JOB);
+        let with =
+            |records, max_version| declaring(records, Gathering::new(spec.clone()), max_version);
         let waiting = with(5_000_000, 8);
         assert_eq!(waiting.outdated(), ["a0"]);
         assert!(waiting.outdated_consequence().contains("no room"));
         assert!(with(5_000_000, 9).outdated().is_empty() && with(1000, 3).outdated().is_empty());
-        // They come back with smaller tables.
+        // The agencies reconnect and declare smaller tables.
         assert!(declaring(1000, waiting, 8).outdated().is_empty());
     }
 }

@@ -27,7 +27,7 @@ pub fn rank(place: i64, submitted_at: i64) -> u64 {
 pub struct Claim {
     /// Rank and hash. The lower one goes first.
     pub order: (u64, [u8; 32]),
-    /// All of its agencies.
+    /// All of the job's agencies.
     pub agencies: Vec<String>,
     /// Whether it is past the offer. Then it holds resources at all of its agencies until it ends.
     pub has_begun: bool,

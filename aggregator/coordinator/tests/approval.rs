@@ -8,31 +8,31 @@ use tributary_coordinator::{Event, Refusal};
 use tributary_secagg::NodeIndex;
 use tributary_wire::reasons::released::parse_refusal;
 
-const ALL: usize = 100_000;
+const ALL_EVENTS: usize = 100_000;
 
-fn not_yet(i: u16, why: &str) -> Event {
+fn deferral(i: u16, why: &str) -> Event {
     Event::Refused(NodeIndex(i), Refusal::NotYet, parse_refusal(why))
 }
 
 /// Connects all agencies. One defers with this reason, and the others accept.
-fn with_one_waiting(why: &str) -> Federation {
+fn with_one_deferring(why: &str) -> Federation {
     let mut f = Federation::new();
     for i in [0, 1, 2, 3] {
         f.connect(i);
     }
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.connect(4);
     assert_eq!(f.run(1), 1);
-    // Its answer is the one below instead.
+    // Discard the node's automatic acceptance, and send a deferral instead.
     f.drop_answers();
-    f.event(not_yet(4, why));
-    f.run(ALL);
+    f.event(deferral(4, why));
+    f.run(ALL_EVENTS);
     f
 }
 
 #[test]
 fn a_job_waits_for_approval_and_begins_without_a_new_session() {
-    let mut f = with_one_waiting("not-approved");
+    let mut f = with_one_deferring("not-approved");
     let progress = f.coordinator.progress();
     assert_eq!(progress.waiting_for, ["e"]);
     assert!(progress.step.contains("e (not-approved)"), "{}", progress.step);
@@ -40,12 +40,12 @@ fn a_job_waits_for_approval_and_begins_without_a_new_session() {
     assert!(progress.asked.is_empty(), "it has answered");
     f.advance_clock(TIMEOUTS.gather / 2);
     assert_eq!(f.finished, None);
-    let steps = f.steps.len();
-    f.event(not_yet(4, "not-approved"));
-    f.run(ALL);
-    assert_eq!(f.steps.len(), steps, "saying it again is written nowhere");
+    let steps = f.durable_updates.len();
+    f.event(deferral(4, "not-approved"));
+    f.run(ALL_EVENTS);
+    assert_eq!(f.durable_updates.len(), steps, "saying it again is written nowhere");
     f.event(Event::Accepted(NodeIndex(4)));
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
     assert!(f.entries(KIND_AGENCY).is_empty(), "nobody is to blame for waiting");
     for round in f.entries(KIND_ROUND) {
@@ -54,12 +54,12 @@ fn a_job_waits_for_approval_and_begins_without_a_new_session() {
 }
 
 #[test]
-fn who_has_the_offer_and_is_silent_is_not_who_is_missing() {
+fn unanswered_agency_is_not_reported_as_missing() {
     let mut f = Federation::new();
     for i in [0, 1, 2] {
         f.connect(i);
     }
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.connect(3);
     assert_eq!(f.run(1), 1);
     f.drop_answers();
@@ -71,16 +71,16 @@ fn who_has_the_offer_and_is_silent_is_not_who_is_missing() {
 }
 
 #[test]
-fn who_is_busy_with_another_job_is_not_who_is_missing() {
-    let mut f = with_one_waiting("not-approved");
+fn busy_agency_is_not_reported_as_missing() {
+    let mut f = with_one_deferring("not-approved");
     f.event(Event::Refused(NodeIndex(4), Refusal::Busy, parse_refusal("busy: in job other")));
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     let progress = f.coordinator.progress();
     assert!(progress.missing.is_empty(), "its session is there");
     assert_eq!(progress.sits_out["e"], "busy: in job other");
     assert_eq!(progress.waiting_for, ["e"]);
     f.disconnect(4);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     let progress = f.coordinator.progress();
     assert_eq!(progress.missing, ["e"]);
     assert!(progress.sits_out.is_empty(), "{progress:?}");
@@ -88,7 +88,7 @@ fn who_is_busy_with_another_job_is_not_who_is_missing() {
 
 #[test]
 fn an_approval_that_does_not_come_ends_the_job_with_the_reason() {
-    let mut f = with_one_waiting("not-approved");
+    let mut f = with_one_deferring("not-approved");
     f.advance_clock(TIMEOUTS.gather + 1);
     let Some((false, reason)) = &f.finished else { panic!("{:?}", f.finished) };
     assert!(reason.contains("missing: e; not yet: e (not-approved)"), "{reason}");
@@ -96,24 +96,24 @@ fn an_approval_that_does_not_come_ends_the_job_with_the_reason() {
 
 #[test]
 fn a_denial_ends_the_job_that_waits() {
-    let mut f = with_one_waiting("not-approved");
+    let mut f = with_one_deferring("not-approved");
     f.event(Event::Refused(NodeIndex(4), Refusal::Final, parse_refusal("approval-refused")));
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     let Some((false, reason)) = &f.finished else { panic!("{:?}", f.finished) };
     assert_eq!(reason, "e refuses the job: approval-refused");
 }
 
 #[test]
-fn whoever_steps_back_in_the_middle_is_left_out_and_comes_back() {
+fn agency_that_defers_mid_job_sits_out_and_rejoins() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
-    f.event(not_yet(4, "outside-hours: until 2026-01-01T20:00:00Z"));
+    f.event(deferral(4, "outside-hours: until 2026-01-01T20:00:00Z"));
     f.run_to_round(2);
     let rounds = f.entries(KIND_ROUND);
     assert_eq!(rounds[1]["survivors"].as_array().map(Vec::len), Some(4), "{}", rounds[1]);
     f.event(Event::Accepted(NodeIndex(4)));
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     for _ in 0..20 {
         f.advance_clock(TIMEOUTS.step);
     }
@@ -123,30 +123,30 @@ fn whoever_steps_back_in_the_middle_is_left_out_and_comes_back() {
 }
 
 #[test]
-fn when_too_many_say_no_while_the_job_waits_it_ends_at_once() {
+fn too_many_refusals_end_a_waiting_job_immediately() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
-    (1..5).for_each(|i| f.event(not_yet(i, "not-approved")));
-    f.run(ALL);
+    (1..5).for_each(|i| f.event(deferral(i, "not-approved")));
+    f.run(ALL_EVENTS);
     assert_eq!(f.finished, None);
     let refused =
         |i| Event::Refused(NodeIndex(i), Refusal::Final, parse_refusal("approval-refused"));
     (1..3).for_each(|i| f.event(refused(i)));
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     let Some((false, reason)) = &f.finished else { panic!("{:?}", f.finished) };
     assert!(reason.contains("it refused the job: approval-refused"), "{reason}");
 }
 
 #[test]
-fn when_too_many_step_back_the_job_waits_as_long_as_for_an_offer() {
+fn job_waits_when_too_many_agencies_defer() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
     for i in [3, 4] {
-        f.event(not_yet(i, "outside-hours"));
+        f.event(deferral(i, "outside-hours"));
     }
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     for _ in 0..5 {
         f.advance_clock(TIMEOUTS.step);
     }
@@ -158,7 +158,7 @@ fn when_too_many_step_back_the_job_waits_as_long_as_for_an_offer() {
     for i in [3, 4] {
         f.event(Event::Accepted(NodeIndex(i)));
     }
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     for _ in 0..20 {
         f.advance_clock(TIMEOUTS.step);
     }

@@ -37,13 +37,13 @@ fn stall(f: &mut Federation, round: u32, message: fn(&NodeMessage) -> bool) {
 }
 
 /// The first agency's process restarts in a round, before it has sent this message.
-fn lose(f: &mut Federation, round: u32, message: fn(&NodeMessage) -> bool) {
+fn restart_node_before(f: &mut Federation, round: u32, message: fn(&NodeMessage) -> bool) {
     stall(f, round, message);
     f.connect(0);
 }
 
 /// Finishes the job; one letter for each round: whole cohort, tolerant or empty.
-fn kinds(f: &mut Federation) -> String {
+fn attempt_kinds(f: &mut Federation) -> String {
     for _ in 0..20 {
         f.advance_clock(TIMEOUTS.step);
     }
@@ -61,25 +61,25 @@ fn paid_attempts(f: &Federation) -> u64 {
 
 #[test]
 fn without_dropouts_every_round_has_the_noise_of_its_whole_cohort() {
-    assert_eq!(kinds(&mut connected(6, "")), "WWWWWWW");
+    assert_eq!(attempt_kinds(&mut connected(6, "")), "WWWWWWW");
     for lines in ["always_allow_dropouts = true", "max_attempts = 2"] {
-        assert_eq!(kinds(&mut connected(6, lines)), "TTTTTTT", "{lines}");
+        assert_eq!(attempt_kinds(&mut connected(6, lines)), "TTTTTTT", "{lines}");
     }
 }
 
 #[test]
 fn a_dropout_before_the_grant_costs_nothing_and_makes_the_next_rounds_tolerant() {
     let mut f = connected(8, "");
-    lose(&mut f, 2, is_ready);
-    assert_eq!(kinds(&mut f), "WWTTTTWWW");
+    restart_node_before(&mut f, 2, is_ready);
+    assert_eq!(attempt_kinds(&mut f), "WWTTTTWWW");
     assert_eq!((f.entries(KIND_ABORT)[0]["unpaid"].as_bool(), paid_attempts(&f)), (Some(true), 9));
 }
 
 #[test]
 fn a_lost_upload_leaves_its_round_empty_and_is_not_paid_twice() {
     let mut f = connected(8, "");
-    lose(&mut f, 2, is_upload);
-    assert_eq!(kinds(&mut f), "WWETTTWWW");
+    restart_node_before(&mut f, 2, is_upload);
+    assert_eq!(attempt_kinds(&mut f), "WWETTTWWW");
     assert_eq!(paid_attempts(&f), 9);
     let reason = "all rounds are certified; training rounds that stayed empty: 1";
     assert_eq!(f.finished, Some((true, reason.to_owned())));
@@ -88,16 +88,16 @@ fn a_lost_upload_leaves_its_round_empty_and_is_not_paid_twice() {
 #[test]
 fn with_reserved_spare_attempts_the_round_is_repeated() {
     let mut f = connected(8, "reserve_spare_attempts = true");
-    lose(&mut f, 2, is_upload);
-    assert_eq!((kinds(&mut f).as_str(), paid_attempts(&f)), ("WWTTTTWWW", 10));
+    restart_node_before(&mut f, 2, is_upload);
+    assert_eq!((attempt_kinds(&mut f).as_str(), paid_attempts(&f)), ("WWTTTTWWW", 10));
 }
 
 #[test]
 fn each_failure_doubles_the_rounds_that_stay_tolerant() {
     let mut f = connected(16, "");
-    lose(&mut f, 1, is_ready);
-    lose(&mut f, 6, is_ready);
-    assert_eq!(kinds(&mut f), "WTTTTWTTTTTTTTWWW");
+    restart_node_before(&mut f, 1, is_ready);
+    restart_node_before(&mut f, 6, is_ready);
+    assert_eq!(attempt_kinds(&mut f), "WTTTTWTTTTTTTTWWW");
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn after_a_restart_the_interrupted_round_counts_as_paid_until_the_spare_attempts
         f.restart();
         f.connect_all();
     }
-    assert_eq!(kinds(&mut f), "WEWETET");
+    assert_eq!(attempt_kinds(&mut f), "WEWETET");
     let (complete, reason) = f.finished.unwrap();
     assert!(!complete && reason.contains("all 3 spare attempts"), "{reason}");
 }
@@ -121,7 +121,7 @@ fn a_failure_that_repeats_itself_ends_the_job_after_max_attempts() {
         f.restart();
         f.connect_all();
     }
-    assert_eq!(kinds(&mut f), "WEE");
+    assert_eq!(attempt_kinds(&mut f), "WEE");
     let (complete, reason) = f.finished.unwrap();
     assert!(!complete && reason.contains("failed 3 times in a row"), "{reason}");
 }

@@ -7,7 +7,7 @@ use tributary_coordinator::Event;
 use tributary_coordinator::record::{KIND_ABORT, KIND_AGENCY, KIND_END, KIND_MANIFEST, KIND_ROUND};
 use tributary_secagg::NodeIndex;
 
-const ALL: usize = 100_000;
+const ALL_EVENTS: usize = 100_000;
 
 #[allow(clippy::unwrap_used)]
 fn names(value: &serde_json::Value) -> Vec<&str> {
@@ -18,7 +18,7 @@ fn names(value: &serde_json::Value) -> Vec<&str> {
 fn a_job_runs_from_offer_to_end() {
     let mut f = Federation::new();
     f.connect_all();
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
     assert_eq!(f.entries(KIND_MANIFEST).len(), 1);
     let rounds = f.entries(KIND_ROUND);
@@ -29,7 +29,7 @@ fn a_job_runs_from_offer_to_end() {
         assert_eq!(names(&round["survivors"]), ["a", "b", "c", "d", "e"]);
     }
     let lines: Vec<_> =
-        f.steps.iter().flat_map(|s| &s.entries).map(|e| e.to_line().unwrap()).collect();
+        f.durable_updates.iter().flat_map(|s| &s.entries).map(|e| e.to_line().unwrap()).collect();
     let key = f.identity.verifying_key().0;
     tributary_ledger::verify_lines(lines.join("\n").as_bytes(), &key, |_| {}).unwrap();
 }
@@ -39,7 +39,7 @@ fn a_refusal_ends_the_job_and_names_the_agency() {
     let mut f = Federation::new();
     f.nodes[2].refuses = true;
     f.connect_all();
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     let (complete, reason) = f.finished.unwrap();
     assert!(!complete && reason.contains("c refuses the job: policy-epsilon"), "{reason}");
 }
@@ -48,7 +48,7 @@ fn a_refusal_ends_the_job_and_names_the_agency() {
 fn an_agency_that_never_comes_is_named() {
     let mut f = Federation::new();
     (0..4).for_each(|i| f.connect(i));
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.gather - 1);
     assert_eq!(f.finished, None);
     assert_eq!(f.coordinator.progress().waiting_for, ["e"]);
@@ -59,7 +59,7 @@ fn an_agency_that_never_comes_is_named() {
 
 /// Whenever an agency disconnects, the round completes without it, and it rejoins a later one.
 #[test]
-fn a_lost_agency_is_named_and_comes_back() {
+fn disconnected_agency_misses_rounds_and_rejoins() {
     let mut lost_in_a_round = 0;
     for moment in 40..130 {
         let mut f = Federation::new();
@@ -72,7 +72,7 @@ fn a_lost_agency_is_named_and_comes_back() {
         f.disconnect(3);
         f.run(12);
         f.connect(3);
-        f.run(ALL);
+        f.run(ALL_EVENTS);
         f.advance_clock(TIMEOUTS.step);
         assert_eq!(f.finished, Some((true, "all rounds are certified".into())), "{moment}");
         let rounds = f.entries(KIND_ROUND);
@@ -92,7 +92,7 @@ fn a_mute_agency_is_waited_for_once_per_step_and_left_out() {
         assert!(f.run(1) > 0);
     }
     f.nodes[1].mute = true;
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     for _ in 0..20 {
         f.advance_clock(TIMEOUTS.train);
     }
@@ -110,7 +110,7 @@ fn too_few_agencies_are_waited_for_and_then_named() {
     }
     f.disconnect(0);
     f.disconnect(1);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.train);
     assert_eq!(f.finished, None);
     assert_eq!(f.coordinator.progress().missing, ["a", "b"]);
@@ -123,7 +123,7 @@ fn too_few_agencies_are_waited_for_and_then_named() {
 /// The coordinator is killed at every moment; the job resumes from what it had persisted, and no
 /// attempt number is ever used twice.
 #[test]
-fn a_killed_coordinator_goes_on_where_it_was() {
+fn restarted_coordinator_resumes_from_persisted_state() {
     for moment in (5..150).step_by(3) {
         let mut f = Federation::new();
         f.connect_all();
@@ -133,28 +133,32 @@ fn a_killed_coordinator_goes_on_where_it_was() {
         }
         f.restart();
         f.connect_all();
-        f.run(ALL);
+        f.run(ALL_EVENTS);
         f.advance_clock(TIMEOUTS.step);
         assert_eq!(f.finished, Some((true, "all rounds are certified".into())), "{moment}");
         let rounds = f.entries(KIND_ROUND);
         let numbers: Vec<_> = rounds.iter().map(|r| r["round"].as_u64().unwrap()).collect();
         assert_eq!(numbers, [0, 1, 2, 3], "{moment}");
-        let lines: Vec<_> =
-            f.steps.iter().flat_map(|s| &s.entries).map(|e| e.to_line().unwrap()).collect();
+        let lines: Vec<_> = f
+            .durable_updates
+            .iter()
+            .flat_map(|s| &s.entries)
+            .map(|e| e.to_line().unwrap())
+            .collect();
         let key = f.identity.verifying_key().0;
         tributary_ledger::verify_lines(lines.join("\n").as_bytes(), &key, |_| {}).unwrap();
     }
 }
 
 #[test]
-fn garbage_is_blamed_on_its_sender_and_hurts_nobody_else() {
+fn malformed_frame_is_blamed_on_its_sender_and_aborts_nothing() {
     let mut f = Federation::new();
     f.connect_all();
     while f.coordinator.state().completed == 0 {
         assert!(f.run(1) > 0);
     }
     f.event(Event::Secagg(NodeIndex(4), vec![0xff; 40].into()));
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.train);
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
     let blamed = f.entries(KIND_AGENCY);
@@ -171,13 +175,13 @@ fn a_cancelled_job_ends_at_once() {
     f.connect_all();
     f.run(60);
     f.event(Event::Cancelled("cancelled by the operator".into()));
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     assert_eq!(f.finished, Some((false, "cancelled by the operator".into())));
 }
 
 /// The pause before the next attempt, however long, serves only agencies that are still missing.
 #[test]
-fn the_rounds_go_on_at_once_when_everybody_is_back() {
+fn rounds_resume_immediately_once_all_agencies_reconnect() {
     let mut f = Federation::new();
     f.connect_all();
     while f.coordinator.state().completed == 0 {
@@ -186,20 +190,20 @@ fn the_rounds_go_on_at_once_when_everybody_is_back() {
     f.restart();
     f.event(Event::Tick);
     f.connect_all();
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
 }
 
 /// Messages without progress do not extend a deadline, so a node cannot keep a round open with them.
 #[test]
-fn talking_without_progress_does_not_renew_a_deadline() {
+fn messages_without_progress_do_not_extend_a_deadline() {
     let mut f = Federation::new();
     f.connect_all();
     while f.coordinator.state().completed == 0 {
         assert!(f.run(1) > 0);
     }
     f.nodes[1].mute = true;
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     let before = f.coordinator.state().completed;
     for _ in 0..4 {
         let (node, text) = (NodeIndex(1), "still here".to_owned());

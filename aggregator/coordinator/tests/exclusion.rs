@@ -9,7 +9,7 @@ use tributary_secagg::messages::SignedMessage;
 use tributary_secagg::{Digest, NodeIndex, NodeMessage};
 use tributary_wire::reasons::released::parse_refusal;
 
-const ALL: usize = 100_000;
+const ALL_EVENTS: usize = 100_000;
 
 #[allow(clippy::unwrap_used)]
 fn names(value: &serde_json::Value) -> Vec<&str> {
@@ -44,28 +44,28 @@ fn unable(i: u16) -> Event {
 }
 
 /// Offers the job to all agencies. `nodes` answer that they cannot read their data.
-fn with_trouble_at(mut f: Federation, nodes: &[u16]) -> Federation {
-    let fine = (0..5).filter(|i| !nodes.contains(i));
-    fine.for_each(|i| f.connect(usize::from(i)));
-    f.run(ALL);
+fn with_unreadable_data_at(mut f: Federation, nodes: &[u16]) -> Federation {
+    let healthy = (0..5).filter(|i| !nodes.contains(i));
+    healthy.for_each(|i| f.connect(usize::from(i)));
+    f.run(ALL_EVENTS);
     nodes.iter().for_each(|i| f.connect(usize::from(*i)));
     assert_eq!(f.run(nodes.len()), nodes.len());
     f.drop_answers();
     nodes.iter().for_each(|i| f.event(unable(*i)));
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f
 }
 
 #[test]
 fn a_job_begins_without_an_agency_that_cannot_read_its_data() {
-    let mut f = with_trouble_at(Federation::for_query(), &[2]);
+    let mut f = with_unreadable_data_at(Federation::for_query(), &[2]);
     assert_done(&mut f);
     for round in f.entries(KIND_ROUND) {
         assert_eq!(names(&round["cohort"]), ["a", "b", "d", "e"]);
     }
-    let said = f.entries(KIND_AGENCY);
+    let incidents = f.entries(KIND_AGENCY);
     assert_eq!(
-        (said.len(), &said[0]["what"], &said[0]["agency"]),
+        (incidents.len(), &incidents[0]["what"], &incidents[0]["agency"]),
         (1, &"refused".into(), &"c".into())
     );
     let why = &f.coordinator.progress().sits_out["c"];
@@ -73,17 +73,17 @@ fn a_job_begins_without_an_agency_that_cannot_read_its_data() {
 }
 
 #[test]
-fn it_has_its_trouble_alone_only_as_long_as_the_others_are_enough() {
-    let f = with_trouble_at(Federation::for_query(), &[2, 3]);
+fn job_fails_if_too_many_agencies_cannot_read_their_data() {
+    let f = with_unreadable_data_at(Federation::for_query(), &[2, 3]);
     let (complete, reason) = f.finished.unwrap();
     assert!(!complete && reason.starts_with("d refuses the job: schema-mismatch"), "{reason}");
 }
 
 /// Without noise, every agency refuses a cohort that is smaller than the roster.
 #[test]
-fn without_noise_a_job_begins_with_everybody_or_not_at_all() {
+fn noiseless_job_requires_the_whole_roster() {
     for f in [Federation::new(), Federation::newest()] {
-        let (complete, reason) = with_trouble_at(f, &[2]).finished.unwrap();
+        let (complete, reason) = with_unreadable_data_at(f, &[2]).finished.unwrap();
         assert!(!complete && reason.starts_with("c refuses the job: schema-mismatch"), "{reason}");
     }
 }
@@ -96,7 +96,7 @@ fn a_missing_state_is_sent_again_whatever_attempt_the_report_names() {
         f.restart();
         f.connect_all();
         f.event(report(1, 7, lacks_state, "as the bridge has it"));
-        f.run(ALL);
+        f.run(ALL_EVENTS);
         assert_done(&mut f);
         assert_eq!(f.states.iter().filter(|(node, _)| node.0 == 1).count(), sent);
         assert_eq!(f.states.len(), sent);
@@ -113,12 +113,12 @@ fn nodes_that_missed_rounds_share_one_copy_of_the_state() {
         f.event(report(i, 9, true, "state-missing"));
     }
     // The reports come before the answers with which the next attempt begins.
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.step);
     assert_done(&mut f);
-    let ours: Vec<_> = f.states.iter().filter(|(n, _)| n.0 < 2).collect();
-    assert_eq!(ours.len(), 2);
-    assert_eq!(ours[0].1.as_ptr(), ours[1].1.as_ptr());
+    let transfers: Vec<_> = f.states.iter().filter(|(n, _)| n.0 < 2).collect();
+    assert_eq!(transfers.len(), 2);
+    assert_eq!(transfers[0].1.as_ptr(), transfers[1].1.as_ptr());
 }
 
 /// Two conflicting signed answers prove a fault, so the agency is excluded immediately.
@@ -127,7 +127,7 @@ fn a_proven_fault_excludes_at_once_and_a_restart_does_not_change_that() {
     let mut f = in_round_one();
     f.nodes[2].hold = Some(|m| matches!(m, NodeMessage::ResultAck(_)));
     f.nodes[3].hold = f.nodes[2].hold;
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     let Some(NodeMessage::ResultAck(ack)) = f.nodes[2].held.front().cloned() else {
         unreachable!("it holds its answer")
     };
@@ -137,13 +137,13 @@ fn a_proven_fault_excludes_at_once_and_a_restart_does_not_change_that() {
     let other = other.signed_by(f.identity_of(2));
     f.nodes[2].held.push_back(NodeMessage::ResultAck(other));
     f.release(2);
-    let said = f.entries(KIND_AGENCY);
-    assert_eq!(said[0]["what"], "evicted");
-    assert!(said[0]["evidence"].is_string());
+    let incidents = f.entries(KIND_AGENCY);
+    assert_eq!(incidents[0]["what"], "evicted");
+    assert!(incidents[0]["evidence"].is_string());
     f.restart();
     f.nodes.iter_mut().for_each(|n| n.hold = None);
     f.connect_all();
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     assert_done(&mut f);
     let rounds = f.entries(KIND_ROUND);
     for round in &rounds[1..] {
@@ -157,7 +157,7 @@ fn three_faults_exclude_also_across_restarts() {
     let garbage = |f: &mut Federation| {
         f.event(Event::Secagg(NodeIndex(4), vec![0xff; 40].into()));
     };
-    let back = |f: &mut Federation| {
+    let restart_and_reconnect = |f: &mut Federation| {
         f.restart();
         f.connect_all();
         // After five sessions and five answers, the next attempt starts with all eligible agencies.
@@ -166,16 +166,16 @@ fn three_faults_exclude_also_across_restarts() {
     // Two faults in attempts that do not complete, and one in the next round.
     garbage(&mut f);
     f.run(10);
-    back(&mut f);
+    restart_and_reconnect(&mut f);
     garbage(&mut f);
     f.run_to_round(2);
-    back(&mut f);
+    restart_and_reconnect(&mut f);
     garbage(&mut f);
     f.run_to_round(3);
     let faults = f.entries(KIND_AGENCY).iter().filter(|e| e["what"] == "fault").count();
     assert_eq!(faults, 3);
-    back(&mut f);
-    f.run(ALL);
+    restart_and_reconnect(&mut f);
+    f.run(ALL_EVENTS);
     assert_done(&mut f);
     let rounds = f.entries(KIND_ROUND);
     assert_eq!(names(&rounds[2]["dropped"]), ["e"]);
@@ -183,11 +183,11 @@ fn three_faults_exclude_also_across_restarts() {
 }
 
 #[test]
-fn a_refusal_of_a_node_that_is_not_there_says_nothing() {
+fn refusal_from_a_disconnected_or_excluded_node_is_ignored() {
     let mut f = Federation::new();
     f.connect(0);
     f.event(refusal(2));
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     assert_eq!(f.finished, None);
     f.connect_all();
     f.run_to_round(1);
@@ -195,13 +195,13 @@ fn a_refusal_of_a_node_that_is_not_there_says_nothing() {
     f.event(refusal(2));
     f.connect(2);
     f.event(refusal(2));
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     assert_done(&mut f);
     assert_eq!(f.entries(KIND_AGENCY).len(), 1);
 }
 
 #[test]
-fn a_job_that_too_few_are_left_for_names_who_is_out_and_why() {
+fn end_reason_lists_exclusions_when_too_few_agencies_remain() {
     let mut f = in_round_one();
     let refused = |i| {
         let reason = "approval-refused: a data steward there has decided against it";
@@ -224,12 +224,12 @@ fn a_job_that_too_few_are_left_for_names_who_is_out_and_why() {
 
 /// The node may still hold the job without being able to continue it, and then refuses all others until this one ends.
 #[test]
-fn an_agency_that_is_out_of_the_job_or_busy_hears_its_end() {
+fn excluded_or_busy_agency_is_notified_of_the_jobs_end() {
     for refusal in [Refusal::Final, Refusal::Busy] {
         let mut f = in_round_one();
         let reason = "the stored state of this job cannot be resumed here";
         f.event(Event::Refused(NodeIndex(2), refusal, parse_refusal(reason)));
-        f.run(ALL);
+        f.run(ALL_EVENTS);
         // The agency is still connected, so it is not reported as missing.
         let progress = f.coordinator.progress();
         assert!(progress.missing.is_empty(), "{refusal:?}");
@@ -244,12 +244,12 @@ fn an_agency_that_is_out_of_the_job_or_busy_hears_its_end() {
 
 /// A malformed frame is a fault, and closes the session, even if its sender has abandoned the attempt.
 #[test]
-fn garbage_of_a_node_that_is_gone_is_still_named() {
+fn malformed_frame_from_a_dropped_node_is_still_a_fault() {
     let mut f = in_round_one();
     f.nodes[0].mute = true;
     f.event(report(3, 1, false, "training-failed"));
     f.event(Event::Secagg(NodeIndex(3), vec![0xff; 40].into()));
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.nodes[0].mute = false;
     let what: Vec<_> = f.entries(KIND_AGENCY).iter().map(|e| e["what"].clone()).collect();
     assert_eq!(what, ["report", "fault"]);

@@ -8,7 +8,7 @@ use common::{Federation, TIMEOUTS};
 use tributary_coordinator::Event;
 use tributary_coordinator::record::{KIND_MANIFEST, KIND_ROUND};
 
-const ALL: usize = 100_000;
+const ALL_EVENTS: usize = 100_000;
 
 /// A job that was cancelled after its statistics and two rounds of training.
 fn cancelled() -> Federation {
@@ -16,12 +16,12 @@ fn cancelled() -> Federation {
     old.connect_all();
     old.run_to_round(3);
     old.event(Event::Cancelled("cancelled by the operator".into()));
-    old.run(ALL);
+    old.run(ALL_EVENTS);
     assert_eq!(old.finished, Some((false, "cancelled by the operator".into())));
     old
 }
 
-fn ended(f: &Federation) {
+fn assert_completed(f: &Federation) {
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
     let rounds = f.entries(KIND_ROUND);
     assert_eq!(rounds.len(), 3, "no round of statistics");
@@ -29,7 +29,7 @@ fn ended(f: &Federation) {
 }
 
 #[test]
-fn the_next_job_begins_with_the_model_of_the_last_and_everybody_is_sent_it_once() {
+fn predecessors_model_is_sent_once_to_every_node() {
     let old = cancelled();
     let last = old.coordinator.state().load().unwrap();
     let mut f = Federation::continuing(&old);
@@ -39,38 +39,38 @@ fn the_next_job_begins_with_the_model_of_the_last_and_everybody_is_sent_it_once(
     assert_ne!(first.parameters, f.job.initial_state().parameters);
     assert_eq!(f.entries(KIND_MANIFEST)[0]["start"]["job"], old.job.hash().to_string());
     f.connect_all();
-    f.run(ALL);
-    ended(&f);
-    let started: Vec<u16> = f.started.iter().map(|node| node.0).collect();
+    f.run(ALL_EVENTS);
+    assert_completed(&f);
+    let started: Vec<u16> = f.sent_start_model.iter().map(|node| node.0).collect();
     assert_eq!(started, [0, 1, 2, 3, 4]);
     assert!(f.nodes.iter().all(|node| *node.state() == f.coordinator.state().load().unwrap()));
 }
 
 /// A node that reconnects before the first round is certified may have lost the model.
 #[test]
-fn it_is_sent_again_to_whoever_was_away_and_after_a_crash_of_the_aggregator() {
+fn predecessors_model_is_resent_after_an_aggregator_crash() {
     let old = cancelled();
     let events = {
         let mut f = Federation::continuing(&old);
         f.connect_all();
         (0..).find(|_| f.coordinator.state().completed > 0 || f.run(1) == 0).unwrap()
     };
-    let mut again = 0;
+    let mut resent = 0;
     for at in (5..events).step_by(9) {
         let mut f = Federation::continuing(&old);
         f.connect_all();
         f.run(at);
-        let before = f.started.len();
+        let before = f.sent_start_model.len();
         f.restart();
         f.connect_all();
         for _ in 0..20 {
-            f.run(ALL);
+            f.run(ALL_EVENTS);
             if f.finished.is_none() {
                 f.advance_clock(TIMEOUTS.step);
             }
         }
-        ended(&f);
-        again += usize::from(before > 0 && f.started.len() > before);
+        assert_completed(&f);
+        resent += usize::from(before > 0 && f.sent_start_model.len() > before);
     }
-    assert!(again > 0, "no crash came between the model and the first certificate");
+    assert!(resent > 0, "no crash came between the model and the first certificate");
 }

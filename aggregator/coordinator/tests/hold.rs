@@ -6,21 +6,21 @@ use common::{Federation, TIMEOUTS};
 use tributary_coordinator::TurnReadiness;
 use tributary_coordinator::record::{KIND_ABORT, KIND_ROUND};
 
-const ALL: usize = 100_000;
+const ALL_EVENTS: usize = 100_000;
 
 fn is_complete(f: &Federation) -> bool {
     f.finished == Some((true, "all rounds are certified".into()))
 }
 
 #[test]
-fn the_running_attempt_ends_and_the_next_one_begins_when_the_job_may_go_on() {
+fn hold_lets_the_attempt_finish_and_postpones_the_next() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
     f.coordinator.hold();
     assert!(!f.coordinator.is_idle());
     f.now.millis += 7;
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     assert!(f.coordinator.is_idle());
     assert_eq!((f.coordinator.state().completed, f.coordinator.last_attempt_millis()), (2, 7));
     // No agency times out while the job is held.
@@ -32,7 +32,7 @@ fn the_running_attempt_ends_and_the_next_one_begins_when_the_job_may_go_on() {
     assert!(step.contains("waits for its turn"), "{step}");
     f.release_hold();
     assert!(!f.coordinator.is_idle(), "at once");
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     assert!(is_complete(&f), "{:?}", f.finished);
     let rounds = f.entries(KIND_ROUND);
     assert!(rounds.len() == 4 && rounds.iter().all(|round| round["attempt"] == 0), "{rounds:?}");
@@ -40,34 +40,34 @@ fn the_running_attempt_ends_and_the_next_one_begins_when_the_job_may_go_on() {
 }
 
 #[test]
-fn a_job_that_need_not_wait_is_not_changed_by_a_hold() {
+fn hold_released_within_an_attempt_has_no_effect() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
     f.coordinator.hold();
     f.run(3);
-    let steps = f.steps.len();
+    let steps = f.durable_updates.len();
     f.release_hold();
-    assert_eq!(f.steps.len(), steps);
-    f.run(ALL);
+    assert_eq!(f.durable_updates.len(), steps);
+    f.run(ALL_EVENTS);
     assert!(is_complete(&f), "{:?}", f.finished);
 }
 
 #[test]
-fn keys_are_agreed_on_when_it_is_the_jobs_turn() {
+fn hold_postpones_the_key_agreement() {
     let mut f = Federation::new();
     f.coordinator.hold();
     assert_eq!(f.coordinator.readiness(), TurnReadiness::Blocked);
     f.connect_all();
     f.run(5);
     assert_eq!(f.coordinator.readiness(), TurnReadiness::AwaitingReplies);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     assert_eq!(f.coordinator.readiness(), TurnReadiness::Ready);
     f.advance_clock(TIMEOUTS.gather + 1);
     assert_eq!(f.finished, None, "everybody has accepted in time");
     f.release_hold();
     assert_eq!(f.coordinator.readiness(), TurnReadiness::Running);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     assert!(is_complete(&f), "{:?}", f.finished);
 }
 
@@ -78,24 +78,24 @@ fn held_while_two_are_away() -> Federation {
     f.run_to_round(1);
     f.disconnect(0);
     f.disconnect(1);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.train);
     assert!(f.coordinator.is_idle());
     f.coordinator.hold();
     assert_eq!(f.coordinator.readiness(), TurnReadiness::Blocked);
     f.connect(0);
     f.connect(1);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.rejoin);
     assert_eq!((f.coordinator.readiness(), &f.finished), (TurnReadiness::Ready, &None));
     f
 }
 
 #[test]
-fn agencies_that_come_back_meanwhile_are_in_the_next_attempt() {
+fn agencies_that_reconnect_during_a_hold_join_the_next_attempt() {
     let mut f = held_while_two_are_away();
     f.release_hold();
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     for _ in 0..5 {
         f.advance_clock(TIMEOUTS.step);
     }
@@ -103,11 +103,11 @@ fn agencies_that_come_back_meanwhile_are_in_the_next_attempt() {
 }
 
 #[test]
-fn agencies_that_leave_meanwhile_are_waited_for_from_then_on() {
+fn rejoin_timeout_starts_when_the_hold_is_released() {
     let mut f = held_while_two_are_away();
     f.disconnect(0);
     f.disconnect(1);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.release_hold();
     f.advance_clock(TIMEOUTS.rejoin - 1);
     assert_eq!(f.finished, None);

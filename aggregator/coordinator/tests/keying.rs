@@ -8,7 +8,7 @@ use tributary_coordinator::{Event, JobPhase, Refusal};
 use tributary_secagg::{MAX_EPOCHS, NodeIndex};
 use tributary_wire::reasons::released::parse_refusal;
 
-const ALL: usize = 100_000;
+const ALL_EVENTS: usize = 100_000;
 
 #[allow(clippy::unwrap_used)]
 fn names(value: &serde_json::Value) -> Vec<&str> {
@@ -31,7 +31,7 @@ fn assert_done(f: &mut Federation) {
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
 }
 
-fn garbage(f: &mut Federation, i: u16) {
+fn send_malformed_frame(f: &mut Federation, i: u16) {
     f.event(Event::Secagg(NodeIndex(i), vec![0xff; 40].into()));
 }
 
@@ -39,10 +39,10 @@ fn garbage(f: &mut Federation, i: u16) {
 fn an_agency_that_gives_way_as_the_key_agreement_starts_is_not_blamed() {
     let mut f = in_keying();
     f.event(Event::Refused(NodeIndex(3), Refusal::Busy, parse_refusal("busy: in job older")));
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     assert!(f.coordinator.is_offered());
     f.connect(3);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     assert_done(&mut f);
     assert!(f.entries(KIND_AGENCY).is_empty(), "{:?}", f.entries(KIND_AGENCY));
     assert_eq!(names(&f.entries(KIND_ROUND)[0]["cohort"]), ["a", "b", "c", "d", "e"]);
@@ -60,7 +60,7 @@ fn an_agency_that_leaves_again_and_again_does_not_keep_the_others_from_beginning
             assert!(f.run(1) > 0);
         }
     }
-    let left = |f: &Federation| {
+    let count_departures = |f: &Federation| {
         let entries = f.entries(KIND_AGENCY);
         assert!(entries.iter().all(|e| e["agency"] == "d" && e["what"] == "left"));
         assert!(entries.iter().all(|e| e["text"] == "left during key agreement"));
@@ -71,28 +71,31 @@ fn an_agency_that_leaves_again_and_again_does_not_keep_the_others_from_beginning
         f.disconnect(3);
         f.connect(3);
     }
-    f.run(ALL);
-    assert_eq!(left(&f), 4);
+    f.run(ALL_EVENTS);
+    assert_eq!(count_departures(&f), 4);
     assert_done(&mut f);
     assert_eq!(f.entries(KIND_EPOCH)[0]["epoch"], 4);
     assert_eq!(names(&f.entries(KIND_ROUND)[0]["cohort"]), ["a", "b", "c", "e"]);
-    assert_eq!(left(&f), 4);
+    assert_eq!(count_departures(&f), 4);
 }
 
 #[test]
-fn a_liar_in_the_key_agreement_is_out_and_nobody_waits_for_it_again() {
+fn fault_in_the_key_agreement_excludes_the_agency() {
     let mut f = in_keying();
-    garbage(&mut f, 4);
-    f.run(ALL);
-    let said = f.entries(KIND_AGENCY);
-    assert_eq!((said[0]["agency"].as_str(), said[0]["what"].as_str()), (Some("e"), Some("fault")));
-    assert_eq!(said.len(), 1, "its session ends, which is not leaving");
+    send_malformed_frame(&mut f, 4);
+    f.run(ALL_EVENTS);
+    let incidents = f.entries(KIND_AGENCY);
+    assert_eq!(
+        (incidents[0]["agency"].as_str(), incidents[0]["what"].as_str()),
+        (Some("e"), Some("fault"))
+    );
+    assert_eq!(incidents.len(), 1, "its session ends, which is not leaving");
     // Another agency leaves. The new epoch starts without the cheating agency, which is also disconnected.
     f.disconnect(2);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     assert_eq!(f.coordinator.progress().waiting_for, ["c"]);
     f.connect(2);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     // At once, and not when some deadline has passed.
     assert_eq!(f.finished, Some((true, "all rounds are certified".into())));
     assert_eq!(f.entries(KIND_EPOCH)[0]["epoch"], 2);
@@ -102,12 +105,12 @@ fn a_liar_in_the_key_agreement_is_out_and_nobody_waits_for_it_again() {
 }
 
 #[test]
-fn an_agreement_that_fails_is_tried_again() {
+fn failed_key_agreement_is_retried() {
     let mut f = Federation::new();
     f.nodes[0].mute = true;
     f.nodes[1].mute = true;
     f.connect_all();
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.nodes[0].mute = false;
     f.advance_clock(TIMEOUTS.step);
     f.nodes[1].mute = false;
@@ -116,7 +119,7 @@ fn an_agreement_that_fails_is_tried_again() {
 }
 
 #[test]
-fn epochs_are_not_tried_for_ever() {
+fn key_agreement_stops_after_max_epochs() {
     let mut f = Federation::new();
     f.nodes[0].mute = true;
     f.nodes[1].mute = true;
@@ -131,11 +134,11 @@ fn epochs_are_not_tried_for_ever() {
 }
 
 #[test]
-fn with_too_few_left_there_is_no_other_epoch() {
+fn key_agreement_is_not_retried_with_too_few_agencies() {
     let mut f = in_keying();
-    garbage(&mut f, 3);
-    garbage(&mut f, 4);
-    f.run(ALL);
+    send_malformed_frame(&mut f, 3);
+    send_malformed_frame(&mut f, 4);
+    f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.step);
     let (complete, reason) = f.finished.unwrap();
     assert!(!complete && reason.starts_with("key agreement failed"), "{reason}");

@@ -9,22 +9,22 @@ use tributary_secagg::{CHUNK_LANES, NodeMessage};
 use crate::common::memory::{UNREADABLE, peak};
 use crate::common::{Federation, TIMEOUTS};
 
-const ALL: usize = 100_000;
+const ALL_EVENTS: usize = 100_000;
 
 #[test]
-fn four_unfinished_uploads_a_dropout_and_the_step_take_the_sum_and_a_few_chunks() {
+fn peak_memory_of_a_round_is_the_sum_plus_a_few_chunks() {
     let mut f = Federation::with_hidden("[1200, 1200]");
     let model = 4 * f.job.plan().layout.total();
     let main = f.job.plan().main();
     let sum = main.lanes().packed_bytes(main.vector_len as usize);
-    // The first parameters are drawn in memory.
+    // Reset the peak, because the initial parameters are generated in memory.
     peak();
     assert!(peak() < model / 20, "they stay there");
     f.connect_all();
     f.run_to_round(1);
     let is_end = |message: &NodeMessage| matches!(message, NodeMessage::MaskedDone(_));
     f.nodes.iter_mut().for_each(|node| node.hold = Some(is_end));
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     assert_eq!(f.nodes.iter().filter(|node| !node.held.is_empty()).count(), 4);
     for i in 0..4 {
         f.nodes[i].hold = None;
@@ -47,15 +47,18 @@ fn a_model_that_cannot_be_read_back_halts_the_job_until_a_restart() {
     f.connect_all();
     f.run_to_round(2);
     UNREADABLE.set(true);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.advance_clock(2 * TIMEOUTS.rejoin);
     assert_eq!((f.coordinator.state().completed, &f.finished), (2, &None));
-    let said = f.coordinator.progress().step;
-    assert!(said.contains("a bad sector") && said.contains("start the service again"), "{said}");
+    let step_text = f.coordinator.progress().step;
+    assert!(
+        step_text.contains("a bad sector") && step_text.contains("start the service again"),
+        "{step_text}"
+    );
     UNREADABLE.set(false);
     f.restart();
     f.connect_all();
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.step);
     assert!(f.finished.clone().unwrap().0);
 }

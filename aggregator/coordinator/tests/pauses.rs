@@ -9,12 +9,12 @@ use common::{Federation, TIMEOUTS};
 use tributary_coordinator::record::{KIND_ABORT, KIND_END, KIND_ROUND};
 use tributary_secagg::NodeMessage;
 
-const ALL: usize = 100_000;
+const ALL_EVENTS: usize = 100_000;
 
-/// Vectors of four chunks.
+/// Hidden layer widths that make a vector four chunks long.
 const WIDE: &str = "[450, 450]";
 
-fn uploads(message: &NodeMessage) -> bool {
+fn is_upload(message: &NodeMessage) -> bool {
     matches!(message, NodeMessage::MaskedChunk(_) | NodeMessage::MaskedDone(_))
 }
 
@@ -27,22 +27,22 @@ fn in_the_middle_of_an_upload() -> Federation {
     let mut f = Federation::with_hidden(WIDE);
     f.connect_all();
     f.run_to_round(1);
-    f.nodes[0].hold = Some(uploads);
-    f.run(ALL);
+    f.nodes[0].hold = Some(is_upload);
+    f.run(ALL_EVENTS);
     assert!(f.release(0) && f.release(0));
     assert_eq!(f.nodes[0].held.len(), 3, "two chunks and the end are left");
     f
 }
 
 #[test]
-fn an_upload_goes_on_at_the_chunk_that_is_due() {
+fn upload_resumes_at_the_next_missing_chunk() {
     let mut f = in_the_middle_of_an_upload();
     f.disconnect(0);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.step / 4);
     assert_eq!(f.entries(KIND_ROUND).len(), 1, "it is waited for");
     f.reconnect(0);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     let left = f.nodes[0].held.iter().collect::<Vec<_>>();
     assert!(matches!(left[0], NodeMessage::MaskedChunk(chunk) if chunk.index == 2), "{left:?}");
     assert_eq!(left.len(), 3);
@@ -55,14 +55,14 @@ fn an_upload_goes_on_at_the_chunk_that_is_due() {
 }
 
 #[test]
-fn who_is_away_for_too_long_or_has_lost_its_vector_leaves_the_attempt() {
+fn node_is_dropped_if_it_reconnects_late_or_lost_its_vector() {
     for lost in [false, true] {
         let mut f = in_the_middle_of_an_upload();
         f.disconnect(0);
-        f.run(ALL);
+        f.run(ALL_EVENTS);
         if lost {
             f.connect(0);
-            f.run(ALL);
+            f.run(ALL_EVENTS);
         } else {
             f.advance_clock(TIMEOUTS.step / 3);
         }
@@ -74,33 +74,33 @@ fn who_is_away_for_too_long_or_has_lost_its_vector_leaves_the_attempt() {
 }
 
 #[test]
-fn before_and_after_the_upload_a_broken_session_ends_a_part_in_the_attempt_at_once() {
+fn disconnect_outside_the_upload_drops_the_node_immediately() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
-    // Nothing of a's is due yet: its commit is held back.
+    // Agency `a` is not uploading yet, because its commit message is held back.
     f.nodes[0].hold = Some(|_| true);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.disconnect(0);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     let rounds = f.entries(KIND_ROUND);
     assert_eq!(names(&rounds[1]["survivors"]), ["b", "c", "d", "e"]);
 }
 
 #[test]
-fn a_few_that_say_they_are_ahead_sit_out_and_more_hold_the_job_with_the_reason() {
+fn up_to_c_agencies_ahead_sit_out_and_more_halt_the_job() {
     // One of five may lie.
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
     f.restart();
     f.connect_ahead(0, 4);
     (1..5).for_each(|i| f.connect(i));
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     for _ in 0..20 {
         f.advance_clock(TIMEOUTS.step);
     }
@@ -114,9 +114,9 @@ fn a_few_that_say_they_are_ahead_sit_out_and_more_hold_the_job_with_the_reason()
     f.restart();
     f.connect_ahead(0, 1);
     f.connect_ahead(1, 4);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     (2..5).for_each(|i| f.connect(i));
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.advance_clock(10 * TIMEOUTS.rejoin);
     let reason = f.coordinator.progress().step;
     for words in [
@@ -136,7 +136,7 @@ fn a_few_that_say_they_are_ahead_sit_out_and_more_hold_the_job_with_the_reason()
     f.run_to_round(1);
     f.restart();
     f.connect_ahead(0, 4);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.advance_clock(10 * TIMEOUTS.rejoin);
     assert_eq!((f.finished.clone(), f.entries(KIND_END).len()), (None, 0));
 }
@@ -157,7 +157,7 @@ fn a_service_that_is_asked_to_stop_ends_its_attempt_and_begins_no_other() {
     // The next process resumes the job.
     f.restart();
     f.connect_all();
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     for _ in 0..20 {
         f.advance_clock(TIMEOUTS.step);
     }
@@ -166,33 +166,33 @@ fn a_service_that_is_asked_to_stop_ends_its_attempt_and_begins_no_other() {
 }
 
 #[test]
-fn with_one_dead_the_others_go_on_after_a_moment_and_not_a_whole_step() {
+fn rejoin_wait_is_shortened_once_enough_agencies_are_back() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
     f.restart();
     (1..5).for_each(|i| f.connect(i));
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.step / 10);
     assert!(f.coordinator.state().completed > 1, "{:?}", f.coordinator.progress());
 }
 
 #[test]
-fn without_noise_everybody_is_waited_for_and_waiting_uses_up_no_attempt() {
+fn noiseless_job_waits_for_all_agencies_without_using_attempts() {
     let mut f = Federation::newest();
     f.connect_all();
     f.run_to_round(1);
     // More failures than a round allows when attempts are charged.
     for _ in 0..5 {
         f.disconnect(2);
-        f.run(ALL);
+        f.run(ALL_EVENTS);
         f.advance_clock(TIMEOUTS.rejoin / 2);
         let progress = f.coordinator.progress();
         assert!(!f.coordinator.in_attempt() && progress.missing == ["c"], "{progress:?}");
         f.connect(2);
         f.run(1);
     }
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     for _ in 0..20 {
         f.advance_clock(TIMEOUTS.step);
     }

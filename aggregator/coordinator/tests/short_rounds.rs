@@ -8,12 +8,12 @@ use crate::common::Federation;
 fn cost(mut federation: Federation) -> (usize, usize) {
     federation.connect_all();
     federation.run_to_round(1);
-    let (mut trips, before) = (0, federation.steps.len());
+    let (mut trips, before) = (0, federation.durable_updates.len());
     while federation.coordinator.state().completed < 2 {
         federation.exchange();
         trips += 1;
     }
-    (trips, federation.steps.len() - before)
+    (trips, federation.durable_updates.len() - before)
 }
 
 #[test]
@@ -25,7 +25,7 @@ fn a_short_round_takes_six_round_trips_and_one_durable_step() {
 }
 
 #[test]
-fn the_attempt_that_began_with_a_certificate_is_used_up_after_a_restart() {
+fn attempt_number_persisted_with_a_certificate_is_not_reused() {
     let mut federation = Federation::new();
     federation.connect_all();
     federation.run_to_round(1);

@@ -7,12 +7,12 @@ use tributary_coordinator::record::{KIND_ABORT, KIND_ROUND};
 use tributary_coordinator::{Event, JobPhase};
 use tributary_secagg::{NodeIndex, NodeMessage};
 
-const ALL: usize = 100_000;
+const ALL_EVENTS: usize = 100_000;
 
-/// Vectors of four chunks.
+/// Hidden layer widths that make a vector four chunks long.
 const WIDE: &str = "[450, 450]";
 
-fn uploads(message: &NodeMessage) -> bool {
+fn is_upload(message: &NodeMessage) -> bool {
     matches!(message, NodeMessage::MaskedChunk(_) | NodeMessage::MaskedDone(_))
 }
 
@@ -25,7 +25,7 @@ fn hold(f: &mut Federation, nodes: &[usize], what: fn(&NodeMessage) -> bool) {
     nodes.iter().for_each(|i| f.nodes[*i].hold = Some(what));
 }
 
-fn let_go(f: &mut Federation) {
+fn clear_holds(f: &mut Federation) {
     f.nodes.iter_mut().for_each(|n| n.hold = None);
     f.nodes.iter_mut().for_each(|n| n.held.clear());
 }
@@ -38,12 +38,12 @@ fn assert_done(f: &mut Federation) {
 }
 
 #[test]
-fn a_chunk_sent_again_buys_no_time() {
+fn repeated_chunk_does_not_extend_the_deadline() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
-    hold(&mut f, &[0], uploads);
-    f.run(ALL);
+    hold(&mut f, &[0], is_upload);
+    f.run(ALL_EVENTS);
     let chunk = f.nodes[0].held[0].clone();
     for _ in 0..4 {
         f.nodes[0].held.push_front(chunk.clone());
@@ -56,34 +56,34 @@ fn a_chunk_sent_again_buys_no_time() {
     assert_eq!(names(&rounds[1]["dropped"]), ["a"]);
 }
 
-/// Its agencies have reserved three attempts.
+/// A query's agencies reserve budget for three attempts.
 #[test]
-fn a_question_whose_upload_breaks_has_another_attempt() {
+fn query_is_retried_after_a_broken_upload() {
     let mut f = Federation::for_query();
-    hold(&mut f, &[0, 1, 2, 3, 4], uploads);
+    hold(&mut f, &[0, 1, 2, 3, 4], is_upload);
     f.connect_all();
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     assert_eq!(f.coordinator.stage(), "uploading");
     f.disconnect(0);
     f.disconnect(1);
     f.advance_clock(TIMEOUTS.train);
     assert_eq!((f.entries(KIND_ABORT).len(), &f.finished), (1, &None));
-    let_go(&mut f);
+    clear_holds(&mut f);
     f.connect(0);
     f.connect(1);
     assert_done(&mut f);
 }
 
-/// 25 steps one after the other, each within the time for training, are more than an attempt of one
-/// batch may take.
+/// 25 consecutive upload messages, each just within the training timeout, exceed the hard deadline for a single batch
+/// of uploads.
 #[test]
-fn the_far_limit_grows_with_the_batches_of_uploads() {
+fn hard_deadline_grows_with_the_number_of_upload_batches() {
     let mut f = Federation::with_hidden(WIDE);
     f.set_uploads(1);
     f.connect_all();
     f.run_to_round(1);
-    hold(&mut f, &[0, 1, 2, 3, 4], uploads);
-    f.run(ALL);
+    hold(&mut f, &[0, 1, 2, 3, 4], is_upload);
+    f.run(ALL_EVENTS);
     let started = f.now.millis;
     while let Some(i) = (0..5).find(|i| !f.nodes[*i].held.is_empty()) {
         f.advance_clock(TIMEOUTS.train - 1);
@@ -97,13 +97,13 @@ fn the_far_limit_grows_with_the_batches_of_uploads() {
 /// With one planned turn and two additional ones, at most three vectors are kept at a time. Nodes without a turn are
 /// not late.
 #[test]
-fn only_who_had_a_turn_is_late() {
+fn only_nodes_with_an_upload_turn_count_as_late() {
     let mut f = Federation::new();
     f.set_uploads(1);
     f.connect_all();
     f.run_to_round(1);
-    hold(&mut f, &[0, 1, 2, 3, 4], uploads);
-    f.run(ALL);
+    hold(&mut f, &[0, 1, 2, 3, 4], is_upload);
+    f.run(ALL_EVENTS);
     let turns = |f: &Federation| -> Vec<usize> {
         (0..5).filter(|i| !f.nodes[*i].held.is_empty()).collect()
     };
@@ -114,7 +114,7 @@ fn only_who_had_a_turn_is_late() {
         f.advance_clock(TIMEOUTS.step / 4);
     }
     assert_eq!(turns(&f), [0, 1, 2], "an attempt has a bound on its memory");
-    let_go(&mut f);
+    clear_holds(&mut f);
     f.advance_clock(TIMEOUTS.train);
     let aborts = f.entries(KIND_ABORT);
     assert_eq!(names(&aborts[0]["late"]), ["a", "b", "c"]);
@@ -123,13 +123,13 @@ fn only_who_had_a_turn_is_late() {
 
 /// A progressing upload does not mask a stalled one.
 #[test]
-fn every_stalled_turn_gives_one_more() {
+fn each_stalled_upload_admits_one_more_upload() {
     let mut f = Federation::with_hidden(WIDE);
     f.set_uploads(2);
     f.connect_all();
     f.run_to_round(1);
-    hold(&mut f, &[0, 1, 2, 3], uploads);
-    f.run(ALL);
+    hold(&mut f, &[0, 1, 2, 3], is_upload);
+    f.run(ALL_EVENTS);
     let step = TIMEOUTS.step / 4 - 1;
     f.release(1);
     f.advance_clock(step);
@@ -144,7 +144,7 @@ fn every_stalled_turn_gives_one_more() {
     }
     assert!(f.nodes[3].held.len() > 1, "b and c are done");
     while f.release(3) || f.release(2) {}
-    let_go(&mut f);
+    clear_holds(&mut f);
     // The last one, e, had its turn after c; a is late.
     f.advance_clock(TIMEOUTS.train);
     assert_eq!(names(&f.entries(KIND_ROUND)[1]["late"]), ["a"]);
@@ -152,12 +152,12 @@ fn every_stalled_turn_gives_one_more() {
 }
 
 #[test]
-fn who_was_late_in_a_certified_round_is_named_and_sits_out_the_next() {
+fn late_agency_is_logged_and_suspended_for_the_next_round() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
     f.nodes[1].mute = true;
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.train);
     f.nodes[1].mute = false;
     assert_done(&mut f);
@@ -169,12 +169,12 @@ fn who_was_late_in_a_certified_round_is_named_and_sits_out_the_next() {
 }
 
 #[test]
-fn a_certain_result_waits_for_one_step_only() {
+fn stragglers_get_one_step_after_a_quorum_has_signed() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
     hold(&mut f, &[4], |m| matches!(m, NodeMessage::ResultAck(_)));
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.step - 1);
     assert_eq!(f.coordinator.state().completed, 1);
     f.advance_clock(1);
@@ -184,12 +184,12 @@ fn a_certain_result_waits_for_one_step_only() {
 
 /// With a large model, a slower link may simply need longer to fetch the sum.
 #[test]
-fn the_rest_gets_as_long_again_as_the_quorum_took() {
+fn stragglers_get_as_long_again_as_the_quorum_took() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
     hold(&mut f, &[0, 1, 2, 3, 4], |m| matches!(m, NodeMessage::ResultAck(_)));
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.step * 2);
     let quorum = usize::from(f.job.plan().thresholds.quorum);
     (0..quorum).for_each(|i| assert!(f.release(i)));
@@ -201,16 +201,16 @@ fn the_rest_gets_as_long_again_as_the_quorum_took() {
 
 /// A node that has left does not count towards the quorum, so the result is not certain yet.
 #[test]
-fn a_result_without_its_quorum_gets_the_long_time() {
+fn training_timeout_applies_until_a_quorum_has_signed() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
     let quorum = usize::from(f.job.plan().thresholds.quorum);
     let acks = |m: &NodeMessage| matches!(m, NodeMessage::ResultAck(_));
     hold(&mut f, &[0, 1, 2, 3, 4], acks);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.disconnect(4);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     (0..quorum - 1).for_each(|i| assert!(f.release(i)));
     f.advance_clock(TIMEOUTS.step * 2);
     assert_eq!(f.coordinator.state().completed, 1, "it waits for the quorum");
@@ -220,15 +220,15 @@ fn a_result_without_its_quorum_gets_the_long_time() {
 }
 
 #[test]
-fn who_leaves_after_the_grant_is_named_and_sits_out_the_next_attempt() {
+fn leaving_after_the_upload_grant_is_logged_and_suspends_the_node() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
-    hold(&mut f, &[0, 3], uploads);
-    f.run(ALL);
+    hold(&mut f, &[0, 3], is_upload);
+    f.run(ALL_EVENTS);
     f.disconnect(3);
     f.connect(3);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.nodes.iter_mut().for_each(|n| n.hold = None);
     while f.release(0) {}
     assert_done(&mut f);
@@ -240,20 +240,20 @@ fn who_leaves_after_the_grant_is_named_and_sits_out_the_next_attempt() {
 
 /// An attempt that cannot start does not shorten a suspension.
 #[test]
-fn waiting_does_not_count_as_sitting_out() {
+fn waiting_does_not_shorten_a_suspension() {
     let mut f = Federation::new();
     f.connect_all();
     f.run_to_round(1);
-    // One leaves before anything was granted, one is late: too few.
+    // One agency leaves before the upload grant and another is late, which leaves too few.
     f.nodes[4].mute = true;
     f.disconnect(0);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.train);
     let abort = &f.entries(KIND_ABORT)[0];
     assert_eq!((names(&abort["late"]), abort.get("gone")), (vec!["e"], None));
     f.nodes[4].mute = false;
     f.disconnect(1);
-    f.run(ALL);
+    f.run(ALL_EVENTS);
     // The late agency would now be invited for lack of others, but the cohort is still too small.
     f.advance_clock(TIMEOUTS.step);
     assert_eq!(f.coordinator.progress().phase, JobPhase::Waiting);
@@ -267,13 +267,13 @@ fn waiting_does_not_count_as_sitting_out() {
 
 /// A stall grants one additional turn, however long it lasts.
 #[test]
-fn a_stalled_turn_gives_one_more_only_once() {
+fn one_stall_admits_only_one_extra_upload() {
     let mut f = Federation::with_hidden(WIDE);
     f.set_uploads(1);
     f.connect_all();
     f.run_to_round(1);
-    hold(&mut f, &[0, 1, 2], uploads);
-    f.run(ALL);
+    hold(&mut f, &[0, 1, 2], is_upload);
+    f.run(ALL_EVENTS);
     f.advance_clock(TIMEOUTS.step / 4);
     for _ in 0..4 {
         f.release(1);
@@ -292,7 +292,7 @@ fn a_node_that_is_still_computing_renews_the_deadline_up_to_a_limit() {
         f.connect_all();
         f.run_to_round(1);
         hold(&mut f, &[0], |message| !matches!(message, NodeMessage::RoundCommit(_)));
-        f.run(ALL);
+        f.run(ALL_EVENTS);
         for _ in 0..halves {
             f.event(Event::Computing(NodeIndex(computing)));
             f.advance_clock(TIMEOUTS.train / 2);

@@ -7,11 +7,11 @@ use crate::common;
 use common::{Federation, TIMEOUTS};
 use tributary_coordinator::record::{KIND_END, KIND_ROUND};
 
-const ALL: usize = 100_000;
+const ALL_EVENTS: usize = 100_000;
 
-/// The nodes' vectors are zeros, so nothing can be read and no evaluation is progress: three training
-/// rounds, an evaluation after each, over after two.
-const STOPS: &str = "\n[evaluation]\nbins = 4\nevery = 1\nkeep = \"best\"\n[evaluation.stopping]\n\
+/// Settings for three training rounds, each followed by an evaluation. The nodes send zeros, so the metric never
+/// improves and the job stops after two.
+const EARLY_STOPPING: &str = "\n[evaluation]\nbins = 4\nevery = 1\nkeep = \"best\"\n[evaluation.stopping]\n\
     metric = \"log_loss\"\npatience = 2\n";
 
 fn operations(f: &Federation) -> Vec<String> {
@@ -19,7 +19,7 @@ fn operations(f: &Federation) -> Vec<String> {
     rounds.iter().map(|r| r["operation"].as_str().unwrap().to_owned()).collect()
 }
 
-fn ended_early(f: &Federation) {
+fn assert_stopped_early(f: &Federation) {
     let (complete, reason) = f.finished.clone().unwrap();
     assert!(complete && reason.contains("log_loss has not improved in 2 evaluations"), "{reason}");
     assert!(reason.contains("after 5 of 7 rounds"), "{reason}");
@@ -30,12 +30,12 @@ fn ended_early(f: &Federation) {
 }
 
 #[test]
-fn a_metric_that_stands_still_ends_the_job_for_everybody() {
-    let mut f = Federation::with_lines(STOPS);
+fn stagnant_metric_stops_the_job_early_at_all_parties() {
+    let mut f = Federation::with_lines(EARLY_STOPPING);
     assert_eq!(f.job.plan().rounds, 7);
     f.connect_all();
-    f.run(ALL);
-    ended_early(&f);
+    f.run(ALL_EVENTS);
+    assert_stopped_early(&f);
     // Each node derives from its own state that no round follows.
     let nodes = f.nodes.iter().map(|node| node.state());
     assert!(nodes.into_iter().all(|state| f.job.plan().next(state).is_none()));
@@ -45,49 +45,49 @@ fn a_metric_that_stands_still_ends_the_job_for_everybody() {
 #[test]
 fn a_crash_at_any_moment_leaves_the_same_history() {
     let events = {
-        let mut f = Federation::with_lines(STOPS);
+        let mut f = Federation::with_lines(EARLY_STOPPING);
         f.connect_all();
         (0..).find(|_| f.run(1) == 0).unwrap()
     };
     for at in (5..events).step_by(11) {
-        let mut f = Federation::with_lines(STOPS);
+        let mut f = Federation::with_lines(EARLY_STOPPING);
         f.connect_all();
         f.run(at);
         f.restart();
         f.connect_all();
         for _ in 0..20 {
-            f.run(ALL);
+            f.run(ALL_EVENTS);
             if f.finished.is_none() {
                 f.advance_clock(TIMEOUTS.step);
             }
         }
-        ended_early(&f);
+        assert_stopped_early(&f);
     }
 }
 
 /// The last evaluation is certified and durable, and the aggregator dies before it notes the end.
 #[test]
 fn a_crash_between_the_last_evaluation_and_the_end_starts_no_further_round() {
-    let mut f = Federation::with_lines(STOPS);
+    let mut f = Federation::with_lines(EARLY_STOPPING);
     f.connect_all();
     f.run_to_round(5);
-    let certified = f.steps.iter().rposition(|step| step.certified.is_some()).unwrap();
-    f.steps.truncate(certified + 1);
+    let certified = f.durable_updates.iter().rposition(|step| step.certified.is_some()).unwrap();
+    f.durable_updates.truncate(certified + 1);
     f.finished = None;
     f.restart();
     f.connect_all();
     for _ in 0..20 {
-        f.run(ALL);
+        f.run(ALL_EVENTS);
         if f.finished.is_none() {
             f.advance_clock(TIMEOUTS.step);
         }
     }
-    ended_early(&f);
+    assert_stopped_early(&f);
 }
 
 #[test]
 fn a_node_that_missed_evaluations_gets_them_with_the_state() {
-    let mut f = Federation::with_lines(&STOPS.replace("patience = 2", "patience = 3"));
+    let mut f = Federation::with_lines(&EARLY_STOPPING.replace("patience = 2", "patience = 3"));
     // A noise-free sum needs the whole roster, but the coordinator does not enforce that here: four agencies continue.
     f.connect_all();
     f.run_to_round(1);
@@ -95,14 +95,14 @@ fn a_node_that_missed_evaluations_gets_them_with_the_state() {
     f.run_to_round(4);
     f.connect(4);
     for _ in 0..20 {
-        f.run(ALL);
+        f.run(ALL_EVENTS);
         if f.finished.is_none() {
             f.advance_clock(TIMEOUTS.step);
         }
     }
     assert!(f.finished.as_ref().unwrap().0, "{:?}", f.finished);
     assert!(!f.states.is_empty());
-    let own = &f.coordinator.state().load().unwrap();
+    let certified_state = &f.coordinator.state().load().unwrap();
     assert!(f.nodes[4].state().evaluations.is_some());
-    assert_eq!(f.nodes[4].state(), own);
+    assert_eq!(f.nodes[4].state(), certified_state);
 }

@@ -88,12 +88,12 @@ fn by_round(
     delta: f64,
     attempts: impl Iterator<Item = u32>,
 ) -> Result<Vec<f64>, DpError> {
-    let course = job.running_epsilon(delta)?;
+    let running_epsilon = job.running_epsilon(delta)?;
     let mut charges = Charges::default();
     let mut out = Vec::new();
     for (round, attempts) in (0..).zip(attempts) {
         charges.add(round, attempts, plan);
-        out.push(course.epsilon(|kind| charges.count_by_name(kind))?);
+        out.push(running_epsilon.epsilon(|kind| charges.count_by_name(kind))?);
     }
     Ok(out)
 }
@@ -143,7 +143,7 @@ mod tests {
     }
 
     /// Builds a job log with these successful attempt numbers. All earlier attempts were aborted.
-    fn record(winning: &[u16], spent: Option<u32>) -> JobLog {
+    fn record(successful_attempts: &[u16], spent: Option<u32>) -> JobLog {
         let entry = |(round, attempt): (usize, &u16)| RoundEntry {
             late: Vec::new(),
             gone: Vec::new(),
@@ -161,7 +161,7 @@ mod tests {
             bytes_up: 0,
             millis: 0,
         };
-        let rounds = winning.iter().enumerate().map(entry);
+        let rounds = successful_attempts.iter().enumerate().map(entry);
         let end =
             |attempts| EndEntry { complete: true, reason: String::new(), rounds: 0, attempts };
         JobLog {
@@ -188,10 +188,10 @@ mod tests {
     #[test]
     fn every_attempt_counts() {
         let plan = plan();
-        let of = |record: &JobLog| Charges::from_log(record, &plan);
-        assert_eq!(of(&record(&[0, 0, 0], None)), charges(1, 2));
-        assert_eq!(of(&record(&[1, 0, 2], None)), charges(2, 4));
-        assert_eq!(of(&record(&[0, 0], Some(5))), charges(1, 4));
+        let charges_of = |record: &JobLog| Charges::from_log(record, &plan);
+        assert_eq!(charges_of(&record(&[0, 0, 0], None)), charges(1, 2));
+        assert_eq!(charges_of(&record(&[1, 0, 2], None)), charges(2, 4));
+        assert_eq!(charges_of(&record(&[0, 0], Some(5))), charges(1, 4));
         let mut open = record(&[0, 0], None);
         let abort = |attempt| AbortEntry {
             gone: Vec::new(),
@@ -203,9 +203,9 @@ mod tests {
             unpaid: false,
         };
         open.aborts = vec![abort(0), abort(1)];
-        assert_eq!(of(&open), charges(1, 3));
+        assert_eq!(charges_of(&open), charges(1, 3));
         open.aborts[0].unpaid = true;
-        assert_eq!(of(&open), charges(1, 2));
+        assert_eq!(charges_of(&open), charges(1, 2));
     }
 
     #[test]
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn epsilon_grows_and_ends_at_the_statements_number() {
+    fn epsilon_is_monotonic_and_ends_at_the_privacy_statements_value() {
         let plan = plan();
         let record = record(&[0; 12], None);
         let curve = epsilon_by_round(&record, &plan).unwrap();

@@ -24,7 +24,7 @@ use crate::error::EvidenceError;
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct EpochEntry {
-    /// Its number.
+    /// The key epoch's number.
     pub epoch: u32,
     /// Transcript of the key agreement, hex.
     pub transcript: String,
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn records_that_make_no_sense_are_refused() {
+    fn inconsistent_job_logs_are_refused() {
         let manifest = || (KIND_MANIFEST, json!({"a": 1}));
         let error = |entries: &[(&str, Value)]| {
             let error = reread(entries, r#"{"a":1}"#).unwrap_err();

@@ -124,13 +124,13 @@ pub fn replay_with<E: From<EvidenceError>>(
     let indices: BTreeMap<&str, u16> = indices.collect();
     for (number, round) in (1..).zip(&record.rounds) {
         let step = Step { job: &job, indices: &indices, state: &state, round };
-        let at = |problem: String| {
+        let round_error = |problem: String| {
             EvidenceError::refused(format!("round {}", round.entry.round), problem)
         };
         let certified = if record.unmasked {
             None
         } else {
-            Some(step.verify_certificate(previous).map_err(at)?)
+            Some(step.verify_certificate(previous).map_err(round_error)?)
         };
         let sum = run.read_sum(round.entry.round)?;
         let next = match &certified {
@@ -140,9 +140,9 @@ pub fn replay_with<E: From<EvidenceError>>(
                 hashes == StateHashes::Every || number == record.rounds.len(),
             ),
         };
-        let next = next.map_err(at)?;
+        let next = next.map_err(round_error)?;
         previous = certified.map_or(Digest::ZERO, |certificate| certificate.digest());
-        let operation = step.operation().map_err(at)?;
+        let operation = step.operation().map_err(round_error)?;
         // Training sums are large, and are needed only to compute the state.
         if !operation.operation.is_training()
             && let Some(lanes) = operation.unpack(&sum)
@@ -177,10 +177,11 @@ fn first_state(run: &RunDir, job: &Job) -> Result<ModelState, EvidenceError> {
         None => None,
         Some(_) => {
             let files = run.read_start()?;
-            let other = files.manifest.trim_ascii_end();
-            let origin =
-                Predecessor::verify(job.manifest(), other, &files.certificate).map_err(refuse)?;
-            Some(origin.model(&files.state).map_err(refuse)?)
+            let predecessor_manifest = files.manifest.trim_ascii_end();
+            let predecessor =
+                Predecessor::verify(job.manifest(), predecessor_manifest, &files.certificate)
+                    .map_err(refuse)?;
+            Some(predecessor.model(&files.state).map_err(refuse)?)
         }
     };
     job.first_state(start).map_err(refuse)
@@ -308,7 +309,7 @@ impl Step<'_> {
             return Err(format!("appears where round {expected} is expected"));
         }
         let plan = self.job.plan();
-        if plan.stops(self.state) {
+        if plan.stops_early(self.state) {
             return Err("the evaluations before it have ended the job".into());
         }
         if plan.is_settled(self.state) {

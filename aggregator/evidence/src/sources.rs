@@ -40,8 +40,8 @@ pub fn sources(run: &RunDir, replay: &Replay) -> Result<Vec<SignedSource>, Evide
 pub fn agencies_without_statement(replay: &Replay, sources: &[SignedSource]) -> Vec<String> {
     let survivors = survivors(replay);
     let without = missing_from(&survivors, sources);
-    let all = without.len() == survivors.len();
-    without.into_iter().filter(|_| !all).map(str::to_owned).collect()
+    let all_missing = without.len() == survivors.len();
+    without.into_iter().filter(|_| !all_missing).map(str::to_owned).collect()
 }
 
 /// Agencies whose vectors are in a sum.
@@ -128,11 +128,11 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn whoever_took_part_and_said_nothing_is_named() {
+    fn survivor_without_a_source_statement_is_reported() {
         let job = job("00");
         let names = job.spec().agencies.clone();
         let survivors = names.iter().take(2).map(String::as_str).collect();
-        // The third is in no sum.
+        // The third agency has a statement but is not a survivor.
         let sources =
             read(&job, &(statement_line(&job, 0, 0) + &statement_line(&job, 2, 2))).unwrap();
         assert_eq!(missing_from(&survivors, &sources), names[1..2]);
@@ -145,10 +145,13 @@ pub(crate) mod tests {
     fn a_line_that_is_forged_or_of_another_job_is_refused_with_its_number() {
         let (job, other) = (job("00"), job("01"));
         // The job names no study.
-        let studied = statement_line_for_study(Some("77".repeat(32)), &job, 1, 1);
-        for bad in
-            [statement_line(&job, 1, 0), statement_line(&other, 1, 1), studied, "{}\n".to_owned()]
-        {
+        let with_study = statement_line_for_study(Some("77".repeat(32)), &job, 1, 1);
+        for bad in [
+            statement_line(&job, 1, 0),
+            statement_line(&other, 1, 1),
+            with_study,
+            "{}\n".to_owned(),
+        ] {
             let error = read(&job, &(statement_line(&job, 0, 0) + &bad)).unwrap_err().to_string();
             assert!(error.contains("sources.jsonl: line 2"), "{error}");
         }

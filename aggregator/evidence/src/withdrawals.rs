@@ -41,13 +41,13 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let read = |agency: &str, dataset: &str, signer: usize| {
             let signature = key(signer).sign(&withdrawal_digest(agency, dataset, 5).0);
-            let gone = SignedWithdrawal {
+            let withdrawal = SignedWithdrawal {
                 agency: agency.into(),
                 dataset: dataset.into(),
                 at: 5,
                 signature: hex::encode(signature),
             };
-            let line = serde_json::to_string(&gone).unwrap() + "\n";
+            let line = serde_json::to_string(&withdrawal).unwrap() + "\n";
             std::fs::write(folder.path().join(WITHDRAWALS), line).unwrap();
             withdrawals(&RunDir::new(folder.path()), &job)
         };

@@ -113,12 +113,12 @@ fn apply_layout(visitor: &Visitor, address: &str, mut response: Response) -> Res
         reload: content.reload.map(|seconds| Reload { seconds, paused_url: "?reload=no" }),
         main: &content.main,
     };
-    let mut whole = web::html_response(content.status, page.render(), content.reload);
+    let mut full_page = web::html_response(content.status, page.render(), content.reload);
     // Keep the handler's cookies and refresh target.
     for name in [SET_COOKIE, REFRESH] {
         for value in response.headers().get_all(&name) {
-            whole.headers_mut().append(&name, value.clone());
+            full_page.headers_mut().append(&name, value.clone());
         }
     }
-    whole
+    full_page
 }

@@ -135,7 +135,8 @@ impl Portal {
         sign_in: Option<SignIn>,
         authority: impl Fn() -> Fingerprint + Send + Sync + 'static,
     ) -> Self {
-        let organisation = sign_in.map(|own| Organisation::new(own, self.is_secure, authority));
+        let organisation =
+            sign_in.map(|configured| Organisation::new(configured, self.is_secure, authority));
         Self { organisation: organisation.map(Arc::new), ..self }
     }
 
@@ -145,8 +146,8 @@ impl Portal {
         headers: &HeaderMap,
     ) -> Result<Option<Session<SessionUser>>, StoreError> {
         let session = self.sessions.find(headers).await?;
-        let live = |guest: &SessionUser| !self.revocations.ends_session(&guest.member, guest.since);
-        Ok(session.filter(|session| live(&session.user)))
+        let is_live = |user: &SessionUser| !self.revocations.ends_session(&user.member, user.since);
+        Ok(session.filter(|session| is_live(&session.user)))
     }
 }
 

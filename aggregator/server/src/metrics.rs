@@ -37,9 +37,9 @@ pub struct Metrics {
     /// Milliseconds after `started` at which the hub was last seen working, plus one.
     last_heartbeat: AtomicU64,
     /// The error that currently prevents writing the state, if any.
-    disk: Mutex<Option<String>>,
+    disk_problem: Mutex<Option<String>>,
     /// The error that currently prevents writing to the object store, if any.
-    object_store: Mutex<Option<String>>,
+    object_store_problem: Mutex<Option<String>>,
     ready: Gauge,
     writable: Gauge,
     lost_objects: Gauge,
@@ -85,8 +85,8 @@ impl Metrics {
         let new = Self {
             started: Instant::now(),
             last_heartbeat: AtomicU64::new(0),
-            disk: Mutex::default(),
-            object_store: Mutex::default(),
+            disk_problem: Mutex::default(),
+            object_store_problem: Mutex::default(),
             training: Mutex::default(),
             pauses: Mutex::default(),
             ready: set.register("ready", "Whether jobs and sessions are served, as /readyz reports"),
@@ -152,17 +152,17 @@ impl Metrics {
 
     /// Sets or clears the error that prevents writing the state. Returns whether an outage began or ended.
     pub fn disk(&self, problem: Option<&str>) -> bool {
-        replace_problem(&self.disk, problem)
+        replace_problem(&self.disk_problem, problem)
     }
 
     /// Sets or clears the object store's error. Returns whether an outage began or ended.
     pub fn object_store(&self, problem: Option<&str>) -> bool {
-        replace_problem(&self.object_store, problem)
+        replace_problem(&self.object_store_problem, problem)
     }
 
     /// Returns the error that currently prevents writes, if any.
     fn write_problem(&self) -> Option<String> {
-        let known = [&self.disk, &self.object_store].into_iter();
+        let known = [&self.disk_problem, &self.object_store_problem].into_iter();
         known
             .filter_map(|known| known.lock().unwrap_or_else(PoisonError::into_inner).clone())
             .next()
@@ -318,7 +318,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_happens_is_counted() {
+    fn events_update_metrics_and_readiness() {
         let metrics = Metrics::new();
         assert!(metrics.ready().unwrap_err().contains("starting"));
         metrics.record_heartbeat();

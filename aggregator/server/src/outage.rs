@@ -19,7 +19,7 @@ const PROBE_IN_OUTAGE: Duration = Duration::from_secs(1);
 const PROBE_WITH_JOBS: Duration = Duration::from_secs(5);
 const PROBE_WHEN_IDLE: Duration = Duration::from_secs(30);
 
-/// How long a report counts, and after how long it is renewed. A probe that times out delays the renewal.
+/// How long an outage report is valid, and when it is renewed. A probe that times out delays the renewal.
 const REPORT_VALID: Duration = Duration::from_secs(40);
 const REPORT_RENEWAL: Duration = Duration::from_secs(5);
 
@@ -45,8 +45,9 @@ pub(crate) async fn watch(writer: Writer, process: String) -> Infallible {
         let outage = refused.or_else(|| probed.clone());
         let outage =
             outage.map(|(kind, problem)| Outage { process: process.clone(), kind, problem });
-        let of_objects = outage.as_ref().filter(|outage| outage.kind == OutageKind::ObjectStore);
-        let problem = of_objects.map(|outage| outage.problem.as_str());
+        let object_store_outage =
+            outage.as_ref().filter(|outage| outage.kind == OutageKind::ObjectStore);
+        let problem = object_store_outage.map(|outage| outage.problem.as_str());
         if writer.metrics.object_store(problem) {
             match problem {
                 Some(problem) => tracing::error!("{problem}"),

@@ -40,12 +40,12 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     tributary_daemon::fips::check_requirement(config.require_fips)?;
     let identity = Arc::new(dir.identity()?);
     let store = dir.store().await?;
-    let objects_answer = crate::sweeper::check_object_store(&dir, &config, &store).await?;
+    let object_store_responded = crate::sweeper::check_object_store(&dir, &config, &store).await?;
     crate::cluster::check_settings(&dir, &config, &store).await?;
     let listener = tributary_daemon::machine::listen("listen", config.listen).await?;
     let _running = ServiceLock::acquire(&dir, config.listen)?;
     let metrics = Arc::new(Metrics::new());
-    let observer = match config.metrics {
+    let metrics_listener = match config.metrics {
         Some(address) => {
             Some(tributary_daemon::monitoring::bind(address).await.map_err(anyhow::Error::msg)?)
         }
@@ -91,7 +91,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     } else {
         None
     };
-    crate::sweeper::start(store.clone(), objects_answer, metrics.clone()).await;
+    crate::sweeper::start(store.clone(), object_store_responded, metrics.clone()).await;
     let cluster = member.as_ref().map(|member| member.cluster.clone());
     let others = cluster.clone().zip(member.as_ref().and_then(|member| member.relay.clone()));
     let federation =
@@ -137,7 +137,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
             .with_submissions(submitted);
     let drain = Duration::from_secs(config.timeouts.drain_seconds.into());
     let hub = tokio::spawn(hub.run(from_sessions, async move { drop(stop.await) }, drain));
-    if let Some(listener) = observer {
+    if let Some(listener) = metrics_listener {
         tracing::info!(listen = config.metrics.map(tracing::field::display), "metrics and health");
         tokio::spawn(tributary_daemon::monitoring::serve(listener, metrics));
     }
@@ -146,14 +146,14 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     let routes = with_control(routes(membership.clone(), federation.clone()), membership, control);
     let listen = async |listener| {
         // Otherwise sessions last as long as the hub, which exits after draining.
-        let cut_off = async {
+        let lease_lost = async {
             match &cluster {
                 Some(cluster) => cluster.wait_for_lease_loss().await,
                 None => std::future::pending().await,
             }
         };
         let (tls, routes, options) = (trust.tls(), routes.clone(), options.clone());
-        anyhow::Ok(tributary_transport::serve(listener, tls, routes, options, cut_off).await?)
+        anyhow::Ok(tributary_transport::serve(listener, tls, routes, options, lease_lost).await?)
     };
     let serving = async {
         match &mut member {
@@ -161,7 +161,7 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
             None => listen(listener).await,
         }
     };
-    // Without its hub the service must not go on taking frames.
+    // The service must stop accepting frames when the hub exits.
     let outcome = tokio::select! {
         outcome = serving => outcome,
         outcome = hub => outcome.context("the hub failed").and_then(|o| o),
@@ -173,13 +173,13 @@ pub async fn serve(dir: DataDir) -> anyhow::Result<()> {
     membership_check.abort();
     notices.abort();
     pages.iter().for_each(|pages| pages.abort());
-    let noted = match &outcome {
+    let stop_logged = match &outcome {
         Ok(()) => service.log_event(&store, AuditEvent::ServiceStopped).await,
         Err(_) => Ok(()),
     };
     store.close().await;
     outcome?;
-    noted?;
+    stop_logged?;
     tracing::info!("aggregator stopped; its state is durable");
     Ok(())
 }

@@ -55,10 +55,15 @@ impl Federation for FederationService {
             }
         };
         if let Some((cluster, relay)) = others
-            && let Some(home) = cluster.assigned_process(session.agency.as_str())
+            && let Some(owner_process) = cluster.assigned_process(session.agency.as_str())
         {
-            return relay_session((cluster.clone(), relay), home, &session, request.into_inner())
-                .await;
+            return relay_session(
+                (cluster.clone(), relay),
+                owner_process,
+                &session,
+                request.into_inner(),
+            )
+            .await;
         }
         let (agency, address) = (session.agency.to_string(), session.address);
         let mut incoming = request.into_inner();
@@ -102,7 +107,7 @@ impl Federation for FederationService {
 /// Relays a session to the process that owns the agency's jobs, until that process or the node disconnects.
 async fn relay_session(
     (cluster, relay): (Arc<Cluster>, &Relay),
-    home: String,
+    owner_process: String,
     session: &RelayedSession,
     mut incoming: NodeFrames,
 ) -> Result<Frames, Status> {
@@ -120,8 +125,9 @@ async fn relay_session(
     let (relay, session) = (relay.clone(), session.clone());
     tokio::spawn(async move {
         let receiving = async {
-            let mut frames =
-                relay.forward_session(&home, &session, ReceiverStream::new(upwards)).await?;
+            let mut frames = relay
+                .forward_session(&owner_process, &session, ReceiverStream::new(upwards))
+                .await?;
             while let Some(frame) = frames.message().await? {
                 down.send(Ok(frame))
                     .await
@@ -133,7 +139,7 @@ async fn relay_session(
             ended = receiving => ended,
             () = sending => Ok(()),
             () = down.closed() => Ok(()),
-            () = cluster.wait_for_departure(&home) => Err(Status::unavailable("")),
+            () = cluster.wait_for_departure(&owner_process) => Err(Status::unavailable("")),
         };
         if ended.is_err() {
             let status =
@@ -157,7 +163,7 @@ async fn forward(
     loop {
         let next = async { (permits.clone().acquire_owned().await, incoming.message().await) };
         let (permit, message) = tokio::select! {
-            // The hub has let the session go: the stream ends when this task drops its sender.
+            // The hub has closed the session. The stream ends when this task drops its sender.
             _ = &mut closed => return,
             next = next => next,
         };

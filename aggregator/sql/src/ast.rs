@@ -11,7 +11,7 @@ pub struct ParsedQuery {
     pub(crate) table: String,
     pub(crate) outputs: Vec<Output>,
     pub(crate) filter: Option<Condition>,
-    pub(crate) groups: Vec<Part>,
+    pub(crate) groups: Vec<GroupKey>,
     pub(crate) having: Option<Having>,
     pub(crate) order: Vec<Order>,
     pub(crate) limit: Option<u64>,
@@ -28,7 +28,7 @@ pub(crate) struct Output {
 
 /// A column reference, optionally with a date or time part.
 #[derive(Debug, Clone)]
-pub(crate) struct Name {
+pub(crate) struct ColumnRef {
     pub(crate) text: String,
     pub(crate) part: Option<TimePart>,
     pub(crate) at: Location,
@@ -36,8 +36,8 @@ pub(crate) struct Name {
 
 /// A grouping key: a column, or `FLOOR(column / width) * times`.
 #[derive(Debug, Clone)]
-pub(crate) struct Part {
-    pub(crate) column: Name,
+pub(crate) struct GroupKey {
+    pub(crate) column: ColumnRef,
     pub(crate) width: Option<f64>,
     pub(crate) times: f64,
 }
@@ -48,10 +48,10 @@ pub(crate) enum Condition {
     All(Vec<Condition>),
     Any(Vec<Condition>),
     Not(Box<Condition>),
-    Compare(Name, Comparison, Constant),
-    Missing(Name),
+    Compare(ColumnRef, Comparison, Constant),
+    Missing(ColumnRef),
     /// A boolean column used as a condition.
-    Holds(Name),
+    BooleanColumn(ColumnRef),
 }
 
 /// A literal with which a column is compared.
@@ -60,39 +60,39 @@ pub(crate) enum Constant {
     /// A number and its source text, because a code may have more digits than `f64` can represent.
     Number(f64, String),
     Text(String),
-    Truth(bool),
+    Boolean(bool),
 }
 
 /// A result expression.
 #[derive(Debug, Clone)]
 pub(crate) enum Value {
     Number(f64),
-    Part(Part),
+    Part(GroupKey),
     Aggregate(Aggregate, Option<Condition>, Location),
     /// An output column, by index.
     Output(usize),
-    Root(Box<Value>),
-    Combined(Box<Value>, Operator, Box<Value>),
+    SquareRoot(Box<Value>),
+    Binary(Box<Value>, Operator, Box<Value>),
 }
 
 /// A function over the rows of a group.
 #[derive(Debug, Clone)]
 pub(crate) enum Aggregate {
-    Rows,
-    Present(Name),
-    Persons(Name),
-    Sum(Name),
-    Mean(Name),
+    CountRows,
+    CountNonNull(ColumnRef),
+    CountPersons(ColumnRef),
+    Sum(ColumnRef),
+    Mean(ColumnRef),
     /// The sample variance if the flag is set, and the population variance otherwise.
-    Variance(Name, bool),
-    Correlation(Name, Name),
+    Variance(ColumnRef, bool),
+    Correlation(ColumnRef, ColumnRef),
     /// `REGR_SLOPE(y, x)`.
-    Slope(Name, Name),
+    Slope(ColumnRef, ColumnRef),
     /// `SUM(weight * column)`, as the column and the weight.
-    WeightedSum(Name, Name),
+    WeightedSum(ColumnRef, ColumnRef),
     /// `WEIGHTED_AVG(column, weight)`.
-    WeightedMean(Name, Name),
-    Quantile(Name, f64),
+    WeightedMean(ColumnRef, ColumnRef),
+    Quantile(ColumnRef, f64),
 }
 
 /// A condition on groups.
@@ -119,15 +119,15 @@ impl ParsedQuery {
     /// # Errors
     /// If the text is anything but one condition. In positions, the condition begins on line 2.
     pub fn from_condition(condition: &str) -> Result<Self, Refusal> {
-        let question = Self::parse(&format!("SELECT COUNT(*) FROM t WHERE\n{condition}"))?;
-        let Self { groups, having, order, limit, offset, .. } = &question;
+        let query = Self::parse(&format!("SELECT COUNT(*) FROM t WHERE\n{condition}"))?;
+        let Self { groups, having, order, limit, offset, .. } = &query;
         if groups.is_empty()
             && having.is_none()
             && order.is_empty()
             && limit.is_none()
             && *offset == 0
         {
-            return Ok(question);
+            return Ok(query);
         }
         refuse(
             Location::empty(),
@@ -157,7 +157,7 @@ impl ParsedQuery {
 struct Names(Vec<String>);
 
 impl Names {
-    fn add(&mut self, name: &Name) {
+    fn add(&mut self, name: &ColumnRef) {
         if !self.0.iter().any(|known| same_name(known, &name.text)) {
             self.0.push(name.text.clone());
         }
@@ -169,7 +169,7 @@ pub(crate) fn same_name(a: &str, b: &str) -> bool {
     a == b || a.to_lowercase() == b.to_lowercase()
 }
 
-impl Name {
+impl ColumnRef {
     /// Returns whether both refer to the same column and date part.
     pub(crate) fn matches(&self, other: &Self) -> bool {
         same_name(&self.text, &other.text) && self.part == other.part
@@ -183,7 +183,9 @@ impl Condition {
                 parts.iter().for_each(|part| part.collect_names(names))
             }
             Self::Not(part) => part.collect_names(names),
-            Self::Compare(name, ..) | Self::Missing(name) | Self::Holds(name) => names.add(name),
+            Self::Compare(name, ..) | Self::Missing(name) | Self::BooleanColumn(name) => {
+                names.add(name)
+            }
         }
     }
 
@@ -192,7 +194,9 @@ impl Condition {
         match self {
             Self::All(parts) | Self::Any(parts) => parts.iter().find_map(Self::location),
             Self::Not(part) => part.location(),
-            Self::Compare(name, ..) | Self::Missing(name) | Self::Holds(name) => Some(name.at),
+            Self::Compare(name, ..) | Self::Missing(name) | Self::BooleanColumn(name) => {
+                Some(name.at)
+            }
         }
     }
 
@@ -246,8 +250,8 @@ impl Value {
                 aggregate.columns().into_iter().for_each(|name| names.add(name));
                 filter.iter().for_each(|condition| condition.collect_names(names));
             }
-            Self::Root(operand) => operand.collect_names(names),
-            Self::Combined(left, _, right) => {
+            Self::SquareRoot(operand) => operand.collect_names(names),
+            Self::Binary(left, _, right) => {
                 left.collect_names(names);
                 right.collect_names(names);
             }
@@ -257,8 +261,8 @@ impl Value {
     /// Returns the nesting depth.
     pub(crate) fn depth(&self) -> usize {
         match self {
-            Self::Root(operand) => 1 + operand.depth(),
-            Self::Combined(left, _, right) => 1 + left.depth().max(right.depth()),
+            Self::SquareRoot(operand) => 1 + operand.depth(),
+            Self::Binary(left, _, right) => 1 + left.depth().max(right.depth()),
             _ => 1,
         }
     }
@@ -266,10 +270,10 @@ impl Value {
 
 impl Aggregate {
     /// Returns the columns whose type matters, which excludes the person identifier.
-    fn columns(&self) -> Vec<&Name> {
+    fn columns(&self) -> Vec<&ColumnRef> {
         match self {
-            Self::Rows | Self::Persons(_) => Vec::new(),
-            Self::Present(x)
+            Self::CountRows | Self::CountPersons(_) => Vec::new(),
+            Self::CountNonNull(x)
             | Self::Sum(x)
             | Self::Mean(x)
             | Self::Variance(x, _)

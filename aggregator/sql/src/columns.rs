@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tributary_job::query::{Column, TimeField, TimePart, TimeUnit};
 use tributary_value::calendar::{Moment, parse_time_of_day};
 
-use crate::ast::Name;
+use crate::ast::ColumnRef;
 use crate::refusal::{Refusal, refuse};
 use crate::schema::{Days, Kind, Schema};
 
@@ -28,7 +28,7 @@ impl<'a> Columns<'a> {
     }
 
     /// Resolves a column or its date part, and adds it to the columns read.
-    pub(crate) fn resolve(&mut self, name: &Name) -> Result<ResolvedColumn<'a>, Refusal> {
+    pub(crate) fn resolve(&mut self, name: &ColumnRef) -> Result<ResolvedColumn<'a>, Refusal> {
         let (column_name, kind) = self.schema.find(name)?;
         let lacks_times = |days: &Days| TimePart::Unit(days.unit).is_date_part();
         let days = match kind {
@@ -65,7 +65,7 @@ impl<'a> Columns<'a> {
             (kind, None) => {
                 self.read.entry(column_name.to_owned()).or_insert_with(|| match kind {
                     Kind::Number { min, max, .. } => Column::Number { min: *min, max: *max },
-                    Kind::Truth => {
+                    Kind::Boolean => {
                         Column::Text { values: ["false", "true"].map(str::to_owned).into() }
                     }
                     Kind::Text { values, .. } => {
@@ -80,7 +80,11 @@ impl<'a> Columns<'a> {
     }
 
     /// Marks a column as used as text.
-    pub(crate) fn use_as_text(&mut self, name: &Name, column_name: &str) -> Result<(), Refusal> {
+    pub(crate) fn use_as_text(
+        &mut self,
+        name: &ColumnRef,
+        column_name: &str,
+    ) -> Result<(), Refusal> {
         self.texts.insert(column_name.to_owned());
         self.check_single_use(name, column_name)
     }
@@ -88,7 +92,7 @@ impl<'a> Columns<'a> {
     /// Marks a text column as numeric. Non-numeric cells count as missing.
     pub(crate) fn use_as_numbers(
         &mut self,
-        name: &Name,
+        name: &ColumnRef,
         column_name: &str,
         (min, max): (f64, f64),
     ) -> Result<(), Refusal> {
@@ -101,7 +105,7 @@ impl<'a> Columns<'a> {
     }
 
     /// Rejects a column that one query uses as both text and numbers.
-    fn check_single_use(&self, name: &Name, column_name: &str) -> Result<(), Refusal> {
+    fn check_single_use(&self, name: &ColumnRef, column_name: &str) -> Result<(), Refusal> {
         if self.texts.contains(column_name) && self.numbers.contains(column_name) {
             let problem = "is used as both numbers and text in one query: run two queries";
             return refuse(name.at, format!("{} {problem}", name.text));

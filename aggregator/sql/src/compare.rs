@@ -7,7 +7,7 @@ use tributary_value::calendar::Moment;
 use tributary_value::matching::{ValueIndex, exact_number, parse_bool};
 use tributary_value::number::MAX_EXACT_INTEGER;
 
-use crate::ast::{Constant, Name};
+use crate::ast::{ColumnRef, Constant};
 use crate::columns::Columns;
 use crate::range::range;
 use crate::refusal::{Refusal, refuse};
@@ -48,19 +48,19 @@ impl CompiledComparison {
 /// Compares a column with a constant.
 pub(crate) fn compare(
     columns: &mut Columns<'_>,
-    name: &Name,
-    is: Comparison,
+    name: &ColumnRef,
+    comparison: Comparison,
     constant: &Constant,
 ) -> Result<CompiledComparison, Refusal> {
     let (column, kind) = columns.resolve(name)?;
     let column_name = &name.text;
-    let wrong = |wanted: &str| {
+    let type_error = |wanted: &str| {
         refuse(name.at, format!("{column_name} holds {wanted}: compare it with one"))
     };
     match (kind.as_ref(), constant) {
-        (Kind::Number { .. }, Constant::Truth(_)) => wrong("numbers"),
+        (Kind::Number { .. }, Constant::Boolean(_)) => type_error("numbers"),
         (Kind::Number { min, max, values }, constant) => {
-            let Some(to) = number(constant) else { return wrong("numbers") };
+            let Some(to) = number(constant) else { return type_error("numbers") };
             if to.abs() >= MAX_EXACT_INTEGER {
                 let problem = format!(
                     "numbers from {MAX_EXACT_INTEGER} on cannot be told apart; describe {column_name} as text if it \
@@ -69,44 +69,48 @@ pub(crate) fn compare(
                 return refuse(name.at, problem);
             }
             let lists = |values: &Vec<f64>| values.contains(&(to + 0.0));
-            let listed = is != Comparison::Equal || values.as_ref().is_none_or(lists);
-            let compared = CompiledComparison::from(Filter::Compare { column, is, to });
-            Ok(compared.warn_unless(listed && can_hold(is, to, *min, *max), || {
+            let listed = comparison != Comparison::Equal || values.as_ref().is_none_or(lists);
+            let compared = CompiledComparison::from(Filter::Compare { column, is: comparison, to });
+            Ok(compared.warn_unless(listed && can_hold(comparison, to, *min, *max), || {
                 let never = if listed { "" } else { ", and never has this value" };
                 format!("{} lies between {min} and {max}{never}", display_name(name))
             }))
         }
-        (Kind::Truth, constant) => {
+        (Kind::Boolean, constant) => {
             let truth = match constant {
-                Constant::Truth(is_true) => Some(*is_true),
+                Constant::Boolean(is_true) => Some(*is_true),
                 Constant::Text(text) | Constant::Number(_, text) => {
                     parse_bool(text.trim().as_bytes())
                 }
             };
-            match truth.filter(|_| is == Comparison::Equal) {
+            match truth.filter(|_| comparison == Comparison::Equal) {
                 Some(truth) => Ok(Filter::In { column, values: vec![truth.to_string()] }.into()),
-                None => wrong("true and false"),
+                None => type_error("true and false"),
             }
         }
-        (Kind::Days(days), Constant::Text(text)) => compare_date(name, column, days, is, text),
+        (Kind::Days(days), Constant::Text(text)) => {
+            compare_date(name, column, days, comparison, text)
+        }
         (Kind::Days(_), _) => refuse(
             name.at,
             format!(
                 "{column_name} holds dates: compare it with a date, as in '2013-01-31', or use EXTRACT(YEAR FROM {column_name})"
             ),
         ),
-        (Kind::Text { .. }, Constant::Truth(_)) => wrong("texts"),
+        (Kind::Text { .. }, Constant::Boolean(_)) => type_error("texts"),
         (Kind::Text { .. }, Constant::Text(text) | Constant::Number(_, text))
-            if is == Comparison::Equal =>
+            if comparison == Comparison::Equal =>
         {
             compare_text_equal(columns, name, column, kind.as_ref(), text)
         }
-        (Kind::Text { .. }, constant) => range(columns, name, column, kind.as_ref(), is, constant),
+        (Kind::Text { .. }, constant) => {
+            range(columns, name, column, kind.as_ref(), comparison, constant)
+        }
     }
 }
 
 /// Names a column or date part in a message.
-fn display_name(name: &Name) -> String {
+fn display_name(name: &ColumnRef) -> String {
     match name.part {
         Some(part) => format!("the {} of {}", part.description(), name.text),
         None => name.text.clone(),
@@ -117,13 +121,13 @@ pub(crate) fn number(constant: &Constant) -> Option<f64> {
     match constant {
         Constant::Number(number, _) => Some(*number),
         Constant::Text(text) => text.trim().parse().ok().filter(|number: &f64| number.is_finite()),
-        Constant::Truth(_) => None,
+        Constant::Boolean(_) => None,
     }
 }
 
 /// Returns whether any number within the bounds can satisfy the comparison.
-fn can_hold(is: Comparison, to: f64, min: f64, max: f64) -> bool {
-    match is {
+fn can_hold(comparison: Comparison, to: f64, min: f64, max: f64) -> bool {
+    match comparison {
         Comparison::Less | Comparison::LessOrEqual => to >= min,
         Comparison::Equal => (min..=max).contains(&to),
         Comparison::GreaterOrEqual | Comparison::Greater => to <= max,
@@ -132,10 +136,10 @@ fn can_hold(is: Comparison, to: f64, min: f64, max: f64) -> bool {
 
 /// Compiles a comparison on a date column, which may be truncated to weeks, months or another unit.
 pub(crate) fn compare_date(
-    name: &Name,
+    name: &ColumnRef,
     column: String,
     days: &Days,
-    is: Comparison,
+    comparison: Comparison,
     text: &str,
 ) -> Result<CompiledComparison, Refusal> {
     let column_name = &name.text;
@@ -161,8 +165,8 @@ pub(crate) fn compare_date(
     }
     // A timestamp inside a unit is later than the unit's start.
     let (at, begins) = (part.extract(moment), part.is_unit_start(moment));
-    let is_equal = is == Comparison::Equal;
-    let counted = match is {
+    let is_equal = comparison == Comparison::Equal;
+    let adjusted_comparison = match comparison {
         Comparison::Less if !begins => Comparison::LessOrEqual,
         Comparison::GreaterOrEqual if !begins => Comparison::Greater,
         other => other,
@@ -170,19 +174,23 @@ pub(crate) fn compare_date(
     let (min, max) = part.bounds(days.first, days.last);
     if is_equal && !begins {
         // No truncated value can equal this timestamp, so build a filter that never matches.
-        let beside = |is| Filter::Compare { column: column.clone(), is, to: at as f64 };
-        let never = Filter::All(vec![beside(Comparison::Less), beside(Comparison::Greater)]);
+        let compare_with_unit =
+            |comparison| Filter::Compare { column: column.clone(), is: comparison, to: at as f64 };
+        let never = Filter::All(vec![
+            compare_with_unit(Comparison::Less),
+            compare_with_unit(Comparison::Greater),
+        ]);
         let begins = part.format_value(at as f64).unwrap_or_default();
         return Ok(CompiledComparison::from(never).warn_unless(false, || {
             format!("{} is never '{text}', which lies within '{begins}'", display_name(name))
         }));
     }
-    let is_known = can_hold(is, at as f64, min as f64, max as f64);
-    let filter = Filter::Compare { column, is: counted, to: at as f64 };
-    let is_short = moment.seconds.is_none() && !part.is_date_part();
+    let is_known = can_hold(comparison, at as f64, min as f64, max as f64);
+    let filter = Filter::Compare { column, is: adjusted_comparison, to: at as f64 };
+    let lacks_time = moment.seconds.is_none() && !part.is_date_part();
     let ends_early =
-        matches!(is, Comparison::LessOrEqual | Comparison::Equal | Comparison::Greater);
-    let remark = (is_short && ends_early).then(|| {
+        matches!(comparison, Comparison::LessOrEqual | Comparison::Equal | Comparison::Greater);
+    let remark = (lacks_time && ends_early).then(|| {
         Remark::Note(format!(
             "{column_name} has times, and '{text}' is the first moment of that day; for whole days compare {column_name}::DATE"
         ))
@@ -196,7 +204,7 @@ pub(crate) fn compare_date(
 /// Compiles an equality test on a text column, accepting any spelling of the code.
 fn compare_text_equal(
     columns: &mut Columns<'_>,
-    name: &Name,
+    name: &ColumnRef,
     column: String,
     kind: &Kind,
     text: &str,

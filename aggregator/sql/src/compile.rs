@@ -5,7 +5,9 @@ use tributary_job::query::{
     self, Filter, Formula, Key, MAX_VALUES, Moments, Person, QuerySpec, Selection, Tally,
 };
 
-use crate::ast::{Aggregate, Condition, Having, Name, Order, ParsedQuery, Part, Value, same_name};
+use crate::ast::{
+    Aggregate, ColumnRef, Condition, GroupKey, Having, Order, ParsedQuery, Value, same_name,
+};
 use crate::columns::Columns;
 use crate::refusal::{Refusal, refuse};
 use crate::schema::{Kind, Schema};
@@ -43,7 +45,7 @@ pub(crate) struct Builder<'a> {
     /// Remarks to show with the answer.
     pub(crate) remarks: Vec<String>,
     /// The grouping keys, in parsed and compiled form.
-    groups: Vec<(&'a Part, Key)>,
+    groups: Vec<(&'a GroupKey, Key)>,
     tables: Vec<Tally>,
 }
 
@@ -136,7 +138,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Resolves a column that must be numeric.
-    fn numeric_column(&mut self, name: &Name) -> Result<String, Refusal> {
+    fn numeric_column(&mut self, name: &ColumnRef) -> Result<String, Refusal> {
         let (column, kind) = self.columns.resolve(name)?;
         let column_name = &name.text;
         let problem = match kind.as_ref() {
@@ -144,7 +146,7 @@ impl<'a> Builder<'a> {
             Kind::Text { numbers: Some(bounds), .. } => {
                 return self.columns.use_as_numbers(name, &column, *bounds).map(|()| column);
             }
-            Kind::Truth => {
+            Kind::Boolean => {
                 format!("{column} is true or false: count with COUNT(*) FILTER (WHERE {column})")
             }
             Kind::Days(_) => format!(
@@ -159,13 +161,13 @@ impl<'a> Builder<'a> {
     }
 
     /// Compiles a grouping key.
-    fn key(&mut self, part: &Part) -> Result<Key, Refusal> {
+    fn key(&mut self, part: &GroupKey) -> Result<Key, Refusal> {
         let (name, max_values) = (&part.column, self.options.max_values);
         let (column, kind) = self.columns.resolve(name)?;
         let column_name = &name.text;
         let Some(width) = part.width else {
             return match kind.as_ref() {
-                Kind::Truth => Ok(Key::Values { column }),
+                Kind::Boolean => Ok(Key::Values { column }),
                 Kind::Text { values: Some(values), .. } if values.len() <= max_values => {
                     self.columns.use_as_text(name, &column).map(|()| Key::Values { column })
                 }
@@ -218,9 +220,9 @@ impl<'a> Builder<'a> {
                 Ok(Key::Bands { column, width, first, count, times: part.times })
             }
             None => {
-                let wide = round_bin_width((max - min) / 20.0);
+                let suggested_width = round_bin_width((max - min) / 20.0);
                 let problem = format!(
-                    "more than {max_values} bands between {min} and {max}: make them wider, {wide} for example"
+                    "more than {max_values} bands between {min} and {max}: make them wider, {suggested_width} for example"
                 );
                 refuse(name.at, problem)
             }
@@ -234,8 +236,10 @@ impl<'a> Builder<'a> {
                 Ok(outputs.get(*index).cloned().unwrap_or(Formula::Number(0.0)))
             }
             Value::Part(part) => self.group(part),
-            Value::Root(of) => Ok(Formula::Root(Box::new(self.formula(of, outputs)?))),
-            Value::Combined(left, by, right) => {
+            Value::SquareRoot(operand) => {
+                Ok(Formula::Root(Box::new(self.formula(operand, outputs)?)))
+            }
+            Value::Binary(left, by, right) => {
                 let (left, right) = (self.formula(left, outputs)?, self.formula(right, outputs)?);
                 Ok(Formula::Combined { left: Box::new(left), by: *by, right: Box::new(right) })
             }
@@ -268,8 +272,8 @@ impl<'a> Builder<'a> {
     }
 
     /// Resolves a column or binned column to its `GROUP BY` key.
-    fn group(&self, part: &Part) -> Result<Formula, Refusal> {
-        let is = |group: &Part| group.column.matches(&part.column) && group.width == part.width;
+    fn group(&self, part: &GroupKey) -> Result<Formula, Refusal> {
+        let is = |group: &GroupKey| group.column.matches(&part.column) && group.width == part.width;
         let Some((index, (group, _))) = (0..).zip(&self.groups).find(|(_, (group, _))| is(group))
         else {
             let name = &part.column.text;
@@ -337,12 +341,12 @@ impl<'a> Builder<'a> {
         at: Location,
     ) -> Result<Formula, Refusal> {
         Ok(match aggregate {
-            Aggregate::Rows => {
+            Aggregate::CountRows => {
                 let table = self.table(filter);
                 self.tables.get_mut(table).into_iter().for_each(|tally| tally.rows = true);
                 Formula::Rows { table: table as u32 }
             }
-            Aggregate::Persons(name) => {
+            Aggregate::CountPersons(name) => {
                 let person = self.options.person.as_ref();
                 if !person.is_some_and(|person| same_name(&person.column, &name.text)) {
                     let problem = "COUNT(DISTINCT ...) counts persons only, and only where the privacy unit is a person: other \
@@ -352,7 +356,7 @@ impl<'a> Builder<'a> {
                 let tally = Tally { filter, persons: true, rows: true, ..Tally::default() };
                 Formula::Rows { table: self.count_table(tally) }
             }
-            Aggregate::Present(name) => {
+            Aggregate::CountNonNull(name) => {
                 let column = self.columns.resolve(name)?.0;
                 Formula::Present { table: self.add_sums(filter, vec![column.clone()], &[]), column }
             }
@@ -418,7 +422,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Returns a quantile's histogram key: the listed values if there are few, and bins otherwise.
-    fn quantile_key(&mut self, name: &Name, column: String) -> Result<Key, Refusal> {
+    fn quantile_key(&mut self, name: &ColumnRef, column: String) -> Result<Key, Refusal> {
         let (_, kind) = self.columns.resolve(name)?;
         let (min, max, values) = match kind.as_ref() {
             Kind::Number { min, max, values } => (min, max, values),
@@ -430,10 +434,10 @@ impl<'a> Builder<'a> {
             _ => return refuse(name.at, "a quantile needs numbers"),
         };
         let exact = self.options.max_values > MAX_VALUES;
-        let few = |values: &&Vec<f64>| {
+        let is_within_limit = |values: &&Vec<f64>| {
             values.len() <= if exact { self.options.max_values } else { QUANTILE_BINS as usize }
         };
-        if let Some(values) = values.as_ref().filter(few) {
+        if let Some(values) = values.as_ref().filter(is_within_limit) {
             return Ok(Key::Numbers { column, values: values.clone() });
         }
         let width = (max - min) / QUANTILE_BINS;

@@ -14,11 +14,11 @@ const NO_FUNCTION: &str =
 
 /// Flattens a chain of `AND` or `OR` of any length into its operands.
 fn flatten_chain<'a>(expr: &'a Expr, by: &BinaryOperator) -> Vec<&'a Expr> {
-    let (mut open, mut parts) = (vec![expr], Vec::new());
-    while let Some(expr) = open.pop() {
+    let (mut pending, mut parts) = (vec![expr], Vec::new());
+    while let Some(expr) = pending.pop() {
         match expr {
             Expr::BinaryOp { left, op, right } if op == by => {
-                open.extend([right.as_ref(), left.as_ref()]);
+                pending.extend([right.as_ref(), left.as_ref()]);
             }
             other => parts.push(other),
         }
@@ -46,40 +46,44 @@ pub(crate) fn condition(expr: &Expr, scope: &Scope) -> Result<Condition, Refusal
     let all = |op: &BinaryOperator| -> Result<Vec<Condition>, Refusal> {
         flatten_chain(expr, op).into_iter().map(|part| condition(part, scope)).collect()
     };
-    let named = |expr: &Expr| parse_column(expr, scope).ok_or_else(|| invalid_operand(expr));
-    let missing = |expr: &Expr| Ok::<_, Refusal>(Condition::Missing(named(expr)?));
+    let column_operand =
+        |expr: &Expr| parse_column(expr, scope).ok_or_else(|| invalid_operand(expr));
+    let missing = |expr: &Expr| Ok::<_, Refusal>(Condition::Missing(column_operand(expr)?));
     // `IS TRUE` and related tests never yield NULL.
-    let certain = |expr: &Expr, truth: bool| {
-        let name = named(expr)?;
-        let is = Condition::Compare(name.clone(), Comparison::Equal, Constant::Truth(truth));
-        Ok::<_, Refusal>(Condition::All(vec![is, not(Condition::Missing(name))]))
+    let boolean_test = |expr: &Expr, truth: bool| {
+        let name = column_operand(expr)?;
+        let relation =
+            Condition::Compare(name.clone(), Comparison::Equal, Constant::Boolean(truth));
+        Ok::<_, Refusal>(Condition::All(vec![relation, not(Condition::Missing(name))]))
     };
     // Null-safe equality: equal, or both NULL.
-    let same = |column: &Expr, value: &Expr| {
-        let name = named(column)?;
+    let null_safe_equal = |column: &Expr, value: &Expr| {
+        let name = column_operand(column)?;
         if matches!(value, Expr::Value(value) if value.value == Literal::Null) {
             return Ok(Condition::Missing(name));
         }
-        let is = Condition::Compare(name.clone(), Comparison::Equal, parse_constant(value)?);
-        Ok::<_, Refusal>(Condition::All(vec![is, not(Condition::Missing(name))]))
+        let relation = Condition::Compare(name.clone(), Comparison::Equal, parse_constant(value)?);
+        Ok::<_, Refusal>(Condition::All(vec![relation, not(Condition::Missing(name))]))
     };
     match expr {
         Expr::Nested(inner) => condition(inner, scope),
-        Expr::IsNotDistinctFrom(column, value) => same(column, value),
-        Expr::IsDistinctFrom(column, value) => Ok(not(same(column, value)?)),
+        Expr::IsNotDistinctFrom(column, value) => null_safe_equal(column, value),
+        Expr::IsDistinctFrom(column, value) => Ok(not(null_safe_equal(column, value)?)),
         Expr::BinaryOp { op: op @ BinaryOperator::And, .. } => Ok(Condition::All(all(op)?)),
         Expr::BinaryOp { op: op @ BinaryOperator::Or, .. } => Ok(Condition::Any(all(op)?)),
         Expr::UnaryOp { op: UnaryOperator::Not, expr } => Ok(not(condition(expr, scope)?)),
         Expr::BinaryOp { left, op, right } => {
-            let Some((is, negated)) = comparison(op) else {
+            let Some((relation, negated)) = comparison(op) else {
                 let problem =
                     format!("{op} is not supported here: use =, <>, <, <=, >, >=, IN or BETWEEN");
                 return refuse(start_location(expr), problem);
             };
-            let (name, is, constant) = match (parse_column(left, scope), parse_column(right, scope))
-            {
-                (Some(name), None) => (name, is, parse_constant(right)?),
-                (None, Some(name)) => (name, is.swapped(), parse_constant(left)?),
+            let (name, relation, constant) = match (
+                parse_column(left, scope),
+                parse_column(right, scope),
+            ) {
+                (Some(name), None) => (name, relation, parse_constant(right)?),
+                (None, Some(name)) => (name, relation.swapped(), parse_constant(left)?),
                 (Some(_), Some(other)) => {
                     let problem = format!(
                         "columns are compared with constants; did you mean '{}', in single quotation marks?",
@@ -89,17 +93,17 @@ pub(crate) fn condition(expr: &Expr, scope: &Scope) -> Result<Condition, Refusal
                 }
                 (None, None) => return Err(invalid_operand(left)),
             };
-            Ok(negate_if(Condition::Compare(name, is, constant), negated))
+            Ok(negate_if(Condition::Compare(name, relation, constant), negated))
         }
         Expr::Between { expr, negated, low, high } => {
-            let name = named(expr)?;
+            let name = column_operand(expr)?;
             let (low, high) = (parse_constant(low)?, parse_constant(high)?);
             let low = Condition::Compare(name.clone(), Comparison::GreaterOrEqual, low);
             let high = Condition::Compare(name, Comparison::LessOrEqual, high);
             Ok(negate_if(Condition::All(vec![low, high]), *negated))
         }
         Expr::In { expr, target: InTarget::List(values), negated, .. } => {
-            let name = named(expr)?;
+            let name = column_operand(expr)?;
             let equal = |value: &Expr| {
                 let constant = parse_constant(value)?;
                 Ok::<_, Refusal>(Condition::Compare(name.clone(), Comparison::Equal, constant))
@@ -112,16 +116,18 @@ pub(crate) fn condition(expr: &Expr, scope: &Scope) -> Result<Condition, Refusal
         }
         Expr::IsNull(inner) => missing(inner),
         Expr::IsNotNull(inner) => Ok(not(missing(inner)?)),
-        Expr::IsTrue(inner) => certain(inner, true),
-        Expr::IsFalse(inner) => certain(inner, false),
-        Expr::IsNotTrue(inner) => Ok(not(certain(inner, true)?)),
-        Expr::IsNotFalse(inner) => Ok(not(certain(inner, false)?)),
+        Expr::IsTrue(inner) => boolean_test(inner, true),
+        Expr::IsFalse(inner) => boolean_test(inner, false),
+        Expr::IsNotTrue(inner) => Ok(not(boolean_test(inner, true)?)),
+        Expr::IsNotFalse(inner) => Ok(not(boolean_test(inner, false)?)),
         Expr::Value(literal) => match literal.value {
             Literal::Boolean(true) => Ok(Condition::All(Vec::new())),
             Literal::Boolean(false) => Ok(Condition::Any(Vec::new())),
             _ => Err(invalid_operand(expr)),
         },
-        Expr::Identifier(_) | Expr::CompoundIdentifier(_) => Ok(Condition::Holds(named(expr)?)),
+        Expr::Identifier(_) | Expr::CompoundIdentifier(_) => {
+            Ok(Condition::BooleanColumn(column_operand(expr)?))
+        }
         Expr::Function(_) => refuse(start_location(expr), NO_FUNCTION),
         other => refuse(start_location(other), unsupported_message(other)),
     }
@@ -158,7 +164,7 @@ fn parse_constant(expr: &Expr) -> Result<Constant, Refusal> {
     };
     match literal {
         Literal::SingleQuotedString(text) => Ok(Constant::Text(text.clone())),
-        Literal::Boolean(truth) => Ok(Constant::Truth(*truth)),
+        Literal::Boolean(truth) => Ok(Constant::Boolean(*truth)),
         Literal::Null => {
             refuse(start_location(expr), "nothing is equal to NULL: use IS NULL or IS NOT NULL")
         }
@@ -182,19 +188,19 @@ pub(crate) fn having(expr: &Expr, scope: &Scope) -> Result<Having, Refusal> {
         Expr::BinaryOp { op: op @ BinaryOperator::Or, .. } => Ok(Having::Any(all(op)?)),
         Expr::UnaryOp { op: UnaryOperator::Not, expr } => Ok(not(having(expr, scope)?)),
         Expr::BinaryOp { left, op, right } => {
-            let Some((is, negated)) = comparison(op) else {
+            let Some((relation, negated)) = comparison(op) else {
                 return refuse(
                     start_location(expr),
                     format!("{op} is not a comparison: use =, <>, <, <=, > or >="),
                 );
             };
             let (left, right) = (value(left, scope)?, value(right, scope)?);
-            Ok(negate_if(Having::Compare(Box::new(left), is, Box::new(right)), negated))
+            Ok(negate_if(Having::Compare(Box::new(left), relation, Box::new(right)), negated))
         }
         Expr::Between { expr, negated, low, high } => {
-            let compared = |is: Comparison, end: &Expr| {
+            let compared = |relation: Comparison, end: &Expr| {
                 let (value, end) = (value(expr, scope)?, value(end, scope)?);
-                Ok::<_, Refusal>(Having::Compare(Box::new(value), is, Box::new(end)))
+                Ok::<_, Refusal>(Having::Compare(Box::new(value), relation, Box::new(end)))
             };
             let low = compared(Comparison::GreaterOrEqual, low)?;
             let high = compared(Comparison::LessOrEqual, high)?;

@@ -18,7 +18,7 @@ pub struct Cost {
     /// Epsilon of the query alone.
     pub epsilon: f64,
     /// Fraction of an unused budget of epsilon 4, under the ledger's composition.
-    pub share: f64,
+    pub budget_share: f64,
 }
 
 impl Cost {
@@ -32,7 +32,7 @@ impl Cost {
             Some(terms) => terms.share_of(release)?,
             None => f64::INFINITY,
         };
-        Ok(Self { epsilon: epsilon.epsilon, share })
+        Ok(Self { epsilon: epsilon.epsilon, budget_share: share })
     }
 
     /// Returns the cost of a query's one attempt, or of all rounds of an analysis; `None` without noise.
@@ -47,14 +47,14 @@ impl Cost {
         };
         Ok(Some(Self {
             epsilon: privacy.epsilon()?.epsilon,
-            share: one.share * f64::from(plan.rounds),
+            budget_share: one.budget_share * f64::from(plan.rounds),
         }))
     }
 }
 
 impl fmt::Display for Cost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { epsilon, share } = self;
+        let Self { epsilon, budget_share: share } = self;
         let percent = 100.0 * share;
         let digits = if percent < 10.0 { 2 } else { 0 };
         write!(f, "{percent:.digits$} % of a budget of epsilon {REFERENCE_EPSILON} ")?;
@@ -93,9 +93,9 @@ mod tests {
             Cost::from_release(&Release::derive(&parameters).unwrap()).unwrap()
         };
         let usual = cost(20.0);
-        assert!((usual.share - 0.0036).abs() < 1e-5, "{usual:?}");
+        assert!((usual.budget_share - 0.0036).abs() < 1e-5, "{usual:?}");
         assert!((usual.epsilon - 0.21).abs() < 0.01, "{usual:?}");
-        assert!((cost(10.0).share / usual.share - 4.0).abs() < 1e-6);
+        assert!((cost(10.0).budget_share / usual.budget_share - 4.0).abs() < 1e-6);
         assert!(usual.to_string().starts_with("0.36 % of a budget of epsilon 4"), "{usual}");
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use tributary_job::query::{Comparison, Filter};
 
-use crate::ast::{Condition, Constant, Name};
+use crate::ast::{ColumnRef, Condition, Constant};
 use crate::compare::{CompiledComparison, Remark, compare};
 use crate::compile::Builder;
 use crate::refusal::{Refusal, refuse};
@@ -15,26 +15,26 @@ use crate::schema::Kind;
 
 /// A condition, and its opposite where some rows meet neither of them.
 struct FilterPair {
-    is: Filter,
-    is_not: Option<Filter>,
+    positive: Filter,
+    negation: Option<Filter>,
 }
 
 impl FilterPair {
     fn opposite(&self) -> Filter {
-        self.is_not.clone().unwrap_or_else(|| Filter::Not(Box::new(self.is.clone())))
+        self.negation.clone().unwrap_or_else(|| Filter::Not(Box::new(self.positive.clone())))
     }
 }
 
 impl From<Filter> for FilterPair {
     fn from(is: Filter) -> Self {
-        Self { is, is_not: None }
+        Self { positive: is, negation: None }
     }
 }
 
 impl Builder<'_> {
     /// Compiles a row condition.
     pub(crate) fn filter(&mut self, condition: &Condition) -> Result<Filter, Refusal> {
-        self.filter_pair(condition).map(|both| both.is)
+        self.filter_pair(condition).map(|both| both.positive)
     }
 
     fn filter_pair(&mut self, condition: &Condition) -> Result<FilterPair, Refusal> {
@@ -43,14 +43,17 @@ impl Builder<'_> {
             Condition::Any(parts) => self.combine(parts, any, Filter::All)?,
             Condition::Not(part) => {
                 let part = self.filter_pair(part)?;
-                FilterPair { is: part.opposite(), is_not: part.is_not.map(|_| part.is) }
+                FilterPair {
+                    positive: part.opposite(),
+                    negation: part.negation.map(|_| part.positive),
+                }
             }
             Condition::Missing(name) => {
                 Filter::Missing { column: self.columns.resolve(name)?.0 }.into()
             }
-            Condition::Holds(name) => {
+            Condition::BooleanColumn(name) => {
                 let (column, kind) = self.columns.resolve(name)?;
-                if *kind != Kind::Truth {
+                if *kind != Kind::Boolean {
                     let problem =
                         format!("{column} is not a boolean: compare it, as in {column} > 5");
                     return refuse(name.at, problem);
@@ -70,16 +73,19 @@ impl Builder<'_> {
     ) -> Result<FilterPair, Refusal> {
         let parts =
             parts.iter().map(|part| self.filter_pair(part)).collect::<Result<Vec<_>, _>>()?;
-        let has_rest = parts.iter().any(|part| part.is_not.is_some());
-        let is_not =
-            has_rest.then(|| opposites_by(parts.iter().map(FilterPair::opposite).collect()));
-        Ok(FilterPair { is: by(parts.into_iter().map(|part| part.is).collect()), is_not })
+        let has_incomparable_rows = parts.iter().any(|part| part.negation.is_some());
+        let is_not = has_incomparable_rows
+            .then(|| opposites_by(parts.iter().map(FilterPair::opposite).collect()));
+        Ok(FilterPair {
+            positive: by(parts.into_iter().map(|part| part.positive).collect()),
+            negation: is_not,
+        })
     }
 
     /// Compiles a comparison. A constant that no row can match is an error, or a remark if the query costs no budget.
     fn compare(
         &mut self,
-        name: &Name,
+        name: &ColumnRef,
         is: Comparison,
         constant: &Constant,
     ) -> Result<FilterPair, Refusal> {
@@ -90,12 +96,12 @@ impl Builder<'_> {
                 return refuse(name.at, problem);
             }
             Some(Remark::Unknown(text) | Remark::Note(text)) => text,
-            None => return Ok(FilterPair { is, is_not }),
+            None => return Ok(FilterPair { positive: is, negation: is_not }),
         };
         if !self.remarks.contains(&remark) {
             self.remarks.push(remark);
         }
-        Ok(FilterPair { is, is_not })
+        Ok(FilterPair { positive: is, negation: is_not })
     }
 }
 

@@ -16,15 +16,15 @@ const Z_95: f64 = 1.96;
 #[derive(Debug, Clone)]
 pub struct Forecast {
     /// A description of the query and of the data that leaves each agency.
-    pub words: Vec<String>,
+    pub description: Vec<String>,
     /// The cost.
     pub cost: Cost,
     /// The example group sizes, in rows.
-    pub rows: [f64; 3],
+    pub group_sizes: [f64; 3],
     /// Each numeric output's name and interval half-width at each example group size.
     pub widths: Vec<(String, [Option<f64>; 3])>,
-    /// Half the width of a count's interval, rows.
-    pub count: f64,
+    /// Half-width of a count's 95 % interval, in rows.
+    pub count_half_width: f64,
 }
 
 impl Forecast {
@@ -44,11 +44,11 @@ impl Forecast {
         let names = spec.answer.columns.iter().enumerate();
         let widths = names.map(|(at, output)| (output.name.clone(), column_widths(at)));
         Ok(Self {
-            words: spec.describe_query(),
+            description: spec.describe_query(),
             cost: Cost::from_release(release)?,
-            rows: EXAMPLE_GROUP_SIZES,
+            group_sizes: EXAMPLE_GROUP_SIZES,
             widths: widths.filter(|(_, widths)| widths.iter().any(Option::is_some)).collect(),
-            count: Z_95 * accuracy.deviation(),
+            count_half_width: Z_95 * accuracy.deviation(),
         })
     }
 }

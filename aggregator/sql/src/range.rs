@@ -7,7 +7,7 @@ use tributary_value::calendar::parse_time_of_day;
 use tributary_value::matching::{self, exact_number, fold, is_numeric_code};
 use tributary_value::number::MAX_EXACT_INTEGER;
 
-use crate::ast::{Constant, Name};
+use crate::ast::{ColumnRef, Constant};
 use crate::columns::Columns;
 use crate::compare::{CompiledComparison, Remark, compare_date, number};
 use crate::refusal::{Refusal, refuse};
@@ -22,7 +22,7 @@ type Order = &'static str;
 /// Compiles a range comparison on a text column.
 pub(crate) fn range(
     columns: &mut Columns<'_>,
-    name: &Name,
+    name: &ColumnRef,
     column: String,
     kind: &Kind,
     is: Comparison,
@@ -34,7 +34,7 @@ pub(crate) fn range(
     let column_name = &name.text;
     let text = match constant {
         Constant::Text(text) | Constant::Number(_, text) => text,
-        Constant::Truth(_) => return refuse(name.at, format!("{column_name} holds text")),
+        Constant::Boolean(_) => return refuse(name.at, format!("{column_name} holds text")),
     };
     if let (Some(days), Constant::Text(text)) = (days, constant) {
         let part = TimePart::Unit(days.unit);
@@ -84,24 +84,25 @@ pub(crate) fn range(
             values: chosen.map(|(value, _)| value.clone()).collect(),
         }
     };
-    let others: Vec<&str> = values
+    let incomparable: Vec<&str> = values
         .iter()
         .zip(&within)
         .filter(|(_, is)| is.is_none())
         .map(|(value, _)| value.as_str())
         .collect();
-    let remark = (!others.is_empty()).then(|| {
-        let named = others.iter().take(MAX_LISTED_VALUES).map(|value| format!("'{value}'"));
-        let more = if others.len() > MAX_LISTED_VALUES { " and others" } else { "" };
+    let remark = (!incomparable.is_empty()).then(|| {
+        let named = incomparable.iter().take(MAX_LISTED_VALUES).map(|value| format!("'{value}'"));
+        let more = if incomparable.len() > MAX_LISTED_VALUES { " and others" } else { "" };
         let named = named.collect::<Vec<_>>().join(", ");
         Remark::Note(format!(
             "values of {column_name} that are not {order} match no range: {named}{more}"
         ))
     });
-    let (filter, opposite) = (chosen(true), Some(chosen(false)).filter(|_| !others.is_empty()));
-    let is_known = within.contains(&Some(true));
+    let (filter, opposite) =
+        (chosen(true), Some(chosen(false)).filter(|_| !incomparable.is_empty()));
+    let any_in_range = within.contains(&Some(true));
     let compared = CompiledComparison { filter, opposite, remark };
-    Ok(compared.warn_unless(is_known, || format!("no value of {column_name} is in this range")))
+    Ok(compared.warn_unless(any_in_range, || format!("no value of {column_name} is in this range")))
 }
 
 /// Returns the comparison type and whether each value is in the range, with `None` for incomparable values. The
@@ -111,38 +112,43 @@ fn classify_values(
     is: Comparison,
     (text, as_number, is_numeric_literal): (&str, Option<f64>, bool),
 ) -> Option<(Order, Vec<Option<bool>>)> {
-    let by = |of: &dyn Fn(&str) -> Option<std::cmp::Ordering>| {
-        let holds = |value: &String| of(value).map(|order| is.holds(f64::from(order as i8), 0.0));
+    let classify_with = |compare_value: &dyn Fn(&str) -> Option<std::cmp::Ordering>| {
+        let holds = |value: &String| {
+            compare_value(value).map(|order| is.holds(f64::from(order as i8), 0.0))
+        };
         let within: Vec<Option<bool>> = values.iter().map(holds).collect();
         within.iter().any(Option::is_some).then_some(within)
     };
     // Compare as integers where `f64` would lose precision.
-    let whole = |value: &str| value.parse().ok().or_else(|| Some(exact_number(value)? as i128));
-    if let Some(to) = as_number.filter(|to| to.abs() >= MAX_EXACT_INTEGER).and_then(|_| whole(text))
-        && let Some(within) = by(&|value| Some(whole(value)?.cmp(&to)))
+    let parse_integer =
+        |value: &str| value.parse().ok().or_else(|| Some(exact_number(value)? as i128));
+    if let Some(to) =
+        as_number.filter(|to| to.abs() >= MAX_EXACT_INTEGER).and_then(|_| parse_integer(text))
+        && let Some(within) = classify_with(&|value| Some(parse_integer(value)?.cmp(&to)))
     {
         return Some(("numbers", within));
     }
     if let Some(to) = as_number
-        && let Some(within) = by(&|value| exact_number(value)?.partial_cmp(&to))
+        && let Some(within) = classify_with(&|value| exact_number(value)?.partial_cmp(&to))
     {
         return Some(("numbers", within));
     }
     if let Some(to) = matching::parse_moment(text)
-        && let Some(within) = by(&|value| Some(matching::parse_moment(value)?.cmp(&to)))
+        && let Some(within) = classify_with(&|value| Some(matching::parse_moment(value)?.cmp(&to)))
     {
         return Some(("days", within));
     }
     if let Some(to) = parse_time_of_day(text)
-        && let Some(within) = by(&|value| Some(parse_time_of_day(value)?.cmp(&to)))
+        && let Some(within) = classify_with(&|value| Some(parse_time_of_day(value)?.cmp(&to)))
     {
         return Some(("times", within));
     }
     // `2013-02` and `2013-W06` sort lexicographically; `10. 2.` does not.
     let has_year = |value: &String| value.bytes().take(4).filter(u8::is_ascii_digit).count() == 4;
-    let by_letters = matching::parse_moment(text).is_none() || values.iter().all(has_year);
+    let is_lexicographic = matching::parse_moment(text).is_none() || values.iter().all(has_year);
     let (text, by_fold) =
         (fold(text), |value: &str, text: &str| Some(fold(value).as_str().cmp(text)));
-    let letters = || ("texts", by(&|value| by_fold(value, &text)).unwrap_or_default());
-    (!is_numeric_literal && by_letters).then(letters)
+    let lexicographic =
+        || ("texts", classify_with(&|value| by_fold(value, &text)).unwrap_or_default());
+    (!is_numeric_literal && is_lexicographic).then(lexicographic)
 }

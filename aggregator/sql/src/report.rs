@@ -14,7 +14,7 @@ pub struct Report<'a> {
     pub cost: Option<Cost>,
     /// The number of agencies in the sum.
     pub agencies: usize,
-    /// The job that asked; `None` for local files.
+    /// The query's job identifier; `None` for local files.
     pub job: Option<&'a str>,
     /// Warnings about all figures.
     pub warnings: &'a [String],
@@ -53,13 +53,13 @@ impl Report<'_> {
 /// Returns the `--plan` output: the released sums, the cost, and each figure's interval half-width by group size.
 pub fn forecast(forecast: &Forecast) -> Value {
     let widths = forecast.widths.iter().flat_map(|(figure, widths)| {
-        let by_size = forecast.rows.iter().zip(widths);
+        let by_size = forecast.group_sizes.iter().zip(widths);
         by_size.map(
             move |(rows, width)| json!({ "figure": figure, "rows": rows, "half_width": width }),
         )
     });
     json!({
-        "releases": forecast.words,
+        "releases": forecast.description,
         "epsilon": forecast.cost.epsilon,
         "delta": DELTA,
         "widths": widths.collect::<Vec<_>>(),

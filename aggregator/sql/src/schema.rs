@@ -4,7 +4,7 @@ use tributary_job::query::{TimePart, TimeUnit};
 use tributary_settings::nearest::nearest;
 use tributary_value::calendar::Moment;
 
-use crate::ast::{Name, same_name};
+use crate::ast::{ColumnRef, same_name};
 use crate::refusal::{Refusal, refuse};
 
 /// The columns that a query may use.
@@ -24,7 +24,7 @@ pub enum Kind {
         values: Option<Vec<f64>>,
     },
     /// `true` and `false`.
-    Truth,
+    Boolean,
     /// Dates or timestamps.
     Days(Days),
     /// Texts.
@@ -85,7 +85,7 @@ impl Schema {
     }
 
     /// Finds a column by its exact name, or else by a unique case-insensitive match.
-    pub(crate) fn find(&self, name: &Name) -> Result<(&str, &Kind), Refusal> {
+    pub(crate) fn find(&self, name: &ColumnRef) -> Result<(&str, &Kind), Refusal> {
         let exact = self.0.iter().find(|(known, _)| *known == name.text);
         let mut alike = self.0.iter().filter(|(known, _)| same_name(known, &name.text));
         match (exact, alike.next(), alike.next()) {

@@ -8,7 +8,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::Location;
 use tributary_job::query::{MAX_DEPTH, MAX_OUTPUTS};
 
-use crate::ast::{Order, Output, ParsedQuery, Part, Value, same_name};
+use crate::ast::{GroupKey, Order, Output, ParsedQuery, Value, same_name};
 use crate::condition::{condition, having};
 use crate::refusal::{Refusal, refuse};
 use crate::text::{Text, run_on_parser_thread};
@@ -49,13 +49,13 @@ fn parse_query(query: &Query, text: &Text<'_>) -> Result<ParsedQuery, Refusal> {
             "WITH: run the queries one after the other",
         );
     }
-    let unusual = query.fetch.is_some()
+    let has_unsupported_clause = query.fetch.is_some()
         || !query.locks.is_empty()
         || query.for_clause.is_some()
         || query.settings.is_some()
         || query.format_clause.is_some()
         || !query.pipe_operators.is_empty();
-    if unusual {
+    if has_unsupported_clause {
         return refuse(Location::empty(), "only LIMIT and OFFSET can follow ORDER BY");
     }
     let select = match query.body.as_ref() {
@@ -75,15 +75,16 @@ fn parse_query(query: &Query, text: &Text<'_>) -> Result<ParsedQuery, Refusal> {
         }
     };
     let (table, tables) = parse_table(select)?;
-    let plain = Scope { tables: tables.clone(), outputs: Vec::new() };
-    let outputs = parse_outputs(select, &plain, &text.outputs())?;
+    let table_scope = Scope { tables: tables.clone(), outputs: Vec::new() };
+    let outputs = parse_outputs(select, &table_scope, &text.outputs())?;
     check_clauses(select, text)?;
     let named = outputs.iter().enumerate().map(|(at, output)| (output.name.clone(), at));
     let output_scope = Scope { tables, outputs: named.collect() };
-    let filter = select.selection.as_ref().map(|filter| condition(filter, &plain)).transpose()?;
+    let filter =
+        select.selection.as_ref().map(|filter| condition(filter, &table_scope)).transpose()?;
     let having = select.having.as_ref().map(|filter| having(filter, &output_scope)).transpose()?;
     let (limit, offset) = parse_limit(query)?;
-    let question = ParsedQuery {
+    let parsed_query = ParsedQuery {
         groups: parse_group_by(select, &outputs, &output_scope)?,
         order: parse_order_by(query, &outputs, &output_scope)?,
         table,
@@ -93,8 +94,8 @@ fn parse_query(query: &Query, text: &Text<'_>) -> Result<ParsedQuery, Refusal> {
         limit,
         offset,
     };
-    check_depth(&question)?;
-    Ok(question)
+    check_depth(&parsed_query)?;
+    Ok(parsed_query)
 }
 
 /// Returns the table's name and all names that may qualify its columns.
@@ -143,7 +144,7 @@ fn check_clauses(select: &Select, text: &Text<'_>) -> Result<(), Refusal> {
             return refuse(text.keyword_location(Keyword::DISTINCT), problem);
         }
     }
-    let unusual = select.top.is_some()
+    let has_unsupported_clause = select.top.is_some()
         || select.into.is_some()
         || select.exclude.is_some()
         || select.prewhere.is_some()
@@ -156,7 +157,7 @@ fn check_clauses(select: &Select, text: &Text<'_>) -> Result<(), Refusal> {
         || !select.distribute_by.is_empty()
         || !select.sort_by.is_empty()
         || !select.named_window.is_empty();
-    if unusual {
+    if has_unsupported_clause {
         let problem =
             "a query is SELECT, FROM, WHERE, GROUP BY, HAVING, ORDER BY and LIMIT, in this order";
         refuse(Location::empty(), problem)
@@ -168,7 +169,7 @@ fn check_clauses(select: &Select, text: &Text<'_>) -> Result<(), Refusal> {
 fn parse_outputs(
     select: &Select,
     scope: &Scope,
-    written: &[String],
+    source_texts: &[String],
 ) -> Result<Vec<Output>, Refusal> {
     if select.projection.len() > MAX_OUTPUTS {
         return refuse(
@@ -188,15 +189,16 @@ fn parse_outputs(
             }
         };
         let at = start_location(expr);
-        let own = match expr {
+        let table_column = match expr {
             Expr::Identifier(name) => Some(name),
             _ => None,
         };
-        let name = match alias.or(own) {
+        let name = match alias.or(table_column) {
             Some(name) => name.value.clone(),
-            None => {
-                written.get(number).cloned().unwrap_or_else(|| format!("column {}", number + 1))
-            }
+            None => source_texts
+                .get(number)
+                .cloned()
+                .unwrap_or_else(|| format!("column {}", number + 1)),
         };
         // CSV and JSON output add columns for the interval bounds.
         let with_interval =
@@ -217,7 +219,7 @@ fn parse_group_by(
     select: &Select,
     outputs: &[Output],
     scope: &Scope,
-) -> Result<Vec<Part>, Refusal> {
+) -> Result<Vec<GroupKey>, Refusal> {
     let parts = |output: &Output| match &output.value {
         Value::Part(part) => Some(part.clone()),
         _ => None,
@@ -246,7 +248,7 @@ fn parse_group_by(
                 ),
             };
         }
-        let of_table = parse_group_key(expr, scope);
+        let table_key = parse_group_key(expr, scope);
         // A name may be a table column or an output alias. As in DuckDB, the table column wins, as far as the text
         // shows: a name that is used as a column elsewhere is one.
         let named = match expr {
@@ -255,19 +257,19 @@ fn parse_group_by(
             }
             _ => None,
         };
-        match (named.and_then(parts), of_table) {
-            (Some(named), Some(own))
+        match (named.and_then(parts), table_key) {
+            (Some(named), Some(table_column))
                 if (named.width.is_some() || named.column.part.is_some())
-                    && same_name(&named.column.text, &own.column.text) =>
+                    && same_name(&named.column.text, &table_column.column.text) =>
             {
                 let problem = format!(
                     "{} is both a column and an alias: group by its number",
-                    own.column.text
+                    table_column.column.text
                 );
                 refuse(at, problem)
             }
             (Some(named), _) => Ok(named),
-            (None, Some(own)) => Ok(own),
+            (None, Some(table_column)) => Ok(table_column),
             (None, None) => refuse(at, "group by a column, or by bands of one: FLOOR(x / 15) * 15"),
         }
     };
@@ -328,12 +330,12 @@ fn parse_limit(query: &Query) -> Result<(Option<u64>, u64), Refusal> {
 }
 
 /// Rejects a query that exceeds the nesting limit.
-fn check_depth(question: &ParsedQuery) -> Result<(), Refusal> {
-    let of_order = question.order.iter().map(|order| &order.value);
-    let mut values = question.outputs.iter().map(|output| &output.value).chain(of_order);
+fn check_depth(parsed_query: &ParsedQuery) -> Result<(), Refusal> {
+    let order_values = parsed_query.order.iter().map(|order| &order.value);
+    let mut values = parsed_query.outputs.iter().map(|output| &output.value).chain(order_values);
     let shallow = values.all(|value| value.depth() <= MAX_DEPTH)
-        && question.filter.iter().all(|filter| filter.depth() <= MAX_DEPTH)
-        && question.having.iter().all(|having| having.is_shallow(MAX_DEPTH));
+        && parsed_query.filter.iter().all(|filter| filter.depth() <= MAX_DEPTH)
+        && parsed_query.having.iter().all(|having| having.is_shallow(MAX_DEPTH));
     if shallow {
         Ok(())
     } else {

@@ -21,9 +21,9 @@ const OTHERS: &str = "(other)";
 /// The formatted cells of a table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cells {
-    /// Its columns.
+    /// The column headings.
     pub columns: Vec<Heading>,
-    /// Its rows, each with a cell for every column.
+    /// The rows, each with a cell for every column.
     pub rows: Vec<Vec<String>>,
 }
 
@@ -31,7 +31,7 @@ pub struct Cells {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Heading {
     /// The heading's text.
-    pub words: String,
+    pub text: String,
     /// Whether the column contains text rather than numbers.
     pub is_text: bool,
     /// For an interval column, the name of the column that it belongs to.
@@ -54,10 +54,10 @@ pub fn cells(answer: &Answer) -> Cells {
             .rows
             .iter()
             .any(|row| matches!(row.get(at), Some(AnswerValue::Group(label)) if is_text(label)));
-        columns.push(Heading { words: name.clone(), is_text, interval_of: None });
+        columns.push(Heading { text: name.clone(), is_text, interval_of: None });
         if intervals.get(at) == Some(&true) {
             let words = "95 % interval".to_owned();
-            columns.push(Heading { words, is_text: true, interval_of: Some(name.clone()) });
+            columns.push(Heading { text: words, is_text: true, interval_of: Some(name.clone()) });
         }
     }
     let row = |row: &Vec<AnswerValue>| {
@@ -79,15 +79,15 @@ pub fn cells(answer: &Answer) -> Cells {
 
 /// Formats a query's predicted cost and accuracy.
 pub fn forecast(forecast: &Forecast) -> String {
-    let mut text = forecast.words.iter().map(|line| format!("{line}\n")).collect::<String>();
+    let mut text = forecast.description.iter().map(|line| format!("{line}\n")).collect::<String>();
     text += &format!("\nCost to each agency: {}.\n\n", forecast.cost);
     text + &widths(forecast).aligned()
 }
 
 /// Formats the predicted interval widths as table cells.
 pub fn widths(forecast: &Forecast) -> Cells {
-    let heading = |words, is_text| Heading { words, is_text, interval_of: None };
-    let rows = forecast.rows.map(|rows| format!("{} rows", format_thousands(rows)));
+    let heading = |words, is_text| Heading { text: words, is_text, interval_of: None };
+    let rows = forecast.group_sizes.map(|rows| format!("{} rows", format_thousands(rows)));
     let rows = rows.into_iter().map(|words| heading(words, false));
     let columns = [heading("in a group of".to_owned(), true)].into_iter().chain(rows).collect();
     let width = |width: &Option<f64>| match width {
@@ -258,7 +258,7 @@ pub fn format_label(label: &Label) -> String {
 impl Cells {
     /// Aligns the columns for a terminal.
     fn aligned(&self) -> String {
-        let names = self.columns.iter().map(|column| column.words.clone()).collect();
+        let names = self.columns.iter().map(|column| column.text.clone()).collect();
         let lines: Vec<Vec<String>> = once(names).chain(self.rows.iter().cloned()).collect();
         let is_number = |at: usize| self.columns.get(at).is_some_and(|column| !column.is_text);
         align_columns(&lines, is_number).into_iter().map(|line| line + "\n").collect()
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn people_read_numbers_as_exact_as_their_intervals() {
+    fn table_rounds_values_to_their_interval_width() {
         let text = table(&answer());
         let expected = "\
 port                   n  95 % interval    late, \"mean\"  95 % interval
@@ -309,7 +309,7 @@ JFK               41,210  41,138 - 41,282           9.4  9.2 - 9.6
     }
 
     #[test]
-    fn programs_read_every_column_and_spreadsheets_no_formula() {
+    fn csv_and_json_have_all_columns_and_csv_escapes_formulas() {
         let answer = answer();
         let csv = csv(&answer);
         let lines: Vec<&str> = csv.lines().collect();
@@ -320,9 +320,9 @@ JFK               41,210  41,138 - 41,282           9.4  9.2 - 9.6
         assert_eq!(lines[1], "JFK,41210,41138,41282,9.432,9.2,9.61");
         assert_eq!(lines[2], "'=1+1,300,228,372,-0.01,-2,2");
         assert_eq!(lines[3], "(other),,0,1110,,,");
-        let said = ["temp is not in one \"unit\"".to_owned()];
-        let warned: Value = serde_json::from_str(&json(&answer, &said)).unwrap();
-        assert_eq!(warned[1]["warnings"], serde_json::json!(said));
+        let warnings = ["temp is not in one \"unit\"".to_owned()];
+        let warned: Value = serde_json::from_str(&json(&answer, &warnings)).unwrap();
+        assert_eq!(warned[1]["warnings"], serde_json::json!(warnings));
         assert_eq!(warned[1]["n"], 300);
         let json: Value = serde_json::from_str(&json(&answer, &[])).unwrap();
         assert_eq!(json[0].get("warnings"), None);
@@ -332,7 +332,7 @@ JFK               41,210  41,138 - 41,282           9.4  9.2 - 9.6
     }
 
     #[test]
-    fn numbers_are_grouped_and_end_where_they_say_nothing() {
+    fn numbers_get_thousands_separators_and_drop_rounding_error() {
         assert_eq!(format_exact(0.1 + 0.2), "0.3");
         assert_eq!(format_exact(4_960.000_000_000_003), "4,960");
         assert_eq!(rounded_number(-0.0, None).to_string(), "0");

@@ -17,7 +17,7 @@ fn schema() -> Schema {
             ("dep_delay", number(-30.0, 180.0)),
             ("distance", number(0.0, 5000.0)),
             ("month", Kind::Number { min: 1.0, max: 3.0, values: Some(vec![1.0, 2.0, 3.0]) }),
-            ("Cancelled", Kind::Truth),
+            ("Cancelled", Kind::Boolean),
             ("day", Kind::Days(days("2013-01-01", "2013-12-31", TimeUnit::Day))),
             ("landed", Kind::Days(days("2013-01-01", "2014-01-01", TimeUnit::Second))),
             ("grade", Kind::texts(texts(&["1", "10", "12", "2", "9", "K"]))),
@@ -32,27 +32,27 @@ fn days(first: &str, last: &str, unit: TimeUnit) -> Days {
     Days { first, last, unit, values: None }
 }
 
-fn ask(text: &str) -> Result<QuerySpec, Refusal> {
+fn try_compile(text: &str) -> Result<QuerySpec, Refusal> {
     let person = Person { column: "pilot".into(), records: 4 };
     ParsedQuery::parse(text)?
         .compile(&schema(), &Options { person: Some(person), ..Options::default() })
 }
 
 /// Compiles a query that must be valid.
-fn asked(text: &str) -> QuerySpec {
-    let spec = ask(text).unwrap_or_else(|error| panic!("{text}: {error}"));
+fn compile_valid(text: &str) -> QuerySpec {
+    let spec = try_compile(text).unwrap_or_else(|error| panic!("{text}: {error}"));
     spec.validate().unwrap_or_else(|error| panic!("{text}: {error}"));
     spec
 }
 
 /// Returns one row's squared norm and the number of sums per group.
-fn price(text: &str) -> (u64, usize) {
-    let spec = QuerySpec { person: None, ..asked(text) };
+fn norm_and_width(text: &str) -> (u64, usize) {
+    let spec = QuerySpec { person: None, ..compile_valid(text) };
     (spec.norm_squared(Version::NEWEST), spec.layout().unwrap().width)
 }
 
 #[test]
-fn a_question_pays_for_what_it_needs_and_no_more() {
+fn query_compiles_to_the_minimal_sums_and_norm() {
     for (columns, norm, width) in [
         ("COUNT(*)", 1, 1),
         ("COUNT(*), COUNT(*) * 2 AS twice", 1, 1),
@@ -72,12 +72,14 @@ fn a_question_pays_for_what_it_needs_and_no_more() {
         ("COUNT(*), COUNT(*) FILTER (WHERE distance > 500)", 2, 2),
     ] {
         let text = format!("SELECT {columns} FROM flights");
-        assert_eq!(price(&text), (norm, width), "{text}");
+        assert_eq!(norm_and_width(&text), (norm, width), "{text}");
     }
     // A median uses histogram bands, unless the column lists only a few values.
-    assert_eq!(price("SELECT MEDIAN(dep_delay) FROM flights"), (1, 130));
+    assert_eq!(norm_and_width("SELECT MEDIAN(dep_delay) FROM flights"), (1, 130));
     assert_eq!(
-        price("SELECT MEDIAN(month), PERCENTILE_CONT(0.9) WITHIN GROUP (ORDER BY month) FROM f"),
+        norm_and_width(
+            "SELECT MEDIAN(month), PERCENTILE_CONT(0.9) WITHIN GROUP (ORDER BY month) FROM f"
+        ),
         (1, 5)
     );
 }
@@ -90,14 +92,18 @@ fn weighted_figures_are_found_in_every_clause() {
         ("origin FROM f GROUP BY 1 HAVING WAVG(month, distance) > 2", true),
         ("origin FROM f GROUP BY 1 ORDER BY SUM(month * distance)", true),
     ] {
-        assert_eq!(asked(&format!("SELECT {rest}")).has_weighted_figures(), is_weighted, "{rest}");
+        assert_eq!(
+            compile_valid(&format!("SELECT {rest}")).has_weighted_figures(),
+            is_weighted,
+            "{rest}"
+        );
     }
 }
 
 #[test]
 fn columns_are_named_as_they_are_typed() {
     let text = "SELECT origin, COUNT( * ), AVG(dep_delay) AS late, \"month\",\n 1 + COUNT(*) FROM flights GROUP BY 1, 4";
-    let spec = asked(text);
+    let spec = compile_valid(text);
     let names: Vec<&str> = spec.answer.columns.iter().map(|output| output.name.as_str()).collect();
     assert_eq!(names, ["origin", "COUNT( * )", "late", "month", "1 + COUNT(*)"]);
     assert_eq!(ParsedQuery::parse(text).unwrap().table(), "flights");
@@ -105,8 +111,8 @@ fn columns_are_named_as_they_are_typed() {
 }
 
 #[test]
-fn writing_does_not_matter() {
-    let plain = asked(
+fn case_quoting_and_comments_do_not_change_the_query() {
+    let plain = compile_valid(
         "SELECT origin AS o, COUNT(*) AS n FROM flights WHERE cancelled GROUP BY origin ORDER BY n DESC",
     );
     for text in [
@@ -114,23 +120,23 @@ fn writing_does_not_matter() {
         "/* who */ SELECT f.origin AS o, COUNT(*) n -- how many\nFROM flights AS f WHERE f.cancelled = TRUE GROUP BY ALL ORDER BY COUNT(*) DESC;;",
         "SELECT \"origin\" AS o, COUNT() AS n FROM \"flights\" WHERE (\"cancelled\") GROUP BY 1 ORDER BY n DESC NULLS LAST",
     ] {
-        assert_eq!(asked(text), plain, "{text}");
+        assert_eq!(compile_valid(text), plain, "{text}");
     }
 }
 
 #[test]
-fn whole_numbers_are_suggested_as_people_write_them() {
+fn unit_bin_width_is_suggested_as_plain_floor() {
     let hour = Kind::Number { min: 0.0, max: 20.0, values: None };
-    let question = ParsedQuery::parse("SELECT hour, COUNT(*) FROM f GROUP BY hour").unwrap();
-    let refusal = question.compile(&Schema::new([("hour".to_owned(), hour)]), &Options::default());
+    let parsed = ParsedQuery::parse("SELECT hour, COUNT(*) FROM f GROUP BY hour").unwrap();
+    let refusal = parsed.compile(&Schema::new([("hour".to_owned(), hour)]), &Options::default());
     let refusal = refusal.unwrap_err().to_string();
     assert!(refusal.ends_with("use FLOOR(hour)"), "{refusal}");
 }
 
 #[test]
-fn conditions_become_what_they_say() {
+fn conditions_compile_to_the_expected_filters() {
     let filter = |text: &str| {
-        let spec = asked(&format!("SELECT COUNT(*) FROM flights WHERE {text}"));
+        let spec = compile_valid(&format!("SELECT COUNT(*) FROM flights WHERE {text}"));
         spec.describe_condition(spec.filter.as_ref().unwrap())
     };
     for (text, words) in [
@@ -188,15 +194,15 @@ fn conditions_become_what_they_say() {
         assert_eq!(filter(text), words, "{text}");
     }
     // An unlisted constant is added to the values that the query distinguishes.
-    let spec = asked("SELECT COUNT(*) FROM flights WHERE tail IN ('N1', 'N2')");
+    let spec = compile_valid("SELECT COUNT(*) FROM flights WHERE tail IN ('N1', 'N2')");
     assert_eq!(spec.columns["tail"], Column::Text { values: vec!["N1".into(), "N2".into()] });
     assert!(matches!(&spec.filter, Some(Filter::In { values, .. }) if values.len() == 2));
 }
 
 #[test]
-fn groups_go_by_days_and_what_calendars_make_of_them() {
+fn dates_and_date_parts_are_grouping_keys() {
     let key = |group: &str| {
-        let spec = asked(&format!("SELECT {group} AS g, COUNT(*) FROM f GROUP BY 1"));
+        let spec = compile_valid(&format!("SELECT {group} AS g, COUNT(*) FROM f GROUP BY 1"));
         let Key::Numbers { values, .. } = &spec.groups[0] else { panic!("{:?}", spec.groups) };
         let name = |cell| format!("{:?}", spec.groups[0].label(cell, &spec.columns));
         (values.len(), name(0))
@@ -212,7 +218,7 @@ fn groups_go_by_days_and_what_calendars_make_of_them() {
         assert_eq!(key(group), (count, first.to_owned()), "{group}");
     }
     // A column keeps its name alongside the columns that are derived from it.
-    let spec = asked(
+    let spec = compile_valid(
         "SELECT year(day), COUNT(*), AVG(month(day)) FROM f WHERE day > '2013-05-05' GROUP BY year(day)",
     );
     assert_eq!(spec.columns.len(), 3);
@@ -220,57 +226,57 @@ fn groups_go_by_days_and_what_calendars_make_of_them() {
 }
 
 #[test]
-fn what_means_less_than_one_may_think_is_said() {
+fn surprising_comparisons_produce_remarks() {
     let remarks = |text: &str, takes_unknown| {
-        let question = ParsedQuery::parse(&format!("SELECT COUNT(*) FROM f WHERE {text}")).unwrap();
+        let parsed = ParsedQuery::parse(&format!("SELECT COUNT(*) FROM f WHERE {text}")).unwrap();
         let options = Options { allows_unknown_values: takes_unknown, ..Options::default() };
-        question.compile_with_remarks(&schema(), &options).unwrap().1
+        parsed.compile_with_remarks(&schema(), &options).unwrap().1
     };
-    let said = remarks("landed BETWEEN '2013-02-01' AND '2013-02-28'", false);
-    assert!(said.len() == 1 && said[0].contains("compare landed::DATE"), "{said:?}");
+    let notes = remarks("landed BETWEEN '2013-02-01' AND '2013-02-28'", false);
+    assert!(notes.len() == 1 && notes[0].contains("compare landed::DATE"), "{notes:?}");
     assert!(remarks("landed >= '2013-02-01' AND landed < '2013-03-01'", false).is_empty());
-    let said = remarks("grade > 9", false);
-    assert!(said.len() == 1 && said[0].ends_with("match no range: 'K'"), "{said:?}");
+    let notes = remarks("grade > 9", false);
+    assert!(notes.len() == 1 && notes[0].ends_with("match no range: 'K'"), "{notes:?}");
     // If the query costs no budget, an unknown constant is counted instead of refused.
-    let said = remarks("date_trunc('month', day) = '2013-02-09'", true);
-    assert!(said[0].contains("never '2013-02-09', which lies within '2013-02-01'"), "{said:?}");
-    let said = remarks("origin = 'JKF' OR origin = 'JKF'", true);
-    assert!(said.len() == 1 && said[0].contains("did you mean 'JFK'?"), "{said:?}");
+    let notes = remarks("date_trunc('month', day) = '2013-02-09'", true);
+    assert!(notes[0].contains("never '2013-02-09', which lies within '2013-02-01'"), "{notes:?}");
+    let notes = remarks("origin = 'JKF' OR origin = 'JKF'", true);
+    assert!(notes.len() == 1 && notes[0].contains("did you mean 'JFK'?"), "{notes:?}");
 }
 
 #[test]
 fn groups_are_values_numbers_or_bands() {
     let text = "SELECT FLOOR(dep_delay / 15) * 15 AS late, origin, month, COUNT(*) FROM flights GROUP BY late, origin, 3";
-    let spec = asked(text);
+    let spec = compile_valid(text);
     let column = "dep_delay".to_owned();
     let bands = Key::Bands { column, width: 15.0, first: -3, count: 17, times: 15.0 };
     let months = Key::Numbers { column: "month".into(), values: vec![1.0, 2.0, 3.0] };
     assert_eq!(spec.groups, [bands, Key::Values { column: "origin".into() }, months]);
     assert_eq!(spec.answer.columns[0].formula, Formula::Group(0));
     // An expression over a band's lower edge needs no grouping key of its own.
-    let spec = asked(
+    let spec = compile_valid(
         "SELECT FLOOR(distance / 500) * 500 + 250, COUNT(*) FROM f GROUP BY FLOOR(distance / 500)",
     );
     assert_eq!((spec.groups.len(), spec.tables.len()), (1, 1));
-    let spec = asked(
+    let spec = compile_valid(
         "SELECT origin, COUNT(*) FILTER (WHERE cancelled) FROM f GROUP BY origin HAVING AVG(dep_delay) > 3",
     );
     assert_eq!(spec.tables.len(), 2, "the second says which groups there are");
 }
 
 #[test]
-fn persons_are_counted_where_they_are_protected() {
-    let spec = asked("SELECT COUNT(DISTINCT Pilot), COUNT(*) FROM flights");
+fn count_distinct_requires_person_level_privacy() {
+    let spec = compile_valid("SELECT COUNT(DISTINCT Pilot), COUNT(*) FROM flights");
     assert_eq!(spec.norm_squared(Version::NEWEST), 4 + 16, "a person counts once, as 2");
-    let question = ParsedQuery::parse("SELECT COUNT(DISTINCT pilot) FROM flights").unwrap();
-    assert!(question.columns().is_empty(), "nothing needs to be known of them");
-    let error = question.compile(&schema(), &Options::default()).unwrap_err().to_string();
+    let parsed = ParsedQuery::parse("SELECT COUNT(DISTINCT pilot) FROM flights").unwrap();
+    assert!(parsed.columns().is_empty(), "nothing needs to be known of them");
+    let error = parsed.compile(&schema(), &Options::default()).unwrap_err().to_string();
     assert!(error.contains("where the privacy unit is a person"), "{error}");
 }
 
 /// Each error has a location and a remedy.
 #[test]
-fn what_cannot_be_asked_is_refused_with_a_way_out() {
+fn unsupported_sql_is_refused_with_a_remedy() {
     for (text, expected) in [
         (
             "SELECT origin, MAX(dep_delay) FROM f GROUP BY 1",
@@ -383,17 +389,17 @@ fn what_cannot_be_asked_is_refused_with_a_way_out() {
         ("SELECT COUNT(* FROM f", "line 1, column"),
         ("", "there is no query"),
     ] {
-        let error = ask(text).map(|_| ()).unwrap_err().to_string();
+        let error = try_compile(text).map(|_| ()).unwrap_err().to_string();
         assert!(error.contains(expected), "{text}\n  {error}");
     }
 }
 
 #[test]
-fn long_texts_end_in_an_answer() {
+fn long_or_deep_queries_compile_or_fail_without_crashing() {
     let many = |part: &str, times: usize| {
         format!("SELECT COUNT(*) FROM f WHERE {}", vec![part; times].join(" AND "))
     };
-    assert!(ask(&many("distance > 5", 300)).is_ok(), "a chain is no depth");
+    assert!(try_compile(&many("distance > 5", 300)).is_ok(), "a chain is no depth");
     for text in [
         many("distance > 5", 5000),
         format!("SELECT {}COUNT(*){} FROM f", "(".repeat(5000), ")".repeat(5000)),
@@ -402,10 +408,10 @@ fn long_texts_end_in_an_answer() {
         format!("SELECT COUNT(*) FROM f WHERE {}distance > 5", "NOT ".repeat(900)),
         format!("SELECT COUNT(*) FROM f WHERE tail = '{}'", "x".repeat(100_000)),
     ] {
-        assert!(ask(&text).is_err(), "{}...", &text[..60]);
+        assert!(try_compile(&text).is_err(), "{}...", &text[..60]);
     }
     let values: Vec<String> = (0..900).map(|value| format!("'{value}'")).collect();
-    asked(&format!("SELECT COUNT(*) FROM f WHERE tail IN ({})", values.join(",")));
+    compile_valid(&format!("SELECT COUNT(*) FROM f WHERE tail IN ({})", values.join(",")));
 }
 
 /// Tokens for random inputs, both valid and invalid in queries.
@@ -480,13 +486,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1500))]
 
     #[test]
-    fn any_words_end_in_a_question_or_a_refusal(
+    fn arbitrary_tokens_are_parsed_or_refused(
         head in 0..3_usize, words in prop::collection::vec(0..WORDS.len(), 0..30),
     ) {
         let head = ["", "SELECT COUNT(*) AS n, ", "SELECT origin, AVG(dep_delay) FROM flights "][head];
         let words: Vec<&str> = words.into_iter().map(|word| WORDS[word]).collect();
         let text = format!("{head}{}", words.join(" "));
-        if let Ok(spec) = ask(&text) {
+        if let Ok(spec) = try_compile(&text) {
             // Every compiled query can be evaluated, or is rejected as too large.
             let _ = spec.validate();
             prop_assert!(spec.layout().is_some(), "{text}");
@@ -495,8 +501,8 @@ proptest! {
     }
 
     #[test]
-    fn any_text_ends_in_a_question_or_a_refusal(text in "\\PC{0,60}") {
-        let _ = ask(&text);
-        let _ = ask(&format!("SELECT {text} FROM flights WHERE {text}"));
+    fn arbitrary_text_is_parsed_or_refused(text in "\\PC{0,60}") {
+        let _ = try_compile(&text);
+        let _ = try_compile(&format!("SELECT {text} FROM flights WHERE {text}"));
     }
 }

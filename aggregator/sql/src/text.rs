@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_are_found_as_they_were_written() {
+    fn output_expressions_keep_their_source_text() {
         let text = "-- first\nSELECT origin, /* all */ COUNT( * )  AS n,\n  AVG(a ,b) + 1 -- mean\n FROM t";
         assert_eq!(
             Text::tokenize(text).unwrap().outputs(),
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_taken_apart() {
+    fn parser_message_splits_into_problem_and_location() {
         let (problem, at) = split_location("Expected: x, found: y at Line: 3, Column: 14");
         assert_eq!((problem.as_str(), at), ("Expected: x, found: y", Some(Location::new(3, 14))));
         assert_eq!(split_location("no place"), ("no place".to_owned(), None));

@@ -30,7 +30,7 @@ fn parse_time_function(function: &Function) -> Option<(&Expr, TimePart)> {
     let FunctionArguments::List(list) = &function.args else { return None };
     let name = function.name.to_string().to_lowercase();
     match (name.as_str(), list.args.as_slice()) {
-        ("date", [of_day]) => Some((argument_expr(of_day)?, TimePart::Unit(TimeUnit::Day))),
+        ("date", [operand]) => Some((argument_expr(operand)?, TimePart::Unit(TimeUnit::Day))),
         ("date_trunc" | "datetrunc", [unit, column]) => Some((
             argument_expr(column)?,
             TimePart::Unit(parse_unit(&string_literal(argument_expr(unit)?)?)?),

@@ -7,7 +7,7 @@ use sqlparser::ast::{
 use sqlparser::tokenizer::Location;
 use tributary_job::query::{Operator, TimePart, TimeUnit};
 
-use crate::ast::{Aggregate, Name, Part, Value, same_name};
+use crate::ast::{Aggregate, ColumnRef, GroupKey, Value, same_name};
 use crate::condition;
 use crate::refusal::{Refusal, refuse};
 use crate::time;
@@ -48,11 +48,11 @@ pub(crate) fn start_location(expr: &Expr) -> Location {
 }
 
 /// Parses a column reference, optionally with a date or time part.
-pub(crate) fn parse_column(expr: &Expr, scope: &Scope) -> Option<Name> {
+pub(crate) fn parse_column(expr: &Expr, scope: &Scope) -> Option<ColumnRef> {
     if let Some((operand, part)) = time::parse_time_part(expr) {
         let name = parse_column(operand, scope)?;
         return match (name.part, part) {
-            (None, part) => Some(Name { part: Some(part), ..name }),
+            (None, part) => Some(ColumnRef { part: Some(part), ..name }),
             // A value truncated to a day or month is already a date.
             (Some(operand @ TimePart::Unit(_)), TimePart::Unit(TimeUnit::Day))
                 if operand.is_date_part() =>
@@ -66,11 +66,11 @@ pub(crate) fn parse_column(expr: &Expr, scope: &Scope) -> Option<Name> {
     match expr {
         Expr::Nested(inner) => parse_column(inner, scope),
         Expr::Identifier(name) => {
-            Some(Name { text: name.value.clone(), part, at: name.span.start })
+            Some(ColumnRef { text: name.value.clone(), part, at: name.span.start })
         }
         Expr::CompoundIdentifier(names) => match names.as_slice() {
             [table, name] if scope.tables.iter().any(|known| same_name(known, &table.value)) => {
-                Some(Name { text: name.value.clone(), part, at: table.span.start })
+                Some(ColumnRef { text: name.value.clone(), part, at: table.span.start })
             }
             _ => None,
         },
@@ -108,7 +108,7 @@ pub(crate) fn parse_number(expr: &Expr) -> Option<f64> {
 }
 
 /// Parses a grouping expression: a column, or a column binned with `FLOOR`.
-pub(crate) fn parse_group_key(expr: &Expr, scope: &Scope) -> Option<Part> {
+pub(crate) fn parse_group_key(expr: &Expr, scope: &Scope) -> Option<GroupKey> {
     match expr {
         Expr::Nested(inner) => parse_group_key(inner, scope),
         Expr::Floor { expr, field: CeilFloorKind::DateTimeField(DateTimeField::NoDateTime) } => {
@@ -118,7 +118,7 @@ pub(crate) fn parse_group_key(expr: &Expr, scope: &Scope) -> Option<Part> {
                 }
                 other => (other, 1.0),
             };
-            Some(Part { column: parse_column(operand, scope)?, width: Some(width), times: 1.0 })
+            Some(GroupKey { column: parse_column(operand, scope)?, width: Some(width), times: 1.0 })
         }
         Expr::BinaryOp { left, op: BinaryOperator::Multiply, right } => {
             let (operand, times) = match (parse_number(left), parse_number(right)) {
@@ -127,9 +127,9 @@ pub(crate) fn parse_group_key(expr: &Expr, scope: &Scope) -> Option<Part> {
                 _ => return None,
             };
             let bands = parse_group_key(operand, scope).filter(|part| part.width.is_some())?;
-            Some(Part { times: bands.times * times, ..bands })
+            Some(GroupKey { times: bands.times * times, ..bands })
         }
-        _ => Some(Part { column: parse_column(expr, scope)?, width: None, times: 1.0 }),
+        _ => Some(GroupKey { column: parse_column(expr, scope)?, width: None, times: 1.0 }),
     }
 }
 
@@ -160,10 +160,10 @@ pub(crate) fn value(expr: &Expr, scope: &Scope) -> Result<Value, Refusal> {
         }
         Expr::UnaryOp { op: UnaryOperator::Minus, expr } => {
             let zero = Box::new(Value::Number(0.0));
-            Ok(Value::Combined(zero, Operator::Minus, Box::new(value(expr, scope)?)))
+            Ok(Value::Binary(zero, Operator::Minus, Box::new(value(expr, scope)?)))
         }
         Expr::BinaryOp { left, op, right } => {
-            let by = match op {
+            let operator = match op {
                 BinaryOperator::Plus => Operator::Plus,
                 BinaryOperator::Minus => Operator::Minus,
                 BinaryOperator::Multiply => Operator::Times,
@@ -174,7 +174,7 @@ pub(crate) fn value(expr: &Expr, scope: &Scope) -> Result<Value, Refusal> {
                 }
             };
             let (left, right) = (value(left, scope)?, value(right, scope)?);
-            Ok(Value::Combined(Box::new(left), by, Box::new(right)))
+            Ok(Value::Binary(Box::new(left), operator, Box::new(right)))
         }
         Expr::Function(function) => parse_aggregate(function, scope),
         other => refuse(start_location(other), unsupported_message(other)),
@@ -247,7 +247,7 @@ fn parse_aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal>
         let (&[operand], None) = (arguments.as_slice(), &function.filter) else {
             return refuse(at, "SQRT has one argument, and no FILTER of its own");
         };
-        return Ok(Value::Root(Box::new(value(operand, scope)?)));
+        return Ok(Value::SquareRoot(Box::new(value(operand, scope)?)));
     }
     let argument = |index: usize| match arguments.get(index) {
         Some(expr) => parse_column(expr, scope).ok_or_else(|| non_column_argument(&name, expr)),
@@ -259,7 +259,7 @@ fn parse_aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal>
         _ => 1,
     };
     let found = match name.as_str() {
-        "COUNT" if distinct => Aggregate::Persons(argument(0)?),
+        "COUNT" if distinct => Aggregate::CountPersons(argument(0)?),
         _ if distinct => {
             return refuse(
                 at,
@@ -267,9 +267,9 @@ fn parse_aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal>
             );
         }
         "COUNT" => match arguments.first() {
-            None => Aggregate::Rows,
-            Some(expr) if parse_number(expr).is_some() => Aggregate::Rows,
-            Some(_) => Aggregate::Present(argument(0)?),
+            None => Aggregate::CountRows,
+            Some(expr) if parse_number(expr).is_some() => Aggregate::CountRows,
+            Some(_) => Aggregate::CountNonNull(argument(0)?),
         },
         "SUM" => match arguments.first().and_then(|expr| factors(expr, scope)) {
             Some((weight, column)) => Aggregate::WeightedSum(column, weight),
@@ -289,9 +289,9 @@ fn parse_aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal>
             parse_quantile_level(at, &name, arguments.get(1).copied())?,
         ),
         "PERCENTILE_CONT" => {
-            let at_share = parse_quantile_level(at, &name, arguments.first().copied())?;
+            let level = parse_quantile_level(at, &name, arguments.first().copied())?;
             let (name, descending) = parse_within_group(function, scope)?;
-            Aggregate::Quantile(name, if descending { 1.0 - at_share } else { at_share })
+            Aggregate::Quantile(name, if descending { 1.0 - level } else { level })
         }
         _ => return refuse(at, unknown_function_message(&name, arguments.first().copied(), scope)),
     };
@@ -311,11 +311,11 @@ fn parse_aggregate(function: &Function, scope: &Scope) -> Result<Value, Refusal>
     }
     let filter = function.filter.as_ref().map(|filter| condition::condition(filter, scope));
     let value = Value::Aggregate(found, filter.transpose()?, at);
-    Ok(if name.starts_with("STDDEV") { Value::Root(Box::new(value)) } else { value })
+    Ok(if name.starts_with("STDDEV") { Value::SquareRoot(Box::new(value)) } else { value })
 }
 
 /// Returns the two columns of a product, if the expression is one.
-fn factors(expr: &Expr, scope: &Scope) -> Option<(Name, Name)> {
+fn factors(expr: &Expr, scope: &Scope) -> Option<(ColumnRef, ColumnRef)> {
     let Expr::BinaryOp { left, op: BinaryOperator::Multiply, right } = unnested(expr) else {
         return None;
     };
@@ -346,7 +346,7 @@ fn parse_quantile_level(at: Location, name: &str, expr: Option<&Expr>) -> Result
 }
 
 /// Parses `WITHIN GROUP (ORDER BY column)`, and returns the column and whether the order is descending.
-fn parse_within_group(function: &Function, scope: &Scope) -> Result<(Name, bool), Refusal> {
+fn parse_within_group(function: &Function, scope: &Scope) -> Result<(ColumnRef, bool), Refusal> {
     let [order] = &function.within_group[..] else {
         let at = function.name.span().start;
         return refuse(at, "write PERCENTILE_CONT(0.9) WITHIN GROUP (ORDER BY column)");

@@ -13,7 +13,7 @@ use crate::{AnalysisQuestion, Forecast, OutputFormat, Report, Schema};
 
 /// A report with the facts about its run.
 #[derive(Debug, Clone)]
-pub struct Finished {
+pub struct AnalysisOutput {
     /// The result, or the plan.
     pub report: Report,
     /// The agencies that took part.
@@ -26,7 +26,7 @@ pub struct Finished {
     pub footer: String,
 }
 
-impl Finished {
+impl AnalysisOutput {
     /// Wraps a report for which no round was run.
     pub fn without_rounds(report: Report, agencies: Vec<String>) -> Self {
         Self {
@@ -60,7 +60,7 @@ impl Finished {
         let cost_line = match cost {
             Some(cost) => format!(
                 "Cost to each agency: {cost}. That budget pays for {:.0} such analyses.",
-                (1.0 / cost.share).floor()
+                (1.0 / cost.budget_share).floor()
             ),
             None => "No privacy budget is spent, and nothing is protected.".to_owned(),
         };
@@ -78,7 +78,7 @@ impl Finished {
         let shared = [
             ("epsilon", json!(self.cost.map(|cost| cost.epsilon))),
             ("delta", json!(self.cost.map(|_| DELTA))),
-            ("budget_share", json!(self.cost.map(|cost| cost.share))),
+            ("budget_share", json!(self.cost.map(|cost| cost.budget_share))),
             ("agencies", json!(self.agencies)),
             ("job", json!(self.job)),
             ("warnings", json!(self.report.warnings)),

@@ -121,21 +121,21 @@ impl<'a> AnalysisQuestion<'a> {
         let filtered = self.condition.as_ref().map(|condition| {
             condition.compile_with_remarks(columns, &tributary_sql::Options::default())
         });
-        let (mut read, filter, remarks) =
+        let (mut query_columns, filter, remarks) =
             match filtered.transpose().map_err(locate_in_condition).context("--where")? {
-                Some((counting, remarks)) => (counting.columns, counting.filter, remarks),
+                Some((count_query, remarks)) => (count_query.columns, count_query.filter, remarks),
                 None => Default::default(),
             };
         for name in analysis.method().columns() {
             let column = query_column(schema.column(&name)?);
             if let Some(known) =
-                read.insert(name.clone(), column.clone()).filter(|known| *known != column)
+                query_columns.insert(name.clone(), column.clone()).filter(|known| *known != column)
             {
                 check_same_reading(&name, &known, &column)?;
             }
         }
         let query = QuerySpec {
-            columns: read,
+            columns: query_columns,
             filter,
             groups: Vec::new(),
             tables: Vec::new(),
@@ -156,7 +156,7 @@ pub fn unknown_column<'a>(
     known: impl Iterator<Item = &'a str> + Clone,
 ) -> anyhow::Error {
     match nearest(name, known.clone()) {
-        Some(meant) => anyhow!("{dataset} has no column {name}; did you mean {meant}?"),
+        Some(suggestion) => anyhow!("{dataset} has no column {name}; did you mean {suggestion}?"),
         None => anyhow!(
             "{dataset} has no column {name}; its columns are: {}",
             known.collect::<Vec<_>>().join(", ")
@@ -179,7 +179,7 @@ fn check_same_reading(name: &str, condition: &Column, analysis: &Column) -> anyh
     }
 }
 
-/// Converts a position in the text that [`Question::from_condition`] parses to one in the text that the user typed.
+/// Converts a position in the SQL that `ParsedQuery::from_condition` builds to one in the text that the user typed.
 fn locate_in_condition(refusal: Refusal) -> Refusal {
     Refusal { line: refusal.line.saturating_sub(1), ..refusal }
 }
@@ -192,7 +192,7 @@ fn column_kind(kind: &Kind, max_listed: usize) -> Option<ColumnKind> {
             is_whole: values.as_ref().map(|values| values.iter().all(|value| value.fract() == 0.0)),
             values: values.clone().filter(|values| values.len() <= max_listed),
         }),
-        Kind::Truth => {
+        Kind::Boolean => {
             Some(ColumnKind::Category { values: vec!["false".to_owned(), "true".to_owned()] })
         }
         Kind::Days(days) => {

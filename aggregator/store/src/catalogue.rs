@@ -22,7 +22,7 @@ pub struct Offer {
 /// A card with its agency's signature.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignedCard {
-    /// The text.
+    /// The card's JSON text.
     pub text: String,
     /// The signature.
     pub signature: [u8; 64],
@@ -35,7 +35,7 @@ pub struct OfferedDataset {
     pub agency: String,
     /// Ed25519 key of the agency's protocol messages.
     pub signing_key: [u8; 32],
-    /// Its name for the dataset.
+    /// The dataset's name.
     pub dataset: String,
     /// The declared number of records.
     pub records: u64,

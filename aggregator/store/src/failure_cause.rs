@@ -8,7 +8,7 @@ pub enum FailureCause {
     /// The folder cannot be written to: a read-only file system, or permissions.
     ReadOnly,
     /// The disk, or what it depends on, fails.
-    Failing,
+    Io,
     /// Another program has held the file for too long.
     Busy,
     /// The server does not answer, or has ended the connection.
@@ -27,14 +27,14 @@ impl FailureCause {
         let error = match error {
             sqlx::Error::Database(error) => error,
             sqlx::Error::PoolTimedOut | sqlx::Error::WorkerCrashed => return Self::Busy,
-            sqlx::Error::Io(_) => return Self::Failing,
+            sqlx::Error::Io(_) => return Self::Io,
             _ => return Self::Operation,
         };
         // https://www.sqlite.org/rescode.html: the low byte is the primary code.
         match error.code().and_then(|code| code.parse::<u32>().ok()).map(|code| code & 0xff) {
             Some(13) => Self::Full,
             Some(3 | 8 | 14) => Self::ReadOnly,
-            Some(10) => Self::Failing,
+            Some(10) => Self::Io,
             // Locked, out of memory or interrupted: the operation itself is not at fault.
             Some(5 | 6 | 7 | 9 | 15) => Self::Busy,
             Some(11 | 26) => Self::Damaged,
@@ -56,7 +56,7 @@ impl FailureCause {
                 "Make its folder writable: mount the file system for writing, or fix the permissions. Under systemd the unit \
                  has to allow it with `ReadWritePaths=`"
             }
-            Self::Failing => {
+            Self::Io => {
                 "Free disk space on its volume, or check the disk: the system log has details"
             }
             Self::Busy => "Stop the program that locks the file, such as a copy or a query",
@@ -73,7 +73,7 @@ impl FailureCause {
         match self {
             Self::Full => "Free disk space on its server",
             Self::ReadOnly => "Name the primary server under [store], or promote this one",
-            Self::Failing => "Check the disks of its server, whose log has details",
+            Self::Io => "Check the disks of its server, whose log has details",
             Self::Busy => "Look in pg_stat_activity for what holds its locks or connections",
             Self::Unreachable => {
                 "Start its server, or check the network and `database` under [store]"

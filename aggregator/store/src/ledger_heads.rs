@@ -79,21 +79,21 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_newest_word_of_an_agency_counts_and_others_stay() {
-        crate::testing::on_both(async |store| {
-            let book = |agency: &str, entries| StoredLedgerHead {
+    async fn latest_ledger_head_replaces_only_its_own_agencys() {
+        crate::testing::on_sqlite_and_postgres(async |store| {
+            let head = |agency: &str, entries| StoredLedgerHead {
                 agency: agency.to_owned(),
                 entries,
                 mark: [entries as u8; 32],
             };
-            store.put_ledger_heads(&[book("nasa", 5), book("nih", 9)]).await.unwrap();
+            store.put_ledger_heads(&[head("nasa", 5), head("nih", 9)]).await.unwrap();
             // A shorter ledger is stored too, because the agency has accepted it.
-            store.put_ledger_heads(&[book("nih", 7)]).await.unwrap();
-            assert_eq!(store.ledger_heads().await.unwrap(), [book("nasa", 5), book("nih", 7)]);
+            store.put_ledger_heads(&[head("nih", 7)]).await.unwrap();
+            assert_eq!(store.ledger_heads().await.unwrap(), [head("nasa", 5), head("nih", 7)]);
             for agency in ["nasa", "nih"] {
                 store.set_ledger_outdated(agency, Some(9)).await.unwrap();
             }
-            store.put_ledger_heads(&[book("nih", 8)]).await.unwrap();
+            store.put_ledger_heads(&[head("nih", 8)]).await.unwrap();
             assert_eq!(store.outdated_ledgers().await.unwrap(), [("nasa".to_owned(), 9)].into());
             store.set_ledger_outdated("nasa", None).await.unwrap();
             assert!(store.outdated_ledgers().await.unwrap().is_empty());

@@ -15,7 +15,7 @@ pub const MAX_VALID_CERTIFICATES: i64 = 16;
 pub struct StoredSource {
     /// The agency.
     pub agency: String,
-    /// The text.
+    /// The signed statement as JSON.
     pub text: String,
 }
 
@@ -79,7 +79,7 @@ pub struct TrustedAuthorities {
     /// Fingerprints, separated by spaces.
     pub authorities: String,
     /// Time of the report, in Unix seconds.
-    pub said_at: i64,
+    pub reported_at: i64,
 }
 
 /// A snapshot of all revocations.
@@ -143,9 +143,9 @@ pub struct Job {
 /// A certified state as stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertifiedState<V = Vec<u8>> {
-    /// The round it is the result of.
+    /// The round that produced the state.
     pub round: u32,
-    /// Its bytes.
+    /// The serialised state.
     pub bytes: V,
     /// The certificate that carries its hash.
     pub certificate: Vec<u8>,
@@ -163,12 +163,12 @@ pub struct Commit<V = Vec<u8>> {
     pub reason_code: Option<String>,
     /// New progress JSON.
     pub progress: Option<String>,
-    /// The manifest, once.
+    /// The manifest, which is set only when the job starts.
     pub manifest: Option<String>,
     /// The coordinator's snapshot.
     pub snapshot: Option<Vec<u8>>,
     /// Job log entries to append, as sequence number and line. An existing sequence number is an error.
-    pub record: Vec<(u64, String)>,
+    pub log_entries: Vec<(u64, String)>,
     /// A published sum.
     pub sum: Option<(u32, V)>,
     /// The newest certified state.
@@ -188,7 +188,7 @@ impl<V> Default for Commit<V> {
             progress,
             manifest,
             snapshot,
-            record,
+            log_entries: record,
             sum,
             certified,
             sources,
@@ -368,7 +368,7 @@ impl StoreError {
         match self {
             Self::Database(error) | Self::Folder { error, .. } => FailureCause::from_sqlite(error),
             Self::Server { cause, .. } | Self::Objects { cause, .. } => *cause,
-            Self::BadObject { .. } => FailureCause::Failing,
+            Self::BadObject { .. } => FailureCause::Io,
             Self::CommitUnconfirmed { .. } => FailureCause::Unreachable,
             Self::Migration(_) | Self::Unreadable(_) => FailureCause::Damaged,
             Self::NoState(_) | Self::OtherFederation(_) | Self::Unsuitable { .. } => {

@@ -18,19 +18,19 @@ pub struct ConnectedAgency {
 }
 
 impl Store {
-    /// Stores a process's new sessions and deletes its closed ones. If `left` is `None`, deletes all its earlier
+    /// Stores a process's new sessions and deletes its closed ones. If `closed` is `None`, deletes all its earlier
     /// sessions.
     pub async fn change_connected(
         &self,
         process: &str,
         opened: &[ConnectedAgency],
-        left: Option<&[String]>,
+        closed: Option<&[String]>,
     ) -> Result<(), StoreError> {
-        let mut tx = self.pool.begin_rows().await?;
-        if left.is_none() {
+        let mut tx = self.pool.begin_with_row_locks().await?;
+        if closed.is_none() {
             query("DELETE FROM session WHERE process = $1").bind(process).execute(&mut tx).await?;
         }
-        for agency in left.unwrap_or_default() {
+        for agency in closed.unwrap_or_default() {
             let delete = query("DELETE FROM session WHERE agency = $1 AND process = $2");
             delete.bind(agency).bind(process).execute(&mut tx).await?;
         }
@@ -78,37 +78,37 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::jobs::owners::tests::{LONG, process};
+    use crate::jobs::owners::tests::{LONG_LEASE, process};
 
     #[tokio::test]
     async fn a_process_changes_its_own_sessions_and_they_end_with_its_lease() {
-        crate::testing::on_both(async |store| {
-            let of = |agency: &str| ConnectedAgency {
+        crate::testing::on_sqlite_and_postgres(async |store| {
+            let connected = |agency: &str| ConnectedAgency {
                 agency: agency.to_owned(),
                 since: 5,
                 software: "0.1.0".to_owned(),
             };
-            let at = |process: &str, agency: &str| (of(agency), process.to_owned());
-            let own = if store.is_shared() { "a" } else { "" };
+            let at_process = |process: &str, agency: &str| (connected(agency), process.to_owned());
+            let own_process = if store.is_shared() { "a" } else { "" };
             for name in ["a", "b"] {
-                store.acquire_lease(&process(name), LONG).await.unwrap();
+                store.acquire_lease(&process(name), LONG_LEASE).await.unwrap();
             }
-            let both = [of("nasa"), of("nih")];
-            store.change_connected(own, &[of("doe")], None).await.unwrap();
-            store.change_connected(own, &both, None).await.unwrap();
+            let both = [connected("nasa"), connected("nih")];
+            store.change_connected(own_process, &[connected("doe")], None).await.unwrap();
+            store.change_connected(own_process, &both, None).await.unwrap();
             assert_eq!(store.connected().await.unwrap(), both);
             if !store.is_shared() {
                 return;
             }
             // The agency connects to the second process before the first reports its disconnection.
-            store.change_connected("b", &[of("nih")], Some(&[])).await.unwrap();
+            store.change_connected("b", &[connected("nih")], Some(&[])).await.unwrap();
             store.change_connected("a", &[], Some(&["nih".to_owned()])).await.unwrap();
             assert_eq!(
                 store.connected_with_process().await.unwrap(),
-                [at("a", "nasa"), at("b", "nih")]
+                [at_process("a", "nasa"), at_process("b", "nih")]
             );
             store.release_lease(&process("a")).await.unwrap();
-            assert_eq!(store.connected_with_process().await.unwrap(), [at("b", "nih")]);
+            assert_eq!(store.connected_with_process().await.unwrap(), [at_process("b", "nih")]);
         })
         .await;
     }

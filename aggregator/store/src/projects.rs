@@ -14,9 +14,9 @@ const INSERT_MEMBER: &str =
 /// A project.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredProject {
-    /// Its name.
+    /// The project's name.
     pub name: String,
-    /// The text, which never changes.
+    /// The project's definition, which never changes.
     pub text: String,
     /// People and groups, in order.
     pub members: Vec<String>,

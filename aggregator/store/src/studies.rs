@@ -15,7 +15,7 @@ pub(crate) const CLOSE_STUDY: &str =
 pub struct StoredStudy {
     /// The hash that identifies the study.
     pub hash: [u8; 32],
-    /// The text.
+    /// The study in canonical JSON.
     pub text: String,
     /// The requester's role and name, or `local`.
     pub submitter: String,
@@ -66,7 +66,7 @@ impl Store {
 
     /// Deletes studies that ended early, with their answers. The newest study is always kept.
     pub async fn delete_ended_studies(&self, studies: &[[u8; 32]]) -> Result<(), StoreError> {
-        let mut all = self.pool.begin().await?;
+        let mut tx = self.pool.begin().await?;
         for study in studies {
             for delete in [
                 "DELETE FROM study_answer WHERE study IN (SELECT hash FROM study WHERE hash = $1 AND
@@ -74,10 +74,10 @@ impl Store {
                 "DELETE FROM study WHERE hash = $1 AND ended_at IS NOT NULL AND
                  rowid < (SELECT max(rowid) FROM study)",
             ] {
-                query(delete).bind(study).execute(&mut all).await?;
+                query(delete).bind(study).execute(&mut tx).await?;
             }
         }
-        all.commit().await?;
+        tx.commit().await?;
         Ok(())
     }
 

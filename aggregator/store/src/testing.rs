@@ -7,8 +7,8 @@ use crate::{Server, Store};
 /// The federation's public signing key in tests.
 pub(crate) const KEY: [u8; 32] = [7; 32];
 
-/// Runs a test on an empty store in a file and, where PostgreSQL is installed, on one on a server.
-pub(crate) async fn on_both(test: impl AsyncFn(Store)) {
+/// Runs a test on an empty SQLite store and, if PostgreSQL is installed, on an empty PostgreSQL store.
+pub(crate) async fn on_sqlite_and_postgres(test: impl AsyncFn(Store)) {
     let dir = tempfile::tempdir().unwrap();
     test(Store::open(&dir.path().join("a.db")).await.unwrap()).await;
     let Some(postgres) = Postgres::shared().unwrap() else { return };

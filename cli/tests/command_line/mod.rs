@@ -29,7 +29,7 @@ fn parse_separate(line: &str) -> Result<(Program, ArgMatches), clap::Error> {
 }
 
 /// The names of the subcommands, and the values of the innermost one's arguments as `id=value`.
-fn meaning(mut matches: &ArgMatches) -> Vec<String> {
+fn flatten_matches(mut matches: &ArgMatches) -> Vec<String> {
     let mut parts = Vec::new();
     while let Some((name, inner)) = matches.subcommand() {
         parts.push(name.to_owned());

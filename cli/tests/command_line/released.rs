@@ -3,7 +3,7 @@
 use clap::error::ErrorKind;
 use tributary_cli::respell_commands;
 
-use super::{meaning, parse, parse_separate};
+use super::{flatten_matches, parse, parse_separate};
 
 /// Each command line of `released.txt`, and whether it is complete. The others may lack or contradict another option.
 fn released_lines() -> Vec<(String, bool)> {
@@ -50,8 +50,8 @@ fn tributary_hands_the_same_arguments_to_the_same_program() {
         let Ok((program, matches)) = parse_separate(&line) else { continue };
         let respelled = respell_commands(&line);
         assert!(respelled.starts_with("tributary "), "{respelled}");
-        let expected = (program, meaning(&matches));
-        match parse(&respelled).map(|(program, found)| (program, meaning(&found))) {
+        let expected = (program, flatten_matches(&matches));
+        match parse(&respelled).map(|(program, found)| (program, flatten_matches(&found))) {
             Ok(found) if found == expected => {}
             other => failures.push(format!("{respelled}: {other:?}, expected {expected:?}")),
         }

@@ -2,7 +2,7 @@
 
 use clap::error::ErrorKind;
 
-use super::{meaning, parse, parse_separate};
+use super::{flatten_matches, parse, parse_separate};
 
 #[test]
 fn american_and_former_spellings_mean_the_same() {
@@ -24,7 +24,7 @@ fn american_and_former_spellings_mean_the_same() {
     ] {
         let [usual, other] = [usual, other].map(|line| {
             let (program, matches) = parse(&format!("tributary {line}")).unwrap();
-            (program, meaning(&matches))
+            (program, flatten_matches(&matches))
         });
         assert_eq!(usual, other);
     }

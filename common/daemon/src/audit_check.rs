@@ -27,15 +27,15 @@ pub struct LocalAuditLog {
 }
 
 impl AuditLogCheck {
-    /// Verifies the log and prints the result. In messages, `what` names the log and `whose` the daemon. `check`
-    /// verifies the lines and returns their head and any additional text to print.
+    /// Verifies the log and prints the result. In messages, `log_name` names the log and `daemon_name` the daemon.
+    /// `check` verifies the lines and returns their head and any additional text to print.
     ///
     /// # Errors
     /// If the options are invalid or verification fails.
     pub fn run(
         self,
         local_log: Option<LocalAuditLog>,
-        (what, whose): (&str, &str),
+        (log_name, daemon_name): (&str, &str),
         check: impl FnOnce(&[String], &VerifyingKey, Option<&Head>) -> anyhow::Result<(Head, String)>,
     ) -> anyhow::Result<()> {
         let saved_head = self.head.map(|text| Head::parse(&text).context("--head: LENGTH:HASH"));
@@ -55,15 +55,15 @@ impl AuditLogCheck {
         let lines =
             exported.as_deref().or(local_lines).context("give --data-dir, or a file and --key")?;
         let (head, remark) = check(lines, &key, saved_head.as_ref())?;
-        println!("{what} holds: {} entries, head {}:{}", head.length, head.length, head.hash);
+        println!("{log_name} holds: {} entries, head {}:{}", head.length, head.length, head.hash);
         print!("{remark}");
         if let (Some(exported), Some(local_lines)) = (&exported, local_lines) {
             ensure!(
                 local_lines.starts_with(exported),
-                "the file is not the beginning of this {whose}'s audit log"
+                "the file is not the beginning of this {daemon_name}'s audit log"
             );
             println!(
-                "it is the beginning of this {whose}'s audit log, which has {} entries",
+                "it is the beginning of this {daemon_name}'s audit log, which has {} entries",
                 local_lines.len()
             );
         }

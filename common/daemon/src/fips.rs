@@ -11,9 +11,11 @@ use anyhow::{Result, ensure};
 /// Returns the text that `--version` prints after the program name.
 pub fn version() -> &'static str {
     static VERSION: LazyLock<String> = LazyLock::new(|| {
-        let ours = tributary_process::version::text();
-        module_name()
-            .map_or_else(|| ours.to_owned(), |module| format!("{ours} ({module}, FIPS mode)"))
+        let own_version = tributary_process::version::text();
+        module_name().map_or_else(
+            || own_version.to_owned(),
+            |module| format!("{own_version} ({module}, FIPS mode)"),
+        )
     });
     &VERSION
 }
@@ -66,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_the_module_nothing_claims_it_and_what_needs_it_is_refused() {
+    fn non_fips_build_claims_no_fips_and_refuses_require_fips() {
         assert_eq!(version(), env!("CARGO_PKG_VERSION"));
         assert!(check_requirement(false).is_ok() && check(false).is_ok());
         assert!(check_requirement(true).unwrap_err().to_string().contains("require_fips"));

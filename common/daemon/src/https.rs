@@ -156,7 +156,7 @@ mod tests {
     use crate::web;
 
     #[test]
-    fn secrets_go_by_tls_or_stay_on_this_machine() {
+    fn secure_url_requires_https_or_loopback() {
         for good in ["https://a.example/b?c=d", "http://localhost:1", "http://[::1]:1/"] {
             parse_secure_url(good).unwrap();
         }
@@ -168,12 +168,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_a_trusted_server_is_heard_and_not_for_ever_nor_at_any_length() {
+    async fn client_enforces_trust_timeout_and_size_limit() {
         let folder = tempfile::tempdir().unwrap();
-        let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+        let self_signed = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         let (chain, key) = (folder.path().join("own.pem"), folder.path().join("own.key"));
-        tributary_files::save(&chain, own.cert.pem().as_bytes(), false).unwrap();
-        tributary_files::save(&key, own.signing_key.serialize_pem().as_bytes(), true).unwrap();
+        tributary_files::save(&chain, self_signed.cert.pem().as_bytes(), false).unwrap();
+        tributary_files::save(&key, self_signed.signing_key.serialize_pem().as_bytes(), true)
+            .unwrap();
         let pages = Router::new()
             .route("/short", get(async || "hello"))
             .route("/long", get(async || "a".repeat(MAX_RESPONSE_BYTES as usize + 1)))
@@ -186,21 +187,21 @@ mod tests {
             Some(web::load_tls_config(&chain, &key).unwrap()),
             pages,
         ));
-        let asks = move || {
-            let ask = |authorities: Option<&Path>, path: &str, millis| {
+        let run_requests = move || {
+            let fetch = |authorities: Option<&Path>, path: &str, millis| {
                 let client = Client::new(authorities, Duration::from_millis(millis)).unwrap();
                 let answer =
                     client.get(&parse_secure_url(&format!("https://{address}{path}")).unwrap());
                 answer.map(|answer| (answer.status, answer.body))
             };
-            let own = Some(chain.as_path());
-            assert_eq!(ask(own, "/short", 60_000), Ok((200, b"hello".to_vec())));
-            assert!(ask(None, "/short", 60_000).is_err());
-            assert_eq!(ask(own, "/moved", 60_000).unwrap().0, 303);
-            assert!(ask(own, "/long", 60_000).is_err_and(|why| why.contains("limit")));
-            assert!(ask(own, "/never", 200).unwrap_err().contains("timeout"));
+            let self_signed = Some(chain.as_path());
+            assert_eq!(fetch(self_signed, "/short", 60_000), Ok((200, b"hello".to_vec())));
+            assert!(fetch(None, "/short", 60_000).is_err());
+            assert_eq!(fetch(self_signed, "/moved", 60_000).unwrap().0, 303);
+            assert!(fetch(self_signed, "/long", 60_000).is_err_and(|why| why.contains("limit")));
+            assert!(fetch(self_signed, "/never", 200).unwrap_err().contains("timeout"));
             assert!(Client::new(Some(&key), Duration::ZERO).unwrap_err().contains("own.key"));
         };
-        tokio::task::spawn_blocking(asks).await.unwrap();
+        tokio::task::spawn_blocking(run_requests).await.unwrap();
     }
 }

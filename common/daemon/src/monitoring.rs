@@ -135,11 +135,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn three_pages_and_nothing_else() {
+    async fn listener_serves_only_metrics_healthz_and_readyz() {
         let listener = bind(([127, 0, 0, 1], 0).into()).await.unwrap();
         let address = listener.local_addr().unwrap();
-        let light = Arc::new(FakeDaemon(AtomicBool::new(false)));
-        tokio::spawn(serve(listener, light.clone()));
+        let daemon = Arc::new(FakeDaemon(AtomicBool::new(false)));
+        tokio::spawn(serve(listener, daemon.clone()));
         let get = async |path: &str| {
             send_request(address, &format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n")).await
         };
@@ -149,7 +149,7 @@ mod tests {
         assert!(get("/healthz").await.starts_with("HTTP/1.1 200"));
         let waiting = get("/readyz").await;
         assert!(waiting.starts_with("HTTP/1.1 503") && waiting.contains("no session"), "{waiting}");
-        light.0.store(true, Ordering::Relaxed);
+        daemon.0.store(true, Ordering::Relaxed);
         assert!(get("/readyz?x=1").await.starts_with("HTTP/1.1 200"));
         assert!(get("/").await.starts_with("HTTP/1.1 404"));
         let post = "POST /metrics HTTP/1.1\r\nhost: x\r\ncontent-length: 0\r\n\r\n";

@@ -32,23 +32,23 @@ pub fn run<E: AsRef<dyn Error + Send + Sync>>(
 }
 
 /// Keeps SIGHUP from terminating the process, because operators and logrotate send it to request a reload. On each
-/// signal, logs `reads`, which explains when settings are read.
+/// signal, logs `reload_note`, which explains when settings are read.
 ///
 /// # Errors
 /// If the signal handler cannot be installed.
-pub fn ignore_hangups(reads: &'static str) -> std::io::Result<()> {
+pub fn ignore_hangups(reload_note: &'static str) -> std::io::Result<()> {
     #[cfg(unix)]
     {
         use tokio::signal::unix::{SignalKind, signal};
         let mut hangup = signal(SignalKind::hangup())?;
         tokio::spawn(async move {
             while hangup.recv().await.is_some() {
-                tracing::info!("SIGHUP: {reads}");
+                tracing::info!("SIGHUP: {reload_note}");
             }
         });
     }
     #[cfg(not(unix))]
-    let _ = reads;
+    let _ = reload_note;
     Ok(())
 }
 

@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_many_replace_is_always_whole() {
+    fn concurrent_replacements_are_atomic() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("cell");
         std::thread::scope(|scope| {
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_final_change_is_finished_before_the_next_begins() {
+    fn committed_change_is_recovered_before_the_next_begins() {
         let root = tempfile::tempdir().unwrap();
         let folder = root.path();
         save_group(folder, "group", &pair(b"k1", b"c1")).unwrap();

@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_as_long_and_nobody_else_s_is_written_in_place() {
+    fn only_unshared_files_of_equal_length_are_overwritten_in_place() {
         let root = tempfile::tempdir().unwrap();
         let (path, copy) = (root.path().join("head"), root.path().join("copy"));
         let write = |text: &str| {
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_sees_one_content_or_the_other() {
+    fn reader_never_sees_a_torn_write() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("head");
         write_marker(&path, &[b'a'; SECTOR], Flush::Later).unwrap();

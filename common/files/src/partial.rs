@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_in_its_place_before_all_of_it_is_there() {
+    fn file_appears_at_its_path_only_after_finish() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("model");
         let names = || fs::read_dir(dir.path()).unwrap().count();

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn files_have_no_name_one_user_at_a_time_and_are_lent_again() {
+    fn scratch_files_are_unlinked_exclusive_and_reused() {
         let root = tempfile::tempdir().unwrap();
         let folder = ScratchFolder::new(root.path(), |_| {});
         let (mut first, mut second) = (folder.file().unwrap(), folder.file().unwrap());

@@ -56,9 +56,11 @@ fn has_trusted_owner(user: u32, group: u32) -> bool {
     };
     // Each line lists the real, effective, saved and file system IDs.
     let (users, groups) = (numbers("Uid:"), numbers("Gid:"));
-    let (Some(own), Some(first)) = (users.get(1), groups.get(1)) else { return false };
-    let is_member = group == 0 || group == *first || numbers("Groups:").contains(&group);
-    (user == 0 || user == *own) && is_member
+    let (Some(effective_uid), Some(effective_gid)) = (users.get(1), groups.get(1)) else {
+        return false;
+    };
+    let is_member = group == 0 || group == *effective_gid || numbers("Groups:").contains(&group);
+    (user == 0 || user == *effective_uid) && is_member
 }
 
 #[cfg(all(test, unix))]
@@ -69,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_may_read_what_was_handed_to_it_and_nobody_else() {
+    fn group_read_access_is_allowed_only_for_trusted_owners() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("credential");
         fs::write(&path, "secret").unwrap();

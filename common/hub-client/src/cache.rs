@@ -47,14 +47,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_licence_stands_in_the_head_of_a_card() {
+    fn licence_is_read_only_from_the_front_matter() {
         let folder = tempfile::tempdir().unwrap();
-        let of = |text: &str| {
+        let licence_of = |text: &str| {
             std::fs::write(folder.path().join("README.md"), text).unwrap();
             read_licence(folder.path())
         };
-        assert_eq!(of("---\nlanguage: en\nlicense: \"mit\"\n---\n# A\n").as_deref(), Some("mit"));
-        assert_eq!(of("---\nlanguage: en\n---\nlicense: mit\n"), None);
-        assert_eq!(of("license: mit\n"), None);
+        assert_eq!(
+            licence_of("---\nlanguage: en\nlicense: \"mit\"\n---\n# A\n").as_deref(),
+            Some("mit")
+        );
+        assert_eq!(licence_of("---\nlanguage: en\n---\nlicense: mit\n"), None);
+        assert_eq!(licence_of("license: mit\n"), None);
     }
 }

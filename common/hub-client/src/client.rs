@@ -11,14 +11,15 @@ use crate::incomplete::IncompleteFile;
 use crate::settings::Settings;
 use crate::{
     CONFIG, HubError, INDEX, MAX_CONFIG_BYTES, Model, OPTIONAL_FILES, WEIGHTS, input_file,
-    read_json, weights,
+    list_weight_files, read_json,
 };
 
 /// Maximum size of a weights file, in bytes.
 const MAX_WEIGHTS_BYTES: u64 = 1 << 40;
 
-/// In a model's folder, records the commit that `main` was last; in a commit's folder, that all its files are there.
-const RECORD: &str = "last.json";
+/// The file that records a completed download. In a model's folder it names the last downloaded commit of `main`; in a
+/// commit's folder it shows that all files are present.
+const DOWNLOAD_RECORD: &str = "last.json";
 
 /// Maximum number of consecutive retries without progress.
 const MAX_RETRIES: u32 = 5;
@@ -126,13 +127,13 @@ impl Client {
         }
         if !fetch_optional(WEIGHTS)? {
             require(fetch_optional(INDEX)?, WEIGHTS)?;
-            for part in weights(&folder)? {
+            for part in list_weight_files(&folder)? {
                 require(fetch_optional(&part)?, &part)?;
             }
         }
         let record = json!({ "revision": commit, "licence": licence }).to_string();
         for record_dir in [&folder].into_iter().chain(revision.is_none().then_some(&model_dir)) {
-            let path = record_dir.join(RECORD);
+            let path = record_dir.join(DOWNLOAD_RECORD);
             tributary_files::replace(&path, record.as_bytes(), None)
                 .map_err(|e| HubError::file(&path, e))?;
         }
@@ -193,22 +194,22 @@ impl Client {
         let default_limit =
             if file.ends_with(".safetensors") { MAX_WEIGHTS_BYTES } else { MAX_CONFIG_BYTES };
         let expected = known.map_or((default_limit, None), |(bytes, sha256)| (bytes, Some(sha256)));
-        let local = |error| HubError::file(to, error);
-        let mut out = IncompleteFile::open(to, expected).map_err(local)?;
+        let file_error = |error| HubError::file(to, error);
+        let mut out = IncompleteFile::open(to, expected).map_err(file_error)?;
         // Another process may have finished it while this one waited for the lock.
         if known.is_none() && to.is_file() {
             return Ok(());
         }
-        let furthest = Cell::new(out.length());
-        self.with_retries(&url, &furthest, on_progress, &mut |on_progress| {
+        let max_received = Cell::new(out.length());
+        self.with_retries(&url, &max_received, on_progress, &mut |on_progress| {
             let body = self.http.get(&url, out.length())?;
             if body.offset == 0 {
-                out.clear().map_err(local).map_err(Failure::Permanent)?;
+                out.clear().map_err(file_error).map_err(Failure::Permanent)?;
             }
             while let Some(chunk) = body.next_chunk()? {
                 let before = out.length();
-                out.append(&chunk).map_err(local).map_err(Failure::Permanent)?;
-                furthest.set(furthest.get().max(out.length()));
+                out.append(&chunk).map_err(file_error).map_err(Failure::Permanent)?;
+                max_received.set(max_received.get().max(out.length()));
                 if out.length() / PROGRESS_STEP > before / PROGRESS_STEP {
                     on_progress(&format!("fetching {file}: {} MB", out.length() / 1_000_000));
                 }
@@ -220,25 +221,26 @@ impl Client {
                 None => Ok(()),
             }
         })?;
-        out.finish().map_err(local)
+        out.finish().map_err(file_error)
     }
 
     fn file_url(&self, (name, revision, file): (&str, &str, &str)) -> String {
         format!("{}/{name}/resolve/{revision}/{file}", self.endpoint())
     }
 
-    /// Repeats `attempt` after transient failures. The count starts again whenever `furthest` has grown. A hub that is
-    /// unreachable from the start is reported at once, because many nodes have no route to it.
+    /// Repeats `attempt` after transient failures. The count starts again whenever `max_received`, the highest byte
+    /// count so far, has grown. A hub that is unreachable from the start is reported at once, because many nodes have
+    /// no route to it.
     fn with_retries(
         &self,
         url: &str,
-        furthest: &Cell<u64>,
+        max_received: &Cell<u64>,
         on_progress: &mut dyn FnMut(&str),
         attempt: &mut Attempt<'_>,
     ) -> Result<(), HubError> {
         let mut retries = 0;
         loop {
-            let before = furthest.get();
+            let before = max_received.get();
             let (problem, requested) = match attempt(on_progress) {
                 Ok(()) => return Ok(()),
                 Err(Failure::Permanent(error)) => return Err(error),
@@ -252,7 +254,7 @@ impl Client {
                 Err(Failure::Unreachable(problem)) => (problem, None),
                 Err(Failure::Transient(problem, pause)) => (problem, pause),
             };
-            retries = if furthest.get() > before { 1 } else { retries + 1 };
+            retries = if max_received.get() > before { 1 } else { retries + 1 };
             let pause = requested.unwrap_or(self.http.settings.first_pause * (1 << (retries - 1)));
             if retries > MAX_RETRIES || pause > MAX_PAUSE {
                 let problem =
@@ -270,7 +272,7 @@ type Attempt<'a> = dyn FnMut(&mut dyn FnMut(&str)) -> Result<(), Failure> + 'a;
 
 /// Returns the complete download under `model_dir` that the record in `record_dir` names.
 fn recorded_download(model_dir: &Path, record_dir: &Path) -> Option<Model> {
-    let record = read_json(&record_dir.join(RECORD)).ok()?;
+    let record = read_json(&record_dir.join(DOWNLOAD_RECORD)).ok()?;
     let text = |field: &str| record.get(field).and_then(Value::as_str).map(str::to_owned);
     let revision = text("revision")?;
     let folder = model_dir.join(&revision);

@@ -156,9 +156,9 @@ impl Http {
         }
         request.call().map_err(|error| {
             use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
-            let cut = [BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof];
+            let disconnect_kinds = [BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof];
             match &error {
-                ureq::Error::Io(cause) if cut.contains(&cause.kind()) => {
+                ureq::Error::Io(cause) if disconnect_kinds.contains(&cause.kind()) => {
                     Failure::Transient(error.to_string(), None)
                 }
                 _ => Failure::Unreachable(error.to_string()),
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn the_server_may_name_the_pause() {
+    fn retry_delay_is_read_from_response_headers() {
         let limit = Some("\"resolvers\";r=0;t=7");
         assert_eq!(requested_pause(None, limit), Some(Duration::from_secs(7)));
         assert_eq!(requested_pause(Some("2"), limit), Some(Duration::from_secs(2)));

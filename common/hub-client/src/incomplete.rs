@@ -10,34 +10,34 @@ use aws_lc_rs::digest::{Context, SHA256};
 const INCOMPLETE_SUFFIX: &str = ".incomplete";
 
 /// A file's maximum length in bytes, and its SHA-256 if known.
-pub type Expected<'a> = (u64, Option<&'a str>);
+pub type ExpectedFile<'a> = (u64, Option<&'a str>);
 
 /// The bytes received so far. They stay on disk after a failure, so that a later download resumes.
 pub(crate) struct IncompleteFile<'a> {
     target: &'a Path,
     path: PathBuf,
     file: File,
-    expected: Expected<'a>,
+    expected: ExpectedFile<'a>,
     hash: Context,
     length: u64,
 }
 
 impl<'a> IncompleteFile<'a> {
     /// Opens the partial file for `target`, keeping any content from an earlier attempt.
-    pub fn open(target: &'a Path, expected: Expected<'a>) -> io::Result<Self> {
+    pub fn open(target: &'a Path, expected: ExpectedFile<'a>) -> io::Result<Self> {
         let mut path = target.as_os_str().to_owned();
         path.push(INCOMPLETE_SUFFIX);
         let file = open_locked(Path::new(&path))?;
         let (path, hash) = (PathBuf::from(path), Context::new(&SHA256));
-        let mut own = Self { target, path, file, expected, hash, length: 0 };
-        let mut earlier = own.file.try_clone()?;
+        let mut opened = Self { target, path, file, expected, hash, length: 0 };
+        let mut earlier = opened.file.try_clone()?;
         earlier.rewind()?;
         for_each_chunk(earlier, |chunk| {
-            own.hash.update(chunk);
-            own.length += chunk.len() as u64;
+            opened.hash.update(chunk);
+            opened.length += chunk.len() as u64;
             Ok(())
         })?;
-        Ok(own)
+        Ok(opened)
     }
 
     pub fn length(&self) -> u64 {
@@ -90,7 +90,11 @@ impl Drop for IncompleteFile<'_> {
 ///
 /// # Errors
 /// If it is not the expected file, or cannot be read or written. `target` does not exist then.
-pub fn copy(source: impl Read, target: &Path, expected: Expected<'_>) -> io::Result<()> {
+pub fn copy_verified(
+    source: impl Read,
+    target: &Path,
+    expected: ExpectedFile<'_>,
+) -> io::Result<()> {
     let mut file = IncompleteFile::open(target, expected)?;
     file.clear()?;
     for_each_chunk(source, |chunk| file.append(chunk))?;
@@ -108,8 +112,8 @@ fn open_locked(path: &Path) -> io::Result<File> {
             Err(TryLockError::Error(_)) => return Ok(file),
         }
         // The other process may have renamed or removed the file meanwhile.
-        let own = file.metadata()?.ino();
-        if path.metadata().is_ok_and(|there| there.ino() == own) {
+        let opened = file.metadata()?.ino();
+        if path.metadata().is_ok_and(|current| current.ino() == opened) {
             return Ok(file);
         }
     }

@@ -17,7 +17,7 @@ use serde_json::Value;
 
 pub use cache::cached_file;
 pub use client::Client;
-pub use incomplete::{Expected, copy};
+pub use incomplete::{ExpectedFile, copy_verified};
 
 /// The file with a model's architecture settings.
 pub const CONFIG: &str = "config.json";
@@ -160,7 +160,8 @@ pub fn find(
     let Some(mut model) = cache::cached_model(name, revision) else {
         return Client::from_env()?.download((name, revision), store, check, on_progress);
     };
-    // `from_pretrained` does not download the model card. A pinned job names its licence already.
+    // `from_pretrained` does not download the model card. A job with a fixed model revision already states the
+    // licence.
     if let (None, None, Some(commit)) = (&model.licence, revision, &model.revision) {
         match Client::from_env().and_then(|client| client.describe(name, commit, on_progress)) {
             Ok((_, licence)) => model.licence = licence,
@@ -179,7 +180,8 @@ fn is_commit(text: &str) -> bool {
 /// Whether a folder has a model's settings, tokenizer and weights.
 fn is_complete(folder: &Path) -> bool {
     let exists = |file: &str| folder.join(file).is_file();
-    let has_weights = weights(folder).is_ok_and(|files| files.iter().all(|file| exists(file)));
+    let has_weights =
+        list_weight_files(folder).is_ok_and(|files| files.iter().all(|file| exists(file)));
     has_weights && read_json(&folder.join(CONFIG)).is_ok_and(|config| exists(input_file(&config)))
 }
 
@@ -206,7 +208,7 @@ pub fn is_model_name(name: &str) -> bool {
             && ends.iter().all(|end| end.is_some_and(|c| c.is_ascii_alphanumeric() || c == '_'))
     };
     match name.split_once('/') {
-        Some((owner, own)) => is_part(owner) && is_part(own),
+        Some((owner, model_name)) => is_part(owner) && is_part(model_name),
         None => is_part(name),
     }
 }
@@ -215,7 +217,7 @@ pub fn is_model_name(name: &str) -> bool {
 ///
 /// # Errors
 /// If there are none, or the index cannot be read.
-pub fn weights(folder: &Path) -> Result<Vec<String>, HubError> {
+pub fn list_weight_files(folder: &Path) -> Result<Vec<String>, HubError> {
     if folder.join(WEIGHTS).is_file() {
         return Ok(vec![WEIGHTS.to_owned()]);
     }

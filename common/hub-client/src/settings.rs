@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn offline_mode_takes_the_usual_words() {
+    fn offline_mode_accepts_common_boolean_values() {
         for (value, expected) in [("1", true), ("TRUE", true), ("yes", true), ("0", false)] {
             assert_eq!(settings(&[("HF_HUB_OFFLINE", value)]).is_offline, expected, "{value}");
         }

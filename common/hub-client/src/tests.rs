@@ -99,9 +99,9 @@ fn answer(state: &mut State, head: &[String]) -> (String, bool) {
             "HTTP/1.1 {status} X\r\nconnection: close\r\n{headers}content-length: {length}\r\n\r\n{body}"
         )
     };
-    let about = format!(r#"{{"sha": "{COMMIT}", "cardData": {{"license": "mit"}}}}"#);
+    let model_info = format!(r#"{{"sha": "{COMMIT}", "cardData": {{"license": "mit"}}}}"#);
     let body = match path.rsplit('/').next().unwrap() {
-        _ if path.starts_with("/api/") => about.as_str(),
+        _ if path.starts_with("/api/") => model_info.as_str(),
         WEIGHTS => CONTENT,
         CONFIG | TOKENIZER | TOKENIZER_CONFIG => "{}",
         _ => return (respond(404, "", ""), false),
@@ -160,7 +160,7 @@ fn a_server_without_ranges_sends_the_file_again() {
 }
 
 #[test]
-fn the_next_command_resumes_what_a_failed_one_left() {
+fn next_download_resumes_a_failed_one() {
     let errors = std::iter::repeat_n(Fault::Status(503), 5);
     let hub = Hub::start([Fault::CutAfter(6)].into_iter().chain(errors).map(|f| (WEIGHTS, f)));
     let error = hub.download().unwrap_err().to_string();
@@ -205,7 +205,7 @@ fn offline_mode_and_a_pinned_commit_use_earlier_downloads_without_a_request() {
 }
 
 #[test]
-fn names_are_those_of_the_hub_and_nothing_that_leads_elsewhere() {
+fn model_names_reject_path_and_url_syntax() {
     for name in ["gpt2", "distilbert/distilgpt2", "HuggingFaceTB/SmolLM2-135M-Instruct", "a/b_c.d"]
     {
         assert!(is_model_name(name), "{name}");
@@ -219,15 +219,15 @@ fn names_are_those_of_the_hub_and_nothing_that_leads_elsewhere() {
 #[test]
 fn weights_are_one_file_or_the_parts_of_an_index() {
     let folder = tempfile::tempdir().unwrap();
-    let refused = weights(folder.path()).unwrap_err().to_string();
+    let refused = list_weight_files(folder.path()).unwrap_err().to_string();
     assert!(refused.contains("save_pretrained"), "{refused}");
     let index = |text: &str| std::fs::write(folder.path().join(INDEX), text).unwrap();
     index(
         r#"{"weight_map": {"a": "m-2.safetensors", "b": "m-1.safetensors", "c": "m-2.safetensors"}}"#,
     );
-    assert_eq!(weights(folder.path()).unwrap(), ["m-1.safetensors", "m-2.safetensors"]);
+    assert_eq!(list_weight_files(folder.path()).unwrap(), ["m-1.safetensors", "m-2.safetensors"]);
     index(r#"{"weight_map": {"a": "../../etc/passwd"}}"#);
-    assert!(weights(folder.path()).is_err());
+    assert!(list_weight_files(folder.path()).is_err());
     std::fs::write(folder.path().join(WEIGHTS), "").unwrap();
-    assert_eq!(weights(folder.path()).unwrap(), [WEIGHTS]);
+    assert_eq!(list_weight_files(folder.path()).unwrap(), [WEIGHTS]);
 }

@@ -14,8 +14,8 @@ const COMMIT: &str = "0123456789012345678901234567890123456789";
 fn hub(files: &[(&str, &str)]) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
-    let about = format!(r#"{{"sha": "{COMMIT}", "cardData": {{"license": "mit"}}}}"#);
-    let mut all = HashMap::from([("/api/models/a/b/revision/main".to_owned(), about)]);
+    let model_info = format!(r#"{{"sha": "{COMMIT}", "cardData": {{"license": "mit"}}}}"#);
+    let mut all = HashMap::from([("/api/models/a/b/revision/main".to_owned(), model_info)]);
     let path = |name: &&str| format!("/a/b/resolve/{COMMIT}/{name}");
     all.extend(files.iter().map(|(name, text)| (path(name), (*text).to_owned())));
     std::thread::spawn(move || {
@@ -42,7 +42,7 @@ fn no_check(_: &serde_json::Value) -> Result<(), String> {
 }
 
 #[test]
-fn a_model_comes_in_parts_with_its_commit_and_licence() {
+fn sharded_model_downloads_with_commit_and_licence() {
     let index = r#"{"weight_map": {"x": "m-1.safetensors", "y": "m-2.safetensors"}}"#;
     let files = [
         ("config.json", "{}"),
@@ -56,7 +56,7 @@ fn a_model_comes_in_parts_with_its_commit_and_licence() {
     let model = client.download(("a/b", None), store.path(), &no_check, &mut |_| ()).unwrap();
     assert_eq!((model.revision.as_deref(), model.licence.as_deref()), (Some(COMMIT), Some("mit")));
     assert_eq!(
-        tributary_hub_client::weights(&model.folder).unwrap(),
+        tributary_hub_client::list_weight_files(&model.folder).unwrap(),
         ["m-1.safetensors", "m-2.safetensors"]
     );
     assert_eq!(
@@ -68,7 +68,7 @@ fn a_model_comes_in_parts_with_its_commit_and_licence() {
 
 /// The size of a configuration file is unknown before it is downloaded.
 #[test]
-fn settings_without_an_end_are_not_kept() {
+fn oversized_config_is_rejected_and_deleted() {
     let endless = " ".repeat((64 << 20) + 1);
     let store = tempfile::tempdir().unwrap();
     let client = Client::new(hub(&[("config.json", &endless)]), None).unwrap();
@@ -79,7 +79,7 @@ fn settings_without_an_end_are_not_kept() {
 }
 
 #[test]
-fn without_the_hub_what_was_fetched_last_will_do() {
+fn last_download_is_used_when_the_hub_is_unreachable() {
     let files = [("config.json", "{}"), ("tokenizer.json", "{}"), ("model.safetensors", "x")];
     let store = tempfile::tempdir().unwrap();
     let download = |endpoint: String| {
@@ -87,17 +87,17 @@ fn without_the_hub_what_was_fetched_last_will_do() {
         client.download(("a/b", None), store.path(), &no_check, &mut |_| ())
     };
     // An address whose listener has been closed.
-    let gone = || {
+    let closed_endpoint = || {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         format!("http://{}", listener.local_addr().unwrap())
     };
-    assert!(download(gone()).is_err());
+    assert!(download(closed_endpoint()).is_err());
     let fetched = download(hub(&files)).unwrap();
-    assert_eq!(download(gone()).unwrap(), fetched);
+    assert_eq!(download(closed_endpoint()).unwrap(), fetched);
 }
 
 #[test]
-fn weights_are_not_asked_for_where_the_settings_will_not_do() {
+fn weights_are_not_downloaded_if_the_config_is_rejected() {
     let files = [("config.json", r#"{"model_type": "other"}"#), ("model.safetensors", "x")];
     let store = tempfile::tempdir().unwrap();
     let client = Client::new(hub(&files), None).unwrap();
@@ -110,15 +110,15 @@ fn weights_are_not_asked_for_where_the_settings_will_not_do() {
 }
 
 #[test]
-fn a_file_is_the_one_that_was_asked_for_or_not_there() {
+fn file_with_wrong_hash_or_length_is_not_kept() {
     let store = tempfile::tempdir().unwrap();
     let client = Client::new(hub(&[("w", "abc")]), None).unwrap();
     let abc = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
     let to = store.path().join("w");
     let fetch = |name, known| client.fetch(("a/b", COMMIT, name), &to, known, &mut |_| ());
-    for (known, said) in [((3, "00"), "was expected"), ((2, abc), "longer")] {
+    for (known, expected_text) in [((3, "00"), "was expected"), ((2, abc), "longer")] {
         let refused = fetch("w", Some(known)).unwrap_err().to_string();
-        assert!(refused.contains(said), "{refused}");
+        assert!(refused.contains(expected_text), "{refused}");
         assert_eq!(std::fs::read_dir(store.path()).unwrap().count(), 0);
     }
     let missing = fetch("v", None).unwrap_err().to_string();

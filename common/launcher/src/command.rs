@@ -48,14 +48,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn describes_what_a_person_would_type() {
+    fn command_is_formatted_as_a_shell_line() {
         let mut command = Command::new("/usr/bin/cargo");
         command.args(["doc", "--no-deps"]).env("RUSTDOCFLAGS", "-D warnings").env_remove("X");
         assert_eq!(describe(&command), "RUSTDOCFLAGS='-D warnings' cargo doc --no-deps");
     }
 
     #[test]
-    fn tails_keep_the_end() {
+    fn tail_returns_the_last_lines() {
         assert_eq!(tail("a\nb\nc\n", 2), "    b\n    c");
         assert!(log_tail(Path::new("/nonexistent/log"), 3).contains("no log"));
     }

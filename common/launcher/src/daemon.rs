@@ -124,13 +124,13 @@ pub(crate) fn write_secret(path: &Path, text: &str) -> Result<()> {
 /// # Errors
 /// If a `from` text is missing, or the file cannot be read or written.
 pub fn edit_config(path: &Path, changes: &[(&str, &str)]) -> Result<()> {
-    let at = || format!("configuring {}", path.display());
-    let mut text = fs::read_to_string(path).with_context(at)?;
+    let error_context = || format!("configuring {}", path.display());
+    let mut text = fs::read_to_string(path).with_context(error_context)?;
     for (from, to) in changes {
         ensure!(text.contains(from), "{} has no {from:?} to change", path.display());
         text = text.replace(from, to);
     }
-    fs::write(path, text).with_context(at)
+    fs::write(path, text).with_context(error_context)
 }
 
 #[cfg(test)]

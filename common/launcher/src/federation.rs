@@ -170,10 +170,12 @@ impl Federation {
         // The command fails while no member is serving.
         let Ok(status) = self.aggregator.json(&["status"]) else { return Ok(None) };
         let processes = status["processes"].as_array().context("status names no processes")?;
-        let has_it = |jobs: &Vec<Value>| jobs.iter().any(|id| id == job);
-        let owner = processes.iter().find(|process| process["jobs"].as_array().is_some_and(has_it));
-        let place = |owner: &Value| cluster.names.iter().position(|name| owner["name"] == **name);
-        Ok(owner.and_then(place).map(Participant::Member))
+        let contains_job = |jobs: &Vec<Value>| jobs.iter().any(|id| id == job);
+        let owner =
+            processes.iter().find(|process| process["jobs"].as_array().is_some_and(contains_job));
+        let member_index =
+            |owner: &Value| cluster.names.iter().position(|name| owner["name"] == **name);
+        Ok(owner.and_then(member_index).map(Participant::Member))
     }
 
     /// An agency's node.

@@ -49,9 +49,12 @@ impl Postgres {
         Self::chown_to_server_user(&server.folder)?;
         server.initialise()?;
         let (file, socket) = (server.path("data/postgresql.conf"), server.folder.display());
-        let own =
+        let local_settings =
             format!("unix_socket_directories = '{socket}'\nlisten_addresses = ''\nfsync = off");
-        fs::write(&file, format!("{}\n{own}\n{settings}\n", fs::read_to_string(&file)?))?;
+        fs::write(
+            &file,
+            format!("{}\n{local_settings}\n{settings}\n", fs::read_to_string(&file)?),
+        )?;
         server.resume()?;
         Ok(Some(server))
     }
@@ -90,8 +93,8 @@ impl Postgres {
     pub fn new_database(&self) -> Result<String> {
         let name = format!("state_{}", COUNT.fetch_add(1, Ordering::Relaxed));
         let plain = format!("CREATE DATABASE {name}");
-        let sorted = format!("{plain} TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en-US'");
-        self.sql("postgres", &sorted).or_else(|_| self.sql("postgres", &plain))?;
+        let with_icu = format!("{plain} TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en-US'");
+        self.sql("postgres", &with_icu).or_else(|_| self.sql("postgres", &plain))?;
         Ok(format!("postgres://owner@localhost/{name}?host={}", self.folder.display()))
     }
 
@@ -225,16 +228,16 @@ fn run(command: &mut Command) -> Result<String> {
 }
 
 fn is_root() -> bool {
-    static IS: LazyLock<bool> =
+    static IS_ROOT: LazyLock<bool> =
         LazyLock::new(|| run(Command::new("id").arg("-u")).is_ok_and(|id| id == "0"));
-    *IS
+    *IS_ROOT
 }
 
 /// Finds the directory that contains `initdb`, `pg_ctl` and `psql`.
 fn programs() -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let of_versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-    let of_versions = of_versions.map(|version| version.path().join("bin"));
-    let mut places = of_versions.chain(std::env::split_paths(&path));
+    let versioned_dirs = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let versioned_dirs = versioned_dirs.map(|version| version.path().join("bin"));
+    let mut places = versioned_dirs.chain(std::env::split_paths(&path));
     places.find(|place| ["initdb", "pg_ctl", "psql"].iter().all(|name| place.join(name).is_file()))
 }

@@ -64,8 +64,8 @@ impl Process {
     /// Returns the log output since the process started.
     pub fn log(&self) -> String {
         let bytes = fs::read(&self.log).unwrap_or_default();
-        let own = bytes.get(self.log_offset as usize..).unwrap_or_default();
-        String::from_utf8_lossy(own).into_owned()
+        let new_bytes = bytes.get(self.log_offset as usize..).unwrap_or_default();
+        String::from_utf8_lossy(new_bytes).into_owned()
     }
 
     /// Returns the exit status, or `None` if the process is running.
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_ends_in_order_or_is_named_with_its_log() {
+    fn unclean_exit_error_names_the_process_and_quotes_its_log() {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("log");
         for (action, timeout, expected) in [
@@ -251,9 +251,9 @@ mod tests {
             process.signal(Signal::SIGTERM).unwrap();
             let error = process.expect_clean_exit(timeout).err().map(|error| error.to_string());
             assert_eq!(error.is_some(), expected.is_some(), "{error:?}");
-            let told =
+            let error_mentions =
                 |words: &str| error.is_some_and(|e| e.contains(words) && e.contains("child"));
-            assert!(expected.is_none_or(told), "{expected:?}");
+            assert!(expected.is_none_or(error_mentions), "{expected:?}");
             assert!(!process_exists(id), "left behind");
         }
     }
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_return_what_they_wrote_or_say_why_not() {
+    fn commands_return_stdout_or_an_error_with_stderr() {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("log");
         assert_eq!(call(&mut shell("echo note >&2; echo token-1"), &log).unwrap(), "token-1\n");

@@ -120,7 +120,8 @@ impl Drop for S3 {
 fn program(also_in_target: bool) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let tools = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/tools/bin");
-    let brought = also_in_target.then_some(tools);
-    let mut places = std::env::split_paths(&path).chain(brought).map(|folder| folder.join("weed"));
+    let installed_tools = also_in_target.then_some(tools);
+    let mut places =
+        std::env::split_paths(&path).chain(installed_tools).map(|folder| folder.join("weed"));
     places.find(|program| program.is_file())
 }

@@ -52,7 +52,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn people_are_named_by_their_accounts_and_by_whom_they_have_become() {
+    fn description_names_login_and_effective_accounts() {
         let name = |uid| ["root", "ada"].get(uid as usize).map(|name| (*name).to_owned());
         assert_eq!(format_account(1, None, name), "ada (uid 1)");
         assert_eq!(format_account(1, Some(1), name), "ada (uid 1)");

@@ -69,14 +69,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_stands_in_a_file_for_one_person_and_for_a_while() {
+    fn redirect_file_is_private_escaped_and_deleted_on_drop() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join(PAGE);
         let page = LinkPage::write(path.clone(), "https://a.example/enter/0\"><b>&1").unwrap();
         // `read_secret` fails if other users can read the file.
         let html = tributary_files::read_secret(&path).unwrap();
-        let leads_on = "content=\"0; url=https://a.example/enter/0&quot;><b>&amp;1\">\n";
-        assert!(html.contains(leads_on), "{}", *html);
+        let redirect = "content=\"0; url=https://a.example/enter/0&quot;><b>&amp;1\">\n";
+        assert!(html.contains(redirect), "{}", *html);
         drop(page);
         assert!(!path.exists());
     }

@@ -8,9 +8,9 @@ pub fn format_error_chain(error: &(dyn Error + Send + Sync)) -> String {
     let mut text = error.to_string();
     let mut next = error.source();
     while let Some(cause) = next {
-        let words = cause.to_string();
-        if !text.contains(&words) {
-            text += &format!(": {words}");
+        let cause_text = cause.to_string();
+        if !text.contains(&cause_text) {
+            text += &format!(": {cause_text}");
         }
         next = cause.source();
     }

@@ -50,7 +50,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn a_process_takes_some_memory() {
+    fn resident_and_peak_memory_are_plausible() {
         let now = resident_bytes().unwrap();
         assert!(now > 100_000 && now < 1 << 40, "{now}");
         assert!(peak_resident_bytes().unwrap() >= now / 2);

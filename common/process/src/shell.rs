@@ -18,7 +18,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_a_shell_would_read_otherwise_gets_quotes() {
+    fn only_empty_or_special_arguments_are_quoted() {
         for (word, expected) in [
             ("/var/lib/node-1.d", "/var/lib/node-1.d"),
             ("my data", "'my data'"),

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_without_a_port_is_where_curl_looks_for_it() {
+    fn default_proxy_port_matches_curl() {
         for (text, expected) in [
             ("proxy", "proxy:1080"),
             ("http://me:p@proxy/", "proxy:1080"),

@@ -135,7 +135,7 @@ mod tests {
     fn a_request_reaches_the_proxy_with_its_password_and_a_malformed_one_is_not_bypassed() {
         let [proxy, server] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
         let [proxy_address, target] = [&proxy, &server].map(|own| own.local_addr().unwrap());
-        let heard = std::thread::spawn(move || {
+        let proxy_thread = std::thread::spawn(move || {
             let (mut stream, _) = proxy.accept().unwrap();
             let lines = BufReader::new(&stream).lines().map(Result::unwrap);
             let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
@@ -149,7 +149,7 @@ mod tests {
         };
         let error = error_with(&format!("http://me:p%40:ss@{proxy_address}"));
         assert!(error.contains("403") && error.contains("of HTTPS_PROXY"), "{error}");
-        let head = heard.join().unwrap();
+        let head = proxy_thread.join().unwrap();
         assert!(head.starts_with(&format!("CONNECT {target} ")), "{head}");
         assert!(head.contains("Basic bWU6cEA6c3M="), "{head}");
         let error = error_with("socks5://proxy:1");

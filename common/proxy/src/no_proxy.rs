@@ -50,8 +50,8 @@ fn matches_wildcard(entry: &str, host: &str) -> bool {
 fn strip_matching_port(entry: &str, port: Option<u16>) -> Option<&str> {
     match entry.rsplit_once(':') {
         // Colons in an unbracketed IPv6 address do not introduce a port.
-        Some((name, only)) if !name.contains(':') || name.contains(']') => {
-            (only.parse::<u16>().ok()? == port?).then_some(name)
+        Some((name, entry_port)) if !name.contains(':') || name.contains(']') => {
+            (entry_port.parse::<u16>().ok()? == port?).then_some(name)
         }
         _ => Some(entry),
     }
@@ -75,14 +75,18 @@ fn normalize_host(name: &str) -> String {
 mod tests {
     use super::*;
 
-    fn expect(spared: bool, host: &str, lists: &[&str]) {
+    fn expect(is_exempt: bool, host: &str, lists: &[&str]) {
         for list in lists {
-            assert_eq!(NoProxy::new(list).exempts(host, Some(7443)), spared, "{list:?} and {host}");
+            assert_eq!(
+                NoProxy::new(list).exempts(host, Some(7443)),
+                is_exempt,
+                "{list:?} and {host}"
+            );
         }
     }
 
     #[test]
-    fn domains_with_and_without_a_dot() {
+    fn domain_entries_match_with_or_without_a_leading_dot() {
         let host = "agg.Example.gov";
         let good = ["agg.example.gov", "example.gov", ".example.gov", "AGG.example.gov.", "gov"];
         expect(true, host, &good);
@@ -95,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_and_networks() {
+    fn ip_and_cidr_entries_match_addresses() {
         let good = ["10.1.2.3", "10.0.0.0/8", "10.1.2.0/23", "10.1.2.3/32", "0.0.0.0/0"];
         expect(true, "10.1.2.3", &good);
         expect(true, "10.1.2.3", &["*"]);
@@ -110,14 +114,14 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_with_a_port_is_about_that_port() {
-        let (name, four, six) = ("agg.example.gov", "10.1.2.3", "[fd00::1]");
+    fn entry_with_a_port_exempts_only_that_port() {
+        let (name, ipv4, ipv6) = ("agg.example.gov", "10.1.2.3", "[fd00::1]");
         expect(true, name, &["example.gov:7443", "example.gov:443, example.gov"]);
-        expect(true, four, &["10.1.2.3:7443", "10.0.0.0/8:7443"]);
-        expect(true, six, &["[fd00::1]:7443", "[fd00::]/8:7443"]);
+        expect(true, ipv4, &["10.1.2.3:7443", "10.0.0.0/8:7443"]);
+        expect(true, ipv6, &["[fd00::1]:7443", "[fd00::]/8:7443"]);
         expect(false, name, &["example.gov:443", "example.gov:", "example.gov:x", ":7443"]);
-        expect(false, four, &["10.1.2.3:443"]);
-        expect(false, six, &["[fd00::1]:443"]);
+        expect(false, ipv4, &["10.1.2.3:443"]);
+        expect(false, ipv6, &["[fd00::1]:443"]);
         assert!(!NoProxy::new("example.gov:443").exempts(name, None));
     }
 

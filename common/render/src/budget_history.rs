@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_budget_of_one_day_or_of_years_has_a_drawing() {
+    fn budget_chart_renders_one_day_or_several_years() {
         let name = |day: i32| format!("<day {day}>");
         assert_eq!(budget_chart("b", &[], 4.0, name), "");
         let level = |day, spent, committed| DailyBudget { day, spent, committed };

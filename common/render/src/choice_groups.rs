@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_box_has_its_words_and_all_of_them_their_legend() {
+    fn choices_have_labels_and_a_shared_legend() {
         let choices = [("a", "First", true), ("b", "<Second>", false)];
         let boxes = checkboxes("kinds", "Which", "One at least.", &choices).into_string();
         for part in [

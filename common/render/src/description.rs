@@ -278,21 +278,21 @@ mod tests {
     use crate::text::Text;
 
     #[test]
-    fn a_subject_keeps_its_letters_in_every_drawing() {
-        let told = Section::new("Where it stands")
+    fn subject_is_preserved_in_every_output_format() {
+        let section = Section::new("Where it stands")
             .with_subject("toy_1  <done>\n")
             .paragraphs(["a", "", "b"]);
-        assert_eq!(told.to_string(), "toy_1  <done> \n  a\n  b\n");
-        assert_eq!(told.markdown(), "## Where it stands\n\ntoy\\_1  &lt;done> \n\na\n\nb\n");
-        let page = told.render().into_string();
+        assert_eq!(section.to_string(), "toy_1  <done> \n  a\n  b\n");
+        assert_eq!(section.markdown(), "## Where it stands\n\ntoy\\_1  &lt;done> \n\na\n\nb\n");
+        let page = section.render().into_string();
         assert!(page.contains("</h2><p class=\"note\">toy_1  &lt;done&gt; </p><p>a</p>"), "{page}");
     }
 
     #[test]
-    fn what_is_told_once_is_drawn_three_times() {
+    fn section_renders_as_terminal_text_markdown_and_html() {
         let row = |name: &str, epsilon: &str| vec![Text::from(name), Text::from(epsilon)];
         let table = Table::new_numeric("Epsilon", ["against", "epsilon"]);
-        let told = Section::new("Who asks")
+        let section = Section::new("Who asks")
             .facts([("job", "a_b"), ("reason", ""), ("key", "<k>")])
             .paragraph(Text::from_markdown("It is **not** known."))
             .list(["one", "two"])
@@ -302,12 +302,12 @@ mod tests {
             .table(table.rows([row("all", "12.5"), vec![Text::from("few")]]));
         let terminal = "WHO ASKS\n  job  a_b\n  key  <k>\n  It is NOT known.\n  - one\n  - two\n  ATTENTION: Look.\n    \
                         simulate verify\n  against  epsilon\n  all         12.5\n  few\n";
-        assert_eq!(told.to_string(), terminal);
+        assert_eq!(section.to_string(), terminal);
         let markdown = "## Who asks\n\n| | |\n|---|---|\n| job | a\\_b |\n| key | &lt;k> |\n\nIt is **not** known.\n\n\
                         - one\n- two\n\n**Look.**\n\n```sh\nsimulate verify\n```\n\n| against | epsilon |\n|---|---|\n\
                         | all | 12.5 |\n| few | |\n";
-        assert_eq!(told.markdown(), markdown);
-        let page = told.render().into_string();
+        assert_eq!(section.markdown(), markdown);
+        let page = section.render().into_string();
         for part in [
             "<section><h2>Who asks</h2><dl><dt>job</dt><dd>a_b</dd><dt>key</dt><dd>&lt;k&gt;</dd></dl>",
             "<p>It is <strong>not</strong> known.</p><ul><li>one</li><li>two</li></ul>",

@@ -112,11 +112,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fields_have_labels_and_their_text_stays_in_them() {
+    fn fields_have_labels_and_escape_their_values() {
         let field =
             Field { name: "words", label: "Look <for>", hint: "All of them.", value: "\"><b>" };
         let choices = [("a", "First"), ("\"><b>", "Second")];
-        for (input, kept) in [
+        for (input, shows_value) in [
             (field.text_input(), true),
             (field.limited_text_input(99), true),
             (field.text_area(4), true),
@@ -133,7 +133,7 @@ mod tests {
             ] {
                 assert!(input.contains(part), "{part}: {input}");
             }
-            assert_eq!(input.contains("&quot;&gt;&lt;b&gt;"), kept, "{input}");
+            assert_eq!(input.contains("&quot;&gt;&lt;b&gt;"), shows_value, "{input}");
             assert!(!input.contains("<b>"), "{input}");
         }
         assert!(field.select(&choices).into_string().contains("selected>Second"));
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_form_that_changes_something_carries_the_token() {
+    fn only_post_forms_carry_the_csrf_token() {
         let form = post("/leave", "secret", &Markup::default(), "Go").into_string();
         assert!(form.contains("<input type=\"hidden\" name=\"token\" value=\"secret\">"), "{form}");
         assert!(!search("/", &Markup::default(), "Go").into_string().contains("token"));

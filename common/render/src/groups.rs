@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_group_has_its_bar_and_its_name_stays_text() {
+    fn each_group_has_a_bar_and_an_escaped_name() {
         assert_eq!(bars("a", "accuracy", &[]), "");
         let bar = |name, value: f64| Bar { name, value, low: value - 0.02, high: value + 0.02 };
         let long = "x".repeat(40);

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bar_is_between_empty_and_full_whatever_the_numbers() {
+    fn progress_is_clamped_between_zero_and_one() {
         for (done, all, share) in [
             (1.0, 4.0, "0.250"),
             (9.0, 4.0, "1.000"),
@@ -112,11 +112,12 @@ mod tests {
     }
 
     #[test]
-    fn what_colours_say_is_said_in_words() {
-        let way = steps("Way", &[("a", Step::Done), ("b", Step::Current), ("c", Step::Pending)]);
-        let way = way.into_string();
-        assert!(way.contains("aria-current=\"step\">b <small>now</small>"), "{way}");
-        assert_eq!(way.matches("aria-current").count(), 1);
+    fn indicators_give_their_state_as_text() {
+        let step_list =
+            steps("Way", &[("a", Step::Done), ("b", Step::Current), ("c", Step::Pending)]);
+        let step_list = step_list.into_string();
+        assert!(step_list.contains("aria-current=\"step\">b <small>now</small>"), "{step_list}");
+        assert_eq!(step_list.matches("aria-current").count(), 1);
         let tile = |address: &str| Tile {
             number: "3".into(),
             words: "<run>".into(),

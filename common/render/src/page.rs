@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_has_one_main_part_one_heading_and_says_where_one_is() {
+    fn page_has_one_main_and_h1_and_marks_the_current_section() {
         let page = page("Jobs", &html! { h2 { "Those that run" } });
         assert!(page.starts_with("<!DOCTYPE html><html lang=\"en\">"), "{page}");
         for once in
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn text_stays_text_and_nothing_runs_or_comes_from_elsewhere() {
+    fn page_escapes_text_and_has_no_scripts_or_external_resources() {
         let text = "<script>alert(1)</script>\" onload=\"x";
         let page = page(text, &html! { p { (text) } });
         assert_eq!(

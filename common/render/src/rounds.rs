@@ -32,8 +32,8 @@ pub fn point_after_round(round: u32, value: f64) -> (f64, Mark) {
 
 /// Charts the epsilon spent after each round, with the reservation as a reference line.
 pub fn spent_chart(by_round: &[f64], reserved: f64) -> Chart {
-    let (every, last) = (by_round.len().div_ceil(MAX_POINTS).max(1), by_round.len());
-    let is_drawn = |round: usize| round.is_multiple_of(every) || [1, last].contains(&round);
+    let (stride, last) = (by_round.len().div_ceil(MAX_POINTS).max(1), by_round.len());
+    let is_drawn = |round: usize| round.is_multiple_of(stride) || [1, last].contains(&round);
     let drawn = (1_u32..).zip(by_round).filter(|(round, _)| is_drawn(*round as usize));
     let mut chart = chart("Privacy spent by round");
     chart.line("spent", drawn.map(|(round, spent)| point_after_round(round, *spent)));
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_job_that_has_just_begun_has_a_drawing_or_none() {
+    fn charts_handle_zero_or_one_round() {
         assert_eq!(spent_chart(&[], 2.0).html("a") + &held_out_chart(&[], "AUC").html("a"), "");
         let one = spent_chart(&[0.4], 2.0).html("a");
         assert!(one.contains("spent: 0.400") && one.contains("2.000 reserved"), "{one}");
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_long_job_some_rounds_are_drawn_and_always_the_first_and_the_last() {
+    fn long_jobs_are_subsampled_keeping_first_and_last_rounds() {
         let by_round: Vec<f64> = (1..=10_001).map(|round| f64::from(round).sqrt()).collect();
         let marks = spent_chart(&by_round, 120.0).marks;
         assert!(marks.len() <= MAX_POINTS + 2, "{}", marks.len());

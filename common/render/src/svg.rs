@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn text_cannot_leave_its_element() {
+    fn svg_text_and_title_are_escaped() {
         let mut svg = Svg::new(10.0, 10.0);
         svg.text("a", (0.0, 0.0), "start", "<script>&\"'");
         let out = svg.finish("chart", "x", "<t>", "d");

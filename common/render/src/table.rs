@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cells_know_their_headings_and_empty_facts_are_left_out() {
+    fn cells_carry_their_headings_and_empty_facts_are_omitted() {
         let columns =
             [Column::Text("job"), Column::Number("ro\"unds"), Column::Name("submitted by")];
         let rows = [vec![html! { a href="/jobs/a" { "a" } }, html! { "<5>" }, html! { "ada" }]];

@@ -70,8 +70,8 @@ impl Text {
                 text.push(if letter == '\\' { letters.next().unwrap_or(letter) } else { letter });
             }
         }
-        let bare = |text: String| text.replace("&lt;", "<").replace("&amp;", "&");
-        pieces.into_iter().map(|(mark, text)| (mark, bare(text))).collect()
+        let unescape = |text: String| text.replace("&lt;", "<").replace("&amp;", "&");
+        pieces.into_iter().map(|(mark, text)| (mark, unescape(text))).collect()
     }
 }
 
@@ -124,24 +124,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_of_others_stays_as_it_is_in_every_drawing() {
+    fn untrusted_text_is_escaped_in_every_format() {
         let text = "**a** & <b> &lt; `c` \\ [d]|e_f";
-        let said = Text::from(text);
-        assert_eq!(said.to_string(), text);
+        let inline_text = Text::from(text);
+        assert_eq!(inline_text.to_string(), text);
         assert_eq!(
-            said.markdown(),
+            inline_text.markdown(),
             "\\*\\*a\\*\\* &amp; &lt;b> &amp;lt; \\`c\\` \\\\ \\[d\\]\\|e\\_f"
         );
-        let page = said.render().into_string();
+        let page = inline_text.render().into_string();
         assert_eq!(page, "**a** &amp; &lt;b&gt; &amp;lt; `c` \\ [d]|e_f");
         assert_eq!(Text::from("a\n\u{1b}[2J").to_string(), "a  [2J");
     }
 
     #[test]
-    fn what_matters_is_marked_in_every_drawing() {
-        let said = Text::from_markdown(format!("**not** `a_b`, {}", escape_markdown("*c*")));
-        assert_eq!(said.to_string(), "NOT `a_b`, *c*");
-        let page = said.render().into_string();
+    fn bold_code_and_links_render_in_every_format() {
+        let inline_text = Text::from_markdown(format!("**not** `a_b`, {}", escape_markdown("*c*")));
+        assert_eq!(inline_text.to_string(), "NOT `a_b`, *c*");
+        let page = inline_text.render().into_string();
         assert_eq!(page, "<strong>not</strong> <code>a_b</code>, *c*");
         assert_eq!(Text::strong("a`b").to_string(), "A`B");
         let link = Text::link("<a>", "/a?b=\"c\"");

@@ -71,11 +71,11 @@ pub fn parse<T: DeserializeOwned + JsonSchema>(text: &str) -> Result<T, Settings
 
 /// Parses untyped TOML. Dates become strings, because users often omit the quotation marks.
 fn parse_table(text: &str) -> Result<Table, SettingsError> {
-    let no_toml = |error| SettingsError {
+    let syntax_error = |error| SettingsError {
         mistakes: vec![parser_mistake(text, &error)],
         repaired: Table::new(),
     };
-    let mut table = toml::from_str::<Table>(text).map_err(no_toml)?;
+    let mut table = toml::from_str::<Table>(text).map_err(syntax_error)?;
     table.iter_mut().for_each(|(_, value)| dates_to_strings(value));
     Ok(table)
 }
@@ -165,7 +165,7 @@ mod tests {
     use serde::Deserialize;
 
     #[test]
-    fn a_type_without_a_schema_names_the_nearest_word_too() {
+    fn typo_gets_a_suggestion_without_a_schema() {
         #[derive(Debug, Deserialize)]
         #[serde(deny_unknown_fields)]
         #[allow(dead_code)]
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_section_that_may_come_again_is_shown() {
+    fn repeatable_section_error_suggests_double_brackets() {
         #[derive(Debug, Deserialize)]
         #[allow(dead_code)]
         struct Several {

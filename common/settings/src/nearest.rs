@@ -8,17 +8,18 @@ const SHORT_NAME_LENGTH: usize = 4;
 /// mistyped.
 pub fn nearest<'a>(wanted: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let wanted = wanted.to_lowercase();
-    let slips =
+    let edits =
         |candidate: &'a str| Some((distance(&wanted, &candidate.to_lowercase())?, candidate));
-    candidates.into_iter().filter_map(slips).min_by_key(|(slips, _)| *slips).map(|(_, name)| name)
+    candidates.into_iter().filter_map(edits).min_by_key(|(edits, _)| *edits).map(|(_, name)| name)
 }
 
 /// Returns the edit distance, counting a transposition as one edit, or `None` if it is too large for a typo.
 fn distance(a: &str, b: &str) -> Option<usize> {
-    let (of_a, of_b) = (a.chars().count(), b.chars().count());
-    let is_other = of_a.min(of_b) < SHORT_NAME_LENGTH && a.chars().next() != b.chars().next();
-    let allowed = if is_other { 0 } else { (of_a.max(of_b) / 3).max(1) };
-    Some(strsim::osa_distance(a, b)).filter(|slips| *slips <= allowed)
+    let (length_a, length_b) = (a.chars().count(), b.chars().count());
+    let is_unrelated =
+        length_a.min(length_b) < SHORT_NAME_LENGTH && a.chars().next() != b.chars().next();
+    let allowed = if is_unrelated { 0 } else { (length_a.max(length_b) / 3).max(1) };
+    Some(strsim::osa_distance(a, b)).filter(|edits| *edits <= allowed)
 }
 
 #[cfg(test)]
@@ -26,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slips_are_recognised_and_strangers_are_not() {
+    fn typos_match_and_unrelated_names_do_not() {
         let columns = ["age", "hours-per-week", "education"];
         assert_eq!(nearest("Age", columns), Some("age"));
         assert_eq!(nearest("hours_per_week", columns), Some("hours-per-week"));
@@ -35,7 +36,7 @@ mod tests {
         assert_eq!(nearest("x", []), None);
         let short = ["cnn", "mlp", "y"];
         assert_eq!(
-            ["mpl", "cn", "mlpp"].map(|slip| nearest(slip, short)),
+            ["mpl", "cn", "mlpp"].map(|typo| nearest(typo, short)),
             [Some("mlp"), Some("cnn"), Some("mlp")]
         );
         assert_eq!(["nn", "dnn", "nlp", "x"].map(|word| nearest(word, short)), [None; 4]);

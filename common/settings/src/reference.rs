@@ -92,21 +92,21 @@ impl<'a> Page<'a> {
         }
         out.push_str("| setting | value | if left out | what it is |\n| --- | --- | --- | --- |\n");
         for (name, setting) in &settings {
-            let left_out = match setting.get("default").filter(|value| !value.is_null()) {
+            let default_text = match setting.get("default").filter(|value| !value.is_null()) {
                 _ if required(name) => "refused".to_owned(),
                 Some(value) => {
                     format_default(value).unwrap_or_else(|| "its own defaults".to_owned())
                 }
                 None => "–".to_owned(),
             };
-            let own = self.resolve(setting);
-            let text = description(setting).or_else(|| description(own)).map(line);
+            let resolved = self.resolve(setting);
+            let text = description(setting).or_else(|| description(resolved)).map(line);
             let text = cell(&text.unwrap_or_default());
-            let values = self.describe_choices(own);
+            let values = self.describe_choices(resolved);
             let _ = writeln!(
                 out,
-                "| `{name}` | {} | {left_out} | {text}{values} |",
-                self.describe_type(path, name, own)
+                "| `{name}` | {} | {default_text} | {text}{values} |",
+                self.describe_type(path, name, resolved)
             );
         }
         out.push('\n');
@@ -201,9 +201,9 @@ pub(crate) fn resolve<'a>(definitions: Option<&'a Value>, schema: &'a Value) -> 
         return resolve(definitions, found);
     }
     let null = |s: &Value| s.get("type").and_then(Value::as_str) == Some("null");
-    let some = schema.get("anyOf").and_then(Value::as_array);
-    let mut some = some.into_iter().flatten().filter(|s| !null(s));
-    match (some.next(), some.next()) {
+    let alternatives = schema.get("anyOf").and_then(Value::as_array);
+    let mut alternatives = alternatives.into_iter().flatten().filter(|s| !null(s));
+    match (alternatives.next(), alternatives.next()) {
         (Some(inner), None) => resolve(definitions, inner),
         // The schema is not a union, or has several non-null alternatives.
         _ => schema,
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_sections_defaults_words_and_kinds_are_said() {
+    fn reference_lists_settings_sections_defaults_and_variants() {
         let text = markdown::<Sample>(3);
         for expected in [
             "| `port` | whole number | `7443` | A port \\| number. |",

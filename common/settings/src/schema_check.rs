@@ -23,10 +23,10 @@ const IDENTIFYING_KEYS: [&str; 4] = ["column", "prefix", "agency", "name"];
 
 /// Returns all errors, and whether all of them could be corrected in `table`.
 pub(super) fn check(schema: &Value, table: &mut toml::Table) -> (Vec<Mistake>, bool) {
-    let mut shape =
+    let mut checker =
         SchemaChecker { definitions: schema.get("$defs"), mistakes: Vec::new(), is_repaired: true };
-    shape.check_table("", schema, table);
-    (shape.mistakes, shape.is_repaired)
+    checker.check_table("", schema, table);
+    (checker.mistakes, checker.is_repaired)
 }
 
 struct SchemaChecker<'a> {
@@ -58,19 +58,19 @@ impl<'a> SchemaChecker<'a> {
             }
             return;
         }
-        let words: Vec<&str> = choices(schema).into_iter().map(|(word, _)| word).collect();
-        if !words.is_empty() {
-            self.check_choice(path, &words, value);
+        let allowed_values: Vec<&str> = choices(schema).into_iter().map(|(word, _)| word).collect();
+        if !allowed_values.is_empty() {
+            self.check_choice(path, &allowed_values, value);
             return;
         }
         match (json_type(schema), value) {
             (Some("object"), toml::Value::Table(table)) => self.check_table(path, schema, table),
             (Some("array"), toml::Value::Array(items)) => {
-                let Some(each) = schema.get("items") else { return };
+                let Some(item_schema) = schema.get("items") else { return };
                 for (index, item) in items.iter_mut().enumerate() {
                     let named = IDENTIFYING_KEYS.iter().find_map(|key| item.get(*key)?.as_str());
                     let name = named.map_or_else(|| (index + 1).to_string(), str::to_owned);
-                    self.check_value(&child_path(path, &name), each, item);
+                    self.check_value(&child_path(path, &name), item_schema, item);
                 }
             }
             (Some("integer"), toml::Value::Integer(number)) => {
@@ -114,14 +114,14 @@ impl<'a> SchemaChecker<'a> {
                 }
             }
         }
-        let words: Vec<&str> = kinds.iter().map(|kind| kind.value).collect();
+        let allowed_values: Vec<&str> = kinds.iter().map(|kind| kind.value).collect();
         let field = child_path(path, tag);
         let Some(word) = table.get_mut(tag) else {
-            let problem = format!("missing field `{tag}`, one of {}", list(&words));
+            let problem = format!("missing field `{tag}`, one of {}", list(&allowed_values));
             self.report_unrepaired(field, problem);
             return;
         };
-        self.check_choice(&field, &words, word);
+        self.check_choice(&field, &allowed_values, word);
         let word = table.get(tag).and_then(toml::Value::as_str);
         let kind = word.and_then(|word| kinds.iter().find(|kind| kind.value == word));
         if let Some(schema) = kind.map(|kind| kind.schema) {
@@ -129,23 +129,24 @@ impl<'a> SchemaChecker<'a> {
         }
     }
 
-    fn check_choice(&mut self, path: &str, words: &[&str], value: &mut toml::Value) {
+    fn check_choice(&mut self, path: &str, allowed_values: &[&str], value: &mut toml::Value) {
         let toml::Value::String(word) = value else {
             self.report_unrepaired(path.to_owned(), type_mismatch(value, "string"));
             return;
         };
-        if words.contains(&word.as_str()) {
+        if allowed_values.contains(&word.as_str()) {
             return;
         }
-        if let Some(canonical) = alias(word).filter(|canonical| words.contains(canonical)) {
+        if let Some(canonical) = alias(word).filter(|canonical| allowed_values.contains(canonical))
+        {
             *word = canonical.to_owned();
             return;
         }
-        let meant = nearest(word, words.iter().copied());
-        let problem = unknown("variant", word, meant, words);
-        match meant {
-            Some(meant) => {
-                *word = meant.to_owned();
+        let suggestion = nearest(word, allowed_values.iter().copied());
+        let problem = unknown("variant", word, suggestion, allowed_values);
+        match suggestion {
+            Some(suggestion) => {
+                *word = suggestion.to_owned();
                 self.report(path.to_owned(), problem);
             }
             None => self.report_unrepaired(path.to_owned(), problem),
@@ -155,9 +156,11 @@ impl<'a> SchemaChecker<'a> {
     fn check_table(&mut self, path: &str, schema: &'a Value, table: &mut toml::Table) {
         let Some(known) = schema.get("properties").and_then(Value::as_object) else {
             // A map with user-chosen keys.
-            if let Some(each) = schema.get("additionalProperties").filter(|each| each.is_object()) {
+            if let Some(item_schema) =
+                schema.get("additionalProperties").filter(|item_schema| item_schema.is_object())
+            {
                 for (name, value) in table.iter_mut() {
-                    self.check_value(&child_path(path, name), each, value);
+                    self.check_value(&child_path(path, name), item_schema, value);
                 }
             }
             return;
@@ -184,9 +187,9 @@ impl<'a> SchemaChecker<'a> {
         table: &mut toml::Table,
     ) {
         let names: Vec<&str> = known.keys().map(String::as_str).collect();
-        let foreign = table.keys().filter(|key| !names.contains(&key.as_str()));
-        let foreign: Vec<String> = foreign.cloned().collect();
-        for key in foreign {
+        let unknown_keys = table.keys().filter(|key| !names.contains(&key.as_str()));
+        let unknown_keys: Vec<String> = unknown_keys.cloned().collect();
+        for key in unknown_keys {
             let Some(value) = table.remove(&key) else { continue };
             let field = child_path(path, &key);
             if let Some(canonical) = alias(&key).filter(|canonical| names.contains(canonical)) {
@@ -200,10 +203,10 @@ impl<'a> SchemaChecker<'a> {
                 continue;
             }
             let free = names.iter().copied().filter(|name| !table.contains_key(*name));
-            let meant = nearest(&key, free);
-            self.report(field, unknown("field", &key, meant, &names));
-            if let Some(meant) = meant {
-                table.insert(meant.to_owned(), value);
+            let suggestion = nearest(&key, free);
+            self.report(field, unknown("field", &key, suggestion, &names));
+            if let Some(suggestion) = suggestion {
+                table.insert(suggestion.to_owned(), value);
             }
         }
     }
@@ -226,9 +229,9 @@ fn alias(word: &str) -> Option<&'static str> {
     ALIASES.iter().find(|(other, _)| *other == word).map(|(_, canonical)| *canonical)
 }
 
-fn unknown(what: &str, word: &str, meant: Option<&str>, known: &[&str]) -> String {
-    match meant {
-        Some(meant) => format!("unknown {what} `{word}`, did you mean `{meant}`?"),
+fn unknown(what: &str, word: &str, suggestion: Option<&str>, known: &[&str]) -> String {
+    match suggestion {
+        Some(suggestion) => format!("unknown {what} `{word}`, did you mean `{suggestion}`?"),
         None => format!("unknown {what} `{word}`{ALTERNATIVES}{}", list(known)),
     }
 }
@@ -247,8 +250,8 @@ pub fn expects_list(problem: &str) -> bool {
     problem.ends_with(&expectation("array"))
 }
 
-fn list(words: &[&str]) -> String {
-    words.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>().join(", ")
+fn list(allowed_values: &[&str]) -> String {
+    allowed_values.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>().join(", ")
 }
 
 /// Builds the end of an error message, which names the expected type.

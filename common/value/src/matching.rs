@@ -62,12 +62,12 @@ impl ValueIndex {
             // If both `01` and `1` are listed, other spellings of the number match `1`.
             let is_plain = key == value;
             let entry = listed.normalized.entry(key);
-            let before = entry.or_insert(Some((number, is_plain)));
-            match before {
+            let existing = entry.or_insert(Some((number, is_plain)));
+            match existing {
                 Some((known, _)) if *known == number => {}
                 Some((_, true)) if !is_plain && exact_number(value).is_some() => {}
                 Some((_, false)) if is_plain && exact_number(value).is_some() => {
-                    *before = Some((number, true));
+                    *existing = Some((number, true));
                 }
                 other => *other = None,
             }
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_is_found_however_it_is_written() {
+    fn listed_value_matches_its_variant_spellings() {
         for (values, text, expected) in [
             (&["1", "2"][..], "1.0", Some(0)),
             (&["1", "2"], "02", Some(1)),
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_mean_two_values_or_none_is_not_guessed() {
+    fn ambiguous_or_unlisted_text_matches_nothing() {
         for (values, text) in [
             (&["a", "A"][..], "Ａ"),
             (&["01", "001"], "1.0"),
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_of_digits_are_no_numbers() {
+    fn zero_padded_and_huge_digit_strings_are_codes() {
         for code in ["007", "00", "-01", "9007199254740993", "01001"] {
             assert!(is_numeric_code(code), "{code}");
         }
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_is_what_programs_write_for_it() {
+    fn common_missing_value_markers_are_recognised() {
         assert!(
             ["NA", "NaN", "NULL", "None", "<NA>", "#N/A", "."]
                 .iter()

@@ -36,9 +36,12 @@ pub fn currency(text: &str) -> Option<&str> {
     let dotted =
         text.get(first..=end).filter(|name| name.ends_with('.') && CURRENCIES.contains(name));
     let name = dotted.unwrap_or(name);
-    let is_one = CURRENCIES.contains(&name) || name.chars().all(is_currency);
-    is_one.then(|| {
-        CURRENCY_ALIASES.iter().find(|(own, _)| *own == name).map_or(name, |(_, usual)| usual)
+    let is_known_currency = CURRENCIES.contains(&name) || name.chars().all(is_currency);
+    is_known_currency.then(|| {
+        CURRENCY_ALIASES
+            .iter()
+            .find(|(alias, _)| *alias == name)
+            .map_or(name, |(_, iso_code)| iso_code)
     })
 }
 

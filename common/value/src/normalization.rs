@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plain_letters_stand_for_those_with_accents() {
+    fn unaccented_removes_accents_and_transliterates() {
         for (text, expected) in
             [("Zürich", "zurich"), ("Zu\u{308}rich", "zurich"), ("Łódź", "lodz"), ("Groß", "gross")]
         {

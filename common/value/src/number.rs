@@ -105,12 +105,12 @@ pub enum NumberFormat {
 pub fn detect_format(text: &[u8]) -> NumberFormat {
     let Ok(text) = std::str::from_utf8(text) else { return NumberFormat::None };
     let text = normalize(text);
-    let of = |text: &str| {
+    let format_of = |text: &str| {
         if parse_finite(text).is_some() { NumberFormat::Plain } else { separator_format(text) }
     };
-    match of(&text) {
+    match format_of(&text) {
         NumberFormat::None => money::strip_accounting_notation(&text)
-            .map_or(NumberFormat::None, |(_, number)| of(&number)),
+            .map_or(NumberFormat::None, |(_, number)| format_of(&number)),
         shape => shape,
     }
 }
@@ -140,7 +140,8 @@ fn separator_format(text: &str) -> NumberFormat {
 /// Whether `digits` is a valid number with these thousands and decimal separators.
 fn has_valid_grouping(digits: &str, group_separators: &[char], decimal_separator: char) -> bool {
     let all_digits = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
-    let is_of = |size: usize| move |group: &&str| group.len() == size && all_digits(group);
+    let has_digit_count =
+        |size: usize| move |group: &&str| group.len() == size && all_digits(group);
     let (whole, fraction) = match digits.split_once(decimal_separator) {
         Some((whole, fraction)) => (whole, Some(fraction)),
         None => (digits, None),
@@ -150,16 +151,18 @@ fn has_valid_grouping(digits: &str, group_separators: &[char], decimal_separator
     let rest: Vec<&str> = groups.collect();
     let thousands = rest.is_empty() || (first.len() <= 3 && !first.starts_with('0'));
     // Indian grouping uses pairs of digits above the thousands: 1,23,456.
-    let of_india = || match rest.split_last() {
+    let is_indian_grouping = || match rest.split_last() {
         Some((last, hundreds)) => {
-            let is_all = is_of(3)(last) && !hundreds.is_empty() && hundreds.iter().all(is_of(2));
+            let is_all = has_digit_count(3)(last)
+                && !hundreds.is_empty()
+                && hundreds.iter().all(has_digit_count(2));
             is_all && first.len() <= 2 && !whole.contains(|b: char| b != ',' && !b.is_ascii_digit())
         }
         None => false,
     };
     all_digits(first)
         && thousands
-        && (rest.iter().all(is_of(3)) || of_india())
+        && (rest.iter().all(has_digit_count(3)) || is_indian_grouping())
         && fraction.is_none_or(all_digits)
 }
 
@@ -175,11 +178,11 @@ pub fn parse_with_decimal_comma(text: &str) -> Option<f64> {
 
 /// Parses a correctly grouped number, with an optional exponent or accounting notation.
 fn grouped_number(text: &str, group_separators: &[char], decimal_separator: char) -> Option<f64> {
-    let of_amount = || {
+    let as_amount = || {
         let (sign, number) = money::strip_accounting_notation(text)?;
         with_exponent(&number, group_separators, decimal_separator).map(|number| sign * number)
     };
-    with_exponent(text, group_separators, decimal_separator).or_else(of_amount)
+    with_exponent(text, group_separators, decimal_separator).or_else(as_amount)
 }
 
 fn with_exponent(text: &str, group_separators: &[char], decimal_separator: char) -> Option<f64> {
@@ -195,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn thousands_are_told_apart() {
+    fn thousands_separators_are_inserted() {
         for (number, text) in [
             ("1234567.5", "1,234,567.5"),
             ("-1000", "-1,000"),
@@ -208,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_that_can_mean_one_thing_is_read() {
+    fn only_unambiguous_numbers_are_parsed() {
         for (text, expected) in [
             ("007", 7.0),
             ("1234567", 1_234_567.0),
@@ -255,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn amounts_are_numbers_of_a_column() {
+    fn currency_and_accounting_notation_parse_as_amounts() {
         for (text, expected) in [
             ("$1,234.50", 1234.5),
             ("$ 1.25", 1.25),
@@ -315,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn shapes_say_how_a_column_is_written() {
+    fn separator_convention_is_detected() {
         for (text, expected) in [
             ("12.5", NumberFormat::Plain),
             ("1,234.5", NumberFormat::Point),

@@ -82,22 +82,22 @@ pub fn merge_value_lists<'a, L: IntoIterator<Item = &'a str>>(
     let lists: Vec<Vec<&str>> =
         lists.into_iter().map(|list| list.into_iter().map(str::trim).collect()).collect();
     let all_boolean = lists.iter().flatten().all(|text| parse_bool(text.as_bytes()).is_some());
-    let truths: Vec<_> = lists.iter().map(|list| find_booleans(list, all_boolean)).collect();
+    let booleans: Vec<_> = lists.iter().map(|list| find_booleans(list, all_boolean)).collect();
     // Lists of 0 and 1 alone are numbers.
-    let has_words = truths.iter().flatten().flatten().any(|text| exact_number(text).is_none());
-    let (mut places, mut values) = (HashMap::new(), Vec::<ValueSpellings<'a>>::new());
-    for (number, (list, truths)) in (1..).zip(lists.iter().zip(&truths)) {
+    let has_words = booleans.iter().flatten().flatten().any(|text| exact_number(text).is_none());
+    let (mut index_by_key, mut values) = (HashMap::new(), Vec::<ValueSpellings<'a>>::new());
+    for (number, (list, booleans)) in (1..).zip(lists.iter().zip(&booleans)) {
         for text in list {
-            let key = match truths.iter().position(|found| has_words && *found == Some(*text)) {
+            let key = match booleans.iter().position(|found| has_words && *found == Some(*text)) {
                 Some(0) => "\0no".to_owned(),
                 Some(_) => "\0yes".to_owned(),
                 None => canonical_key(text),
             };
-            let place = *places.entry(key).or_insert_with(|| {
+            let index = *index_by_key.entry(key).or_insert_with(|| {
                 values.push(ValueSpellings::default());
                 values.len() - 1
             });
-            if let Some(value) = values.get_mut(place) {
+            if let Some(value) = values.get_mut(index) {
                 value.add(text, number);
             }
         }
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_is_one_whatever_its_spelling() {
+    fn spellings_of_one_value_are_merged() {
         for (lists, expected) in [
             (
                 &[&["male", "female"][..], &["Male", "Female"], &["male"]][..],
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_careless_list_changes_nothing_for_the_others() {
+    fn mixed_case_in_one_list_does_not_split_a_value() {
         assert_eq!(merge_lists(&[&["male"], &["male", "Male"]]), ["male"]);
         assert_eq!(merge_lists(&[&["male", "Male"], &["Male", "male"], &["male"]]), ["male"]);
         assert_eq!(
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_that_somebody_has_beside_each_other_are_two() {
+    fn codes_that_share_a_list_stay_distinct() {
         assert_eq!(merge_lists(&[&["01001"], &["1001", "01001"]]), ["01001", "1001"]);
         assert_eq!(merge_lists(&[&["01001", "06037"], &["1001", "6037"]]), ["01001", "06037"]);
     }

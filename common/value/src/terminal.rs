@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_stand_below_each_other_and_no_cell_leaves_its_line() {
+    fn columns_are_aligned_and_control_characters_removed() {
         let rows = [["port", "n"], ["J\nFK", "41"], ["\u{1b}[2J", "1,300"]];
         let rows = rows.map(|row| row.map(str::to_owned).to_vec());
         assert_eq!(

@@ -106,8 +106,8 @@ impl AccountTerms {
         };
         let joint = Self { epsilon, delta, order, rdp: 0.0, gaussian, reserved_delta_share };
         let lower = |limit: GaussianLimit| {
-            let nothing = GaussianLimit { mu_squared: 0.0, ..limit };
-            limit.tightened(epsilon, joint.gaussian_delta()).unwrap_or(nothing)
+            let exhausted = GaussianLimit { mu_squared: 0.0, ..limit };
+            limit.tightened(epsilon, joint.gaussian_delta()).unwrap_or(exhausted)
         };
         let rdp = joint.rdp_for_epsilon(epsilon).min(self.rdp).min(other.rdp);
         Self { rdp, gaussian: gaussian.map(lower), ..joint }
@@ -122,9 +122,9 @@ impl AccountTerms {
             (None, Some(_)) => false,
             (_, None) => true,
         };
-        let promise = self.epsilon <= account.epsilon && self.delta <= account.delta;
+        let is_as_strong = self.epsilon <= account.epsilon && self.delta <= account.delta;
         let rdp = self.rdp <= account.rdp * (1.0 + SLACK);
-        promise && gaussian && rdp && self.order <= account.order
+        is_as_strong && gaussian && rdp && self.order <= account.order
     }
 
     /// Returns the cost of `releases` releases of one kind: the Renyi divergence of each, and the price in Gaussian

@@ -52,9 +52,9 @@ pub fn best_order(epsilon: f64, delta: f64) -> Option<u32> {
     if !(epsilon.is_finite() && delta > 0.0 && delta < 1.0) {
         return None;
     }
-    let room = |a: u32| (epsilon - conversion_cost(a, delta)) / f64::from(a);
-    let best = orders().iter().copied().max_by(|a, b| room(*a).total_cmp(&room(*b)))?;
-    (room(best) > 0.0).then_some(best)
+    let capacity = |a: u32| (epsilon - conversion_cost(a, delta)) / f64::from(a);
+    let best = orders().iter().copied().max_by(|a, b| capacity(*a).total_cmp(&capacity(*b)))?;
+    (capacity(best) > 0.0).then_some(best)
 }
 
 #[cfg(test)]
@@ -62,10 +62,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_order_is_the_one_with_most_room() {
+    fn best_order_maximises_the_spendable_budget() {
         let order = best_order(4.0, 1e-6).unwrap();
-        let room = |a: u32| (4.0 - conversion_cost(a, 1e-6)) / f64::from(a);
-        assert!(orders().iter().all(|other| room(*other) <= room(order)));
+        let capacity = |a: u32| (4.0 - conversion_cost(a, 1e-6)) / f64::from(a);
+        assert!(orders().iter().all(|other| capacity(*other) <= capacity(order)));
         assert!(best_order(1e-9, 1e-6).is_none() && best_order(f64::NAN, 1e-6).is_none());
     }
 }

@@ -29,11 +29,14 @@ impl Spent {
     /// last bits, which depend on summation order, counts as zero.
     #[must_use]
     pub fn since(self, earlier: Self) -> Self {
-        let more = |now: f64, then: f64| {
-            let bits = 16.0 * f64::EPSILON * now;
-            if now - then > bits { now - then + bits } else { 0.0 }
+        let increase = |now: f64, then: f64| {
+            let tolerance = 16.0 * f64::EPSILON * now;
+            if now - then > tolerance { now - then + tolerance } else { 0.0 }
         };
-        Self { rdp: more(self.rdp, earlier.rdp), gaussian: more(self.gaussian, earlier.gaussian) }
+        Self {
+            rdp: increase(self.rdp, earlier.rdp),
+            gaussian: increase(self.gaussian, earlier.gaussian),
+        }
     }
 }
 
@@ -51,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sums_are_rounded_up_and_nothing_adds_nothing() {
+    fn sums_round_up_and_adding_zero_is_exact() {
         let third = Spent { rdp: 1.0 / 3.0, gaussian: 0.1 };
         let three = third.plus(third).plus(third);
         assert!(three.rdp >= 1.0 && three.gaussian >= 0.3 && three.gaussian < 0.3 + 1e-12);
@@ -61,12 +64,12 @@ mod tests {
     }
 
     #[test]
-    fn what_came_later_is_never_too_little() {
+    fn since_never_underestimates_the_increase() {
         let (early, late) =
             (Spent { rdp: 0.1, gaussian: 0.7 }, Spent { rdp: 0.3, gaussian: UNPRICED });
         let both = early.plus(late);
-        let more = both.since(early);
-        assert!(more.rdp >= 0.3 && more.rdp < 0.3 + 1e-14 && more.gaussian >= UNPRICED);
+        let increase = both.since(early);
+        assert!(increase.rdp >= 0.3 && increase.rdp < 0.3 + 1e-14 && increase.gaussian >= UNPRICED);
         assert!(both.since(late).gaussian >= 0.7);
         assert_eq!(early.since(both), Spent::default());
         let again = Spent { rdp: both.rdp.next_up(), ..both };

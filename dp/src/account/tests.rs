@@ -16,7 +16,7 @@ fn renyi(epsilon: f64) -> AccountTerms {
 }
 
 #[test]
-fn a_share_of_delta_is_kept_for_what_is_no_noise() {
+fn share_of_delta_is_reserved_for_non_noise_terms() {
     for (delta, share) in [(1e-9, 0.1), (1e-8, 1e-2), (1e-6, 1e-3), (1e-5, 1e-3)] {
         let terms = AccountTerms::new(2.0, delta).unwrap();
         let whole = 2.0 - conversion_cost(terms.order, delta);
@@ -39,7 +39,7 @@ fn a_share_of_delta_is_kept_for_what_is_no_noise() {
 }
 
 #[test]
-fn terms_that_hold_nothing_are_none() {
+fn infeasible_epsilon_or_delta_is_rejected() {
     for (epsilon, delta) in [
         (2.0, 0.999e-9),
         (2.0, f64::NAN),
@@ -58,7 +58,7 @@ fn terms_that_hold_nothing_are_none() {
 }
 
 #[test]
-fn a_lower_limit_leaves_room_for_the_other_terms() {
+fn tightening_epsilon_frees_reserved_delta() {
     // Under the original account terms, nine jobs used up the reserved half of delta.
     let order = best_order(30.0, 5e-6).unwrap();
     let rdp = 30.0 - conversion_cost(order, 5e-6);
@@ -82,18 +82,19 @@ fn a_lower_limit_leaves_room_for_the_other_terms() {
 }
 
 #[test]
-fn an_account_has_room_while_either_count_has() {
+fn spending_fits_if_either_accounting_method_allows_it() {
     let terms = terms(4.0);
     let gaussian = terms.gaussian.unwrap().mu_squared;
-    let of = |rdp: f64, share: f64| Spent { rdp: rdp * terms.rdp, gaussian: share * gaussian };
-    let room = |rdp, share| terms.method_with_room(&Spent::default(), &of(rdp, share));
+    let spending =
+        |rdp: f64, share: f64| Spent { rdp: rdp * terms.rdp, gaussian: share * gaussian };
+    let room = |rdp, share| terms.method_with_room(&Spent::default(), &spending(rdp, share));
     assert_eq!(room(2.0, 0.9), Some(AccountingMethod::Gaussian));
     assert_eq!(room(0.9, 1.1), Some(AccountingMethod::Renyi));
     assert_eq!(room(1.1, 1.1), None);
     let part = |now: Spent, more: Spent| terms.share_of_remaining(&now, &more);
-    assert!((part(Spent::default(), of(0.9, 0.1)) - 0.1).abs() < 1e-6);
-    assert!((part(of(0.5, 2.0), of(0.1, 0.1)) - 0.2).abs() < 1e-6);
-    assert!(part(of(1.0, 1.0), of(0.1, 0.1)) > 1.0);
+    assert!((part(Spent::default(), spending(0.9, 0.1)) - 0.1).abs() < 1e-6);
+    assert!((part(spending(0.5, 2.0), spending(0.1, 0.1)) - 0.2).abs() < 1e-6);
+    assert!(part(spending(1.0, 1.0), spending(0.1, 0.1)) > 1.0);
     // The first release has no fixed overhead, unlike accounting at a single Renyi order.
     assert!(terms.min_epsilon() < 1e-9 && renyi(4.0).min_epsilon() > 1.0);
     let lower = terms.tightened(1.0).unwrap();
@@ -102,7 +103,7 @@ fn an_account_has_room_while_either_count_has() {
 }
 
 #[test]
-fn joint_terms_hold_no_more_than_either_and_bound_the_amounts_of_both() {
+fn joined_terms_are_at_least_as_strict_as_both_accounts() {
     let tight = AccountTerms::new(3.0, 1e-8).unwrap();
     let accounts = [terms(4.0), terms(3.0), terms(8.0), renyi(4.0), renyi(6.0), tight];
     for (one, two) in accounts.iter().flat_map(|one| accounts.iter().map(move |two| (one, two))) {
@@ -132,7 +133,7 @@ fn joint_terms_hold_no_more_than_either_and_bound_the_amounts_of_both() {
 
 /// A query is a single release without subsampling, whose cost is exact.
 #[test]
-fn a_question_takes_what_its_noise_says() {
+fn query_cost_is_inversely_proportional_to_noise_variance() {
     let share = |noise_multiplier: f64| {
         let release = Release::derive(&ReleaseParameters {
             clip_norm: 1.0,

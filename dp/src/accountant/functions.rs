@@ -110,30 +110,30 @@ fn significand(x: f64) -> f64 {
 mod tests {
     use super::*;
 
-    /// Relative error against the library of this machine, which is good to one or two units in the last place.
+    /// Tolerated relative error against the platform's math library, which is accurate to one or two ULPs.
     const ERROR: f64 = 6.0 * f64::EPSILON;
 
-    fn close(found: f64, exact: f64, at: f64) {
+    fn assert_close(found: f64, exact: f64, at: f64) {
         assert!((found - exact).abs() <= ERROR * exact.abs(), "{at:e}: {found:e} {exact:e}");
     }
 
     #[test]
-    fn they_are_what_a_library_says() {
+    fn results_match_the_standard_library() {
         for i in -7000_i32..7000 {
             let x = f64::from(i) / 10.007;
-            close(exp(x), x.exp(), x);
+            assert_close(exp(x), x.exp(), x);
             for small in [x / 700.0, x * 1e-9, x * 1e-300] {
-                close(exp_m1(small), small.exp_m1(), small);
-                close(ln_1p(small.abs()), small.abs().ln_1p(), small.abs());
+                assert_close(exp_m1(small), small.exp_m1(), small);
+                assert_close(ln_1p(small.abs()), small.abs().ln_1p(), small.abs());
             }
             let large = x.exp();
-            close(ln(large), large.ln(), large);
-            close(ln_1p(large), large.ln_1p(), large);
+            assert_close(ln(large), large.ln(), large);
+            assert_close(ln_1p(large), large.ln_1p(), large);
             let part = -f64::from(i.abs()) / 7001.0;
-            close(ln_1p(part), part.ln_1p(), part);
+            assert_close(ln_1p(part), part.ln_1p(), part);
         }
         for tiny in [5e-324, 1e-310, f64::MIN_POSITIVE] {
-            close(ln(tiny), tiny.ln(), tiny);
+            assert_close(ln(tiny), tiny.ln(), tiny);
         }
         assert!((exp(-740.0) - (-740.0_f64).exp()).abs() <= 5e-324);
         for (x, below) in [(1.0, 1.0), (0.99, 0.5), (7.9, 4.0), (1e-3, 1.0 / 1024.0)] {
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn ends_are_those_of_a_library() {
+    fn special_values_match_the_standard_library() {
         for x in [0.0, 800.0, -800.0, f64::INFINITY, f64::NEG_INFINITY] {
             assert_eq!((exp(x), exp_m1(x)), (x.exp(), x.exp_m1()), "{x}");
         }
@@ -155,7 +155,7 @@ mod tests {
 
     /// Pins the exact bits on every processor. A change here affects values on which all parties of a job must agree.
     #[test]
-    fn bits_are_these() {
+    fn result_bits_are_pinned() {
         let all = [exp(1.0), exp(-0.3), exp_m1(1e-3), ln(10.0), ln_1p(0.25), ln_1p(-0.9)];
         assert_eq!(all.map(f64::to_bits), BITS);
     }
@@ -171,7 +171,7 @@ mod tests {
 
     /// Code that determines a job's noise must not call the platform's math library.
     #[test]
-    fn nothing_that_parties_agree_on_goes_by_a_library() {
+    fn noise_calibration_avoids_platform_math_functions() {
         for text in [
             include_str!("functions.rs"),
             include_str!("pld/filter/mod.rs"),

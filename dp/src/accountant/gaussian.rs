@@ -157,7 +157,7 @@ mod tests {
     ];
 
     #[test]
-    fn refuses_nonsense() {
+    fn invalid_rate_or_noise_multiplier_is_rejected() {
         for (q, z) in [(0.0, 1.0), (-0.1, 1.0), (1.1, 1.0), (f64::NAN, 1.0)] {
             assert!(subsampled_gaussian(q, z).is_err());
         }

@@ -14,8 +14,8 @@ pub(crate) const LN_BINOMIAL_ERROR: f64 = 8e-12;
 /// Returns the logarithm of `n` choose `k` for `k <= n <= 1024`, and minus infinity otherwise.
 pub(crate) fn ln_binomial(n: u32, k: u32) -> f64 {
     let table = ln_factorials();
-    let of = |i: u32| table.get(i as usize).copied();
-    match (of(n), of(k), n.checked_sub(k).and_then(of)) {
+    let ln_factorial = |i: u32| table.get(i as usize).copied();
+    match (ln_factorial(n), ln_factorial(k), n.checked_sub(k).and_then(ln_factorial)) {
         (Some(n), Some(k), Some(rest)) => n - k - rest,
         _ => f64::NEG_INFINITY,
     }
@@ -24,13 +24,13 @@ pub(crate) fn ln_binomial(n: u32, k: u32) -> f64 {
 fn ln_factorials() -> &'static [f64] {
     static TABLE: OnceLock<Vec<f64>> = OnceLock::new();
     TABLE.get_or_init(|| {
-        let (mut sum, mut lost) = (0.0_f64, 0.0_f64);
+        let (mut sum, mut compensation) = (0.0_f64, 0.0_f64);
         let mut table = vec![0.0];
         for k in 1..SIZE {
             // Kahan summation keeps the error of the running sum at one rounding.
-            let term = (k as f64).ln() - lost;
+            let term = (k as f64).ln() - compensation;
             let next = sum + term;
-            lost = (next - sum) - term;
+            compensation = (next - sum) - term;
             sum = next;
             table.push(sum);
         }
@@ -50,7 +50,7 @@ mod tests {
             let error = ln_binomial(n, k) - f64::ln(value);
             assert!(error.abs() < LN_BINOMIAL_ERROR, "{n} over {k}: {error}");
         }
-        // 1024 over 512, from exact integer arithmetic.
+        // 1024 choose 512, from exact integer arithmetic.
         assert!((ln_binomial(1024, 512) - 706.090_941_497_353_4).abs() < LN_BINOMIAL_ERROR);
         assert_eq!(ln_binomial(3, 4), f64::NEG_INFINITY);
     }

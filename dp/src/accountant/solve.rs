@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_unknown_is_the_last_that_fits() {
+    fn solvers_return_the_tightest_feasible_value() {
         let none = RdpCurve::zero();
         let (delta, q, steps) = (1e-6, 0.1, 200);
         for target in [0.5, 2.0, 8.0] {
@@ -121,13 +121,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_fixed_counts_and_extremes_have_answers() {
+    fn solvers_include_fixed_cost_and_handle_extremes() {
         let none = RdpCurve::zero();
         let statistics = subsampled_gaussian(1.0, 10.0).unwrap();
-        let of = |fixed| max_steps(2.0, 1e-6, fixed, 0.1, 4.0, &none).unwrap();
-        assert!(of(&statistics) < of(&none) && of(&statistics) > 0);
+        let steps_given = |fixed| max_steps(2.0, 1e-6, fixed, 0.1, 4.0, &none).unwrap();
+        assert!(steps_given(&statistics) < steps_given(&none) && steps_given(&statistics) > 0);
         let spent = subsampled_gaussian(1.0, 0.5).unwrap();
-        assert_eq!(of(&spent), 0);
+        assert_eq!(steps_given(&spent), 0);
         assert_eq!(max_steps(9.0, 1e-6, &none, 1e-9, 1e9, &none).unwrap(), u32::MAX);
         assert_eq!(max_sampling_rate(9.0, 1e-6, &none, 1, 50.0, &none).unwrap(), 1.0);
         let refused = max_sampling_rate(2.0, 1e-6, &spent, 1, 50.0, &none);

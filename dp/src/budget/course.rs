@@ -10,7 +10,7 @@ pub struct RunningEpsilon {
     delta: f64,
     kinds: Vec<Kind>,
     /// With the loss-distribution accountant: the whole job's epsilon, and the limit under which releases are priced.
-    whole: Option<(f64, GaussianLimit)>,
+    job_bound: Option<(f64, GaussianLimit)>,
 }
 
 /// Releases of one kind.
@@ -50,7 +50,7 @@ impl JobPrivacy {
             Ok(Kind { name: planned.kind.clone(), planned: count, part: planned.part, cost })
         });
         let kinds = kinds.collect::<Result<_, DpError>>()?;
-        Ok(RunningEpsilon { delta, kinds, whole })
+        Ok(RunningEpsilon { delta, kinds, job_bound: whole })
     }
 }
 
@@ -73,9 +73,9 @@ impl RunningEpsilon {
                 }
             }
         }
-        let [(curve, paid), (other, more)] = [(&curves[0], paid[0]), (&curves[1], paid[1])];
-        let (curve, paid) = (curve.pointwise_max(other), paid.max(more));
-        match &self.whole {
+        let [(curve, paid), (other, other_paid)] = [(&curves[0], paid[0]), (&curves[1], paid[1])];
+        let (curve, paid) = (curve.pointwise_max(other), paid.max(other_paid));
+        match &self.job_bound {
             None => Ok(epsilon(&curve, self.delta)?.epsilon),
             Some((whole, _)) if all => Ok(*whole),
             // Both the amount paid so far and the whole job's epsilon are valid bounds.
@@ -90,14 +90,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_rises_to_the_epsilon_of_the_whole_job() {
+    fn running_epsilon_rises_to_the_job_epsilon() {
         for accountant in [Accountant::Renyi, Accountant::Losses] {
             let job = JobPrivacy { accountant, ..example(20, 17, 2) };
             let guarantee = job.guarantee(super::super::Adversary::Colluders).unwrap();
-            let course = job.running_epsilon(guarantee.delta_terms.remaining).unwrap();
+            let running = job.running_epsilon(guarantee.delta_terms.remaining).unwrap();
             let (mut last, all) = (0.0, job.main.count);
             for count in [0, 1, 10, 100, 200, all - 1, all] {
-                let epsilon = course.epsilon(|_| count).unwrap();
+                let epsilon = running.epsilon(|_| count).unwrap();
                 let alone = job.with_counts(|_| count.max(1)).epsilon().unwrap().epsilon;
                 assert!(epsilon >= last, "{count}: {epsilon} {last}");
                 assert!(count == 0 || epsilon > alone * 0.999, "{count}: {epsilon} {alone}");

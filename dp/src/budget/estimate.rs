@@ -18,8 +18,8 @@ impl JobPrivacy {
     pub fn pld_estimate(&self, adversary: Adversary) -> Result<f64, DpError> {
         let bound = self.guarantee(adversary)?;
         let delta = bound.delta_terms.remaining;
-        let of_unit = |unit| self.estimate_for(unit, adversary, delta);
-        let estimates = self.unit_parts().map(of_unit).collect::<Result<Vec<f64>, _>>()?;
+        let estimate_part = |unit| self.estimate_for(unit, adversary, delta);
+        let estimates = self.unit_parts().map(estimate_part).collect::<Result<Vec<f64>, _>>()?;
         // A bound from loss distributions is about as tight as the estimate, which may slightly exceed it.
         Ok(estimates.into_iter().fold(0.0, f64::max).min(bound.epsilon.epsilon))
     }
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn below_the_bound_and_ordered_like_it() {
+    fn estimate_is_below_the_bound_and_grows_with_the_adversary() {
         let job = example(20, 17, 2);
         let mut last = 0.0;
         for adversary in Adversary::ALL {
@@ -62,8 +62,8 @@ mod tests {
         let others =
             vec![ReleaseSeries { kind: "statistics".into(), count: 9, ..job.main.clone() }];
         let more = JobPrivacy { others, ..job.clone() };
-        let of = |job: &JobPrivacy| job.pld_estimate(Adversary::Colluders).unwrap();
-        assert!(of(&more) > of(&job));
+        let colluder_estimate = |job: &JobPrivacy| job.pld_estimate(Adversary::Colluders).unwrap();
+        assert!(colluder_estimate(&more) > colluder_estimate(&job));
         let tiny = JobPrivacy { delta: 1e-12, ..job };
         assert!(tiny.pld_estimate(Adversary::Colluders).is_err(), "no bound, no estimate");
     }

@@ -52,12 +52,12 @@ impl<'a> NoiseAccounting<'a> {
                     let shares = adversary.honest_shares(release);
                     Ok::<_, DpError>((release.continuous_with(shares)?, *count))
                 };
-                let of_unit = |unit: Part| {
+                let part_loss = |unit: Part| {
                     let relevant = job.releases().filter(|planned| planned.part.includes(unit));
                     let noise = relevant.map(noise).collect::<Result<Vec<_>, _>>()?;
                     JobLoss::new(&noise, job.delta)
                 };
-                Some(job.unit_parts().map(of_unit).collect::<Result<_, _>>()?)
+                Some(job.unit_parts().map(part_loss).collect::<Result<_, _>>()?)
             }
         };
         Ok(Self { job, adversary, losses, curve: OnceCell::new() })
@@ -68,7 +68,9 @@ impl<'a> NoiseAccounting<'a> {
     pub(super) fn epsilon(&self, delta: f64) -> Result<Epsilon, DpError> {
         let larger = |maximum: f64, losses: &JobLoss| Some(losses.epsilon(delta)?.max(maximum));
         let losses = self.losses.as_ref();
-        if let Some(epsilon) = losses.and_then(|of_units| of_units.iter().try_fold(0.0, larger)) {
+        if let Some(epsilon) =
+            losses.and_then(|part_losses| part_losses.iter().try_fold(0.0, larger))
+        {
             return Ok(Epsilon { epsilon, delta, order: 0 });
         }
         if self.curve.get().is_none() {

@@ -107,14 +107,14 @@ impl UncalibratedReleases {
         let Self { rate, count, part } = *self;
         let others =
             others.iter().map(|other| price(limit, other)).collect::<Result<Vec<_>, _>>()?;
-        let all = Part::max_total_cost(&others, |a, b| a + b);
+        let others_cost = Part::max_total_cost(&others, |a, b| a + b);
         // Only other releases that use the same units reduce the available budget.
         let overlapping: Vec<_> =
             others.into_iter().filter(|(other, _)| part.overlaps(*other)).collect();
         let overlapping = Part::max_total_cost(&overlapping, |a, b| a + b);
         let left = |spent: f64| limit.mu_squared - spent * (1.0 + SLACK);
         let rest = left(overlapping);
-        if rest <= 0.0 || left(all) < 0.0 || count == 0 {
+        if rest <= 0.0 || left(others_cost) < 0.0 || count == 0 {
             return Ok(None);
         }
         let fits = |steps: u64| -> Result<bool, DpError> {

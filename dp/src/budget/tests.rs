@@ -29,7 +29,7 @@ pub(crate) fn example(n: u16, t: u16, c: u16) -> JobPrivacy {
 }
 
 /// Adds `count` auxiliary releases of 30 coordinates on all units.
-fn with(job: &JobPrivacy, kind: &str, noise_multiplier: f64, count: u32) -> JobPrivacy {
+fn with_auxiliary(job: &JobPrivacy, kind: &str, noise_multiplier: f64, count: u32) -> JobPrivacy {
     let parameters = ReleaseParameters {
         sampling_rate: 1.0,
         noise_multiplier,
@@ -58,7 +58,7 @@ fn documented_example() {
 }
 
 #[test]
-fn deductions_are_made_and_small() {
+fn deductions_from_delta_are_small_but_nonzero() {
     let job = example(20, 17, 2);
     let g = job.guarantee(Adversary::Colluders).unwrap();
     let t = g.delta_terms;
@@ -81,7 +81,7 @@ fn statistics_and_retries_are_charged() {
     let base = job.epsilon().unwrap().epsilon;
     let retries = job.with_counts(|_| 310);
     assert!(retries.epsilon().unwrap().epsilon > base);
-    let both = with(&job, "statistics", 8.0, 1);
+    let both = with_auxiliary(&job, "statistics", 8.0, 1);
     let once = both.epsilon().unwrap().epsilon;
     assert!(once > base);
     let of =
@@ -96,7 +96,7 @@ fn statistics_and_retries_are_charged() {
 fn calibration_meets_the_target_on_a_grid() {
     let shape =
         ReleaseParameters { sampling_rate: 0.1, ..example(20, 17, 2).main.release.parameters };
-    let fitted = |target, others: &[ReleaseSeries], shape: &ReleaseParameters| {
+    let calibrated = |target, others: &[ReleaseSeries], shape: &ReleaseParameters| {
         JobPrivacy::calibrate(
             Accountant::Renyi,
             target,
@@ -106,7 +106,7 @@ fn calibration_meets_the_target_on_a_grid() {
         )
     };
     for (target, expected) in [(1.0, 6.59), (8.0, 1.28)] {
-        let job = fitted(target, &[], &shape).unwrap();
+        let job = calibrated(target, &[], &shape).unwrap();
         let z = job.main.release.parameters.noise_multiplier;
         assert!(job.epsilon().unwrap().epsilon <= target);
         assert!((z - expected).abs() < 0.006, "{z}");
@@ -115,11 +115,11 @@ fn calibration_meets_the_target_on_a_grid() {
         let less = JobPrivacy::new("training", Release::derive(&less).unwrap(), 200, 1e-6);
         assert!(less.epsilon().unwrap().epsilon > target);
     }
-    assert!(fitted(0.0, &[], &shape).is_err());
+    assert!(calibrated(0.0, &[], &shape).is_err());
     // Every attempt of the statistics round is inside the target.
     let noise = |count| {
-        let others = with(&example(20, 17, 2), "statistics", 12.0, count).others;
-        let job = fitted(1.0, &others, &shape).unwrap();
+        let others = with_auxiliary(&example(20, 17, 2), "statistics", 12.0, count).others;
+        let job = calibrated(1.0, &others, &shape).unwrap();
         assert!(job.epsilon().unwrap().epsilon <= 1.0);
         assert_eq!(job.others, others);
         job.main.release.parameters.noise_multiplier
@@ -127,7 +127,7 @@ fn calibration_meets_the_target_on_a_grid() {
     assert!(noise(3) > noise(1));
     // In few dimensions sigma_local is at its floor of 3 and less noise is needed than given.
     let scalar = ReleaseParameters { dimension: 1, ..shape };
-    assert!(fitted(1.0, &[], &scalar).is_ok());
+    assert!(calibrated(1.0, &[], &scalar).is_ok());
 }
 
 fn with_noise(noise: NoiseScope) -> JobPrivacy {
@@ -138,19 +138,19 @@ fn with_noise(noise: NoiseScope) -> JobPrivacy {
 
 /// With local noise, the ledger's epsilon holds against all other parties.
 #[test]
-fn local_noise_trusts_nobody() {
+fn local_noise_guarantee_holds_against_all_other_parties() {
     let (local, distributed) = (with_noise(NoiseScope::Local), with_noise(NoiseScope::Distributed));
     let epsilon = |job: &JobPrivacy, a| job.guarantee(a).unwrap().epsilon.epsilon;
-    let book = epsilon(&local, Adversary::Colluders);
-    assert_eq!(book, epsilon(&local, Adversary::EverybodyElse));
+    let charged = epsilon(&local, Adversary::Colluders);
+    assert_eq!(charged, epsilon(&local, Adversary::EverybodyElse));
     // The same multiplier costs the same (up to what masking takes from delta) ...
     let shared = epsilon(&distributed, Adversary::Colluders);
-    assert!((book / shared - 1.0).abs() < 1e-3, "{book} {shared}");
+    assert!((charged / shared - 1.0).abs() < 1e-3, "{charged} {shared}");
     // ... for noise that is sqrt(h) times as large at every node.
     let h = f64::from(distributed.main.release.honest_survivors).sqrt();
     let ratio = local.main.release.sigma_local / distributed.main.release.sigma_local;
     assert!((ratio / h - 1.0).abs() < 1e-9);
-    assert!(epsilon(&local, Adversary::Public) < book / 2.0);
+    assert!(epsilon(&local, Adversary::Public) < charged / 2.0);
     assert!(!Adversary::Colluders.relies_on_masking(NoiseScope::Local));
 }
 
@@ -172,28 +172,28 @@ fn central_noise_counts_every_share() {
 #[test]
 fn an_evaluation_is_paid_for() {
     let job = example(20, 17, 2);
-    let with = |count| with(&job, "evaluation", 5.0, count);
+    let with = |count| with_auxiliary(&job, "evaluation", 5.0, count);
     let epsilon = |job: &JobPrivacy| job.epsilon().unwrap().epsilon;
     assert!(epsilon(&job) < epsilon(&with(1)) && epsilon(&with(1)) < epsilon(&with(3)));
     let estimate = |job: &JobPrivacy| job.pld_estimate(Adversary::Colluders).unwrap();
     assert!(estimate(&job) < estimate(&with(3)));
-    let fitted = |others| {
+    let calibrated = |others| {
         let main = ("training", &job.main.release.parameters, 300, Part::All);
         JobPrivacy::calibrate(Accountant::Renyi, 2.0, 1e-6, others, main).unwrap()
     };
     let z = |job: &JobPrivacy| job.main.release.parameters.noise_multiplier;
-    let (evaluated, alone) = (fitted(with(3).others), fitted(Vec::new()));
+    let (evaluated, alone) = (calibrated(with(3).others), calibrated(Vec::new()));
     assert!(z(&evaluated) > z(&alone) && epsilon(&evaluated) <= 2.0);
 }
 
 /// The same job needs less noise, meets its target, and fits into a budget equal to its epsilon.
 #[test]
-fn a_target_takes_a_tenth_less_noise_by_loss_distributions() {
+fn pld_accountant_needs_less_noise_than_rdp() {
     use crate::account::{AccountTerms, AccountingMethod, Spent};
 
     let shape = example(20, 17, 2).main.release.parameters;
-    let statistics = with(&example(20, 17, 2), "statistics", 20.0, 3).others;
-    for (target, delta, rate, rounds, least, most) in [
+    let statistics = with_auxiliary(&example(20, 17, 2), "statistics", 20.0, 3).others;
+    for (target, delta, rate, rounds, min_ratio, max_ratio) in [
         (4.0, 1e-6, 0.1, 45, 0.94, 0.97),
         (1.9, 1e-6, 0.03, 210, 0.93, 0.96),
         (2.0, 1e-6, 0.01, 45, 0.90, 0.95),
@@ -201,14 +201,14 @@ fn a_target_takes_a_tenth_less_noise_by_loss_distributions() {
         (8.0, 1e-7, 1.0, 20, 0.93, 0.97),
     ] {
         let shape = ReleaseParameters { sampling_rate: rate, ..shape.clone() };
-        let fitted = |accountant| {
+        let calibrated = |accountant| {
             let main = ("training", &shape, rounds, Part::All);
             JobPrivacy::calibrate(accountant, target, delta, statistics.clone(), main).unwrap()
         };
         let z = |job: &JobPrivacy| job.main.release.parameters.noise_multiplier;
-        let (old, new) = (fitted(Accountant::Renyi), fitted(Accountant::Losses));
+        let (old, new) = (calibrated(Accountant::Renyi), calibrated(Accountant::Losses));
         let ratio = z(&new) / z(&old);
-        assert!((least..most).contains(&ratio), "{target} {rate}: {ratio}");
+        assert!((min_ratio..max_ratio).contains(&ratio), "{target} {rate}: {ratio}");
         assert_eq!((z(&new) * 1000.0).round() / 1000.0, z(&new));
         let epsilon = new.epsilon().unwrap();
         assert!(epsilon.epsilon <= target && epsilon.epsilon > 0.85 * target, "{epsilon:?}");
@@ -233,7 +233,7 @@ fn a_target_takes_a_tenth_less_noise_by_loss_distributions() {
 
 /// Targets beyond any account and losses beyond any grid fall back to the Renyi curve.
 #[test]
-fn a_target_beyond_every_account_is_met_all_the_same() {
+fn very_large_target_epsilon_falls_back_to_rdp() {
     let shape = example(20, 17, 2).main.release.parameters;
     for target in [40.0, 300.0] {
         let main = ("training", &shape, 300, Part::All);
@@ -243,20 +243,20 @@ fn a_target_beyond_every_account_is_met_all_the_same() {
         assert!(z(&new) <= z(&old), "{target}");
         assert!(new.epsilon().unwrap().epsilon <= target);
     }
-    let dear = with(&example(20, 17, 2), "statistics", 1.0, 1).others;
+    let expensive = with_auxiliary(&example(20, 17, 2), "statistics", 1.0, 1).others;
     let main = ("training", &shape, 300, Part::All);
-    let refused = JobPrivacy::calibrate(Accountant::Losses, 2.0, 1e-6, dear, main);
+    let refused = JobPrivacy::calibrate(Accountant::Losses, 2.0, 1e-6, expensive, main);
     assert!(matches!(refused, Err(DpError::Unreachable { floor, .. }) if floor > 4.0));
 }
 
 /// Held-out units and training units each pay only for their own releases.
 #[test]
-fn a_job_costs_the_dearer_part() {
+fn job_cost_is_the_maximum_over_disjoint_parts() {
     let job = example(20, 17, 2);
     let with = |count, held, trained| {
-        let mut job = with(&job, "evaluation", 5.0, count);
+        let mut job = with_auxiliary(&job, "evaluation", 5.0, count);
         (job.others[0].part, job.main.part) = (held, trained);
-        job.others.extend(with(&job, "statistics", 9.0, 2).others);
+        job.others.extend(with_auxiliary(&job, "statistics", 9.0, 2).others);
         job
     };
     for accountant in [Accountant::Renyi, Accountant::Losses] {
@@ -267,7 +267,7 @@ fn a_job_costs_the_dearer_part() {
             assert!(estimate < all * 1.01 && estimate > all * 0.8, "{estimate} {all}");
             all
         };
-        let apart = |count| epsilon(with(count, Part::HeldOut, Part::Trained));
+        let disjoint = |count| epsilon(with(count, Part::HeldOut, Part::Trained));
         let together = epsilon(with(3, Part::All, Part::All));
         let without =
             epsilon(with(3, Part::HeldOut, Part::Trained).with_counts(|kind| match kind {
@@ -275,9 +275,11 @@ fn a_job_costs_the_dearer_part() {
                 "statistics" => 2,
                 _ => 300,
             }));
-        assert!((apart(3) / without - 1.0).abs() < 1e-3 && without < 0.95 * together);
+        assert!((disjoint(3) / without - 1.0).abs() < 1e-3 && without < 0.95 * together);
         // With many evaluations, their cost exceeds that of training and determines epsilon.
-        assert!(apart(90) > 1.5 * without && apart(90) < epsilon(with(90, Part::All, Part::All)));
+        assert!(
+            disjoint(90) > 1.5 * without && disjoint(90) < epsilon(with(90, Part::All, Part::All))
+        );
     }
     let shape = &job.main.release.parameters;
     let noise = |count, held| {
@@ -287,9 +289,9 @@ fn a_job_costs_the_dearer_part() {
         JobPrivacy::calibrate(Accountant::Losses, 2.5, 1e-6, others, main)
             .map(|job| job.main.release.parameters.noise_multiplier)
     };
-    let [none, apart, together] = [(0, Part::All), (3, Part::HeldOut), (3, Part::All)]
+    let [none, disjoint, together] = [(0, Part::All), (3, Part::HeldOut), (3, Part::All)]
         .map(|(n, part)| noise(n, part).unwrap());
-    assert!(apart == none && together > 1.05 * none, "{none} {apart} {together}");
+    assert!(disjoint == none && together > 1.05 * none, "{none} {disjoint} {together}");
     // Held-out units alone would cost more than the target.
     assert!(matches!(noise(90, Part::HeldOut), Err(DpError::Unreachable { .. })));
 }

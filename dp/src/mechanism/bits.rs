@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn edges() {
+    fn lane_width_grows_exactly_at_powers_of_two() {
         for (clamp, bits) in [(0, 8), (127, 8), (128, 9), (255, 9), (256, 10), (32_767, 16)] {
             assert_eq!(lane_bits(1, clamp, 0.0), bits, "{clamp}");
         }

@@ -1,11 +1,11 @@
-//! Compact encoding: few integer units per coordinate, at nearly the noise of the wide one.
+//! Compact encoding: coarse quantisation with nearly the same noise as wide encoding.
 //!
-//! Wide encoding makes rounding negligible with a hundred units per root-mean-square coordinate of a
-//! clipped unit, since its sensitivity counts a whole unit of rounding in every coordinate. Compact
-//! encoding rounds coarsely and bounds what rounding adds in all coordinates together, which fails
-//! with a probability [`BETA`] that is deducted from delta; and it spreads every contribution evenly
-//! by a [`Rotation`](crate::Rotation) first, so that the clamp need not hold a sum that lies in one
-//! coordinate. Privacy needs no property of the rotation except that it preserves the L2 norm.
+//! The sensitivity of wide encoding allows a whole quantisation step of rounding error in every coordinate, so it needs
+//! a hundred steps per root-mean-square coordinate of a clipped contribution to make that error negligible. Compact
+//! encoding rounds coarsely and bounds the rounding error of all coordinates together. This bound fails with
+//! probability [`BETA`], which is deducted from delta. A [`Rotation`](crate::Rotation) first spreads every contribution
+//! evenly, so that the clamp need not hold a sum that is concentrated in one coordinate. Privacy needs no property of
+//! the rotation except that it preserves the L2 norm.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -32,8 +32,9 @@ pub(crate) const ROTATION_ERROR: f64 = 1e-6;
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Compact {
-    /// Integer units per root-mean-square coordinate of a clipped unit, 0.25 to 100: the scale is
-    /// `resolution sqrt(d) / C`. Rounding adds about `1 / (8 resolution^2)` to the noise of a long vector.
+    /// Quantisation steps per root-mean-square coordinate of a clipped contribution, 0.25 to 100. For d coordinates,
+    /// the scale is `resolution sqrt(d) / clip_norm`. Rounding adds about `1 / (8 resolution^2)` to the noise of a long
+    /// vector.
     pub resolution: f64,
 }
 
@@ -75,18 +76,19 @@ mod tests {
     use crate::rng::SecretRng;
 
     #[test]
-    fn the_bound_on_a_logarithm_is_one() {
+    fn ln_inverse_beta_is_an_upper_bound() {
         assert!(LN_INVERSE_BETA > -(BETA.ln()) && LN_INVERSE_BETA < -(BETA.ln()) + 1e-5);
     }
 
     /// The distance between two roundings with the same randomness stays below the bound, the bound is nearly tight,
-    /// and the mean squared distance matches the lemma's premise.
+    /// and the mean squared distance is `size^2 + d f (1 - f)`, where f is the fractional part of each coordinate's
+    /// shift.
     #[test]
-    fn real_roundings_stay_below_it() {
+    fn rounded_distance_bounds_actual_roundings() {
         for (d, size) in [(256_usize, 20.0_f64), (4096, 64.0), (4096, 400.0)] {
-            let per = size / (d as f64).sqrt();
+            let shift = size / (d as f64).sqrt();
             let base: Vec<f64> = (0..d).map(|i| (i as f64 * 0.618).fract() * 3.0).collect();
-            let moved: Vec<f64> = base.iter().map(|b| b + per).collect();
+            let moved: Vec<f64> = base.iter().map(|b| b + shift).collect();
             let bound = rounded_distance(size, d as f64);
             let (mut squares, mut largest) = (0.0, 0.0_f64);
             for seed in 0..200_u8 {
@@ -100,7 +102,7 @@ mod tests {
                 largest = largest.max((square as f64).sqrt());
             }
             assert!(largest < bound, "{d} {size}: {largest} {bound}");
-            let fraction = per.fract();
+            let fraction = shift.fract();
             let mean = size * size + d as f64 * fraction * (1.0 - fraction);
             assert!((squares / 200.0 / mean - 1.0).abs() < 0.02, "{d} {size}");
             assert!(bound < 1.35 * (size * size + d as f64 / 4.0).sqrt(), "{d} {size}: {bound}");
@@ -108,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sample_is_hardly_ever_larger() {
+    fn sample_size_bound_satisfies_bernsteins_inequality() {
         assert_eq!(sample_size_bound(0.0), 24.0);
         assert_eq!(sample_size_bound(100.0), 204.0);
         for mean in (0..400).map(|i| 1.1_f64.powi(i - 100)) {

@@ -22,16 +22,17 @@ pub enum Mechanism {
     Plain(Encoding),
 }
 
-/// How a node's units become integers, before any noise.
+/// The quantisation of a node's sum to integers, before any noise.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct Encoding {
     /// Poisson sampling rate of units.
     pub sampling_rate: f64,
     /// L2 bound of one unit's contribution.
     pub clip_norm: f64,
-    /// Integer units per real unit.
+    /// The factor by which real values are multiplied before they are rounded to integers.
     pub scale: f64,
-    /// Integer units per unit counted in the last coordinate; absent without adaptive clipping.
+    /// The scale of the last coordinate, which counts privacy units for adaptive clipping. Absent without adaptive
+    /// clipping.
     pub count_scale: Option<f64>,
     /// Bound of a node's coordinate, in integer units.
     pub clamp: i64,

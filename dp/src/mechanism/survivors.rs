@@ -81,8 +81,8 @@ impl Release {
     /// If a noise share is outside the sampler's domain.
     pub fn sampler_variation(&self) -> Result<f64, DpError> {
         let parameters = &self.parameters;
-        let mut all = parameters.lowest_survivor_count()..=parameters.min_survivors;
-        all.try_fold(0.0, |largest, survivors| {
+        let mut survivor_counts = parameters.lowest_survivor_count()..=parameters.min_survivors;
+        survivor_counts.try_fold(0.0, |largest, survivors| {
             let share = parameters.share_for(self.sigma_local, survivors);
             Ok(total_variation_bound(share)?.max(largest))
         })
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn no_attempt_tells_any_adversary_more_than_the_release() {
+    fn every_attempt_has_at_least_the_planned_noise_multiplier() {
         for (cohort, u_min, colluders) in [(4, 3, 1), (10, 8, 2), (128, 103, 26), (400, 360, 80)] {
             for exact in [false, true] {
                 let parameters = parameters(cohort, u_min, colluders, exact).for_whole_cohort();

@@ -5,7 +5,7 @@ use dashu_base::Sign;
 use dashu_float::{FBig, round::mode::HalfEven};
 use dashu_int::UBig;
 
-use super::layout::reach;
+use super::layout::table_radius;
 
 /// Numbers of [`PRECISION`] bits.
 type Float = FBig<HalfEven, 2>;
@@ -43,7 +43,7 @@ pub(super) fn gaussian_weights(sigma: f64) -> Vec<UBig> {
     let mut step = exp_minus_inverse(sigma, 2);
     let mut weight = UBig::ONE << FRACTION_BITS;
     let mut weights = Vec::new();
-    for _ in 0..reach(sigma) {
+    for _ in 0..table_radius(sigma) {
         weight = (weight * &step) >> FRACTION_BITS;
         step = (step * &ratio) >> FRACTION_BITS;
         weights.push(weight.clone());

@@ -5,20 +5,20 @@ use crate::error::{DpError, check_range};
 /// Largest sigma served by one table.
 const SINGLE_TABLE_MAX: f64 = 1024.0;
 
-/// `1 + k^2 <= sigma / SMOOTHING`.
+/// Smoothing parameter, which limits the stride k: `1 + k^2 <= sigma / SMOOTHING`.
 const SMOOTHING: f64 = 2.13;
 
 /// How far a table reaches, in units of its sigma: `exp(-13.4^2 / 2) < 2^-129`.
-const REACH: f64 = 13.4;
+const RADIUS_IN_SIGMAS: f64 = 13.4;
 
 /// How a sampler is put together: `x1` alone if the stride is 0, else `x1 + stride * x2`.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Layout {
-    /// Parameter realised, rounded down.
+    /// The realised sigma, rounded down.
     pub sigma: f64,
     /// Parameter of the table, exact.
     pub table_sigma: f64,
-    /// k, or 0.
+    /// The factor k of the second draw, or 0 if there is only one draw.
     pub stride: i64,
     /// Total variation of one sample.
     pub total_variation: f64,
@@ -44,8 +44,8 @@ impl Layout {
 }
 
 /// Entries on one side of a table, zero excluded.
-pub(super) fn reach(table_sigma: f64) -> u32 {
-    (REACH * table_sigma).ceil() as u32 + 2
+pub(super) fn table_radius(table_sigma: f64) -> u32 {
+    (RADIUS_IN_SIGMAS * table_sigma).ceil() as u32 + 2
 }
 
 /// 2^-128.
@@ -54,7 +54,7 @@ const ULP_128: f64 = 1.0 / (18_446_744_073_709_551_616.0 * 18_446_744_073_709_55
 /// A conservative bound on a table's total variation: half the sum of the errors, which are 2^-128 per entry, twice
 /// that at 0, and the tails.
 fn table_variation(table_sigma: f64) -> f64 {
-    (2.0 * f64::from(reach(table_sigma)) + 8.0) * ULP_128
+    (2.0 * f64::from(table_radius(table_sigma)) + 8.0) * ULP_128
 }
 
 #[cfg(test)]

@@ -56,9 +56,9 @@ impl DiscreteGaussian {
         let table = Table::new(&tail, layout.table_sigma);
         let factors = if layout.stride == 0 { vec![1] } else { vec![1, layout.stride] };
         let sum = Arc::new(TableSum::new(table, factors));
-        let mut known = in_use();
-        known.retain(|_, table| table.strong_count() > 0);
-        known.insert(sigma.to_bits(), Arc::downgrade(&sum));
+        let mut cache = in_use();
+        cache.retain(|_, table| table.strong_count() > 0);
+        cache.insert(sigma.to_bits(), Arc::downgrade(&sum));
         Ok(Self { layout, sum })
     }
 

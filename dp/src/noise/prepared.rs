@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_as_noise_drawn_on_the_spot() {
+    fn prepared_noise_equals_directly_added_noise() {
         for sigma in [3.0, 700.0, 1e5] {
             let sampler = DiscreteGaussian::new(sigma).unwrap();
             let values: Vec<i64> = (0..2000).map(|i| i * 1001 - 1_000_000).collect();
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vector_of_another_length_gets_none() {
+    fn length_mismatch_is_an_error_and_adds_no_noise() {
         let sampler = DiscreteGaussian::new(10.0).unwrap();
         let mut values = vec![7; 9];
         let prepared = sampler.prepare(10, &mut rng(4));

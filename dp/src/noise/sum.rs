@@ -39,13 +39,13 @@ impl TableSum {
     ) {
         // Specialise the loop for one and two factors, so that the compiler knows the count.
         match *self.factors.as_slice() {
-            [1] => for_each_with_words::<T, R, 1>(values, rng, |[word], more, value| {
-                add(value, self.table.value(word, more));
+            [1] => for_each_with_words::<T, R, 1>(values, rng, |[word], next_word, value| {
+                add(value, self.table.value(word, next_word));
             }),
             [1, stride] => {
-                for_each_with_words::<T, R, 2>(values, rng, |[first, second], more, value| {
-                    let low = self.table.value(first, more);
-                    add(value, low + stride * self.table.value(second, more));
+                for_each_with_words::<T, R, 2>(values, rng, |[first, second], next_word, value| {
+                    let low = self.table.value(first, next_word);
+                    add(value, low + stride * self.table.value(second, next_word));
                 })
             }
             _ => values.iter_mut().for_each(|value| add(value, self.sample(rng))),

@@ -118,7 +118,7 @@ mod tests {
         (value, read - 1)
     }
 
-    fn around(tail: &[u128]) -> impl Iterator<Item = u128> {
+    fn words_near_thresholds(tail: &[u128]) -> impl Iterator<Item = u128> {
         let edges = tail.iter().flat_map(|t| [*t, t.wrapping_neg()]);
         edges.flat_map(|t| {
             let near = (-2..=2).map(move |d| t.wrapping_add_signed(d));
@@ -132,7 +132,9 @@ mod tests {
         let tail = [3, 3, 9, 1 << 64, (1 << 64) + 1, 1 << 100, 5 << 110, 5 << 120, (1 << 127) - 7];
         for spread in [0.5, 100.0, 1e6] {
             let table = Table::new(&tail, spread);
-            for word in around(&tail).chain([0, 1, 1 << 126, u128::MAX - 1, u128::MAX]) {
+            for word in
+                words_near_thresholds(&tail).chain([0, 1, 1 << 126, u128::MAX - 1, u128::MAX])
+            {
                 let (value, _) = sample_counting_words(&table, word);
                 assert_eq!(value, by_definition(&tail, word), "word {word:#034x}");
             }
@@ -162,7 +164,7 @@ mod tests {
             tail.iter_mut().zip(&shifts).for_each(|(t, s)| *t = (*t >> s).max(1));
             tail.sort_unstable();
             let table = Table::new(&tail, spread);
-            for word in words.into_iter().chain(around(&tail)) {
+            for word in words.into_iter().chain(words_near_thresholds(&tail)) {
                 prop_assert_eq!(sample_counting_words(&table, word).0, by_definition(&tail, word));
             }
         }

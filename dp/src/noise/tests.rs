@@ -6,7 +6,7 @@ use crate::rng::SecretRng;
 
 /// Chi-square statistic of `n` samples against the discrete Gaussian with parameter `sigma`, in about
 /// fifty bins and the two tails, as (statistic - degrees) / sqrt(2 degrees).
-fn misfit(sampler: &DiscreteGaussian, sigma: f64, n: usize, seed: u8) -> f64 {
+fn chi_square_z_score(sampler: &DiscreteGaussian, sigma: f64, n: usize, seed: u8) -> f64 {
     let mut rng = SecretRng::danger_deterministic([seed; 32]);
     let width = ((sigma / 8.0).floor() as i64).max(1);
     // Odd multiples of half the width: no edge falls on a stride, zero is in the middle of a bin.
@@ -24,11 +24,11 @@ fn misfit(sampler: &DiscreteGaussian, sigma: f64, n: usize, seed: u8) -> f64 {
         expected[bin(x)] += w;
         total += w;
     }
-    let mut seen = vec![0.0; bins + 2];
+    let mut observed = vec![0.0; bins + 2];
     for _ in 0..n {
-        seen[bin(sampler.sample(&mut rng))] += 1.0;
+        observed[bin(sampler.sample(&mut rng))] += 1.0;
     }
-    let chi2: f64 = seen
+    let chi2: f64 = observed
         .iter()
         .zip(&expected)
         .map(|(s, e)| {
@@ -49,21 +49,24 @@ fn goodness_of_fit_at_every_scale() {
     {
         let sampler = DiscreteGaussian::new(sigma).unwrap();
         assert_eq!(sampler.sigma(), sigma);
-        let fit = misfit(&sampler, sigma, 1_000_000, i as u8);
+        let fit = chi_square_z_score(&sampler, sigma, 1_000_000, i as u8);
         assert!(fit.abs() < 5.0, "sigma {sigma}: {fit} standard deviations");
     }
 }
 
 #[test]
-fn the_test_sees_one_percent() {
+fn goodness_of_fit_detects_a_one_percent_error_in_sigma() {
     for sigma in [10.0, 5000.0] {
         let wrong = DiscreteGaussian::new(sigma * 1.01).unwrap();
-        assert!(misfit(&wrong, sigma, 1_000_000, 40) > 5.0, "no power at sigma {sigma}");
+        assert!(
+            chi_square_z_score(&wrong, sigma, 1_000_000, 40) > 5.0,
+            "no power at sigma {sigma}"
+        );
     }
 }
 
 #[test]
-fn moments() {
+fn first_four_moments_match_the_normal_distribution() {
     for sigma in [1.0_f64, 10.0, 300.0, 5000.0, 1e5] {
         let sampler = DiscreteGaussian::new(sigma).unwrap();
         let mut rng = SecretRng::danger_deterministic([7; 32]);
@@ -118,15 +121,18 @@ fn log_ratio(s: f64, k: i64) -> f64 {
 }
 
 #[test]
-fn two_level_law_is_a_discrete_gaussian_under_the_rule_and_not_without_it() {
+fn two_level_sum_is_gaussian_only_under_the_smoothing_condition() {
     // v = s^2 / (1 + k^2): at v = 2.13^2 the deviation is below what f64 resolves.
     for k in [2, 5, 20] {
         let root = ((1 + k * k) as f64).sqrt();
         assert!(log_ratio(2.13 * root, k) < 1e-12, "k {k}");
-        // Without the rule it deviates as much as the bound says, for the shifts that occur.
+        // Without the smoothing condition, the deviation reaches the bound, for the shifts that occur.
         let bound = 2.0 * 2.0 * (-2.0 * std::f64::consts::PI.powi(2) * 0.25).exp();
-        let seen = log_ratio(0.5 * root, k);
-        assert!(seen > 0.85 * bound && seen < 1.01 * bound, "k {k}: {seen}, bound {bound}");
+        let observed = log_ratio(0.5 * root, k);
+        assert!(
+            observed > 0.85 * bound && observed < 1.01 * bound,
+            "k {k}: {observed}, bound {bound}"
+        );
     }
 }
 

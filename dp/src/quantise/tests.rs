@@ -8,7 +8,7 @@ use crate::lanes::{to_lanes, to_narrow_lanes};
 use crate::rng::SecretRng;
 
 #[test]
-fn unbiased() {
+fn stochastic_rounding_is_unbiased() {
     let mut rng = SecretRng::danger_deterministic([1; 32]);
     for value in [0.0_f64, 0.25, -0.75, 0.5, -0.5, 3.999, -17.3, 1e-3] {
         let n = 200_000;
@@ -73,7 +73,7 @@ fn agrees_with_the_ceiling_for_large_values() {
 
 /// Full tiles, the final partial tile, both input types and all output types use the same randomness.
 #[test]
-fn all_forms_agree_and_lengths_are_kept() {
+fn all_input_and_output_types_quantise_identically() {
     // The vectors are used again, longer and shorter.
     let (mut lanes, mut narrow_lanes) = (Vec::new(), Vec::new());
     for length in [TILE, 0, 1, 7, TILE - 1, 2 * TILE + 3, TILE + 1] {

@@ -64,12 +64,12 @@ mod tests {
         let back: PrivacyStatement = serde_json::from_str(&text).unwrap();
         assert_eq!(back, full);
         for i in 0..4 {
-            let mut lie = full.clone();
-            let claim = &mut lie.claims.as_mut().unwrap().adversaries[i];
+            let mut tampered = full.clone();
+            let claim = &mut tampered.claims.as_mut().unwrap().adversaries[i];
             let honest = claim.pld_estimate.unwrap();
             assert!(honest < claim.guarantee.as_ref().unwrap().epsilon.epsilon);
             claim.pld_estimate = Some(honest * 0.999);
-            assert!(lie.verify().unwrap_err().to_string().contains("pld_estimate"), "{i}");
+            assert!(tampered.verify().unwrap_err().to_string().contains("pld_estimate"), "{i}");
         }
         let none = PrivacyStatement::for_plain_job(about).with_estimates().unwrap();
         none.verify().unwrap();

@@ -143,12 +143,12 @@ are exact; the accountant rounds upwards";
 
 /// Returns the limitations listed in a statement of this format.
 pub(super) fn not_covered(format: u32) -> Vec<String> {
-    let own = if format == 1 {
+    let format_specific = if format == 1 {
         [TIME_IN_FORMAT_1, RECORD_LIMIT_IN_FORMAT_1]
     } else {
         [TIME, RECORD_LIMIT]
     };
-    own.into_iter().chain(NOT_COVERED).map(str::to_owned).collect()
+    format_specific.into_iter().chain(NOT_COVERED).map(str::to_owned).collect()
 }
 
 const TIME_IN_FORMAT_1: &str = "the time that training takes, which depends on how many units were drawn: amplification by \

@@ -31,7 +31,7 @@ impl PrivacyStatement {
     pub fn simulated(mut self, simulation: Simulation) -> Self {
         let has_noise = self.claims.is_some();
         let is_unmasked = simulation == Simulation::Unmasked;
-        let of_a_real_job = |lines: &mut Vec<String>, first: &str| {
+        let label_as_real_job_only = |lines: &mut Vec<String>, first: &str| {
             // Without noise and masks, no assumption carries over to a real job.
             if has_noise || !is_unmasked {
                 lines.iter_mut().for_each(|line| *line = format!("a real job: {line}"));
@@ -40,13 +40,13 @@ impl PrivacyStatement {
             }
             lines.insert(0, first.to_owned());
         };
-        of_a_real_job(&mut self.trust, MACHINE);
+        label_as_real_job_only(&mut self.trust, MACHINE);
         if let Some(claims) = &mut self.claims {
             // A simulation's generator has a public seed.
             claims.sampling = format!("a real job: {}", claims.sampling);
         }
         if is_unmasked {
-            of_a_real_job(&mut self.cryptography, NO_MASKS);
+            label_as_real_job_only(&mut self.cryptography, NO_MASKS);
         }
         if is_unmasked && !has_noise {
             // The remaining limitations concern masking.
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
     use crate::budget::tests::example;
 
-    fn about() -> Identification {
+    fn identification() -> Identification {
         Identification {
             unit: Unit::Record,
             job_hash: None,
@@ -97,28 +97,30 @@ mod tests {
     }
 
     #[test]
-    fn a_simulation_claims_no_noise_and_no_masks_that_it_had_not() {
-        let real = PrivacyStatement::for_plain_job(about());
+    fn simulated_statement_claims_only_protections_that_were_applied() {
+        let real = PrivacyStatement::for_plain_job(identification());
         let text = |statement: &PrivacyStatement| {
             statement.summary_sentences().concat() + &serde_json::to_string(statement).unwrap()
         };
-        let says = |statement: &PrivacyStatement, words: &str| text(statement).contains(words);
-        assert!(!says(&real, "noise they promised") && says(&real, "secure aggregation hides"));
-        let open = real.clone().simulated(Simulation::Unmasked);
+        let contains = |statement: &PrivacyStatement, words: &str| text(statement).contains(words);
+        assert!(
+            !contains(&real, "noise they promised") && contains(&real, "secure aggregation hides")
+        );
+        let unmasked = real.clone().simulated(Simulation::Unmasked);
         for words in ["secure aggregation hides", "X25519", "hidden within", "masks secret", "seed"]
         {
-            assert!(!says(&open, words), "{words}:\n{}", text(&open));
+            assert!(!contains(&unmasked, words), "{words}:\n{}", text(&unmasked));
         }
-        assert!(says(&open, "without noise and without masks"));
+        assert!(contains(&unmasked, "without noise and without masks"));
         let masked = real.clone().simulated(Simulation::Masked);
-        assert!(says(&masked, "X25519") && says(&masked, "masked on one machine"));
+        assert!(contains(&masked, "X25519") && contains(&masked, "masked on one machine"));
 
-        let private = PrivacyStatement::for_job(&example(20, 17, 2), about()).unwrap();
+        let private = PrivacyStatement::for_job(&example(20, 17, 2), identification()).unwrap();
         let noisy = private.clone().simulated(Simulation::Unmasked);
-        assert!(says(&noisy, "protects nobody") && says(&noisy, "a real job: X25519"));
-        assert!(says(&noisy, "a real job: Poisson"));
+        assert!(contains(&noisy, "protects nobody") && contains(&noisy, "a real job: X25519"));
+        assert!(contains(&noisy, "a real job: Poisson"));
         assert_eq!(noisy.job(), private.job());
-        for statement in [&real, &open, &masked, &private, &noisy] {
+        for statement in [&real, &unmasked, &masked, &private, &noisy] {
             statement.verify().unwrap();
             let text = serde_json::to_string(statement).unwrap();
             assert_eq!(&serde_json::from_str::<PrivacyStatement>(&text).unwrap(), statement);
@@ -132,11 +134,11 @@ mod tests {
 
     /// Earlier formats listed trust assumptions about noise even for jobs without it.
     #[test]
-    fn statements_without_noise_of_earlier_formats_are_checked_by_what_they_say() {
-        let old = PrivacyStatement::for_plain_job_in_format(2, about());
+    fn old_plain_statements_verify_against_their_own_format() {
+        let old = PrivacyStatement::for_plain_job_in_format(2, identification());
         old.verify().unwrap();
         assert!(old.trust.concat().contains("add the noise they promised"));
-        let mut mixed = PrivacyStatement::for_plain_job(about());
+        let mut mixed = PrivacyStatement::for_plain_job(identification());
         mixed.trust = old.trust;
         assert!(mixed.verify().is_err());
     }

@@ -22,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_mark_is_verified_and_shown_with_the_promise() {
+    fn table_bounds_warning_is_verified_and_in_the_summary() {
         let about = Identification {
             unit: Unit::Record,
             job_hash: None,

@@ -71,7 +71,7 @@ fn round_trip_and_verification() {
 }
 
 #[test]
-fn every_changed_claim_is_found() {
+fn verification_detects_every_tampered_claim() {
     let original = serde_json::to_value(statement()).unwrap();
     let first = "/claims/releases/0";
     for (pointer, value) in [
@@ -126,7 +126,7 @@ fn every_changed_claim_is_found() {
 
 /// Format 1 states the guarantee against the public assuming no dropouts.
 #[test]
-fn a_statement_of_the_first_format_is_checked_by_what_it_says() {
+fn format_1_statement_verifies_under_its_own_assumptions() {
     let new = statement();
     let job = new.job().unwrap();
     let old = PrivacyStatement::for_job_in_format(1, &job, new.about.clone()).unwrap();
@@ -139,10 +139,10 @@ fn a_statement_of_the_first_format_is_checked_by_what_it_says() {
 
 /// Statements with loss distributions and held-out units also round-trip and detect tampering.
 #[test]
-fn a_statement_by_loss_distributions_is_lower_and_verified_by_what_it_says() {
+fn pld_statement_has_lower_epsilon_and_detects_tampering() {
     let old = job();
-    let evaluated = |accountant, apart: bool| {
-        let part = |part| if apart { part } else { Part::All };
+    let evaluated = |accountant, partitioned: bool| {
+        let part = |part| if partitioned { part } else { Part::All };
         let evaluation = ReleaseSeries {
             kind: "evaluation".into(),
             count: 9,
@@ -156,24 +156,25 @@ fn a_statement_by_loss_distributions_is_lower_and_verified_by_what_it_says() {
     };
     let epsilon = |s: &PrivacyStatement| s.claims.as_ref().unwrap().epsilon;
     let renyi = evaluated(Accountant::Renyi, false);
-    let [together, apart] = [false, true].map(|apart| evaluated(Accountant::Losses, apart));
+    let [together, partitioned] =
+        [false, true].map(|partitioned| evaluated(Accountant::Losses, partitioned));
     assert!(epsilon(&together) < 0.95 * epsilon(&renyi));
-    assert!(epsilon(&apart) < 0.97 * epsilon(&together));
-    assert_eq!([renyi.format, together.format, apart.format], [2, 3, 3]);
-    for statement in [&renyi, &together, &apart] {
+    assert!(epsilon(&partitioned) < 0.97 * epsilon(&together));
+    assert_eq!([renyi.format, together.format, partitioned.format], [2, 3, 3]);
+    for statement in [&renyi, &together, &partitioned] {
         let text = serde_json::to_string(statement).unwrap();
         let back: PrivacyStatement = serde_json::from_str(&text).unwrap();
         back.verify().unwrap();
         assert_eq!(&back, statement);
     }
-    let claims = apart.claims.as_ref().unwrap();
+    let claims = partitioned.claims.as_ref().unwrap();
     assert!(claims.releases.iter().any(|claim| claim.name().contains("(of held-out units)")));
     assert!(claims.accountant_description().contains("by the distribution of the privacy loss"));
-    let original = serde_json::to_value(&apart).unwrap();
+    let original = serde_json::to_value(&partitioned).unwrap();
     for (pointer, value) in [
         ("/format", json!(2)),
         ("/claims/accountant", json!(renyi.claims.as_ref().unwrap().accountant)),
-        ("/claims/epsilon", json!(0.999 * epsilon(&apart))),
+        ("/claims/epsilon", json!(0.999 * epsilon(&partitioned))),
         ("/claims/order", json!(8)),
         ("/claims/releases/1/part", json!("all")),
         ("/claims/releases/2/part", json!("held-out")),
@@ -187,7 +188,7 @@ fn a_statement_by_loss_distributions_is_lower_and_verified_by_what_it_says() {
 }
 
 #[test]
-fn a_release_changed_in_memory_is_found() {
+fn verification_detects_a_release_modified_in_memory() {
     let mut statement = statement();
     let claims = statement.claims.as_mut().unwrap();
     claims.releases[1].release.clamp += 1;
@@ -196,20 +197,20 @@ fn a_release_changed_in_memory_is_found() {
 }
 
 #[test]
-fn mode_none_promises_nothing() {
+fn mode_none_states_no_guarantee() {
     let statement = PrivacyStatement::for_plain_job(about());
     statement.verify().unwrap();
     assert_eq!(statement.recompute(), Err(DpError::NoGuarantee));
     assert!(statement.summary_sentences()[0].contains("NO differential privacy"));
-    let mut boast = statement;
-    boast.not_covered.clear();
-    assert!(boast.verify().is_err());
+    let mut tampered = statement;
+    tampered.not_covered.clear();
+    assert!(tampered.verify().is_err());
 }
 
 /// Each mode has its own description, and no statement verifies under another mode.
 #[test]
 fn a_statement_for_every_mode() {
-    let of = |unit, noise| {
+    let statement_for = |unit, noise| {
         let mut job = job();
         for planned in job.others.iter_mut().chain([&mut job.main]) {
             let parameters = ReleaseParameters { noise, ..planned.release.parameters.clone() };
@@ -226,11 +227,11 @@ fn a_statement_for_every_mode() {
         (Unit::Record, NoiseScope::Central, Mode::Central, "yardstick"),
     ];
     for (unit, noise, mode, words) in all {
-        let statement = of(unit, noise);
+        let statement = statement_for(unit, noise);
         assert_eq!(statement.mode, mode);
         statement.verify().unwrap();
-        let said = statement.summary_sentences().concat() + &statement.trust.concat();
-        assert!(said.contains(words), "{mode:?}: {said}");
+        let text = statement.summary_sentences().concat() + &statement.trust.concat();
+        assert!(text.contains(words), "{mode:?}: {text}");
         for other in [Mode::Record, Mode::RecordLocal, Mode::Central] {
             let mut changed = statement.clone();
             changed.mode = other;

@@ -141,9 +141,9 @@ mod tests {
     use super::*;
 
     /// Writes a row's first cell densely, and adds its second cell twice at index 0 and twice at index 3.
-    struct Careless;
+    struct UnboundedProgram;
 
-    impl RoundProgram for Careless {
+    impl RoundProgram for UnboundedProgram {
         fn contribute(&self, unit: Unit<'_>, out: &mut Contribution) {
             for row in unit.rows() {
                 out.dense(2, 0).0[1] += row[0];
@@ -157,7 +157,7 @@ mod tests {
     fn sum(units: &[&[f64]], sensitivity: Sensitivity) -> Vec<f64> {
         let mut table = Table::new(0, 2);
         units.iter().for_each(|unit| table.push_unit(unit));
-        sum_units(&Careless, &table, 4, sensitivity)
+        sum_units(&UnboundedProgram, &table, 4, sensitivity)
     }
 
     #[test]
@@ -190,7 +190,10 @@ mod tests {
         let mut table = Table::new(0, 2);
         table.push_discarded_unit(&[0.5, 0.25]);
         table.push_unit(&[0.25, 0.0]);
-        assert_eq!(sum_units(&Careless, &table, 4, Sensitivity::One), [0.0, 0.25, 0.0, 0.0]);
+        assert_eq!(
+            sum_units(&UnboundedProgram, &table, 4, Sensitivity::One),
+            [0.0, 0.25, 0.0, 0.0]
+        );
     }
 
     #[test]

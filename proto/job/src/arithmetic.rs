@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_logarithm_is_right() {
+    fn ln_matches_the_standard_library() {
         for number in [1e-3, 0.2, 0.74, 0.75, 1.0, 1.4, 1.6, 3.0, 199.0] {
             assert!((ln(number) - number.ln()).abs() < 1e-12, "{number}");
         }

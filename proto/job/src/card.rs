@@ -28,14 +28,14 @@ pub struct CardSpec {
 
 impl CardSpec {
     pub(crate) fn validate(&self) -> Result<(), SpecError> {
-        let mut found = Mistakes::default();
+        let mut mistakes = Mistakes::default();
         for (field, text) in
             [("card.intended_use", &self.intended_use), ("card.limits", &self.limits)]
         {
             if let Some(text) = text {
-                found.check(check_line(field, text, MAX_CARD_CHARS));
+                mistakes.check(check_line(field, text, MAX_CARD_CHARS));
             }
         }
-        found.into_result()
+        mistakes.into_result()
     }
 }

@@ -234,7 +234,7 @@ mod tests {
 
     /// An aggregator's nonce is the job's name followed by digits. No name may make a real job look simulated.
     #[test]
-    fn no_name_of_a_job_makes_it_a_simulation() {
+    fn no_job_name_produces_a_simulated_nonce() {
         assert_eq!(hex::decode(SIMULATED_NONCE_PREFIX).unwrap(), b"simulation");
         let manifest = job(JOB).manifest().clone();
         let is_simulated = |nonce| Manifest { nonce, ..manifest.clone() }.is_simulated();

@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_kind_has_one_word_and_one_byte() {
+    fn each_operation_has_a_unique_name_and_code() {
         for (i, kind) in Operation::ALL.into_iter().enumerate() {
             assert_eq!(Operation::from_name(kind.name()), Some(kind));
             assert_eq!(serde_json::to_value(kind).unwrap(), kind.name());

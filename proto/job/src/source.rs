@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_statement_holds_as_it_was_signed_and_with_no_other_card() {
+    fn verification_rejects_a_changed_key_statement_or_card() {
         let key = Identity::from_seed(&[1; 32]).unwrap();
         let (text, signature) = statement().sign(&key).unwrap();
         let signed = SignedSource {
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn every_part_of_a_withdrawal_counts() {
+    fn withdrawal_digest_binds_every_field() {
         let all = [
             withdrawal_digest("nih", "flights", 1),
             withdrawal_digest("nihf", "lights", 1),

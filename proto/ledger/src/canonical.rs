@@ -23,7 +23,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn keys_are_sorted_and_space_is_gone() {
+    fn keys_are_sorted_and_whitespace_is_removed() {
         let value = json!({"b": [1, 2.5, null], "a": {"z": "é\n", "y": true}});
         let text = canonical_json(&value).unwrap();
         assert_eq!(text, r#"{"a":{"y":true,"z":"é\n"},"b":[1,2.5,null]}"#);

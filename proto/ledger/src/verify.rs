@@ -97,7 +97,7 @@ mod tests {
     use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
     use proptest::prelude::*;
 
-    fn record(n: usize) -> (Ed25519KeyPair, [u8; 32], Vec<String>, Head) {
+    fn signed_log(n: usize) -> (Ed25519KeyPair, [u8; 32], Vec<String>, Head) {
         let pair = Ed25519KeyPair::from_seed_unchecked(&[3; 32]).unwrap();
         let key: [u8; 32] = pair.public_key().as_ref().try_into().unwrap();
         let mut chain = Chain::new();
@@ -118,15 +118,15 @@ mod tests {
     }
 
     #[test]
-    fn a_written_record_verifies_up_to_its_head() {
-        let (_, key, lines, head) = record(5);
+    fn written_log_verifies_and_returns_its_head() {
+        let (_, key, lines, head) = signed_log(5);
         assert_eq!(check(&lines, &key).unwrap(), head);
         assert_eq!(check(&[], &key).unwrap(), Head::default());
     }
 
     #[test]
     fn missing_reordered_changed_and_forged_lines_are_found() {
-        let (_, key, lines, head) = record(5);
+        let (_, key, lines, head) = signed_log(5);
         let mut missing = lines.clone();
         missing.remove(2);
         assert!(matches!(check(&missing, &key), Err(LedgerError::Broken { line: 3 })));
@@ -144,7 +144,7 @@ mod tests {
     proptest! {
         #[test]
         fn any_flipped_byte_is_found(at in 0usize..400, bit in 0u8..7) {
-            let (_, key, mut lines, head) = record(2);
+            let (_, key, mut lines, head) = signed_log(2);
             let mut bytes = lines[0].clone().into_bytes();
             let at = at % bytes.len();
             bytes[at] ^= 1 << bit;
@@ -157,7 +157,7 @@ mod tests {
 
     #[test]
     fn later_lines_have_to_follow_the_head_that_was_verified() {
-        let (_, key, lines, head) = record(5);
+        let (_, key, lines, head) = signed_log(5);
         let after = |head: Head, lines: &[String]| {
             verify_lines_after(head, lines.join("\n").as_bytes(), &key, |_| ())
         };

@@ -48,7 +48,7 @@ pub struct ModelDescription {
     pub data: DataSpec,
     /// Family and size.
     pub model: ModelSpec,
-    /// Standardisation of the standardised features.
+    /// Means and scales of the standardised features.
     pub normalisation: Normalisation,
     /// Names of the personalised tensors, which stay at each agency; empty if all tensors are shared.
     pub personal: Vec<String>,
@@ -194,7 +194,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn every_bit_comes_back() {
+    fn description_round_trips_through_metadata() {
         let description = example();
         let metadata = description.to_metadata().unwrap();
         assert_eq!(ModelDescription::from_metadata(&metadata).unwrap(), description);
@@ -204,14 +204,14 @@ pub(crate) mod tests {
         assert_eq!(ModelDescription::from_metadata(&metadata).unwrap(), baseline);
         let personal = vec!["layers.1.weight".to_owned(), "layers.1.bias".to_owned()];
         for agency in [None, Some("north".to_owned())] {
-            let some = ModelDescription { personal: personal.clone(), agency, ..example() };
-            let metadata = some.to_metadata().unwrap();
-            assert_eq!(ModelDescription::from_metadata(&metadata).unwrap(), some);
+            let personalised = ModelDescription { personal: personal.clone(), agency, ..example() };
+            let metadata = personalised.to_metadata().unwrap();
+            assert_eq!(ModelDescription::from_metadata(&metadata).unwrap(), personalised);
         }
     }
 
     #[test]
-    fn what_is_missing_or_wrong_is_named() {
+    fn error_names_the_missing_or_invalid_key() {
         let good = example().to_metadata().unwrap();
         for key in [KEY_FORMAT, KEY_DATA, KEY_MODEL, KEY_NORMALISATION] {
             let mut missing = good.clone();

@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_comes_back_whole_and_replaces_the_old_one() {
+    fn model_file_round_trips_and_replaces_an_existing_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("model.safetensors");
         let (layout, metadata) = (layout(), example().to_metadata().unwrap());
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn one_model_gives_one_byte_string() {
+    fn encoding_is_deterministic() {
         let (layout, metadata) = (layout(), example().to_metadata().unwrap());
         let parameters = layout.initial_parameters(1);
         let first = encode_model(&layout, &parameters, &metadata).unwrap();
@@ -333,7 +333,7 @@ mod tests {
     /// The bytes match the safetensors library's except for the order of header keys. The hashes of stored models
     /// depend on this.
     #[test]
-    fn the_bytes_are_those_of_the_library() {
+    fn encoding_matches_the_safetensors_library() {
         let hidden = vec![3; 11];
         let layout = ParameterLayout::from_model(&ModelSpec::Mlp(family::Mlp { hidden }), 4, 2);
         let parameters = layout.initial_parameters(5);
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_described_by_its_header_alone() {
+    fn read_description_needs_only_the_header() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("model.safetensors");
         let (layout, metadata) = (layout(), example().to_metadata().unwrap());
@@ -386,7 +386,7 @@ mod tests {
 
     /// An agency's file contains all tensors; a file without an agency contains only the shared ones.
     #[test]
-    fn a_file_of_what_is_shared_says_what_it_lacks() {
+    fn shared_model_file_omits_personalised_tensors() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("model.safetensors");
         let personal = vec!["layers.1.weight".to_owned()];
@@ -408,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn a_description_that_claims_a_giant_model_is_refused_before_any_allocation() {
+    fn oversized_model_description_is_rejected_before_allocation() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("giant.safetensors");
         let mut giant = example();

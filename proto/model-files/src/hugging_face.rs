@@ -76,7 +76,7 @@ mod tests {
     use tributary_job::spec::LabelSpec;
 
     #[test]
-    fn a_transformer_has_a_configuration_and_columns_have_none() {
+    fn config_is_written_for_transformers_but_not_tabular_models() {
         let data = DataSpec::new(LabelSpec::next_token(), Vec::new());
         let folder = tempfile::tempdir().unwrap();
         let model_path = folder.path().join("model.safetensors");

@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn peft_finds_its_two_files_with_its_names() {
+    fn export_uses_peft_file_and_tensor_names() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("model.safetensors");
         let description = adapters(&[LoraTarget::Query, LoraTarget::Down], Some(2));
@@ -191,7 +191,7 @@ mod tests {
 
     /// A model file that has PEFT's weights file name is not overwritten by the extracted adapters.
     #[test]
-    fn a_model_file_with_the_name_of_the_adapters_stays_whole() {
+    fn export_does_not_overwrite_the_model_file() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join(TENSORS);
         let description = adapters(&[LoraTarget::Up], None);
@@ -201,25 +201,25 @@ mod tests {
     }
 
     #[test]
-    fn adapters_of_which_a_part_stays_at_the_agencies_are_left_out() {
+    fn partly_personalised_adapters_are_not_exported() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("model.safetensors");
         let both = adapters(&[LoraTarget::Query, LoraTarget::Value], Some(1));
         let layout = ParameterLayout::from_model(&both.model, 6, 1);
-        let kept = |part: &str| -> Vec<String> {
+        let tensors_matching = |part: &str| -> Vec<String> {
             let names = layout.tensors().iter().map(|tensor| tensor.name.clone());
             names.filter(|name| name.contains(part)).collect()
         };
-        let all = ModelDescription { personal: kept("lora_B"), ..both.clone() };
+        let all = ModelDescription { personal: tensors_matching("lora_B"), ..both.clone() };
         assert_eq!(release(&path, &all), None);
-        let one = ModelDescription { personal: kept("query.lora_B"), ..both };
+        let one = ModelDescription { personal: tensors_matching("query.lora_B"), ..both };
         let config = json_of(&release(&path, &one).unwrap());
         assert_eq!(config["target_modules"], json!(["encoder.layer.2.attention.self.value"]));
     }
 
     #[cfg(unix)]
     #[test]
-    fn who_may_not_read_the_model_may_not_read_its_adapters() {
+    fn adapter_file_inherits_the_model_file_permissions() {
         use std::os::unix::fs::PermissionsExt as _;
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("model.safetensors");

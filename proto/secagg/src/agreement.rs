@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn both_ends_find_the_same_chain() {
+    fn both_nodes_derive_the_same_chain_key() {
         let transcript = hash("t", &[]);
         let (a, a_public) = EpochKeys::generate().unwrap();
         let (b, b_public) = EpochKeys::generate().unwrap();

@@ -71,7 +71,7 @@ pub(crate) fn epoch_context(
     hash("epoch", &parts)
 }
 
-/// Hash of the granted set P2 under a context.
+/// Hashes the set of nodes that are permitted to upload (P2 in `PROTOCOL.md`) under a context.
 pub(crate) fn granted_hash(ctx: &Digest, granted: &NodeSet) -> Digest {
     hash("granted", &[&ctx.0, &granted.encode()])
 }

@@ -51,7 +51,7 @@ impl SharePair {
         self.seal_with(key, aad, (!fips::is_enabled()).then_some(rng))
     }
 
-    /// Without a generator the library draws the nonce itself, as FIPS 140 asks.
+    /// Seals the pair. If `rng` is `None`, the cryptographic library generates the nonce, as FIPS 140 requires.
     fn seal_with(
         &self,
         key: &ShareKey,
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn pairs_sealed_under_the_modules_nonces_open_as_all_others() {
+    fn pairs_sealed_with_fips_nonces_open_in_either_mode() {
         let pair = SharePair {
             self_share: SelfShare::copied(&[1; 32]),
             escrow_share: EscrowShare::copied(&[2; 32]),
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn hashes_tell_kind_dealer_and_holder_apart() {
+    fn share_hash_depends_on_kind_dealer_and_holder() {
         let (ctx, share) = (Digest::ZERO, [1u8; 32]);
         let (a, b) = (NodeIndex(1), NodeIndex(2));
         let found = self_share_hash(&ctx, a, b, &share);

@@ -179,8 +179,8 @@ fn verify_equivocation(
             });
         let (_, node) =
             signer.ok_or(EvidenceError::Inconclusive("no one member signed both messages"))?;
-        let what = format!("signed two different {} messages in one context", one.kind());
-        return Ok((Party::Node(NodeIndex(node)), what));
+        let violation = format!("signed two different {} messages in one context", one.kind());
+        return Ok((Party::Node(NodeIndex(node)), violation));
     }
     let one = ServerMessage::decode(first, limits)?;
     let other = ServerMessage::decode(second, limits)?;
@@ -208,8 +208,8 @@ fn verify_equivocation(
             return Err(EvidenceError::Inconclusive("the relays are for different nodes"));
         }
     }
-    let what = format!("signed two different {} messages in one context", one.kind());
-    Ok((Party::Aggregator, what))
+    let violation = format!("signed two different {} messages in one context", one.kind());
+    Ok((Party::Aggregator, violation))
 }
 
 fn verify_bad_share(
@@ -239,8 +239,8 @@ fn verify_bad_share(
             escrow_share_hash(ctx, dealer, holder, share) != parcel.escrow_share_hash
         });
         if wrong_self || wrong_escrow {
-            let what = format!("revealed another share of node {dealer} than it had accepted");
-            return Ok((Party::Node(holder), what));
+            let violation = format!("revealed another share of node {dealer} than it had accepted");
+            return Ok((Party::Node(holder), violation));
         }
     }
     Err(NO_VIOLATION)
@@ -294,16 +294,16 @@ fn verify_bad_dealing(
             return Err(EvidenceError::Inconclusive("a holder has no share of this dealer"));
         };
         slots.push(slot);
-        let right = |found: Digest, expected: Digest| {
+        let check_hash = |found: Digest, expected: Digest| {
             let wrong = EvidenceError::Inconclusive("a share is not the one that was dealt");
             if found == expected { Ok(()) } else { Err(wrong) }
         };
         if let Some(share) = shares.self_share(dealer) {
-            right(self_share_hash(ctx, dealer, holder, share), self_hash)?;
+            check_hash(self_share_hash(ctx, dealer, holder, share), self_hash)?;
             of_self.push(*share);
         }
         if let Some(share) = shares.escrow_share(dealer) {
-            right(escrow_share_hash(ctx, dealer, holder, share), escrow_hash)?;
+            check_hash(escrow_share_hash(ctx, dealer, holder, share), escrow_hash)?;
             of_escrow.push(*share);
         }
     }
@@ -311,12 +311,12 @@ fn verify_bad_dealing(
         return Err(EvidenceError::Inconclusive("too few holders to open the seed"));
     }
     let no_seed = |_| EvidenceError::Inconclusive("the shares open no seed");
-    let at = Interpolation::at_zero(&slots).map_err(no_seed)?;
+    let interpolation = Interpolation::at_zero(&slots).map_err(no_seed)?;
     let open = |shares: &[[u8; 32]]| {
         let shares: Vec<&[u8; 32]> = shares.iter().collect();
-        at.reconstruct(&shares).map_err(no_seed)
+        interpolation.reconstruct(&shares).map_err(no_seed)
     };
-    let blame = |what: &str| Ok((Party::Node(dealer), what.to_owned()));
+    let blame = |violation: &str| Ok((Party::Node(dealer), violation.to_owned()));
     if of_self.len() == slots.len() {
         let seed = open(&of_self)?;
         let seed = SelfSeed::copied(&seed);
@@ -353,12 +353,12 @@ fn verify_altered_relay(
     if relay.context != commit.context || !relay.is_signed_by(&roster.aggregator) {
         return Err(EvidenceError::Inconclusive("the aggregator did not sign this relay"));
     }
-    let passed_on = relay.parcels.iter().find(|parcel| parcel.from == dealer);
+    let relayed = relay.parcels.iter().find(|parcel| parcel.from == dealer);
     let parcel =
-        passed_on.ok_or(EvidenceError::Inconclusive("the relay holds no parcel of the dealer"))?;
+        relayed.ok_or(EvidenceError::Inconclusive("the relay holds no parcel of the dealer"))?;
     if commit.entry(parcel.to).is_some_and(|entry| entry.parcel != *parcel) {
-        let what = format!("altered the shares of node {dealer} for node {}", parcel.to);
-        return Ok((Party::Aggregator, what));
+        let violation = format!("altered the shares of node {dealer} for node {}", parcel.to);
+        return Ok((Party::Aggregator, violation));
     }
     Err(NO_VIOLATION)
 }

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_modules_generator_does_not_repeat_itself() {
+    fn fips_rng_returns_distinct_values() {
         assert_ne!(ModuleRng.next_u64(), ModuleRng.next_u64());
     }
 }

@@ -177,7 +177,7 @@ impl NodeSet {
         writer.raw(&self.bits);
     }
 
-    /// Reads a set over exactly `roster` nodes.
+    /// Reads a set whose roster size must equal `roster`.
     pub(crate) fn read(reader: &mut Reader<'_>, roster: u16) -> Result<Self, DecodeError> {
         let size = reader.u16()?;
         if size != roster {
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn subsets_are_over_one_roster() {
+    fn is_subset_requires_equal_roster_sizes() {
         assert!(!NodeSet::full(3).is_subset(&NodeSet::full(4)));
         assert!(NodeSet::from_nodes(4, [NodeIndex(1)]).is_subset(&NodeSet::full(4)));
         assert!(!NodeSet::full(4).is_subset(&NodeSet::from_nodes(4, [NodeIndex(1)])));

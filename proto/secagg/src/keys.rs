@@ -137,8 +137,8 @@ impl EscrowSeed {
 }
 
 impl AckKey {
-    /// Tag by which `from` assures `to` that it acknowledged `manifest`. The
-    /// direction is part of the label, so a tag cannot be sent back.
+    /// Computes the MAC by which `from` proves to `to` that it acknowledged `manifest`. The direction is part of the
+    /// input, so a tag cannot be reflected to its sender.
     pub(crate) fn tag(
         &self,
         from: NodeIndex,

@@ -156,7 +156,7 @@ impl From<Vec<u32>> for Lanes {
 
 impl Zeroize for Lanes {
     fn zeroize(&mut self) {
-        // As a slice: a `Vec` is wiped word by word.
+        // Wipes the words as a slice, because `Vec::zeroize` would wipe them one at a time.
         fn wipe<W: DefaultIsZeroes>(words: &mut Vec<W>) {
             words.as_mut_slice().zeroize();
             words.spare_capacity_mut().zeroize();
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_one_encoding_is_taken() {
+    fn unpack_accepts_only_the_canonical_encoding() {
         let bits = LaneBits::new(3).unwrap();
         let packed = Lanes::from(vec![1u16, 2, 7]).pack(bits);
         assert_eq!(packed, [0b1101_0001, 0b1]);

@@ -55,7 +55,7 @@ pub(crate) fn pack<W: Word>(bits: LaneBits, words: &[W]) -> Vec<u8> {
 
 /// Like [`pack`], with `head` as a prefix.
 pub(crate) fn pack_with_prefix<W: Word>(head: &[u8], bits: LaneBits, words: &[W]) -> Vec<u8> {
-    // Whole groups; the caller's vector ends inside the last one.
+    // Allocates whole groups. The padding of the last group is truncated below.
     let groups = words.len().div_ceil(GROUP_LANES);
     let mut out = vec![0u8; head.len() + groups * usize::from(bits.bits()) * 4];
     let (front, packed) = out.split_at_mut(head.len());

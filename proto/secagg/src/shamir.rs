@@ -88,10 +88,10 @@ impl Interpolation {
         check_slots(slots)?;
         let weight = |&slot: &u8| {
             let others = slots.iter().filter(|other| **other != slot);
-            let (top, bottom) = others.fold((1, 1), |(top, bottom), &x| {
-                (gf_multiply(top, x), gf_multiply(bottom, x ^ slot))
+            let (numerator, denominator) = others.fold((1, 1), |(numerator, denominator), &x| {
+                (gf_multiply(numerator, x), gf_multiply(denominator, x ^ slot))
             });
-            gf_multiply(top, inverse(bottom))
+            gf_multiply(numerator, inverse(denominator))
         };
         Ok(Self { weights: slots.iter().map(weight).collect() })
     }
@@ -228,10 +228,10 @@ mod tests {
         wide as u8
     }
 
-    /// An RNG that gives out prepared bytes, one per call's first position.
-    struct Prepared(Vec<u8>);
+    /// An RNG that fills each requested buffer with the next byte of a fixed list.
+    struct ScriptedRng(Vec<u8>);
 
-    impl RngCore for Prepared {
+    impl RngCore for ScriptedRng {
         fn next_u32(&mut self) -> u32 {
             unreachable!("dealing fills whole blocks")
         }
@@ -264,7 +264,7 @@ mod tests {
         let secret: [u8; 32] = core::array::from_fn(|i| (i * 37) as u8);
         let coefficients = [0x00, 0x9d, 0x01];
         let slots = [1, 2, 77, 128, 255];
-        let shares = deal(&secret, 4, &slots, &mut Prepared(coefficients.to_vec())).unwrap();
+        let shares = deal(&secret, 4, &slots, &mut ScriptedRng(coefficients.to_vec())).unwrap();
         for (slot, share) in slots.iter().zip(shares) {
             for (byte, constant) in share.iter().zip(secret) {
                 let (mut value, mut power) = (constant, 1);
@@ -295,7 +295,7 @@ mod tests {
                 rest /= values.len();
                 value
             });
-            let mut rng = Prepared(coefficients.collect());
+            let mut rng = ScriptedRng(coefficients.collect());
             let shares = deal(&[secret; 32], threshold, &all, &mut rng).unwrap();
             let tuple = shares[..slots.len()].iter().map(|share| share[0]).collect();
             *seen.entry(tuple).or_insert(0) += 1;

@@ -70,15 +70,15 @@ impl ChunkStream {
         if position != self.hashes.len() {
             return Err(format!("sent chunk {index} where {} was due", self.hashes.len()));
         }
-        let due = chunk_range(self.shape.length, position).len();
-        if due == 0 {
+        let expected_count = chunk_range(self.shape.length, position).len();
+        if expected_count == 0 {
             return Err(format!("sent more than the {} lanes of the vector", self.shape.length));
         }
-        if !is_packed(self.shape.bits, due, bytes) {
+        if !is_packed(self.shape.bits, expected_count, bytes) {
             return Err(format!(
-                "sent {} bytes in chunk {index}; {} of {due} lanes of {} bits were due",
+                "sent {} bytes in chunk {index}; {} of {expected_count} lanes of {} bits were due",
                 bytes.len(),
-                self.shape.bits.packed_bytes(due),
+                self.shape.bits.packed_bytes(expected_count),
                 self.shape.bits.bits()
             ));
         }
@@ -91,9 +91,12 @@ impl ChunkStream {
     /// # Errors
     /// If chunks are missing; the message gives the count.
     pub(crate) fn root(&self) -> Result<Digest, String> {
-        let due = chunk_count(self.shape.length);
-        if self.hashes.len() != due {
-            return Err(format!("ended its vector after {} of {due} chunks", self.hashes.len()));
+        let expected_count = chunk_count(self.shape.length);
+        if self.hashes.len() != expected_count {
+            return Err(format!(
+                "ended its vector after {} of {expected_count} chunks",
+                self.hashes.len()
+            ));
         }
         Ok(root_from_chunk_hashes(self.kind, &self.ctx, self.shape, &self.hashes))
     }
@@ -145,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn chunks_count_once_and_give_the_root_of_their_vector() {
+    fn chunk_stream_ignores_duplicates_and_yields_the_vector_root() {
         let ctx = hash("c", &[]);
         for bits in [7, 16, 26, 32].map(|bits| LaneBits::new(bits).unwrap()) {
             for length in [1, CHUNK_LANES - 1, CHUNK_LANES, CHUNK_LANES + 1, 2 * CHUNK_LANES + 7] {

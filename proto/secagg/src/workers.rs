@@ -20,17 +20,17 @@ pub(crate) fn map<T: Send, R: Send>(
     std::thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(|| {
-                let mut mine = Vec::new();
+                let mut thread_results = Vec::new();
                 loop {
                     // A poisoned lock means that another thread panicked; the scope
                     // passes that on when it ends.
                     let Ok(mut queue) = queue.lock() else { return };
                     let Some((position, piece)) = queue.next() else { break };
                     drop(queue);
-                    mine.push((position, work(piece)));
+                    thread_results.push((position, work(piece)));
                 }
                 if let Ok(mut done) = done.lock() {
-                    done.extend(mine);
+                    done.extend(thread_results);
                 }
             });
         }

@@ -21,7 +21,7 @@ use rand_chacha::rand_core::{RngCore as _, SeedableRng as _};
 use tributary_secagg::mask::{self, MaskKey, Sign};
 use tributary_secagg::shamir::{Interpolation, deal};
 
-/// |t| below which a cell passes; 4.5 is the usual bound for "leaks" on a quiet machine.
+/// |t| below which a case passes; 4.5 is the usual bound for "leaks" on a quiet machine.
 const T_THRESHOLD: f64 = 15.0;
 
 /// Number of repetitions; the best result is used.
@@ -31,10 +31,10 @@ const REPEATS: usize = 6;
 const CROPS: [f64; 3] = [0.5, 0.8, 0.95];
 
 /// Serialises the measurements, which would otherwise disturb each other.
-static QUIET: Mutex<()> = Mutex::new(());
+static MEASUREMENT_LOCK: Mutex<()> = Mutex::new(());
 
 /// Times `work` on inputs of both classes; the largest |t| over all crops.
-fn t<I>(
+fn max_t_statistic<I>(
     samples: usize,
     seed: u64,
     input: &dyn Fn(bool, &mut ChaCha20Rng) -> I,
@@ -64,25 +64,29 @@ fn t<I>(
     CROPS.into_iter().map(|crop| welch(&times, at(crop)).abs()).fold(0.0, f64::max)
 }
 
-/// Welch's t of the two classes, without what took longer than `most`.
-fn welch(times: &[(bool, f64)], most: f64) -> f64 {
+/// Returns Welch's t statistic of the two classes, ignoring times above `cutoff`.
+fn welch(times: &[(bool, f64)], cutoff: f64) -> f64 {
     let moments = |class: bool| {
-        let of: Vec<f64> =
-            times.iter().filter(|(c, t)| *c == class && *t <= most).map(|(_, t)| *t).collect();
-        let n = of.len() as f64;
-        let mean = of.iter().sum::<f64>() / n;
-        let variance = of.iter().map(|t| (t - mean).powi(2)).sum::<f64>() / (n - 1.0);
+        let class_times: Vec<f64> =
+            times.iter().filter(|(c, t)| *c == class && *t <= cutoff).map(|(_, t)| *t).collect();
+        let n = class_times.len() as f64;
+        let mean = class_times.iter().sum::<f64>() / n;
+        let variance = class_times.iter().map(|t| (t - mean).powi(2)).sum::<f64>() / (n - 1.0);
         (n, mean, variance)
     };
-    let ((n, mean, variance), (m, other, spread)) = (moments(false), moments(true));
+    let ((n, mean, variance), (m, other, other_variance)) = (moments(false), moments(true));
     // If the clock is coarser than the spread, assume one nanosecond of noise.
-    (mean - other) / (variance / n + spread / m + 1.0 / n.min(m)).sqrt()
+    (mean - other) / (variance / n + other_variance / m + 1.0 / n.min(m)).sqrt()
 }
 
-fn best<I>(samples: usize, input: &dyn Fn(bool, &mut ChaCha20Rng) -> I, work: &dyn Fn(&I)) -> f64 {
+fn min_t_over_repeats<I>(
+    samples: usize,
+    input: &dyn Fn(bool, &mut ChaCha20Rng) -> I,
+    work: &dyn Fn(&I),
+) -> f64 {
     let mut best = f64::INFINITY;
     for seed in 0..REPEATS as u64 {
-        best = best.min(t(samples, seed, input, work));
+        best = best.min(max_t_statistic(samples, seed, input, work));
         if best < T_THRESHOLD / 3.0 {
             break;
         }
@@ -97,21 +101,21 @@ fn assert_no_leak<I>(
     input: &dyn Fn(bool, &mut ChaCha20Rng) -> I,
     work: &dyn Fn(&I),
 ) {
-    let _quiet = QUIET.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    let found = best(samples, input, work);
+    let _quiet = MEASUREMENT_LOCK.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let found = min_t_over_repeats(samples, input, work);
     println!("{name}: |t| = {found:.1}");
     assert!(found < T_THRESHOLD, "{name}: |t| = {found:.1} in the best of {REPEATS} repeats");
 }
 
-/// Positive control: asserts that a leak is detected in the worst of a few repetitions.
+/// Positive control: asserts that a leak is detected in every repetition.
 fn assert_leaks<I>(
     name: &str,
     samples: usize,
     input: &dyn Fn(bool, &mut ChaCha20Rng) -> I,
     work: &dyn Fn(&I),
 ) {
-    let _quiet = QUIET.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    let found = best(samples, input, work);
+    let _quiet = MEASUREMENT_LOCK.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let found = min_t_over_repeats(samples, input, work);
     println!("{name}: |t| = {found:.1} (leaks by design)");
     assert!(found > T_THRESHOLD, "{name} leaks and |t| = {found:.1}: this test would find nothing");
 }
@@ -138,7 +142,7 @@ fn dealing_takes_the_same_time_for_every_secret() {
 }
 
 #[test]
-fn opening_takes_the_same_time_for_all_shares() {
+fn reconstruction_time_is_independent_of_the_shares() {
     let at = Interpolation::at_zero(&SLOTS).unwrap();
     let shares = |class: bool, rng: &mut ChaCha20Rng| -> Vec<[u8; 32]> {
         SLOTS.iter().map(|_| secret(class, rng)).collect()
@@ -181,7 +185,7 @@ fn masking_takes_the_same_time_for_every_vector() {
 }
 
 #[test]
-fn an_early_exit_is_found() {
+fn early_exit_comparison_is_detected_as_a_leak() {
     assert_leaks("early exit", 10_000, &tags, &|(one, other)| {
         let mut same = true;
         for (a, b) in one.iter().zip(other) {
@@ -197,7 +201,7 @@ fn an_early_exit_is_found() {
 /// Multiplication as it is often written: by logarithms, with a case for zero. The
 /// case of zero alone tells a secret with zero bytes from one without.
 #[test]
-fn multiplication_by_tables_is_found() {
+fn table_multiplication_is_detected_as_a_leak() {
     let (mut exponents, mut logarithms) = ([0u8; 512], [0u16; 256]);
     let mut power = 1u8;
     for exponent in 0..255u16 {
@@ -226,7 +230,7 @@ fn multiplication_by_tables_is_found() {
 /// A source check that complements the statistics: the field arithmetic has no table, and every
 /// index, branch and loop bound of it comes from public slots and scalars.
 #[test]
-fn the_sharing_has_no_table() {
+fn shamir_source_has_no_lookup_table() {
     let source = include_str!("../src/shamir.rs");
     let code = source.split("#[cfg(test)]").next().unwrap();
     let tables = ["static ", "; 256] =", "; 255] =", "LOG", "EXP", "TABLE"];

@@ -15,7 +15,7 @@ use tributary_secagg::{
 };
 
 /// The points at which a node can be missing, in order.
-const POINTS: [Kind; 7] = [
+const DROPOUT_POINTS: [Kind; 7] = [
     Kind::RoundCommit,
     Kind::Ready,
     Kind::MaskedChunk,
@@ -26,7 +26,7 @@ const POINTS: [Kind; 7] = [
 ];
 
 /// Nodes that get past a point.
-fn past(n: u16, dies_before: &BTreeMap<NodeIndex, Kind>, point: Kind) -> NodeSet {
+fn alive_after(n: u16, dies_before: &BTreeMap<NodeIndex, Kind>, point: Kind) -> NodeSet {
     let gone = |node: &NodeIndex| dies_before.get(node).is_some_and(|kind| *kind <= point);
     NodeSet::from_nodes(n, (0..n).map(NodeIndex).filter(|node| !gone(node)))
 }
@@ -41,12 +41,12 @@ fn expected(t: Thresholds, dies: &BTreeMap<NodeIndex, Kind>) -> Result<NodeSet, 
         (Kind::UnmaskShares, t.shamir_t, AbortReason::TooFewShares),
         (Kind::ResultAck, t.quorum, AbortReason::TooFewAttestations),
     ];
-    for (point, least, reason) in stages {
-        if past(t.n, dies, point).len() < usize::from(least) {
+    for (point, min_nodes, reason) in stages {
+        if alive_after(t.n, dies, point).len() < usize::from(min_nodes) {
             return Err(reason);
         }
     }
-    Ok(past(t.n, dies, Kind::MaskedDone))
+    Ok(alive_after(t.n, dies, Kind::MaskedDone))
 }
 
 fn check(
@@ -97,7 +97,7 @@ fn check_sum(
 }
 
 #[test]
-fn one_or_two_nodes_missing_at_every_point() {
+fn sum_is_exact_with_up_to_two_dropouts_at_any_step() {
     // N = 6, C = 1: tau = shamir_t = 4 = u_min, so two may be missing.
     let mut cluster = Cluster::new(6, 0.1, 0.34, 4);
     assert_eq!(cluster.roster.thresholds.u_min, 4);
@@ -107,12 +107,12 @@ fn one_or_two_nodes_missing_at_every_point() {
         round += 1;
     };
     check_next(BTreeMap::new(), false);
-    for one in POINTS {
+    for one in DROPOUT_POINTS {
         for silently in [false, true] {
             check_next(BTreeMap::from([(NodeIndex(0), one)]), silently);
             check_next(BTreeMap::from([(NodeIndex(5), one)]), silently);
         }
-        for other in POINTS {
+        for other in DROPOUT_POINTS {
             let silently = one > other;
             check_next(BTreeMap::from([(NodeIndex(1), one), (NodeIndex(4), other)]), silently);
         }
@@ -122,7 +122,7 @@ fn one_or_two_nodes_missing_at_every_point() {
 #[test]
 fn one_node_too_many_missing_is_a_clean_abort() {
     let mut cluster = Cluster::new(6, 0.1, 0.34, 4);
-    for (round, point) in (0u32..).zip(POINTS) {
+    for (round, point) in (0u32..).zip(DROPOUT_POINTS) {
         let dies: BTreeMap<_, _> = (0..3).map(|node| (NodeIndex(node * 2), point)).collect();
         assert!(expected(cluster.roster.thresholds, &dies).is_err());
         check(&mut cluster, round, 3, dies, round % 2 == 0);
@@ -140,9 +140,9 @@ fn vectors_of_several_chunks_add_up() {
 }
 
 #[test]
-fn sixty_four_nodes_with_dropouts() {
+fn sum_is_exact_for_64_nodes_with_dropouts() {
     let mut cluster = Cluster::new(64, 0.1, 0.2, 5);
-    let dies = [3, 17, 18, 40, 63].into_iter().zip(POINTS.into_iter().cycle().skip(1));
+    let dies = [3, 17, 18, 40, 63].into_iter().zip(DROPOUT_POINTS.into_iter().cycle().skip(1));
     let dies = dies.map(|(node, point)| (NodeIndex(node), point)).collect();
     check(&mut cluster, 0, 33, dies, true);
 }
@@ -167,20 +167,20 @@ fn lanes_of_every_width_add_up() {
 }
 
 #[test]
-fn the_sparse_graph_with_dropouts_at_every_point() {
+fn sparse_graph_tolerates_dropouts_at_every_step() {
     // 140 nodes, each with a few dozen peers; a fixed coin makes the graph.
     let thresholds = Thresholds::solve(140, 0.05, 0.1, 5).unwrap();
     assert!(!thresholds.is_complete());
     let mut cluster = Cluster::with(thresholds);
     assert!(!cluster.epochs[0].graph().is_complete());
     let dies: BTreeMap<_, _> =
-        [3, 17, 40, 66, 90, 111, 139].into_iter().map(NodeIndex).zip(POINTS).collect();
+        [3, 17, 40, 66, 90, 111, 139].into_iter().map(NodeIndex).zip(DROPOUT_POINTS).collect();
     check(&mut cluster, 0, 33, BTreeMap::new(), false);
     check(&mut cluster, 1, 33, dies, true);
 }
 
 #[test]
-fn a_cohort_smaller_than_the_roster() {
+fn sum_is_exact_for_a_cohort_smaller_than_the_roster() {
     let mut cluster = Cluster::new(8, 0.0, 0.3, 5);
     let cohort = NodeSet::from_nodes(8, [0, 2, 3, 5, 6, 7].map(NodeIndex));
     let vectors = cluster.vectors(9);
@@ -190,7 +190,7 @@ fn a_cohort_smaller_than_the_roster() {
 }
 
 #[test]
-fn rounds_and_attempts_follow_each_other() {
+fn sums_stay_exact_when_rounds_and_attempts_are_skipped() {
     let mut cluster = Cluster::new(4, 0.0, 0.25, 3);
     let full = NodeSet::full(4);
     // Node 3 misses round 1 and hashes forward in round 2.
@@ -217,7 +217,7 @@ proptest! {
         gamma in 0.0f64..0.25,
         delta in 0.0f64..0.5,
         length in 1usize..40,
-        deaths in proptest::collection::vec((0u16..12, 0usize..POINTS.len()), 0..4),
+        deaths in proptest::collection::vec((0u16..12, 0usize..DROPOUT_POINTS.len()), 0..4),
         silently: bool,
     ) {
         if let Ok(thresholds) = Thresholds::complete_graph(n, gamma, delta, 2) {
@@ -225,7 +225,7 @@ proptest! {
             let dies = deaths
                 .into_iter()
                 .filter(|(node, _)| *node < n)
-                .map(|(node, point)| (NodeIndex(node), POINTS[point]))
+                .map(|(node, point)| (NodeIndex(node), DROPOUT_POINTS[point]))
                 .collect();
             check(&mut cluster, 0, length, dies, silently);
         }

@@ -6,7 +6,7 @@ use crate::common;
 
 use std::collections::BTreeMap;
 
-use common::attack::{Tap, VICTIM, roomy};
+use common::attack::{Tap, VICTIM, six_node_cluster};
 use common::{Cluster, Script, run};
 use tributary_secagg::messages::{Kind, SignedMessage as _, UploadTurn};
 use tributary_secagg::{
@@ -16,7 +16,7 @@ use tributary_secagg::{
 
 /// Runs an honest round of six nodes in which node 5 drops out before its upload, and records all messages.
 fn honest() -> (Cluster, Tap) {
-    let mut cluster = roomy();
+    let mut cluster = six_node_cluster();
     let tap = Tap::default();
     rerun(&mut cluster, &tap, 0);
     (cluster, tap)
@@ -31,10 +31,10 @@ fn rerun(cluster: &mut Cluster, tap: &Tap, attempt: u16) {
 }
 
 #[track_caller]
-fn proves(cluster: &Cluster, evidence: &Evidence, who: Party, words: &str) {
+fn assert_proves(cluster: &Cluster, evidence: &Evidence, who: Party, expected_text: &str) {
     let (found, what) = evidence.verify(&cluster.roster).unwrap();
     assert_eq!(found, who, "{what}");
-    assert!(what.contains(words), "{what}");
+    assert!(what.contains(expected_text), "{what}");
     // Encoded and decoded evidence gives the same verdict.
     let limits = Limits::for_members(cluster.size());
     let bytes = evidence.encode();
@@ -42,10 +42,10 @@ fn proves(cluster: &Cluster, evidence: &Evidence, who: Party, words: &str) {
 }
 
 #[track_caller]
-fn proves_nothing(cluster: &Cluster, evidence: &Evidence, words: &str) {
+fn assert_inconclusive(cluster: &Cluster, evidence: &Evidence, expected_text: &str) {
     match evidence.verify(&cluster.roster) {
-        Err(EvidenceError::Inconclusive(why)) => assert!(why.contains(words), "{why}"),
-        other => panic!("{other:?}; expected: {words}"),
+        Err(EvidenceError::Inconclusive(why)) => assert!(why.contains(expected_text), "{why}"),
+        other => panic!("{other:?}; expected: {expected_text}"),
     }
 }
 
@@ -56,56 +56,66 @@ fn equivocation(first: Vec<u8>, second: Vec<u8>) -> Evidence {
 // Valid evidence.
 
 #[test]
-fn two_different_messages_of_one_node() {
+fn conflicting_node_messages_prove_equivocation() {
     let (cluster, tap) = honest();
     let NodeMessage::Ready(mut other) = tap.sent_by(2, Kind::Ready) else { panic!() };
     other.relay = Digest::ZERO;
     let forged = NodeMessage::from(other.clone()).encode();
     let signed = NodeMessage::from(other.signed_by(&cluster.identities[2])).encode();
     let first = tap.frame_from_node(2, Kind::Ready);
-    let words = "signed two different Ready messages in one context";
-    proves(
+    let expected_text = "signed two different Ready messages in one context";
+    assert_proves(
         &cluster,
         &equivocation(first.clone(), signed.clone()),
         Party::Node(NodeIndex(2)),
-        words,
+        expected_text,
     );
-    proves(&cluster, &equivocation(signed, first.clone()), Party::Node(NodeIndex(2)), words);
-    proves_nothing(&cluster, &equivocation(first, forged), "no one member signed both");
+    assert_proves(
+        &cluster,
+        &equivocation(signed, first.clone()),
+        Party::Node(NodeIndex(2)),
+        expected_text,
+    );
+    assert_inconclusive(&cluster, &equivocation(first, forged), "no one member signed both");
 }
 
 #[test]
-fn two_different_messages_of_the_aggregator() {
+fn conflicting_aggregator_messages_prove_equivocation() {
     let (cluster, tap) = honest();
     let aggregator = &cluster.aggregator;
     let ServerMessage::UploadGrant(mut grant) = tap.sent_to(0, Kind::UploadGrant) else { panic!() };
     grant.granted.remove(NodeIndex(5));
     let second = ServerMessage::from(grant.clone().signed_by(aggregator)).encode();
-    let first = tap.to_node(0, Kind::UploadGrant);
-    let words = "signed two different UploadGrant messages in one context";
-    proves(&cluster, &equivocation(first.clone(), second), Party::Aggregator, words);
+    let first = tap.frame_to_node(0, Kind::UploadGrant);
+    let expected_text = "signed two different UploadGrant messages in one context";
+    assert_proves(&cluster, &equivocation(first.clone(), second), Party::Aggregator, expected_text);
     let by_a_node = ServerMessage::from(grant.signed_by(&cluster.identities[1])).encode();
-    let words = "the aggregator did not sign both";
-    proves_nothing(&cluster, &equivocation(first, by_a_node), words);
+    let expected_text = "the aggregator did not sign both";
+    assert_inconclusive(&cluster, &equivocation(first, by_a_node), expected_text);
 }
 
 /// Two relays contradict each other if they are for one node, or if they say that
 /// different nodes committed.
 #[test]
-fn two_different_relays() {
+fn conflicting_relays_prove_equivocation() {
     let (cluster, tap) = honest();
     let ServerMessage::ShareRelay(relay) = tap.sent_to(0, Kind::ShareRelay) else { panic!() };
-    let first = tap.to_node(0, Kind::ShareRelay);
+    let first = tap.frame_to_node(0, Kind::ShareRelay);
     let mut altered = relay.clone();
     altered.parcels[2].edge_tag[0] ^= 1;
     let altered = ServerMessage::from(altered.signed_by(&cluster.aggregator)).encode();
-    let words = "two different ShareRelay";
-    proves(&cluster, &equivocation(first.clone(), altered), Party::Aggregator, words);
+    let expected_text = "two different ShareRelay";
+    assert_proves(
+        &cluster,
+        &equivocation(first.clone(), altered),
+        Party::Aggregator,
+        expected_text,
+    );
     let ServerMessage::ShareRelay(mut others) = tap.sent_to(1, Kind::ShareRelay) else { panic!() };
     others.committed.remove(NodeIndex(5));
     others.parcels.pop();
     let others = ServerMessage::from(others.signed_by(&cluster.aggregator)).encode();
-    proves(&cluster, &equivocation(first, others), Party::Aggregator, words);
+    assert_proves(&cluster, &equivocation(first, others), Party::Aggregator, expected_text);
 }
 
 #[test]
@@ -127,23 +137,24 @@ fn an_altered_relay_names_the_aggregator() {
         let forged = ServerMessage::from(relay.clone()).encode();
         let relay = ServerMessage::from(relay.signed_by(&cluster.aggregator)).encode();
         let evidence = Evidence::AlteredRelay { commit: commit.clone(), relay: relay.clone() };
-        let words = "altered the shares of node 3 for node 0";
-        proves(&cluster, &evidence, Party::Aggregator, words);
+        let expected_text = "altered the shares of node 3 for node 0";
+        assert_proves(&cluster, &evidence, Party::Aggregator, expected_text);
         // The relay proves nothing about another dealer, and nothing at all without a signature.
         let other =
             Evidence::AlteredRelay { commit: tap.frame_from_node(4, Kind::RoundCommit), relay };
-        proves_nothing(&cluster, &other, "all messages follow the protocol");
+        assert_inconclusive(&cluster, &other, "all messages follow the protocol");
         let unsigned = Evidence::AlteredRelay { commit: commit.clone(), relay: forged };
-        proves_nothing(&cluster, &unsigned, "the aggregator did not sign this relay");
+        assert_inconclusive(&cluster, &unsigned, "the aggregator did not sign this relay");
     }
 }
 
 /// A holder that reveals another share than the one it accepted: its ready names the relay.
 #[test]
-fn another_share_than_the_accepted_one() {
+fn revealing_an_altered_share_convicts_the_holder() {
     let (cluster, tap) = honest();
     let NodeMessage::UnmaskShares(honest) = tap.sent_by(0, Kind::UnmaskShares) else { panic!() };
-    let (ready, relay) = (tap.frame_from_node(0, Kind::Ready), tap.to_node(0, Kind::ShareRelay));
+    let (ready, relay) =
+        (tap.frame_from_node(0, Kind::Ready), tap.frame_to_node(0, Kind::ShareRelay));
     let claim = |shares: tributary_secagg::messages::UnmaskShares| Evidence::BadShare {
         ready: ready.clone(),
         relay: relay.clone(),
@@ -151,32 +162,32 @@ fn another_share_than_the_accepted_one() {
     };
     let mut shares = honest.clone();
     shares.self_shares[3].1.0[0] ^= 1;
-    proves_nothing(&cluster, &claim(shares.clone()), "not signed by any roster member");
+    assert_inconclusive(&cluster, &claim(shares.clone()), "not signed by any roster member");
     let shares = shares.signed_by(&cluster.identities[0]);
-    let words = "revealed another share of node 3 than it had accepted";
-    proves(&cluster, &claim(shares), Party::Node(VICTIM), words);
+    let expected_text = "revealed another share of node 3 than it had accepted";
+    assert_proves(&cluster, &claim(shares), Party::Node(VICTIM), expected_text);
     let mut shares = honest.clone();
     shares.escrow_shares[0].1.0[31] ^= 1;
     let shares = shares.signed_by(&cluster.identities[0]);
-    let words = "revealed another share of node 5 than it had accepted";
-    proves(&cluster, &claim(shares), Party::Node(VICTIM), words);
+    let expected_text = "revealed another share of node 5 than it had accepted";
+    assert_proves(&cluster, &claim(shares), Party::Node(VICTIM), expected_text);
     // The node's own share is not part of the relay.
     let mut shares = honest.clone();
     shares.self_shares[0].1.0[0] ^= 1;
     let shares = shares.signed_by(&cluster.identities[0]);
-    proves_nothing(&cluster, &claim(shares), "all messages follow the protocol");
+    assert_inconclusive(&cluster, &claim(shares), "all messages follow the protocol");
     // Shares from another node, and from another attempt.
     let others = tap.sent_by(1, Kind::UnmaskShares);
     let NodeMessage::UnmaskShares(others) = others else { panic!() };
-    proves_nothing(&cluster, &claim(others), "the holder did not accept this relay");
+    assert_inconclusive(&cluster, &claim(others), "the holder did not accept this relay");
     let elsewhere = tributary_secagg::messages::UnmaskShares { context: Digest::ZERO, ..honest };
     let elsewhere = elsewhere.signed_by(&cluster.identities[0]);
-    proves_nothing(&cluster, &claim(elsewhere), "the holder did not accept this relay");
+    assert_inconclusive(&cluster, &claim(elsewhere), "the holder did not accept this relay");
 }
 
 /// A node that reveals another share of its own seed than the one it kept.
 #[test]
-fn another_share_than_the_kept_one() {
+fn revealing_an_altered_own_share_convicts_the_dealer() {
     let (cluster, tap) = honest();
     let NodeMessage::UnmaskShares(honest) = tap.sent_by(2, Kind::UnmaskShares) else { panic!() };
     let commit = tap.frame_from_node(2, Kind::RoundCommit);
@@ -187,18 +198,22 @@ fn another_share_than_the_kept_one() {
     let mut shares = honest.clone();
     shares.self_shares[2].1.0[7] ^= 1;
     let shares = shares.signed_by(&cluster.identities[2]);
-    let words = "revealed another share of its own seed than it kept";
-    proves(&cluster, &claim(shares), Party::Node(NodeIndex(2)), words);
+    let expected_text = "revealed another share of its own seed than it kept";
+    assert_proves(&cluster, &claim(shares), Party::Node(NodeIndex(2)), expected_text);
     // Shares of other seeds, from another sender or from another attempt prove nothing.
     let mut shares = honest.clone();
     shares.self_shares[1].1.0[7] ^= 1;
     let shares = shares.signed_by(&cluster.identities[2]);
-    proves_nothing(&cluster, &claim(shares), "all messages follow the protocol");
+    assert_inconclusive(&cluster, &claim(shares), "all messages follow the protocol");
     let NodeMessage::UnmaskShares(others) = tap.sent_by(1, Kind::UnmaskShares) else { panic!() };
-    let words = "the messages are not of one node in one context";
-    proves_nothing(&cluster, &claim(others), words);
+    let expected_text = "the messages are not of one node in one context";
+    assert_inconclusive(&cluster, &claim(others), expected_text);
     let elsewhere = tributary_secagg::messages::UnmaskShares { context: Digest::ZERO, ..honest };
-    proves_nothing(&cluster, &claim(elsewhere.signed_by(&cluster.identities[2])), words);
+    assert_inconclusive(
+        &cluster,
+        &claim(elsewhere.signed_by(&cluster.identities[2])),
+        expected_text,
+    );
     // A node that kept no share of its own cannot have revealed a wrong one.
     let NodeMessage::RoundCommit(mut none) = tap.sent_by(2, Kind::RoundCommit) else { panic!() };
     none.own_share_hashes = None;
@@ -206,7 +221,7 @@ fn another_share_than_the_kept_one() {
         commit: NodeMessage::from(none.signed_by(&cluster.identities[2])).encode(),
         shares: tap.frame_from_node(2, Kind::UnmaskShares),
     };
-    proves_nothing(&cluster, &none, "the node kept no share of its own");
+    assert_inconclusive(&cluster, &none, "the node kept no share of its own");
 }
 
 /// A dealer that signs a second commit, with an aggregator that relays the second one to
@@ -228,42 +243,46 @@ fn a_framing_dealer_and_aggregator_cannot_convict_the_holder() {
         relay: ServerMessage::from(relay.clone()).encode(),
         shares: shares.clone(),
     };
-    let words = "the holder did not accept this relay";
-    proves_nothing(&cluster, &claim(&ready), words);
+    let expected_text = "the holder did not accept this relay";
+    assert_inconclusive(&cluster, &claim(&ready), expected_text);
     // A `Ready` forged in the holder's name does not convict it either.
     let NodeMessage::Ready(mut forged) = tap.sent_by(0, Kind::Ready) else { panic!() };
     forged.relay = relay.statement();
-    proves_nothing(&cluster, &claim(&NodeMessage::from(forged.clone()).encode()), words);
+    assert_inconclusive(
+        &cluster,
+        &claim(&NodeMessage::from(forged.clone()).encode()),
+        expected_text,
+    );
     for by in [&cluster.identities[3], &cluster.aggregator] {
         let forged = forged.clone().signed_by(by);
-        proves_nothing(&cluster, &claim(&NodeMessage::from(forged).encode()), words);
+        assert_inconclusive(&cluster, &claim(&NodeMessage::from(forged).encode()), expected_text);
     }
     // Had it accepted that relay, its share would be the wrong one.
     let accepted = forged.signed_by(&cluster.identities[0]);
     let accepted = claim(&NodeMessage::from(accepted).encode());
-    proves(&cluster, &accepted, Party::Node(VICTIM), "another share of node 3");
+    assert_proves(&cluster, &accepted, Party::Node(VICTIM), "another share of node 3");
     // A relay of another attempt that the ready names, with shares of this one.
     let NodeMessage::Ready(mut elsewhere) = tap.sent_by(0, Kind::Ready) else { panic!() };
     (elsewhere.relay, elsewhere.context) = (relay.statement(), Digest::ZERO);
     let elsewhere = NodeMessage::from(elsewhere.signed_by(&cluster.identities[0])).encode();
-    proves_nothing(&cluster, &claim(&elsewhere), words);
+    assert_inconclusive(&cluster, &claim(&elsewhere), expected_text);
 }
 
 /// A dealer that signs a second commit afterwards can make an honest aggregator's relay look
 /// altered. The aggregator rebuts this with the first commit.
 #[test]
-fn a_second_commit_frames_nobody_who_kept_what_it_was_shown() {
+fn aggregator_rebuts_a_second_commit_with_the_first() {
     let (cluster, tap) = honest();
     let NodeMessage::RoundCommit(mut second) = tap.sent_by(3, Kind::RoundCommit) else { panic!() };
     second.entries[0].parcel.self_share_hash = hash("another share", &[]);
     let second = NodeMessage::from(second.signed_by(&cluster.identities[3])).encode();
-    let relay = tap.to_node(0, Kind::ShareRelay);
+    let relay = tap.frame_to_node(0, Kind::ShareRelay);
     let framed = Evidence::AlteredRelay { commit: second.clone(), relay };
-    proves(&cluster, &framed, Party::Aggregator, "altered the shares of node 3 for node 0");
+    assert_proves(&cluster, &framed, Party::Aggregator, "altered the shares of node 3 for node 0");
     // The aggregator answers with the commit it was sent: the dealer signed two.
     let first = tap.frame_from_node(3, Kind::RoundCommit);
     let answer = equivocation(first, second);
-    proves(&cluster, &answer, Party::Node(NodeIndex(3)), "two different RoundCommit");
+    assert_proves(&cluster, &answer, Party::Node(NodeIndex(3)), "two different RoundCommit");
 }
 
 // Invalid evidence.
@@ -277,23 +296,25 @@ fn honest_messages_prove_nothing() {
         for other in 0..5 {
             if other == dealer {
                 let shares = tap.frame_from_node(other, Kind::UnmaskShares);
-                let (ready, relay) =
-                    (tap.frame_from_node(other, Kind::Ready), tap.to_node(other, Kind::ShareRelay));
+                let (ready, relay) = (
+                    tap.frame_from_node(other, Kind::Ready),
+                    tap.frame_to_node(other, Kind::ShareRelay),
+                );
                 let evidence = Evidence::BadShare { ready, relay, shares: shares.clone() };
-                proves_nothing(&cluster, &evidence, nothing);
+                assert_inconclusive(&cluster, &evidence, nothing);
                 let evidence = Evidence::BadOwnShare { commit: commit.clone(), shares };
-                proves_nothing(&cluster, &evidence, nothing);
+                assert_inconclusive(&cluster, &evidence, nothing);
             } else {
-                let relay = tap.to_node(other, Kind::ShareRelay);
+                let relay = tap.frame_to_node(other, Kind::ShareRelay);
                 let evidence = Evidence::AlteredRelay { commit: commit.clone(), relay };
-                proves_nothing(&cluster, &evidence, nothing);
+                assert_inconclusive(&cluster, &evidence, nothing);
             }
         }
         for many in [4, 5] {
             let shares =
                 (0..many).map(|node| tap.frame_from_node(node, Kind::UnmaskShares)).collect();
             let evidence = Evidence::BadDealing { commit: commit.clone(), shares };
-            proves_nothing(&cluster, &evidence, nothing);
+            assert_inconclusive(&cluster, &evidence, nothing);
         }
     }
 }
@@ -303,8 +324,8 @@ fn honest_messages_prove_nothing() {
 fn no_two_honest_messages_contradict_each_other() {
     let (mut cluster, tap) = honest();
     rerun(&mut cluster, &tap, 1);
-    let said = tap.node.borrow();
-    let frames: Vec<_> = said.iter().map(|(_, message)| message.encode()).collect();
+    let recorded = tap.node.borrow();
+    let frames: Vec<_> = recorded.iter().map(|(_, message)| message.encode()).collect();
     let convicted = |one: &Vec<u8>, other: &Vec<u8>| {
         let evidence = equivocation(one.clone(), other.clone());
         evidence.verify(&cluster.roster).ok()
@@ -314,9 +335,9 @@ fn no_two_honest_messages_contradict_each_other() {
             assert_eq!(convicted(one, other), None);
         }
     }
-    let said = tap.server.borrow();
-    for (_, one) in said.iter() {
-        for (_, other) in said.iter().filter(|(_, other)| other.kind() == one.kind()) {
+    let recorded = tap.server.borrow();
+    for (_, one) in recorded.iter() {
+        for (_, other) in recorded.iter().filter(|(_, other)| other.kind() == one.kind()) {
             assert_eq!(convicted(&one.encode(), &other.encode()), None, "{}", one.kind());
         }
     }
@@ -324,8 +345,8 @@ fn no_two_honest_messages_contradict_each_other() {
 
 /// An honest aggregator signs different abort reasons for different nodes. Two such aborts are not equivocation.
 #[test]
-fn two_aborts_for_different_nodes() {
-    let mut cluster = roomy();
+fn aborts_for_different_nodes_are_not_equivocation() {
+    let mut cluster = six_node_cluster();
     let tap = Tap::default();
     let vectors = cluster.vectors(3);
     let view = cluster.view(0, 0, 3);
@@ -338,115 +359,119 @@ fn two_aborts_for_different_nodes() {
         other => vec![other],
     };
     let dies_before = BTreeMap::from([(NodeIndex(4), Kind::RoundCommit)]);
-    let script =
-        Script { dies_before, silently: true, ..tap.over(|_, message| vec![message], node) };
+    let script = Script {
+        dies_before,
+        silently: true,
+        ..tap.script_with_hooks(|_, message| vec![message], node)
+    };
     let outcome = run(&mut cluster, &view, &vectors, script);
     assert!(outcome.certified.is_some());
-    let [one, other] = [1, 4].map(|node| tap.to_node(node, Kind::Abort));
+    let [one, other] = [1, 4].map(|node| tap.frame_to_node(node, Kind::Abort));
     assert_ne!(one, other);
     let verdict = equivocation(one, other).verify(&cluster.roster);
     assert!(verdict.is_err(), "an honest aggregator is convicted: {verdict:?}");
 }
 
 #[test]
-fn the_same_message_twice() {
+fn duplicate_message_is_not_equivocation() {
     let (cluster, tap) = honest();
-    let words = "the two messages are the same";
+    let expected_text = "the two messages are the same";
     let ready = tap.frame_from_node(2, Kind::Ready);
-    proves_nothing(&cluster, &equivocation(ready.clone(), ready), words);
-    let grant = tap.to_node(2, Kind::UploadGrant);
-    proves_nothing(&cluster, &equivocation(grant.clone(), grant), words);
+    assert_inconclusive(&cluster, &equivocation(ready.clone(), ready), expected_text);
+    let grant = tap.frame_to_node(2, Kind::UploadGrant);
+    assert_inconclusive(&cluster, &equivocation(grant.clone(), grant), expected_text);
     // The signature does not cover the tags, so different tags give the same statement.
     let NodeMessage::SurvivorAck(mut ack) = tap.sent_by(2, Kind::SurvivorAck) else { panic!() };
     ack.tags[0].1[0] ^= 1;
     let evidence =
         equivocation(tap.frame_from_node(2, Kind::SurvivorAck), NodeMessage::from(ack).encode());
-    proves_nothing(&cluster, &evidence, "the signed statements are identical");
+    assert_inconclusive(&cluster, &evidence, "the signed statements are identical");
 }
 
 #[test]
-fn messages_of_different_nodes_kinds_or_contexts() {
+fn messages_of_different_nodes_kinds_or_contexts_are_inconclusive() {
     let (mut cluster, tap) = honest();
     let next = Tap::default();
     rerun(&mut cluster, &next, 1);
     let of = |tap: &Tap, node, kind| tap.frame_from_node(node, kind);
     let two_nodes = equivocation(of(&tap, 1, Kind::Ready), of(&tap, 2, Kind::Ready));
-    proves_nothing(&cluster, &two_nodes, "no one member signed both");
+    assert_inconclusive(&cluster, &two_nodes, "no one member signed both");
     let different = "differ in kind or context";
     let two_kinds = equivocation(of(&tap, 1, Kind::Ready), of(&tap, 1, Kind::SurvivorAck));
-    proves_nothing(&cluster, &two_kinds, different);
+    assert_inconclusive(&cluster, &two_kinds, different);
     let two_attempts = equivocation(of(&tap, 1, Kind::Ready), of(&next, 1, Kind::Ready));
-    proves_nothing(&cluster, &two_attempts, different);
-    let [one, other] = [&tap, &next].map(|tap| tap.to_node(1, Kind::UploadGrant));
-    proves_nothing(&cluster, &equivocation(one, other), different);
-    let [one, other] = [Kind::UploadGrant, Kind::RoundResult].map(|kind| tap.to_node(1, kind));
-    proves_nothing(&cluster, &equivocation(one, other), different);
+    assert_inconclusive(&cluster, &two_attempts, different);
+    let [one, other] = [&tap, &next].map(|tap| tap.frame_to_node(1, Kind::UploadGrant));
+    assert_inconclusive(&cluster, &equivocation(one, other), different);
+    let [one, other] =
+        [Kind::UploadGrant, Kind::RoundResult].map(|kind| tap.frame_to_node(1, kind));
+    assert_inconclusive(&cluster, &equivocation(one, other), different);
     let [commit, shares] = [of(&tap, 1, Kind::RoundCommit), of(&next, 2, Kind::UnmaskShares)];
-    let (ready, relay) = (of(&next, 2, Kind::Ready), tap.to_node(2, Kind::ShareRelay));
+    let (ready, relay) = (of(&next, 2, Kind::Ready), tap.frame_to_node(2, Kind::ShareRelay));
     let evidence = Evidence::BadShare { ready: ready.clone(), relay, shares: shares.clone() };
-    proves_nothing(&cluster, &evidence, "the holder did not accept this relay");
-    let relay = next.to_node(2, Kind::ShareRelay);
+    assert_inconclusive(&cluster, &evidence, "the holder did not accept this relay");
+    let relay = next.frame_to_node(2, Kind::ShareRelay);
     let evidence =
         Evidence::BadShare { ready: of(&tap, 2, Kind::Ready), relay, shares: shares.clone() };
-    proves_nothing(&cluster, &evidence, "the holder did not accept this relay");
+    assert_inconclusive(&cluster, &evidence, "the holder did not accept this relay");
     let evidence = Evidence::BadOwnShare { commit: commit.clone(), shares: shares.clone() };
-    proves_nothing(&cluster, &evidence, "not of one node in one context");
+    assert_inconclusive(&cluster, &evidence, "not of one node in one context");
     let evidence = Evidence::BadDealing { commit: commit.clone(), shares: vec![shares; 4] };
-    proves_nothing(&cluster, &evidence, "a holder has no share of this dealer");
-    let relay = next.to_node(2, Kind::ShareRelay);
+    assert_inconclusive(&cluster, &evidence, "a holder has no share of this dealer");
+    let relay = next.frame_to_node(2, Kind::ShareRelay);
     let evidence = Evidence::AlteredRelay { commit, relay };
-    proves_nothing(&cluster, &evidence, "the aggregator did not sign this relay");
+    assert_inconclusive(&cluster, &evidence, "the aggregator did not sign this relay");
 }
 
 #[test]
-fn relays_for_two_different_nodes() {
+fn relays_for_different_nodes_are_not_equivocation() {
     let (cluster, tap) = honest();
-    let [one, other] = [1, 2].map(|node| tap.to_node(node, Kind::ShareRelay));
-    proves_nothing(&cluster, &equivocation(one, other), "the relays are for different nodes");
+    let [one, other] = [1, 2].map(|node| tap.frame_to_node(node, Kind::ShareRelay));
+    assert_inconclusive(&cluster, &equivocation(one, other), "the relays are for different nodes");
 }
 
 #[test]
-fn messages_that_nobody_signs() {
+fn unsigned_message_kinds_are_inconclusive() {
     let (cluster, tap) = honest();
-    let words = "messages of this kind are not signed";
+    let expected_text = "messages of this kind are not signed";
     let NodeMessage::MaskedChunk(mut chunk) = tap.sent_by(1, Kind::MaskedChunk) else { panic!() };
     chunk.data[0] ^= 1;
     let evidence =
         equivocation(tap.frame_from_node(1, Kind::MaskedChunk), NodeMessage::from(chunk).encode());
-    proves_nothing(&cluster, &evidence, words);
+    assert_inconclusive(&cluster, &evidence, expected_text);
     let context = tap.sent_to(1, Kind::UploadTurn).context();
     let turn = |first_chunk| ServerMessage::from(UploadTurn { context, first_chunk }).encode();
-    proves_nothing(&cluster, &equivocation(turn(0), turn(1)), words);
-    let [one, other] = [1, 2].map(|node| tap.to_node(node, Kind::SurvivorQc));
-    proves_nothing(&cluster, &equivocation(one, other), words);
+    assert_inconclusive(&cluster, &equivocation(turn(0), turn(1)), expected_text);
+    let [one, other] = [1, 2].map(|node| tap.frame_to_node(node, Kind::SurvivorQc));
+    assert_inconclusive(&cluster, &equivocation(one, other), expected_text);
 }
 
 #[test]
-fn messages_in_the_wrong_place() {
+fn evidence_with_wrong_message_kinds_is_rejected() {
     let (cluster, tap) = honest();
     let commit = tap.frame_from_node(1, Kind::RoundCommit);
     let shares = tap.frame_from_node(2, Kind::UnmaskShares);
-    let relay = tap.to_node(2, Kind::ShareRelay);
+    let relay = tap.frame_to_node(2, Kind::ShareRelay);
     let ready = tap.frame_from_node(1, Kind::Ready);
-    let grant = tap.to_node(1, Kind::UploadGrant);
+    let grant = tap.frame_to_node(1, Kind::UploadGrant);
     let bad_share = |ready: &[u8], relay: &[u8], shares: &[u8]| Evidence::BadShare {
         ready: ready.to_vec(),
         relay: relay.to_vec(),
         shares: shares.to_vec(),
     };
-    let words = "the first message is not a ready";
-    proves_nothing(&cluster, &bad_share(&commit, &relay, &shares), words);
-    let words = "the second message is not a relay";
-    proves_nothing(&cluster, &bad_share(&ready, &grant, &shares), words);
-    proves_nothing(&cluster, &bad_share(&ready, &relay, &ready), "a message holds no shares");
+    let expected_text = "the first message is not a ready";
+    assert_inconclusive(&cluster, &bad_share(&commit, &relay, &shares), expected_text);
+    let expected_text = "the second message is not a relay";
+    assert_inconclusive(&cluster, &bad_share(&ready, &grant, &shares), expected_text);
+    assert_inconclusive(&cluster, &bad_share(&ready, &relay, &ready), "a message holds no shares");
     let own = |commit: &[u8], shares: &[u8]| Evidence::BadOwnShare {
         commit: commit.to_vec(),
         shares: shares.to_vec(),
     };
-    proves_nothing(&cluster, &own(&ready, &shares), "the first message is not a commit");
-    proves_nothing(&cluster, &own(&commit, &ready), "a message holds no shares");
+    assert_inconclusive(&cluster, &own(&ready, &shares), "the first message is not a commit");
+    assert_inconclusive(&cluster, &own(&commit, &ready), "a message holds no shares");
     let evidence = Evidence::AlteredRelay { commit: commit.clone(), relay: grant.clone() };
-    proves_nothing(&cluster, &evidence, "the second message is not a relay");
+    assert_inconclusive(&cluster, &evidence, "the second message is not a relay");
     // Messages of mixed directions, or of the wrong direction, fail to decode.
     for evidence in [
         equivocation(commit.clone(), grant),
@@ -463,7 +488,7 @@ fn messages_in_the_wrong_place() {
 
 /// Too few holders, or one repeated holder, cannot reconstruct a seed and so cannot convict a dealer.
 #[test]
-fn too_few_holders_against_a_dealer() {
+fn too_few_holders_cannot_convict_a_dealer() {
     let (cluster, tap) = honest();
     let NodeMessage::RoundCommit(mut commit) = tap.sent_by(1, Kind::RoundCommit) else { panic!() };
     commit.self_commitment = hash("another seed", &[]);
@@ -473,43 +498,43 @@ fn too_few_holders_against_a_dealer() {
         commit: commit.clone(),
         shares: shares.to_vec(),
     };
-    let words = "shared another self seed";
-    proves(&cluster, &dealing(&shares), Party::Node(NodeIndex(1)), words);
-    proves(&cluster, &dealing(&shares[1..]), Party::Node(NodeIndex(1)), words);
-    proves_nothing(&cluster, &dealing(&shares[2..]), "too few holders");
-    proves_nothing(&cluster, &dealing(&[]), "too few holders");
-    let often = vec![shares[0].clone(); 4];
-    proves_nothing(&cluster, &dealing(&often), "the shares open no seed");
+    let expected_text = "shared another self seed";
+    assert_proves(&cluster, &dealing(&shares), Party::Node(NodeIndex(1)), expected_text);
+    assert_proves(&cluster, &dealing(&shares[1..]), Party::Node(NodeIndex(1)), expected_text);
+    assert_inconclusive(&cluster, &dealing(&shares[2..]), "too few holders");
+    assert_inconclusive(&cluster, &dealing(&[]), "too few holders");
+    let repeated_holder = vec![shares[0].clone(); 4];
+    assert_inconclusive(&cluster, &dealing(&repeated_holder), "the shares open no seed");
     // A share that differs from the dealt one is the holder's fault.
     let NodeMessage::UnmaskShares(mut bad) = tap.sent_by(4, Kind::UnmaskShares) else { panic!() };
     bad.self_shares[1].1.0[0] ^= 1;
     let bad = NodeMessage::from(bad.signed_by(&cluster.identities[4])).encode();
     let mixed = [shares[..3].to_vec(), vec![bad]].concat();
-    proves_nothing(&cluster, &dealing(&mixed), "a share is not the one that was dealt");
+    assert_inconclusive(&cluster, &dealing(&mixed), "a share is not the one that was dealt");
 }
 
 #[test]
-fn strangers_signatures() {
+fn signatures_of_non_members_are_inconclusive() {
     let (cluster, tap) = honest();
     let stranger = &cluster.aggregator;
     let NodeMessage::RoundCommit(commit) = tap.sent_by(1, Kind::RoundCommit) else { panic!() };
     let commit = NodeMessage::from(commit.signed_by(stranger)).encode();
     let shares = tap.frame_from_node(2, Kind::UnmaskShares);
     let evidence = Evidence::BadOwnShare { commit, shares };
-    proves_nothing(&cluster, &evidence, "not signed by any roster member");
+    assert_inconclusive(&cluster, &evidence, "not signed by any roster member");
     let NodeMessage::Ready(ready) = tap.sent_by(2, Kind::Ready) else { panic!() };
     let evidence = Evidence::BadShare {
         ready: NodeMessage::from(ready.signed_by(stranger)).encode(),
-        relay: tap.to_node(2, Kind::ShareRelay),
+        relay: tap.frame_to_node(2, Kind::ShareRelay),
         shares: tap.frame_from_node(2, Kind::UnmaskShares),
     };
-    proves_nothing(&cluster, &evidence, "the holder did not accept this relay");
+    assert_inconclusive(&cluster, &evidence, "the holder did not accept this relay");
 }
 
 // Encoding of evidence.
 
 #[test]
-fn damaged_bytes() {
+fn corrupted_evidence_fails_to_decode() {
     let (cluster, tap) = honest();
     let limits = Limits::for_members(6);
     let ready = tap.frame_from_node(1, Kind::Ready);
@@ -517,7 +542,7 @@ fn damaged_bytes() {
         equivocation(ready.clone(), tap.frame_from_node(2, Kind::Ready)),
         Evidence::BadShare {
             ready: ready.clone(),
-            relay: tap.to_node(1, Kind::ShareRelay),
+            relay: tap.frame_to_node(1, Kind::ShareRelay),
             shares: tap.frame_from_node(1, Kind::UnmaskShares),
         },
         Evidence::BadOwnShare {
@@ -530,7 +555,7 @@ fn damaged_bytes() {
         },
         Evidence::AlteredRelay {
             commit: tap.frame_from_node(1, Kind::RoundCommit),
-            relay: tap.to_node(2, Kind::ShareRelay),
+            relay: tap.frame_to_node(2, Kind::ShareRelay),
         },
     ];
     for evidence in evidence {

@@ -24,10 +24,10 @@ thread_local! {
     static ALLOCATED: Cell<usize> = const { Cell::new(0) };
 }
 
-struct Counting;
+struct CountingAllocator;
 
 // SAFETY: every call goes to the system's allocator with the arguments as they came.
-unsafe impl GlobalAlloc for Counting {
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let _ = ALLOCATED.try_with(|sum| sum.set(sum.get().saturating_add(layout.size())));
         // SAFETY: the caller keeps the contract of `GlobalAlloc::alloc`.
@@ -41,25 +41,25 @@ unsafe impl GlobalAlloc for Counting {
 }
 
 #[global_allocator]
-static ALLOCATOR: Counting = Counting;
+static ALLOCATOR: CountingAllocator = CountingAllocator;
 
-fn below(rng: &mut ChaCha20Rng, most: usize) -> usize {
-    rng.next_u32() as usize % most.max(1)
+fn random_below(rng: &mut ChaCha20Rng, bound: usize) -> usize {
+    rng.next_u32() as usize % bound.max(1)
 }
 
 /// Returns a corpus entry with one to four mutations.
 fn mutated(rng: &mut ChaCha20Rng, corpus: &[Vec<u8>]) -> Vec<u8> {
-    let mut bytes = corpus[below(rng, corpus.len())].clone();
-    for _ in 0..=below(rng, 4) {
-        let place = below(rng, bytes.len());
-        match below(rng, 8) {
-            0 | 1 if !bytes.is_empty() => bytes[place] ^= 1 << below(rng, 8),
+    let mut bytes = corpus[random_below(rng, corpus.len())].clone();
+    for _ in 0..=random_below(rng, 4) {
+        let place = random_below(rng, bytes.len());
+        match random_below(rng, 8) {
+            0 | 1 if !bytes.is_empty() => bytes[place] ^= 1 << random_below(rng, 8),
             2 if !bytes.is_empty() => bytes[place] = rng.next_u32() as u8,
             3 => bytes.truncate(place),
             4 => {
-                let other = &corpus[below(rng, corpus.len())];
-                let from = below(rng, other.len());
-                let length = below(rng, other.len() - from + 1);
+                let other = &corpus[random_below(rng, corpus.len())];
+                let from = random_below(rng, other.len());
+                let length = random_below(rng, other.len() - from + 1);
                 bytes.splice(
                     place..bytes.len().min(place + length),
                     other[from..from + length].to_vec(),
@@ -67,8 +67,8 @@ fn mutated(rng: &mut ChaCha20Rng, corpus: &[Vec<u8>]) -> Vec<u8> {
             }
             5 if bytes.len() >= 4 => {
                 // Write a false count or length at a random position.
-                let lie = [0xffff_ffff, 0x8000, 0xffff, 0x7fff_ffff, 0, 5][below(rng, 6)];
-                let width = [2, 4][below(rng, 2)];
+                let lie = [0xffff_ffff, 0x8000, 0xffff, 0x7fff_ffff, 0, 5][random_below(rng, 6)];
+                let width = [2, 4][random_below(rng, 2)];
                 let place = place.min(bytes.len() - width);
                 bytes[place..place + width].copy_from_slice(&u32::to_le_bytes(lie)[..width]);
             }
@@ -85,7 +85,7 @@ fn seconds() -> Duration {
     Duration::from_secs(set.map_or(1, |seconds| seconds.parse().expect("a number")))
 }
 
-fn hammer(name: &str) {
+fn run_fuzz_target(name: &str) {
     let (_, target) = TARGETS.into_iter().find(|(known, _)| *known == name).expect("a target");
     let corpus = corpus(name);
     for input in &corpus {
@@ -105,27 +105,27 @@ fn hammer(name: &str) {
 }
 
 #[test]
-fn decoders() {
+fn message_decoders_survive_mutated_input() {
     for name in ["decode_node_message", "decode_server_message", "decode_result_qc"] {
-        hammer(name);
+        run_fuzz_target(name);
     }
 }
 
 #[test]
-fn records() {
+fn evidence_and_epoch_decoders_survive_mutated_input() {
     for name in ["decode_evidence", "epoch_secret_bytes"] {
-        hammer(name);
+        run_fuzz_target(name);
     }
 }
 
 #[test]
-fn machines_of_the_nodes() {
-    hammer("node_machine");
+fn node_state_machine_survives_mutated_input() {
+    run_fuzz_target("node_machine");
 }
 
 #[test]
-fn machines_of_the_aggregator() {
-    hammer("server_machine");
+fn server_state_machine_survives_mutated_input() {
+    run_fuzz_target("server_machine");
 }
 
 /// The unmodified frames drive both state machines to completion, so the targets reach every phase.
@@ -144,7 +144,7 @@ fn the_recorded_round_replays() {
 }
 
 /// Bytes that a call allocates.
-fn cost(work: impl FnOnce()) -> usize {
+fn allocated_bytes(work: impl FnOnce()) -> usize {
     let before = ALLOCATED.get();
     work();
     ALLOCATED.get() - before
@@ -153,7 +153,7 @@ fn cost(work: impl FnOnce()) -> usize {
 /// Decoding allocates at most a small multiple of the frame size, whatever lengths the frame claims. Each pair of bytes
 /// is replaced by a huge count, and each four bytes by a huge length.
 #[test]
-fn promises_cost_nothing() {
+fn false_lengths_cause_no_large_allocation() {
     let fixture = fixture();
     let limits = &fixture.limits;
     let mut tried = 0;
@@ -163,7 +163,7 @@ fn promises_cost_nothing() {
                 let mut lie = bytes.to_vec();
                 let end = (place + width).min(lie.len());
                 lie[place..end].fill(0xff);
-                let cost = cost(|| decode(&lie));
+                let cost = allocated_bytes(|| decode(&lie));
                 assert!(cost <= 8 * lie.len() + 4096, "{cost} bytes for a frame of {}", lie.len());
                 tried += 1;
             }
@@ -181,5 +181,5 @@ fn promises_cost_nothing() {
     }
     assert!(tried > 5000);
     // Positive control: the counter sees allocations.
-    assert!(cost(|| drop(std::hint::black_box(vec![0u8; 100_000]))) >= 100_000);
+    assert!(allocated_bytes(|| drop(std::hint::black_box(vec![0u8; 100_000]))) >= 100_000);
 }

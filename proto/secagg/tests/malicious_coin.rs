@@ -7,8 +7,8 @@ use crate::common;
 
 use std::collections::BTreeMap;
 
-use common::attack::blames;
-use common::keying::{Setup, ring};
+use common::attack::assert_blames;
+use common::keying::{Setup, ring_thresholds};
 use common::{Keying, key_agreement};
 use tributary_secagg::messages::{
     EpochPeers, EpochReveal, Kind, SignedMessage as _, coin_commitment,
@@ -22,16 +22,16 @@ const AGGREGATOR: Party = Party::Aggregator;
 
 /// Shows node 0 changed coins or keys.
 fn with_peers(change: impl Fn(&mut EpochPeers)) -> Result<(), Fault> {
-    let mut setup = Setup::new(ring());
-    let state = setup.shown().remove(0);
+    let mut setup = Setup::new(ring_thresholds());
+    let state = setup.deliver_hellos_to_all().remove(0);
     let mut peers = setup.peers[&NodeIndex(0)].clone();
     change(&mut peers);
     state.on_peers(peers).map(drop)
 }
 
 #[test]
-fn everybody_computes_the_graph_that_the_coins_give() {
-    let mut setup = Setup::new(ring());
+fn all_parties_derive_the_same_graph_from_the_coins() {
+    let mut setup = Setup::new(ring_thresholds());
     let mut dones = Vec::new();
     for (state, kems) in setup.kems() {
         let (epoch, done) = state.on_kems(&kems).unwrap();
@@ -50,82 +50,90 @@ fn everybody_computes_the_graph_that_the_coins_give() {
 }
 
 #[test]
-fn a_missing_coin() {
-    let words = "sent other coins than those of the nodes in the epoch";
-    blames(with_peers(|peers| peers.coins.truncate(15)), AGGREGATOR, words);
-    blames(with_peers(|peers| peers.coins.clear()), AGGREGATOR, words);
-    blames(with_peers(|peers| peers.coins[4] = peers.coins[3]), AGGREGATOR, words);
-    blames(with_peers(|peers| peers.coins.swap(2, 3)), AGGREGATOR, words);
+fn node_rejects_an_incomplete_coin_list() {
+    let expected_text = "sent other coins than those of the nodes in the epoch";
+    assert_blames(with_peers(|peers| peers.coins.truncate(15)), AGGREGATOR, expected_text);
+    assert_blames(with_peers(|peers| peers.coins.clear()), AGGREGATOR, expected_text);
+    assert_blames(with_peers(|peers| peers.coins[4] = peers.coins[3]), AGGREGATOR, expected_text);
+    assert_blames(with_peers(|peers| peers.coins.swap(2, 3)), AGGREGATOR, expected_text);
 }
 
 #[test]
-fn a_wrong_coin() {
-    let words = "passed on a coin of node 4 that does not open its commitment";
-    blames(with_peers(|peers| peers.coins[4].1[0] ^= 1), AGGREGATOR, words);
-    blames(with_peers(|peers| peers.coins[4].1 = peers.coins[5].1), AGGREGATOR, words);
+fn node_rejects_a_coin_that_contradicts_its_commitment() {
+    let expected_text = "passed on a coin of node 4 that does not open its commitment";
+    assert_blames(with_peers(|peers| peers.coins[4].1[0] ^= 1), AGGREGATOR, expected_text);
+    assert_blames(
+        with_peers(|peers| peers.coins[4].1 = peers.coins[5].1),
+        AGGREGATOR,
+        expected_text,
+    );
 }
 
 /// The aggregator picks this node's neighbours: their keys are signed, but they are not
 /// those that the coins give.
 #[test]
-fn neighbours_of_the_aggregators_choice() {
-    let mut setup = Setup::new(ring());
-    let state = setup.shown().remove(0);
+fn node_rejects_neighbours_chosen_by_the_aggregator() {
+    let mut setup = Setup::new(ring_thresholds());
+    let state = setup.deliver_hellos_to_all().remove(0);
     let mut peers = setup.peers[&NodeIndex(0)].clone();
     let stranger = (1..16).find(|node| peers.keys.iter().all(|(peer, _)| peer.0 != *node)).unwrap();
     let keys = setup.hellos[usize::from(stranger)].keys.clone();
     peers.keys.pop();
     peers.keys.push((NodeIndex(stranger), keys));
     peers.keys.sort_by_key(|(node, _)| *node);
-    let words = "other keys than those of this node's peers";
-    blames(state.on_peers(peers), AGGREGATOR, words);
+    let expected_text = "other keys than those of this node's peers";
+    assert_blames(state.on_peers(peers), AGGREGATOR, expected_text);
 }
 
 /// One node is shown a different roll. Its coin is valid only for that roll, and no other node shares the transcript of
 /// its encapsulations.
 #[test]
-fn another_roll_for_one_node_than_for_the_others() {
-    let mut setup = Setup::new(ring());
-    let list = setup.list();
-    let mut less = list.clone();
-    less.hellos.pop();
-    let (state, reveal) = setup.show(0, &less).unwrap();
+fn inconsistent_hello_lists_are_detected() {
+    let mut setup = Setup::new(ring_thresholds());
+    let list = setup.collect_hellos();
+    let mut shorter_roll = list.clone();
+    shorter_roll.hellos.pop();
+    let (state, reveal) = setup.deliver_hellos(0, &shorter_roll).unwrap();
     let Some(NodeMessage::EpochReveal(reveal)) = reveal else { panic!("expected a coin") };
-    assert_eq!(reveal.roll, less.roll(&setup.roster));
+    assert_eq!(reveal.roll, shorter_roll.roll(&setup.roster));
     assert_ne!(reveal.roll, list.roll(&setup.roster));
     let zero = NodeIndex(0);
-    let words = "opened its coin for another roll";
-    blames(setup.server.handle(zero, reveal.clone().into()), Party::Node(zero), words);
+    let expected_text = "opened its coin for another roll";
+    assert_blames(
+        setup.server.handle(zero, reveal.clone().into()),
+        Party::Node(zero),
+        expected_text,
+    );
     // The coins belong to the other nodes' roll, which differs from this node's.
     let mut coins = vec![(zero, reveal.coin)];
     for node in 1..16 {
-        let (_, reveal) = setup.show(node, &list).unwrap();
+        let (_, reveal) = setup.deliver_hellos(node, &list).unwrap();
         let Some(NodeMessage::EpochReveal(reveal)) = reveal else { panic!("expected a coin") };
         coins.push((NodeIndex(node), reveal.coin));
     }
     let peers = EpochPeers { context: list.context, coins, keys: Vec::new() };
-    let words = "sent other coins than those of the nodes in the epoch";
-    blames(state.on_peers(peers), AGGREGATOR, words);
+    let expected_text = "sent other coins than those of the nodes in the epoch";
+    assert_blames(state.on_peers(peers), AGGREGATOR, expected_text);
 }
 
 #[test]
-fn coins_that_open_nothing_come_early_or_from_outside() {
-    let mut setup = Setup::new(ring());
+fn aggregator_rejects_early_invalid_or_copied_coins() {
+    let mut setup = Setup::new(ring_thresholds());
     let (one, party) = (NodeIndex(1), Party::Node(NodeIndex(1)));
     let context = setup.start.context;
     let early = EpochReveal { context, roll: context, coin: [1; 32] };
-    let words = "opened its coin before it was shown the others'";
-    blames(setup.server.handle(one, early.into()), party, words);
-    let list = setup.list();
-    let (_, reveal) = setup.show(1, &list).unwrap();
+    let expected_text = "opened its coin before it was shown the others'";
+    assert_blames(setup.server.handle(one, early.into()), party, expected_text);
+    let list = setup.collect_hellos();
+    let (_, reveal) = setup.deliver_hellos(1, &list).unwrap();
     let Some(NodeMessage::EpochReveal(honest)) = reveal else { panic!("expected a coin") };
     assert_eq!(coin_commitment(&context, one, &honest.coin), list.hellos[1].coin);
     let wrong = EpochReveal { coin: [1; 32], ..honest.clone() };
-    let words = "a coin that does not open its commitment";
-    blames(setup.server.handle(one, wrong.into()), party, words);
+    let expected_text = "a coin that does not open its commitment";
+    assert_blames(setup.server.handle(one, wrong.into()), party, expected_text);
     // Another node's coin does not open the sender's commitment either.
     let two = NodeIndex(2);
-    blames(setup.server.handle(two, honest.clone().into()), Party::Node(two), words);
+    assert_blames(setup.server.handle(two, honest.clone().into()), Party::Node(two), expected_text);
     assert!(setup.server.handle(one, honest.into()).unwrap().is_empty());
     assert_eq!(setup.server.waiting_for().len(), 15);
 }
@@ -133,8 +141,10 @@ fn coins_that_open_nothing_come_early_or_from_outside() {
 type Log = Vec<ServerOutput>;
 
 /// Runs an epoch setup in which `silent` selects, per restart, the nodes that do not reveal their coin.
-fn mute(silent: &dyn Fn(u16, u8) -> bool) -> (Option<NodeSet>, BTreeMap<NodeIndex, Keying>, Log) {
-    let setup = Setup::new(ring());
+fn run_with_withheld_coins(
+    silent: &dyn Fn(u16, u8) -> bool,
+) -> (Option<NodeSet>, BTreeMap<NodeIndex, Keying>, Log) {
+    let setup = Setup::new(ring_thresholds());
     let config = ServerConfig::new(setup.roster.clone(), setup.aggregator.clone()).unwrap();
     // The number of a node's hellos identifies the restart.
     let mut hellos: BTreeMap<NodeIndex, u8> = BTreeMap::new();
@@ -171,8 +181,8 @@ fn restarts(log: &[ServerOutput]) -> Vec<(u8, NodeSet)> {
 }
 
 #[test]
-fn a_missing_reveal_is_named_excluded_and_the_epoch_begins_anew() {
-    let (members, states, log) = mute(&|node, _| node == 4);
+fn withheld_coin_restarts_the_epoch_without_its_node() {
+    let (members, states, log) = run_with_withheld_coins(&|node, _| node == 4);
     let mut expected = NodeSet::full(16);
     expected.remove(NodeIndex(4));
     assert_eq!(members, Some(expected));
@@ -186,13 +196,15 @@ fn a_missing_reveal_is_named_excluded_and_the_epoch_begins_anew() {
 }
 
 #[test]
-fn missing_reveals_to_the_last_restart_end_the_epoch() {
+fn epoch_aborts_after_the_maximum_number_of_restarts() {
     // One node is missing in each try but the last, so setup succeeds.
-    let (members, _, log) = mute(&|node, restart| node == u16::from(restart) + 1 && restart < 3);
+    let (members, _, log) =
+        run_with_withheld_coins(&|node, restart| node == u16::from(restart) + 1 && restart < 3);
     assert_eq!(members.unwrap().len(), 13);
     assert_eq!(restarts(&log).last().unwrap().0, MAX_RESTARTS);
     // One more restart aborts the setup.
-    let (members, _, log) = mute(&|node, restart| node == u16::from(restart) + 1);
+    let (members, _, log) =
+        run_with_withheld_coins(&|node, restart| node == u16::from(restart) + 1);
     assert!(members.is_none());
     assert_eq!(evicted(&log).iter().map(|(node, _)| *node).collect::<Vec<_>>(), [1, 2, 3, 4]);
     let Some(ServerOutput::Aborted(abort)) = log.last() else { panic!("expected an abort") };
@@ -203,8 +215,8 @@ fn missing_reveals_to_the_last_restart_end_the_epoch() {
 }
 
 #[test]
-fn too_many_missing_reveals_leave_too_few() {
-    let (members, _, log) = mute(&|node, _| node > 7);
+fn epoch_aborts_if_too_many_coins_are_withheld() {
+    let (members, _, log) = run_with_withheld_coins(&|node, _| node > 7);
     assert!(members.is_none());
     assert_eq!(evicted(&log).len(), 8);
     let Some(ServerOutput::Aborted(abort)) = log.last() else { panic!("expected an abort") };
@@ -213,11 +225,11 @@ fn too_many_missing_reveals_leave_too_few() {
 
 /// Messages from an excluded node are ignored for the rest of the epoch.
 #[test]
-fn an_excluded_node_that_says_hello_again() {
-    let mut setup = Setup::new(ring());
-    let list = setup.list();
+fn hello_from_an_excluded_node_is_stale() {
+    let mut setup = Setup::new(ring_thresholds());
+    let list = setup.collect_hellos();
     for node in 0..15 {
-        let (_, reveal) = setup.show(node, &list).unwrap();
+        let (_, reveal) = setup.deliver_hellos(node, &list).unwrap();
         setup.server.handle(NodeIndex(node), reveal.unwrap()).unwrap();
     }
     let out = setup.server.deadline();
@@ -235,8 +247,8 @@ fn an_excluded_node_that_says_hello_again() {
 
 /// A complaint about the key confirmation of a non-peer is rejected and blamed on its sender. No pair is separated.
 #[test]
-fn a_false_word_about_a_node_that_is_no_peer() {
-    let mut setup = Setup::new(ring());
+fn complaint_about_a_non_peer_is_blamed_on_its_sender() {
+    let mut setup = Setup::new(ring_thresholds());
     let (zero, mut last) = (NodeIndex(0), None);
     for (node, (state, kems)) in (0u16..).map(NodeIndex).zip(setup.kems()) {
         let (epoch, done) = state.on_kems(&kems).unwrap();
@@ -252,7 +264,7 @@ fn a_false_word_about_a_node_that_is_no_peer() {
     let stranger = strangers.iter().find(|node| *node != zero).unwrap();
     done.without.insert(stranger);
     let done = done.signed_by(&setup.identities[0]);
-    let words = "complained about nodes that confirmed nothing to it";
-    blames(setup.server.handle(zero, done.into()), Party::Node(zero), words);
+    let expected_text = "complained about nodes that confirmed nothing to it";
+    assert_blames(setup.server.handle(zero, done.into()), Party::Node(zero), expected_text);
     assert_eq!(setup.server.waiting_for(), NodeSet::from_nodes(16, [zero]));
 }

@@ -6,8 +6,8 @@
 
 use crate::common;
 
-use common::attack::{blames, disputes};
-use common::keying::{Setup, four, with_keys};
+use common::attack::{assert_blames, assert_disputes};
+use common::keying::{Setup, four_node_thresholds, with_keys};
 use common::parties;
 use rand_chacha::ChaCha20Rng;
 use rand_chacha::rand_core::SeedableRng as _;
@@ -28,64 +28,65 @@ fn rng() -> ChaCha20Rng {
 // ---- the start of an epoch
 
 #[test]
-fn a_start_that_is_not_the_aggregators_or_of_another_roster() {
-    let setup = Setup::new(four());
+fn node_rejects_a_forged_or_foreign_epoch_start() {
+    let setup = Setup::new(four_node_thresholds());
     let none = NodeSet::new(4);
     let start = EpochStart::new(&setup.roster, &setup.aggregator, 4, 0, none.clone());
     assert!(start.verify(&setup.roster).is_ok());
     let open = |start: &EpochStart| NodeEpochHello::open(&setup.seats[0], start, &mut rng());
     assert!(open(&start).is_ok());
     let forged = start.clone().signed_by(&setup.identities[1]);
-    blames(open(&forged), AGGREGATOR, "did not sign");
+    assert_blames(open(&forged), AGGREGATOR, "did not sign");
     let renumbered = EpochStart { epoch: 5, ..start.clone() }.signed_by(&setup.aggregator);
-    blames(open(&renumbered), AGGREGATOR, "another job or roster");
+    assert_blames(open(&renumbered), AGGREGATOR, "another job or roster");
     // Different thresholds give a different roster, so no key is agreed.
-    let lowered = Thresholds { u_min: 4, ..four() };
+    let lowered = Thresholds { u_min: 4, ..four_node_thresholds() };
     let (other, _, _) = parties(lowered);
     let start = EpochStart::new(&other, &setup.aggregator, 4, 0, none);
-    blames(open(&start), AGGREGATOR, "another job or roster");
+    assert_blames(open(&start), AGGREGATOR, "another job or roster");
     let without_me = NodeSet::from_nodes(4, [NodeIndex(0)]);
     let start = EpochStart::new(&setup.roster, &setup.aggregator, 4, 1, without_me);
-    blames(open(&start), AGGREGATOR, "left this node out");
+    assert_blames(open(&start), AGGREGATOR, "left this node out");
 }
 
 /// More coin tosses than the thresholds' failure bound allows for.
 #[test]
-fn more_epochs_or_restarts_than_a_job_has() {
-    let setup = Setup::new(four());
+fn node_enforces_the_epoch_and_restart_limits() {
+    let setup = Setup::new(four_node_thresholds());
     let open = |epoch, restart| {
         let out = left_out(restart);
         let start = EpochStart::new(&setup.roster, &setup.aggregator, epoch, restart, out);
         NodeEpochHello::open(&setup.seats[0], &start, &mut rng())
     };
     assert!(open(MAX_EPOCHS, MAX_RESTARTS).is_ok());
-    blames(open(MAX_EPOCHS + 1, 0), AGGREGATOR, "started epoch 17 for the 1. time");
-    blames(open(u32::MAX, 0), AGGREGATOR, "a job has epochs 1 to 16");
-    blames(open(1, MAX_RESTARTS + 1), AGGREGATOR, "started epoch 1 for the 5. time");
-    blames(open(1, u8::MAX), AGGREGATOR, "with at most 3 restarts");
+    assert_blames(open(MAX_EPOCHS + 1, 0), AGGREGATOR, "started epoch 17 for the 1. time");
+    assert_blames(open(u32::MAX, 0), AGGREGATOR, "a job has epochs 1 to 16");
+    assert_blames(open(1, MAX_RESTARTS + 1), AGGREGATOR, "started epoch 1 for the 5. time");
+    assert_blames(open(1, u8::MAX), AGGREGATOR, "with at most 3 restarts");
 }
 
 /// Epochs start at 1. Allowing epoch 0 would give 17 epochs and 68 coin tosses, but the thresholds allow for only 64.
 #[test]
-fn an_epoch_before_the_first() {
-    let setup = Setup::new(four());
+fn node_rejects_epoch_zero() {
+    let setup = Setup::new(four_node_thresholds());
     let start = EpochStart::new(&setup.roster, &setup.aggregator, 0, 0, NodeSet::new(4));
     let refusal = NodeEpochHello::open(&setup.seats[0], &start, &mut rng());
-    blames(refusal, AGGREGATOR, "started epoch 0 for the 1. time; a job has epochs 1 to 16");
+    assert_blames(refusal, AGGREGATOR, "started epoch 0 for the 1. time; a job has epochs 1 to 16");
 }
 
 /// Nodes may be excluded only for not revealing a coin, so the excluded set is empty exactly when the restart count
 /// is 0.
 #[test]
-fn nodes_left_out_for_nothing() {
-    let setup = Setup::new(four());
+fn exclusions_and_restarts_require_each_other() {
+    let setup = Setup::new(four_node_thresholds());
     let open = |restart, excluded| {
         let start = EpochStart::new(&setup.roster, &setup.aggregator, 1, restart, excluded);
         NodeEpochHello::open(&setup.seats[0], &start, &mut rng())
     };
-    let words = "left nodes out of an epoch that did not start over, or started it over for nobody";
-    blames(open(0, left_out(1)), AGGREGATOR, words);
-    blames(open(1, left_out(0)), AGGREGATOR, words);
+    let expected_text =
+        "left nodes out of an epoch that did not start over, or started it over for nobody";
+    assert_blames(open(0, left_out(1)), AGGREGATOR, expected_text);
+    assert_blames(open(1, left_out(0)), AGGREGATOR, expected_text);
     assert!(open(0, left_out(0)).is_ok() && open(1, left_out(1)).is_ok());
 }
 
@@ -95,51 +96,51 @@ fn left_out(restart: u8) -> NodeSet {
 }
 
 #[test]
-fn a_roll_replayed_from_another_epoch_or_restart() {
-    let mut setup = Setup::new(four());
-    let list = setup.list();
+fn node_rejects_a_replayed_hello_list() {
+    let mut setup = Setup::new(four_node_thresholds());
+    let list = setup.collect_hellos();
     for (epoch, restart) in [(10, 0), (9, 1), (8, 0)] {
         let out = left_out(restart);
         let start = EpochStart::new(&setup.roster, &setup.aggregator, epoch, restart, out);
         let (state, _) = NodeEpochHello::open(&setup.seats[0], &start, &mut rng()).unwrap();
-        blames(state.on_hellos(&list), AGGREGATOR, "another epoch");
+        assert_blames(state.on_hellos(&list), AGGREGATOR, "another epoch");
     }
 }
 
-// ---- the roll
+// ---- the roll (the list of all hello messages)
 
 #[test]
-fn swapped_public_keys_on_the_roll() {
+fn node_rejects_a_tampered_hello_list() {
     let with = |change: fn(&mut EpochHellos)| {
-        let mut setup = Setup::new(four());
-        let mut list = setup.list();
+        let mut setup = Setup::new(four_node_thresholds());
+        let mut list = setup.collect_hellos();
         change(&mut list);
-        setup.show(0, &list).map(drop)
+        setup.deliver_hellos(0, &list).map(drop)
     };
     let bad = "node 1 with a bad signature";
-    blames(with(|list| list.hellos[1].keys.0[0] ^= 1), AGGREGATOR, bad);
-    blames(with(|list| list.hellos[1].coin.0[0] ^= 1), AGGREGATOR, bad);
-    blames(with(|list| list.hellos[1].keys = list.hellos[2].keys), AGGREGATOR, bad);
-    blames(with(|list| list.hellos.swap(1, 2)), AGGREGATOR, "out of order");
-    blames(with(|list| list.hellos[2] = list.hellos[1].clone()), AGGREGATOR, "twice");
-    blames(
+    assert_blames(with(|list| list.hellos[1].keys.0[0] ^= 1), AGGREGATOR, bad);
+    assert_blames(with(|list| list.hellos[1].coin.0[0] ^= 1), AGGREGATOR, bad);
+    assert_blames(with(|list| list.hellos[1].keys = list.hellos[2].keys), AGGREGATOR, bad);
+    assert_blames(with(|list| list.hellos.swap(1, 2)), AGGREGATOR, "out of order");
+    assert_blames(with(|list| list.hellos[2] = list.hellos[1].clone()), AGGREGATOR, "twice");
+    assert_blames(
         with(|list| list.hellos[3].from = NodeIndex(9)),
         AGGREGATOR,
         "which is not on the roster",
     );
-    blames(
+    assert_blames(
         with(|list| list.hellos.retain(|hello| hello.from.0 != 0)),
         AGGREGATOR,
         "own epoch keys",
     );
-    blames(with(|list| list.hellos.truncate(2)), AGGREGATOR, "fewer than u_min");
-    blames(with(|list| list.context.0[0] ^= 1), AGGREGATOR, "another epoch");
+    assert_blames(with(|list| list.hellos.truncate(2)), AGGREGATOR, "fewer than u_min");
+    assert_blames(with(|list| list.context.0[0] ^= 1), AGGREGATOR, "another epoch");
     assert!(with(|list| list.hellos.truncate(3)).is_ok(), "one node may be missing");
 }
 
 #[test]
-fn an_excluded_node_on_the_roll() {
-    let setup = Setup::new(four());
+fn node_rejects_a_hello_list_with_an_excluded_node() {
+    let setup = Setup::new(four_node_thresholds());
     let out = NodeSet::from_nodes(4, [NodeIndex(3)]);
     let start = EpochStart::new(&setup.roster, &setup.aggregator, 9, 1, out);
     let mut states = Vec::new();
@@ -156,48 +157,52 @@ fn an_excluded_node_on_the_roll() {
     setup.resign_hello(&mut fourth);
     hellos.push(fourth.entry);
     let list = EpochHellos { context: start.context, hellos };
-    let words = "listed node 3, which it had left out";
-    blames(states.remove(0).on_hellos(&list), AGGREGATOR, words);
+    let expected_text = "listed node 3, which it had left out";
+    assert_blames(states.remove(0).on_hellos(&list), AGGREGATOR, expected_text);
 }
 
 /// Duplicate keys cannot be attributed: a node copied them, or the aggregator allowed the copy.
 #[test]
-fn a_peer_with_the_keys_of_another() {
-    let mut setup = Setup::new(four());
-    let mut list = setup.list();
+fn duplicate_epoch_keys_are_disputed() {
+    let mut setup = Setup::new(four_node_thresholds());
+    let mut list = setup.collect_hellos();
     let mut copied = setup.hellos[3].clone();
     copied.entry.keys = setup.hellos[1].entry.keys;
     setup.resign_hello(&mut copied);
     list.hellos[3] = copied.entry;
-    disputes(setup.show(0, &list), 3, "offered epoch keys that another node offered");
+    assert_disputes(
+        setup.deliver_hellos(0, &list),
+        3,
+        "offered epoch keys that another node offered",
+    );
 }
 
 /// Reuse of one of another node's two keys is detectable only once the keys themselves are relayed.
 #[test]
-fn a_peer_with_half_the_keys_of_another() {
+fn one_duplicated_public_key_is_disputed() {
     let halves: [fn(&mut PublicKeys, &PublicKeys); 2] = [
         |keys, other| keys.x25519 = other.x25519,
         |keys, other| keys.kem_key = other.kem_key.clone(),
     ];
     for copy in halves {
-        let mut setup = Setup::new(four());
-        let mut list = setup.list();
+        let mut setup = Setup::new(four_node_thresholds());
+        let mut list = setup.collect_hellos();
         let other = setup.hellos[1].keys.clone();
         let mut hello = setup.hellos[3].clone();
         with_keys(&mut hello, |keys| copy(keys, &other));
         setup.resign_hello(&mut hello);
         list.hellos[3] = hello.entry;
-        let (state, _) = setup.show(0, &list).unwrap();
+        let (state, _) = setup.deliver_hellos(0, &list).unwrap();
         let mut peers = setup.peers[&NodeIndex(0)].clone();
         peers.keys[2].1 = hello.keys;
-        disputes(state.on_peers(peers), 3, "offered epoch keys that another node offered");
+        assert_disputes(state.on_peers(peers), 3, "offered epoch keys that another node offered");
     }
 }
 
 /// Confirmations that do not fit are the peers' doing or the aggregator's; with too few
 /// left the node refuses the epoch and names the first.
 #[test]
-fn too_few_confirmed_peers() {
+fn node_rejects_an_epoch_with_too_few_confirmed_peers() {
     let result = with_kems(|kems, setup| {
         for at in [0, 2] {
             let mut parcel = kems.parcels[at].clone();
@@ -206,67 +211,71 @@ fn too_few_confirmed_peers() {
             kems.parcels[at] = parcel;
         }
     });
-    disputes(result, 1, "reaches 2 nodes, fewer than 3; not confirmed: 1, 3");
+    assert_disputes(result, 1, "reaches 2 nodes, fewer than 3; not confirmed: 1, 3");
 }
 
 // ---- the peers' keys
 
 fn with_peers(change: impl Fn(&mut EpochPeers)) -> Result<(), Fault> {
-    let mut setup = Setup::new(four());
-    let state = setup.shown().remove(0);
+    let mut setup = Setup::new(four_node_thresholds());
+    let state = setup.deliver_hellos_to_all().remove(0);
     let mut peers = setup.peers[&NodeIndex(0)].clone();
     change(&mut peers);
     state.on_peers(peers).map(drop)
 }
 
 #[test]
-fn other_keys_than_those_that_were_signed() {
+fn node_rejects_substituted_peer_keys() {
     let swapped = "passed on other keys of node 1 than the node signed";
     let aggregator = AGGREGATOR;
-    blames(with_peers(|peers| peers.keys[0].1.x25519[0] ^= 1), aggregator, swapped);
-    blames(with_peers(|peers| peers.keys[0].1.kem_key[7] ^= 1), aggregator, swapped);
+    assert_blames(with_peers(|peers| peers.keys[0].1.x25519[0] ^= 1), aggregator, swapped);
+    assert_blames(with_peers(|peers| peers.keys[0].1.kem_key[7] ^= 1), aggregator, swapped);
     let result = with_peers(|peers| peers.keys[0].1 = peers.keys[1].1.clone());
-    blames(result, aggregator, swapped);
+    assert_blames(result, aggregator, swapped);
     let others = "other keys than those of this node's peers";
-    blames(with_peers(|peers| drop(peers.keys.pop())), aggregator, others);
-    blames(with_peers(|peers| peers.keys.swap(0, 1)), aggregator, others);
-    blames(with_peers(|peers| peers.keys[2] = peers.keys[1].clone()), aggregator, others);
-    blames(with_peers(|peers| peers.keys[0].0 = NodeIndex(0)), aggregator, others);
-    blames(with_peers(|peers| peers.context.0[0] ^= 1), aggregator, "another epoch");
+    assert_blames(with_peers(|peers| drop(peers.keys.pop())), aggregator, others);
+    assert_blames(with_peers(|peers| peers.keys.swap(0, 1)), aggregator, others);
+    assert_blames(with_peers(|peers| peers.keys[2] = peers.keys[1].clone()), aggregator, others);
+    assert_blames(with_peers(|peers| peers.keys[0].0 = NodeIndex(0)), aggregator, others);
+    assert_blames(with_peers(|peers| peers.context.0[0] ^= 1), aggregator, "another epoch");
 }
 
 /// The complete graph uses no coins. Sending any is an attempt to choose the transcript.
 #[test]
-fn coins_in_the_complete_graph() {
-    let words = "sent coins where the graph needs none";
-    blames(with_peers(|peers| peers.coins.push((NodeIndex(0), [7; 32]))), AGGREGATOR, words);
+fn node_rejects_coins_in_the_complete_graph() {
+    let expected_text = "sent coins where the graph needs none";
+    assert_blames(
+        with_peers(|peers| peers.coins.push((NodeIndex(0), [7; 32]))),
+        AGGREGATOR,
+        expected_text,
+    );
 }
 
 /// The aggregator lets a bad key through: the peer that signed it is to blame.
 #[test]
 fn bad_keys_of_a_peer_are_blamed_on_it() {
     let lying = |change: fn(&mut PublicKeys)| {
-        let mut setup = Setup::new(four());
-        let mut list = setup.list();
+        let mut setup = Setup::new(four_node_thresholds());
+        let mut list = setup.collect_hellos();
         let mut hello = setup.hellos[3].clone();
         with_keys(&mut hello, change);
         setup.resign_hello(&mut hello);
         list.hellos[3] = hello.entry;
-        let (state, _) = setup.show(0, &list).unwrap();
+        let (state, _) = setup.deliver_hellos(0, &list).unwrap();
         let mut peers = setup.peers[&NodeIndex(0)].clone();
         peers.keys[2].1 = hello.keys;
         state.on_peers(peers).map(drop)
     };
     let peer = Party::Node(NodeIndex(3));
-    blames(lying(|keys| keys.x25519 = [0; 32]), peer, "small order");
-    blames(lying(|keys| keys.kem_key.fill(0xff)), peer, "FIPS 203");
+    assert_blames(lying(|keys| keys.x25519 = [0; 32]), peer, "small order");
+    assert_blames(lying(|keys| keys.kem_key.fill(0xff)), peer, "FIPS 203");
 }
 
 // ---- encapsulations and confirmations
 
-/// Node 0's state, the parcels for it, and a change made to them.
+/// Applies `change` to the encapsulations for node 0 and delivers them.
 fn with_kems(change: impl Fn(&mut EpochKems, &Setup)) -> Result<(NodeEpoch, EpochDone), Fault> {
-    let mut setup = Setup::new(four());
+    let mut setup = Setup::new(four_node_thresholds());
     let (state, mut kems) = setup.kems().remove(0);
     change(&mut kems, &setup);
     state.on_kems(&kems).map(|(epoch, done)| match done {
@@ -276,23 +285,23 @@ fn with_kems(change: impl Fn(&mut EpochKems, &Setup)) -> Result<(NodeEpoch, Epoc
 }
 
 #[test]
-fn encapsulations_that_are_not_the_peers() {
+fn node_rejects_tampered_encapsulations() {
     let (_, done) = with_kems(|_, _| {}).unwrap();
     assert!(done.without.is_empty());
     let result = with_kems(|kems, _| kems.parcels[0].ciphertext[9] ^= 1);
-    blames(result, AGGREGATOR, "node 1 with a bad signature");
+    assert_blames(result, AGGREGATOR, "node 1 with a bad signature");
     let result = with_kems(|kems, _| kems.parcels.swap(0, 1));
-    blames(result, AGGREGATOR, "twice or to the wrong node");
+    assert_blames(result, AGGREGATOR, "twice or to the wrong node");
     let result = with_kems(|kems, _| kems.parcels[1].to = NodeIndex(2));
-    blames(result, AGGREGATOR, "wrong node");
+    assert_blames(result, AGGREGATOR, "wrong node");
     let result = with_kems(|kems, _| kems.parcels[0].from = NodeIndex(0));
-    blames(result, AGGREGATOR, "node 0, which is not a peer");
+    assert_blames(result, AGGREGATOR, "node 0, which is not a peer");
     let result = with_kems(|kems, _| kems.transcript.0[0] ^= 1);
-    blames(result, AGGREGATOR, "other epoch keys than it showed");
+    assert_blames(result, AGGREGATOR, "other epoch keys than it showed");
     let result = with_kems(|kems, _| kems.context.0[0] ^= 1);
-    blames(result, AGGREGATOR, "another epoch");
+    assert_blames(result, AGGREGATOR, "another epoch");
     let result = with_kems(|kems, _| kems.parcels.truncate(1));
-    blames(result, AGGREGATOR, "reaches 2 nodes, fewer than 3");
+    assert_blames(result, AGGREGATOR, "reaches 2 nodes, fewer than 3");
     let (epoch, done) = with_kems(|kems, _| kems.parcels.truncate(2)).unwrap();
     assert_eq!(epoch.keyed_peers(), NodeSet::from_nodes(4, [1, 2].map(NodeIndex)));
     assert!(done.without.is_empty(), "what did not arrive was not refused");
@@ -300,14 +309,14 @@ fn encapsulations_that_are_not_the_peers() {
 
 /// An encapsulation of one epoch means nothing in another.
 #[test]
-fn encapsulations_replayed_from_another_epoch() {
-    let old = Setup::new(four()).kems().remove(0).1;
+fn node_rejects_replayed_encapsulations() {
+    let old = Setup::new(four_node_thresholds()).kems().remove(0).1;
     let result = with_kems(|kems, _| kems.parcels[0] = old.parcels[0].clone());
-    blames(result, AGGREGATOR, "node 1 with a bad signature");
+    assert_blames(result, AGGREGATOR, "node 1 with a bad signature");
 }
 
 #[test]
-fn a_key_confirmation_that_does_not_fit_is_refused_and_said() {
+fn failed_key_confirmation_is_reported_to_the_aggregator() {
     let changes: [fn(&mut KemParcel); 2] =
         [|parcel| parcel.confirmation[0] ^= 1, |parcel| parcel.ciphertext[100] ^= 1];
     for change in changes {

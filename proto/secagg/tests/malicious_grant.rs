@@ -8,8 +8,8 @@ use crate::common;
 use std::collections::BTreeMap;
 
 use common::attack::{
-    Tap, VICTIM, assert_refused, attack, attack_with, blames, cluster, nodes, only_upload, roomy,
-    stopped_at, with_grant,
+    Tap, VICTIM, assert_blames, assert_refused, attack, attack_with, cluster, nodes, only_upload,
+    six_node_cluster, stopped_at, with_grant,
 };
 use common::run;
 use tributary_secagg::messages::{Kind, SignedMessage as _, SurvivorQc, UploadGrant, UploadTurn};
@@ -18,7 +18,7 @@ use tributary_secagg::{
 };
 
 #[test]
-fn grants_that_are_too_small_or_name_others() {
+fn node_rejects_a_grant_with_too_few_or_uncommitted_nodes() {
     let small = with_grant(&[0, 1, 2]);
     assert_refused(&small, "fewer than u_min");
     assert!(!small.charged.contains_key(&VICTIM), "nothing was charged");
@@ -33,10 +33,10 @@ fn grants_that_are_too_small_or_name_others() {
 /// If the aggregator ignores a complaint, the node rejects the grant that includes the accused dealer, and so never
 /// masks against it.
 #[test]
-fn a_grant_that_names_a_node_this_node_complained_about() {
-    let mut cluster = roomy();
+fn node_rejects_a_grant_that_includes_an_accused_dealer() {
+    let mut cluster = six_node_cluster();
     let dealer = cluster.identities[2].clone();
-    let deaf = |node: NodeIndex, message: NodeMessage| match message {
+    let corrupt_and_drop_complaint = |node: NodeIndex, message: NodeMessage| match message {
         NodeMessage::RoundCommit(mut commit) if node.0 == 2 => {
             commit.entries[0].parcel.sealed_shares[40] ^= 1;
             vec![commit.signed_by(&dealer).into()]
@@ -50,13 +50,18 @@ fn a_grant_that_names_a_node_this_node_complained_about() {
     let vectors = cluster.vectors(2);
     let view = cluster.view(0, 0, 2);
     let tap = Tap::default();
-    let outcome = run(&mut cluster, &view, &vectors, tap.over(|_, message| vec![message], deaf));
+    let outcome = run(
+        &mut cluster,
+        &view,
+        &vectors,
+        tap.script_with_hooks(|_, message| vec![message], corrupt_and_drop_complaint),
+    );
     assert_refused(&outcome, "named granted nodes that hold nodes (2) outside the set before");
     assert!(!outcome.charged.contains_key(&VICTIM));
 }
 
 #[test]
-fn a_second_grant_after_the_first() {
+fn conflicting_grants_yield_equivocation_evidence() {
     let outcome = attack(Kind::UploadGrant, |aggregator, message| {
         let ServerMessage::UploadGrant(grant) = &message else { unreachable!() };
         let other =
@@ -71,7 +76,7 @@ fn a_second_grant_after_the_first() {
 
 /// A second grant after the upload: the attempt is spent, and the node sends nothing new.
 #[test]
-fn a_grant_again_after_the_attempt_is_spent() {
+fn second_grant_after_the_upload_releases_nothing() {
     let mut cluster = cluster();
     let (mut outcome, grant) = stopped_at(&mut cluster, Kind::UploadGrant);
     let ServerMessage::UploadGrant(grant) = grant else { unreachable!() };
@@ -83,7 +88,7 @@ fn a_grant_again_after_the_attempt_is_spent() {
     assert!(node.handle(grant.clone().into()).unwrap().is_empty(), "a repetition");
     let other =
         UploadGrant { granted: nodes(&[0, 1, 2, 4]), ..grant }.signed_by(&cluster.aggregator);
-    blames(node.handle(other.into()), Party::Aggregator, "two different UploadGrant");
+    assert_blames(node.handle(other.into()), Party::Aggregator, "two different UploadGrant");
     assert_eq!(node.phase(), NodePhase::Faulted);
     let evidence = node.evidence().unwrap();
     assert_eq!(evidence.verify(&cluster.roster).unwrap().0, Party::Aggregator);
@@ -96,7 +101,7 @@ fn proof(outcome: &common::Outcome) -> (Party, String) {
 }
 
 #[test]
-fn a_turn_that_skips_chunks() {
+fn node_rejects_an_upload_turn_that_skips_chunks() {
     let skip = |first_chunk| {
         attack(Kind::UploadTurn, move |_, message| {
             vec![UploadTurn { context: message.context(), first_chunk }.into()]
@@ -111,13 +116,13 @@ fn a_turn_that_skips_chunks() {
     let (mut outcome, message) = stopped_at(&mut cluster, Kind::SurvivorManifest);
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
     let turn = UploadTurn { context: message.context(), first_chunk: 2 };
-    blames(node.handle(turn.into()), Party::Aggregator, "asked for chunk 2 of 1");
+    assert_blames(node.handle(turn.into()), Party::Aggregator, "asked for chunk 2 of 1");
 }
 
 /// The node reconnects while its charge is being persisted, and the aggregator repeats the turn. This is not a
 /// violation.
 #[test]
-fn a_turn_again_while_the_charge_is_written() {
+fn repeated_upload_turn_during_the_charge_is_ignored() {
     let mut cluster = cluster();
     let (mut outcome, grant) = stopped_at(&mut cluster, Kind::UploadGrant);
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
@@ -130,13 +135,13 @@ fn a_turn_again_while_the_charge_is_written() {
 }
 
 #[test]
-fn a_turn_before_the_grant() {
+fn node_rejects_an_upload_turn_before_the_grant() {
     let mut cluster = cluster();
     let (mut outcome, grant) = stopped_at(&mut cluster, Kind::UploadGrant);
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
     let turn = UploadTurn { context: grant.context(), first_chunk: 0 };
-    let words = "sent a UploadTurn while this node was waiting for permission";
-    blames(node.handle(turn.into()), Party::Aggregator, words);
+    let expected_text = "sent a UploadTurn while this node was waiting for permission";
+    assert_blames(node.handle(turn.into()), Party::Aggregator, expected_text);
 }
 
 /// A node that is asked to upload again sends identical bytes.
@@ -160,7 +165,7 @@ fn a_second_turn_gives_the_identical_bytes() {
 /// A broken connection may need a few repeated uploads, but the node limits them, so that an aggregator cannot exhaust
 /// its bandwidth.
 #[test]
-fn the_seventeenth_turn() {
+fn node_rejects_more_than_sixteen_upload_turns() {
     let mut cluster = cluster();
     let (mut outcome, grant) = stopped_at(&mut cluster, Kind::UploadGrant);
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
@@ -171,14 +176,14 @@ fn the_seventeenth_turn() {
     for asked in 2..=16u32 {
         only_upload(node.handle(turn(asked % 2)).unwrap());
     }
-    let words = "asked for the upload 17 times";
-    blames(node.handle(turn(0)), Party::Aggregator, words);
+    let expected_text = "asked for the upload 17 times";
+    assert_blames(node.handle(turn(0)), Party::Aggregator, expected_text);
     assert_eq!(node.phase(), NodePhase::Faulted);
 }
 
 /// Late turns and sum chunks release nothing and are not violations.
 #[test]
-fn late_turns_and_pieces_of_the_sum() {
+fn late_upload_turns_and_sum_chunks_are_ignored() {
     let mut cluster = cluster();
     let aggregator = |message: ServerMessage| {
         let context = message.context();
@@ -207,15 +212,21 @@ fn late_turns_and_pieces_of_the_sum() {
     let tap = Tap::default();
     let vectors = cluster.vectors(2);
     let view = cluster.view(0, 0, 2);
-    let outcome = run(&mut cluster, &view, &vectors, tap.over(server, |_, message| vec![message]));
+    let outcome = run(
+        &mut cluster,
+        &view,
+        &vectors,
+        tap.script_with_hooks(server, |_, message| vec![message]),
+    );
     assert!(outcome.faults.is_empty(), "{outcome:?}");
     assert_eq!(outcome.node_certified.len(), 5);
-    let said = tap.node.borrow();
-    let uploads =
-        said.iter().filter(|(node, message)| *node == VICTIM && message.kind() == Kind::MaskedDone);
+    let recorded = tap.node.borrow();
+    let uploads = recorded
+        .iter()
+        .filter(|(node, message)| *node == VICTIM && message.kind() == Kind::MaskedDone);
     assert_eq!(uploads.count(), 1, "what was asked for late is not given");
-    drop(said);
-    // Before the grant they are out of turn, and so is a piece of a sum before the shares.
+    drop(recorded);
+    // A sum chunk that arrives before the node has revealed its shares is a violation.
     let (mut outcome, manifest) = stopped_at(&mut self::cluster(), Kind::SurvivorManifest);
     let chunk = tributary_secagg::messages::SumChunk {
         context: manifest.context(),
@@ -223,14 +234,14 @@ fn late_turns_and_pieces_of_the_sum() {
         data: vec![0; 12].into(),
     };
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
-    let words = "sent a SumChunk while this node was waiting for the list of survivors";
-    blames(node.handle(chunk.into()), Party::Aggregator, words);
+    let expected_text = "sent a SumChunk while this node was waiting for the list of survivors";
+    assert_blames(node.handle(chunk.into()), Party::Aggregator, expected_text);
 }
 
 // Misuse by the node's own driver, and finished state machines.
 
 #[test]
-fn a_second_vector_and_calls_out_of_turn() {
+fn out_of_order_calls_are_reported_as_misuse() {
     let mut cluster = cluster();
     let (mut outcome, _) = stopped_at(&mut cluster, Kind::UploadGrant);
     let node = outcome.nodes.get_mut(&NodeIndex(0)).unwrap();
@@ -245,7 +256,7 @@ fn a_second_vector_and_calls_out_of_turn() {
 
 /// No vector is sent before the budget charge, however often the aggregator requests it.
 #[test]
-fn nothing_leaves_before_the_charge() {
+fn no_vector_is_sent_before_the_budget_charge() {
     let mut cluster = cluster();
     let (mut outcome, grant) = stopped_at(&mut cluster, Kind::UploadGrant);
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
@@ -257,7 +268,7 @@ fn nothing_leaves_before_the_charge() {
 }
 
 #[test]
-fn a_message_of_another_context_or_phase() {
+fn node_rejects_a_message_of_another_context_or_phase() {
     let outcome = attack(Kind::UploadGrant, |aggregator, message| {
         let ServerMessage::UploadGrant(grant) = message else { unreachable!() };
         vec![UploadGrant { context: Digest::ZERO, ..grant }.signed_by(aggregator).into()]

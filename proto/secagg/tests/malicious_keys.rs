@@ -7,8 +7,8 @@ use crate::common;
 
 use std::collections::BTreeMap;
 
-use common::attack::blames;
-use common::keying::{Setup, four, with_keys};
+use common::attack::assert_blames;
+use common::keying::{Setup, four_node_thresholds, with_keys};
 use common::{Keying, key_agreement, sends};
 use tributary_secagg::messages::{
     EpochDone, EpochHello, EpochKem, KEM_KEY, PublicKeys, SignedMessage as _,
@@ -19,7 +19,7 @@ use tributary_secagg::{
 };
 
 /// Eight nodes of which three may be missing and one corrupt; that one changes what it sends.
-fn eight(
+fn run_epoch_with_liar(
     liar: u16,
     change: impl Fn(NodeMessage) -> Option<NodeMessage>,
 ) -> (NodeSet, Vec<(u16, String)>, BTreeMap<NodeIndex, Keying>) {
@@ -59,20 +59,20 @@ fn bad_confirmation(towards: &[u16]) -> impl Fn(NodeMessage) -> Option<NodeMessa
 
 #[test]
 fn a_bad_key_confirmation_towards_one_separates_the_pair() {
-    let (members, evicted, states) = eight(2, bad_confirmation(&[5]));
+    let (members, evicted, states) = run_epoch_with_liar(2, bad_confirmation(&[5]));
     assert_eq!(members, NodeSet::from_nodes(8, [0, 1, 3, 4, 6, 7].map(NodeIndex)));
-    let words = |node| format!("its key confirmation and that of node {node} do not fit");
-    assert_eq!(evicted, [(2, words(5)), (5, words(2))]);
+    let expected_text = |node| format!("its key confirmation and that of node {node} do not fit");
+    assert_eq!(evicted, [(2, expected_text(5)), (5, expected_text(2))]);
     let Keying::Done(epoch) = &states[&NodeIndex(5)] else { panic!("node 5 has its keys") };
     assert!(!epoch.keyed_peers().contains(NodeIndex(2)));
 }
 
 #[test]
-fn a_bad_key_confirmation_towards_many_puts_the_liar_out_alone() {
-    let (members, evicted, _) = eight(2, bad_confirmation(&[0, 5, 7]));
+fn many_bad_key_confirmations_evict_only_their_sender() {
+    let (members, evicted, _) = run_epoch_with_liar(2, bad_confirmation(&[0, 5, 7]));
     assert_eq!(members, NodeSet::from_nodes(8, [0, 1, 3, 4, 5, 6, 7].map(NodeIndex)));
-    let words = "its key confirmation and that of node 0, 5, 7 do not fit".to_owned();
-    assert_eq!(evicted, [(2, words)]);
+    let expected_text = "its key confirmation and that of node 0, 5, 7 do not fit".to_owned();
+    assert_eq!(evicted, [(2, expected_text)]);
 }
 
 /// The converse: a node falsely reports other nodes' valid confirmations as invalid.
@@ -86,11 +86,11 @@ fn slander(against: &[u16]) -> impl Fn(NodeMessage) -> Option<NodeMessage> {
 }
 
 #[test]
-fn a_false_word_about_confirmations_takes_one_along_and_never_more() {
-    let (members, evicted, _) = eight(2, slander(&[6]));
+fn false_confirmation_report_evicts_at_most_one_honest_node() {
+    let (members, evicted, _) = run_epoch_with_liar(2, slander(&[6]));
     assert_eq!(members, NodeSet::from_nodes(8, [0, 1, 3, 4, 5, 7].map(NodeIndex)));
     assert_eq!(evicted.iter().map(|(node, _)| *node).collect::<Vec<_>>(), [2, 6]);
-    let (members, evicted, _) = eight(2, slander(&[0, 1, 3, 4, 5, 6, 7]));
+    let (members, evicted, _) = run_epoch_with_liar(2, slander(&[0, 1, 3, 4, 5, 6, 7]));
     assert_eq!(members, NodeSet::from_nodes(8, [0, 1, 3, 4, 5, 6, 7].map(NodeIndex)));
     assert_eq!(evicted.len(), 1, "whoever accuses everybody goes alone: {evicted:?}");
 }
@@ -102,7 +102,7 @@ fn bad_keys_are_refused_at_the_hello_and_the_others_go_on() {
     let changes: [fn(&mut PublicKeys); 2] =
         [|keys| keys.x25519 = [0; 32], |keys| *keys.kem_key = [0xff; KEM_KEY]];
     for change in changes {
-        let (members, evicted, _) = eight(4, |message| {
+        let (members, evicted, _) = run_epoch_with_liar(4, |message| {
             let NodeMessage::EpochHello(mut hello) = message else { return Some(message) };
             with_keys(&mut hello, change);
             setup.resign_hello(&mut hello);
@@ -115,7 +115,7 @@ fn bad_keys_are_refused_at_the_hello_and_the_others_go_on() {
 
 #[test]
 fn the_aggregator_refuses_bad_hellos_and_goes_on() {
-    let mut setup = Setup::new(four());
+    let mut setup = Setup::new(four_node_thresholds());
     let one = Party::Node(NodeIndex(1));
     let resigned = |setup: &Setup, node: usize, change: fn(&mut EpochHello)| {
         let mut hello = setup.hellos[node].clone();
@@ -125,17 +125,21 @@ fn the_aggregator_refuses_bad_hellos_and_goes_on() {
     };
     let mut forged = setup.hellos[1].clone();
     forged.entry.coin.0[3] ^= 1;
-    blames(setup.server.handle(NodeIndex(1), forged.clone().into()), one, "bad signature");
+    assert_blames(setup.server.handle(NodeIndex(1), forged.clone().into()), one, "bad signature");
     let foreign = setup.hellos[2].clone();
-    blames(setup.server.handle(NodeIndex(1), foreign.into()), one, "another node's name");
+    assert_blames(setup.server.handle(NodeIndex(1), foreign.into()), one, "another node's name");
     let result = setup.server.handle(NodeIndex(7), forged.into());
     assert!(matches!(result, Err(Fault::Misuse { .. })));
     let other = resigned(&setup, 1, |hello| hello.keys.x25519[0] ^= 1);
-    blames(setup.server.handle(NodeIndex(1), other.into()), one, "other epoch keys than it signed");
+    assert_blames(
+        setup.server.handle(NodeIndex(1), other.into()),
+        one,
+        "other epoch keys than it signed",
+    );
     let small = resigned(&setup, 1, |hello| with_keys(hello, |keys| keys.x25519 = [0; 32]));
-    blames(setup.server.handle(NodeIndex(1), small.into()), one, "of small order");
+    assert_blames(setup.server.handle(NodeIndex(1), small.into()), one, "of small order");
     let bad = resigned(&setup, 1, |hello| with_keys(hello, |keys| keys.kem_key.fill(0xff)));
-    blames(setup.server.handle(NodeIndex(1), bad.into()), one, "FIPS 203");
+    assert_blames(setup.server.handle(NodeIndex(1), bad.into()), one, "FIPS 203");
     let stale = resigned(&setup, 1, |hello| hello.context.0[0] ^= 1);
     let result = setup.server.handle(NodeIndex(1), stale.into());
     assert!(matches!(result, Err(Fault::Stale { .. })));
@@ -146,9 +150,17 @@ fn the_aggregator_refuses_bad_hellos_and_goes_on() {
         assert!(out.is_empty());
     }
     let second = resigned(&setup, 1, |hello| with_keys(hello, |keys| keys.x25519[0] ^= 1));
-    blames(setup.server.handle(NodeIndex(1), second.into()), one, "two different epoch keys");
+    assert_blames(
+        setup.server.handle(NodeIndex(1), second.into()),
+        one,
+        "two different epoch keys",
+    );
     let second = resigned(&setup, 1, |hello| hello.entry.coin.0[0] ^= 1);
-    blames(setup.server.handle(NodeIndex(1), second.into()), one, "two different epoch keys");
+    assert_blames(
+        setup.server.handle(NodeIndex(1), second.into()),
+        one,
+        "two different epoch keys",
+    );
     // Reuse of either of another node's two keys.
     let zero = Party::Node(NodeIndex(0));
     let halves: [fn(&mut PublicKeys, &PublicKeys); 2] = [
@@ -159,16 +171,16 @@ fn the_aggregator_refuses_bad_hellos_and_goes_on() {
         let mut copied = setup.hellos[0].clone();
         with_keys(&mut copied, |keys| copy(keys, &honest.keys));
         setup.resign_hello(&mut copied);
-        let words = "offered the epoch keys of another node";
-        blames(setup.server.handle(NodeIndex(0), copied.into()), zero, words);
+        let expected_text = "offered the epoch keys of another node";
+        assert_blames(setup.server.handle(NodeIndex(0), copied.into()), zero, expected_text);
     }
     assert_eq!(setup.server.waiting_for(), NodeSet::from_nodes(4, [0, 2, 3].map(NodeIndex)));
 }
 
 #[test]
 fn the_aggregator_refuses_bad_encapsulations_and_goes_on() {
-    let mut setup = Setup::new(four());
-    let states = setup.shown();
+    let mut setup = Setup::new(four_node_thresholds());
+    let states = setup.deliver_hellos_to_all();
     let zero = NodeIndex(0);
     let mut kems = Vec::new();
     for (node, state) in (0u16..).map(NodeIndex).zip(states) {
@@ -176,10 +188,10 @@ fn the_aggregator_refuses_bad_encapsulations_and_goes_on() {
         let NodeMessage::EpochKem(kem) = kem else { panic!("expected encapsulations") };
         kems.push(kem);
     }
-    let mut refuse = |change: &dyn Fn(&mut EpochKem), words: &str| {
+    let mut refuse = |change: &dyn Fn(&mut EpochKem), expected_text: &str| {
         let mut kem = kems[0].clone();
         change(&mut kem);
-        blames(setup.server.handle(zero, kem.into()), Party::Node(zero), words);
+        assert_blames(setup.server.handle(zero, kem.into()), Party::Node(zero), expected_text);
     };
     refuse(&|kem| kem.parcels[0].ciphertext[0] ^= 1, "bad signature");
     refuse(&|kem| drop(kem.parcels.pop()), "for other nodes than its peers");
@@ -192,14 +204,14 @@ fn the_aggregator_refuses_bad_encapsulations_and_goes_on() {
     assert!(setup.server.handle(zero, kems[0].clone().into()).unwrap().is_empty());
     let mut second = kems[0].clone();
     second.parcels[0].confirmation[0] ^= 1;
-    let words = "two different sets of encapsulations";
-    blames(setup.server.handle(zero, second.into()), Party::Node(zero), words);
+    let expected_text = "two different sets of encapsulations";
+    assert_blames(setup.server.handle(zero, second.into()), Party::Node(zero), expected_text);
     assert_eq!(setup.server.waiting_for(), NodeSet::from_nodes(4, [1, 2, 3].map(NodeIndex)));
 }
 
 #[test]
-fn confirmations_that_are_unsigned_foreign_or_two() {
-    let mut setup = Setup::new(four());
+fn aggregator_rejects_forged_or_conflicting_confirmations() {
+    let mut setup = Setup::new(four_node_thresholds());
     let (one, party) = (NodeIndex(1), Party::Node(NodeIndex(1)));
     let early = EpochDone {
         context: setup.start.context,
@@ -207,8 +219,8 @@ fn confirmations_that_are_unsigned_foreign_or_two() {
         without: NodeSet::new(4),
         signature: [0; 64],
     };
-    let words = "confirmed keys that it cannot have";
-    blames(setup.server.handle(one, early.into()), party, words);
+    let expected_text = "confirmed keys that it cannot have";
+    assert_blames(setup.server.handle(one, early.into()), party, expected_text);
     let mut dones = Vec::new();
     for (state, kems) in setup.kems() {
         let (_, done) = state.on_kems(&kems).unwrap();
@@ -216,16 +228,16 @@ fn confirmations_that_are_unsigned_foreign_or_two() {
         dones.push(done);
     }
     let in_anothers_name = dones[2].clone();
-    blames(setup.server.handle(one, in_anothers_name.into()), party, "bad signature");
+    assert_blames(setup.server.handle(one, in_anothers_name.into()), party, "bad signature");
     let mut other = dones[1].clone();
     other.transcript.0[0] ^= 1;
     let other = other.signed_by(&setup.identities[1]);
-    blames(setup.server.handle(one, other.into()), party, "under another transcript");
+    assert_blames(setup.server.handle(one, other.into()), party, "under another transcript");
     assert!(setup.server.handle(one, dones[1].clone().into()).unwrap().is_empty());
     let mut second = dones[1].clone();
     second.without.insert(NodeIndex(3));
     let second = second.signed_by(&setup.identities[1]);
-    blames(setup.server.handle(one, second.into()), party, "two different ways");
+    assert_blames(setup.server.handle(one, second.into()), party, "two different ways");
     for node in [0u16, 2, 3] {
         let done = dones[usize::from(node)].clone();
         setup.server.handle(NodeIndex(node), done.into()).unwrap();
@@ -234,26 +246,26 @@ fn confirmations_that_are_unsigned_foreign_or_two() {
 }
 
 #[test]
-fn messages_of_the_wrong_phase() {
-    let mut setup = Setup::new(four());
+fn aggregator_rejects_epoch_messages_of_the_wrong_phase() {
+    let mut setup = Setup::new(four_node_thresholds());
     let zero = NodeIndex(0);
     let context = setup.start.context;
     let kem = EpochKem { context, transcript: context, parcels: Vec::new() };
-    let words = "before it was shown any keys";
-    blames(setup.server.handle(zero, kem.into()), Party::Node(zero), words);
+    let expected_text = "before it was shown any keys";
+    assert_blames(setup.server.handle(zero, kem.into()), Party::Node(zero), expected_text);
     let ready = tributary_secagg::messages::Ready { context, relay: context, signature: [0; 64] };
-    let words = "sent a Ready in an epoch";
-    blames(setup.server.handle(zero, ready.into()), Party::Node(zero), words);
+    let expected_text = "sent a Ready in an epoch";
+    assert_blames(setup.server.handle(zero, ready.into()), Party::Node(zero), expected_text);
     assert_eq!(setup.server.waiting_for().len(), 4);
     // A duplicate hello after the roll was sent has no effect.
-    setup.list();
+    setup.collect_hellos();
     let hello = setup.hellos[0].clone();
     assert!(setup.server.handle(zero, hello.into()).unwrap().is_empty());
 }
 
 #[test]
-fn deadlines_go_on_without_the_missing_or_abort() {
-    let mut setup = Setup::new(four());
+fn epoch_deadline_drops_silent_nodes_or_aborts() {
+    let mut setup = Setup::new(four_node_thresholds());
     for hello in setup.hellos.clone().into_iter().take(3) {
         setup.server.handle(hello.entry.from, hello.into()).unwrap();
     }
@@ -262,9 +274,8 @@ fn deadlines_go_on_without_the_missing_or_abort() {
     assert_eq!(out.iter().filter(|(node, _)| node.0 == 3).count(), 0);
     assert_eq!(out.len(), 6, "roll and keys for three nodes");
 
-    // A node that lies four times out of four: one left out at each step, until too few
-    // are left to begin.
-    let mut setup = Setup::new(four());
+    // Only one of the four nodes sends its hello, which is too few for an epoch.
+    let mut setup = Setup::new(four_node_thresholds());
     let first = setup.hellos[0].clone();
     setup.server.handle(NodeIndex(0), first.into()).unwrap();
     let out = setup.server.deadline();
@@ -272,7 +283,7 @@ fn deadlines_go_on_without_the_missing_or_abort() {
     assert_eq!((abort.reason, abort.have, abort.need), (AbortReason::TooFewInEpoch, 1, 3));
 
     // One node fails to confirm. It is notified, and the epoch completes without it.
-    let mut setup = Setup::new(four());
+    let mut setup = Setup::new(four_node_thresholds());
     for (node, (state, kems)) in (0u16..).zip(setup.kems()) {
         let (_, done) = state.on_kems(&kems).unwrap();
         if node != 2 {

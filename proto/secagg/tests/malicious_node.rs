@@ -8,8 +8,10 @@ use crate::common;
 
 use std::collections::BTreeMap;
 
-use common::attack::roomy;
-use common::cheat::{CHEAT, Round, cheat, cheat_with, named, proven, six};
+use common::attack::six_node_cluster;
+use common::cheat::{
+    CHEAT, Round, assert_cheater_evicted, assert_cheating_proven, cheat, cheat_with, set_of_six,
+};
 use common::{Script, run, sends};
 use tributary_secagg::messages::{Kind, MaskedDone, Ready, SignedMessage as _, UnmaskShares};
 use tributary_secagg::{
@@ -20,26 +22,26 @@ use tributary_secagg::{
 // ---- acknowledgement, shares, result
 
 #[test]
-fn a_bad_acknowledgement() {
+fn invalid_acknowledgement_evicts_its_sender() {
     let other = cheat(Kind::SurvivorAck, |identity, message| {
         let NodeMessage::SurvivorAck(mut ack) = message else { unreachable!() };
         ack.manifest = Digest::ZERO;
         vec![ack.signed_by(identity).into()]
     });
-    named(other, "acknowledged another manifest", true);
+    assert_cheater_evicted(other, "acknowledged another manifest", true);
     let no_tags = cheat(Kind::SurvivorAck, |_, message| {
         let NodeMessage::SurvivorAck(mut ack) = message else { unreachable!() };
         ack.tags.clear();
         vec![ack.into()]
     });
-    named(no_tags, "for other nodes", true);
+    assert_cheater_evicted(no_tags, "for other nodes", true);
     let two = cheat(Kind::SurvivorAck, |identity, message| {
         let NodeMessage::SurvivorAck(mut other) = message.clone() else { unreachable!() };
         other.manifest = Digest::ZERO;
         vec![message, other.signed_by(identity).into()]
     });
-    let outcome = named(two, "sent two different SurvivorAck", true);
-    proven(&outcome, "signed two different SurvivorAck messages");
+    let outcome = assert_cheater_evicted(two, "sent two different SurvivorAck", true);
+    assert_cheating_proven(&outcome, "signed two different SurvivorAck messages");
     // Wrong tags only cost the cheat its own vote at the receivers.
     let (outcome, _) = cheat(Kind::SurvivorAck, |_, message| {
         let NodeMessage::SurvivorAck(mut ack) = message else { unreachable!() };
@@ -61,80 +63,90 @@ fn reveals(dies: BTreeMap<NodeIndex, Kind>, change: impl Fn(&mut UnmaskShares)) 
 }
 
 #[test]
-fn a_bad_share_at_the_reveal_is_named_and_not_used() {
+fn altered_share_evicts_its_holder_and_is_not_used() {
     let none = BTreeMap::new;
     let bad = reveals(none(), |shares| shares.self_shares[4].1.0[0] ^= 1);
-    let outcome = named(bad, "bad share of node 4", true);
-    let evidence = proven(&outcome, "revealed another share of node 4 than it had accepted");
+    let outcome = assert_cheater_evicted(bad, "bad share of node 4", true);
+    let evidence =
+        assert_cheating_proven(&outcome, "revealed another share of node 4 than it had accepted");
     assert!(matches!(evidence, Evidence::BadShare { .. }));
     let own = reveals(none(), |shares| shares.self_shares[2].1.0[0] ^= 1);
-    let outcome = named(own, "bad share of node 2", true);
-    let evidence = proven(&outcome, "revealed another share of its own seed than it kept");
+    let outcome = assert_cheater_evicted(own, "bad share of node 2", true);
+    let evidence =
+        assert_cheating_proven(&outcome, "revealed another share of its own seed than it kept");
     assert!(matches!(evidence, Evidence::BadOwnShare { .. }));
     let dies = BTreeMap::from([(NodeIndex(5), Kind::MaskedChunk)]);
     let (outcome, _) = reveals(dies, |shares| shares.escrow_shares[0].1.0[31] ^= 1);
     assert!(outcome.evicted[&CHEAT].contains("bad share of node 5"));
-    proven(&outcome, "another share of node 5");
+    assert_cheating_proven(&outcome, "another share of node 5");
     assert!(outcome.certified.is_some());
 }
 
 #[test]
-fn shares_of_other_nodes_than_the_manifest_asks_for() {
-    let words = "other nodes than the manifest asks for";
+fn share_list_must_match_the_survivor_manifest() {
+    let expected_text = "other nodes than the manifest asks for";
     let none = BTreeMap::new;
-    named(reveals(none(), |shares| shares.self_shares.truncate(5)), words, true);
-    named(reveals(none(), |shares| shares.self_shares.swap(0, 1)), words, true);
+    assert_cheater_evicted(
+        reveals(none(), |shares| shares.self_shares.truncate(5)),
+        expected_text,
+        true,
+    );
+    assert_cheater_evicted(
+        reveals(none(), |shares| shares.self_shares.swap(0, 1)),
+        expected_text,
+        true,
+    );
     let twice = reveals(none(), |shares| shares.self_shares[1] = shares.self_shares[0]);
-    named(twice, words, true);
+    assert_cheater_evicted(twice, expected_text, true);
     // Unsolicited shares of both kinds for one node are rejected.
     let both = reveals(none(), |shares| {
         let (node, share) = shares.self_shares[3];
         let share = tributary_secagg::messages::RevealedEscrowShare(share.0);
         shares.escrow_shares.push((node, share));
     });
-    named(both, words, true);
+    assert_cheater_evicted(both, expected_text, true);
 }
 
 #[test]
-fn shares_in_another_nodes_name() {
+fn shares_signed_by_another_node_evict_the_sender() {
     let other = cheat(Kind::UnmaskShares, |_, message| {
         let NodeMessage::UnmaskShares(shares) = message else { unreachable!() };
-        vec![shares.signed_by(&roomy().identities[3]).into()]
+        vec![shares.signed_by(&six_node_cluster().identities[3]).into()]
     });
-    named(other, "sent a UnmaskShares with a bad signature", true);
+    assert_cheater_evicted(other, "sent a UnmaskShares with a bad signature", true);
 }
 
 #[test]
-fn equivocating_shares() {
+fn conflicting_shares_yield_equivocation_evidence() {
     let two = cheat(Kind::UnmaskShares, |identity, message| {
         let NodeMessage::UnmaskShares(mut other) = message.clone() else { unreachable!() };
         other.self_shares[0].1.0[0] ^= 1;
         vec![message, other.signed_by(identity).into()]
     });
-    let outcome = named(two, "sent two different UnmaskShares", true);
-    proven(&outcome, "signed two different UnmaskShares messages");
+    let outcome = assert_cheater_evicted(two, "sent two different UnmaskShares", true);
+    assert_cheating_proven(&outcome, "signed two different UnmaskShares messages");
 }
 
 #[test]
-fn another_state_from_the_same_sum() {
+fn attesting_a_different_state_or_sum_evicts_the_node() {
     let other = cheat(Kind::ResultAck, |identity, message| {
         let NodeMessage::ResultAck(mut ack) = message else { unreachable!() };
         ack.state_hash = Digest::ZERO;
         vec![ack.signed_by(identity).into()]
     });
-    named(other, "arrived at state", true);
+    assert_cheater_evicted(other, "arrived at state", true);
     let other = cheat(Kind::ResultAck, |identity, message| {
         let NodeMessage::ResultAck(mut ack) = message else { unreachable!() };
         ack.sum_root = Digest::ZERO;
         vec![ack.signed_by(identity).into()]
     });
-    named(other, "signed another sum or other survivors", true);
+    assert_cheater_evicted(other, "signed another sum or other survivors", true);
 }
 
 // Message order, duplicates and unknown senders.
 
 #[test]
-fn repetitions_are_harmless() {
+fn duplicate_node_messages_are_ignored() {
     for kind in [
         Kind::RoundCommit,
         Kind::Ready,
@@ -152,7 +164,7 @@ fn repetitions_are_harmless() {
     let mut old = None;
     let (outcome, _) = cheat(Kind::Ready, |_, message| vec![message]);
     assert!(outcome.evicted.is_empty());
-    let mut cluster = roomy();
+    let mut cluster = six_node_cluster();
     let vectors = cluster.vectors(3);
     let view = cluster.view(0, 0, 3);
     let node = |node, message: NodeMessage| {
@@ -172,7 +184,7 @@ fn repetitions_are_harmless() {
 }
 
 #[test]
-fn a_message_of_the_wrong_phase() {
+fn message_of_the_wrong_phase_evicts_its_sender() {
     let early = cheat(Kind::Ready, |identity, message| {
         let done = MaskedDone {
             context: message.context(),
@@ -182,7 +194,11 @@ fn a_message_of_the_wrong_phase() {
         };
         vec![done.signed_by(identity).into()]
     });
-    named(early, "sent a MaskedDone while the round was waiting for vectors", false);
+    assert_cheater_evicted(
+        early,
+        "sent a MaskedDone while the round was waiting for vectors",
+        false,
+    );
     let shares = cheat(Kind::SurvivorAck, |identity, message| {
         let shares = UnmaskShares {
             context: message.context(),
@@ -192,45 +208,50 @@ fn a_message_of_the_wrong_phase() {
         };
         vec![shares.signed_by(identity).into()]
     });
-    named(shares, "sent a UnmaskShares while the round was waiting for signatures", true);
+    assert_cheater_evicted(
+        shares,
+        "sent a UnmaskShares while the round was waiting for signatures",
+        true,
+    );
     // A message of the set-up of an epoch, in this round's context.
     let epoch = cheat(Kind::Ready, |_, message| {
         let context = message.context();
         let coin = [0; 32];
         vec![tributary_secagg::messages::EpochReveal { context, roll: context, coin }.into()]
     });
-    named(epoch, "sent a EpochReveal within a round", false);
+    assert_cheater_evicted(epoch, "sent a EpochReveal within a round", false);
 }
 
 #[test]
-fn a_message_in_another_nodes_name() {
+fn message_signed_by_another_node_evicts_the_sender() {
     let ready = cheat(Kind::Ready, |_, message| {
         let NodeMessage::Ready(ready) = message else { unreachable!() };
-        vec![ready.signed_by(&roomy().identities[3]).into()]
+        vec![ready.signed_by(&six_node_cluster().identities[3]).into()]
     });
-    named(ready, "sent a Ready with a bad signature", false);
+    assert_cheater_evicted(ready, "sent a Ready with a bad signature", false);
     let done = cheat(Kind::MaskedDone, |_, message| {
         let NodeMessage::MaskedDone(done) = message else { unreachable!() };
-        vec![done.signed_by(&roomy().identities[3]).into()]
+        vec![done.signed_by(&six_node_cluster().identities[3]).into()]
     });
-    named(done, "sent a MaskedDone with a bad signature", false);
+    assert_cheater_evicted(done, "sent a MaskedDone with a bad signature", false);
 }
 
 #[test]
-fn an_equivocating_or_unsigned_ready() {
+fn conflicting_or_unsigned_ready_evicts_its_sender() {
     let two = cheat(Kind::Ready, |identity, message| {
         let NodeMessage::Ready(mut other) = message.clone() else { unreachable!() };
         other.relay = Digest::ZERO;
         vec![message, other.signed_by(identity).into()]
     });
-    let outcome = named(two, "two different Ready", false);
-    let evidence = proven(&outcome, "signed two different Ready messages in one context");
+    let outcome = assert_cheater_evicted(two, "two different Ready", false);
+    let evidence =
+        assert_cheating_proven(&outcome, "signed two different Ready messages in one context");
     assert!(matches!(evidence, Evidence::Equivocation { .. }));
     let unsigned = cheat(Kind::Ready, |_, message| {
         let NodeMessage::Ready(ready) = message else { unreachable!() };
         vec![Ready { relay: Digest::ZERO, ..ready }.into()]
     });
-    let outcome = named(unsigned, "bad signature", false);
+    let outcome = assert_cheater_evicted(unsigned, "bad signature", false);
     assert!(outcome.evidence.is_empty());
     // An unsigned second message is no evidence, although the node is still blamed.
     let one_signed = cheat(Kind::Ready, |_, message| {
@@ -238,23 +259,23 @@ fn an_equivocating_or_unsigned_ready() {
         other.relay = Digest::ZERO;
         vec![message, other.into()]
     });
-    let outcome = named(one_signed, "two different Ready", false);
+    let outcome = assert_cheater_evicted(one_signed, "two different Ready", false);
     assert!(outcome.evidence.is_empty());
 }
 
 /// A node whose `Ready` names a relay that the aggregator did not send must not be in the sum.
 #[test]
-fn a_ready_that_names_another_relay() {
-    let words = "works with another relay than the one it was sent";
+fn ready_for_a_different_relay_evicts_its_sender() {
+    let expected_text = "works with another relay than the one it was sent";
     let none = cheat(Kind::Ready, |identity, message| {
         let NodeMessage::Ready(ready) = message else { unreachable!() };
         vec![Ready { relay: Digest::ZERO, ..ready }.signed_by(identity).into()]
     });
-    let outcome = named(none, words, false);
+    let outcome = assert_cheater_evicted(none, expected_text, false);
     assert!(outcome.evidence.is_empty());
-    // That of another node, to which other shares were relayed.
+    // The `Ready` names the relay of another node, which received different shares.
     let mut others = None;
-    let mut cluster = roomy();
+    let mut cluster = six_node_cluster();
     let identity = cluster.identities[usize::from(CHEAT.0)].clone();
     let vectors = cluster.vectors(common::cheat::LANES);
     let view = cluster.view(0, 0, common::cheat::LANES as u32);
@@ -271,14 +292,14 @@ fn a_ready_that_names_another_relay() {
     };
     let script = Script { node: Some(Box::new(node)), ..Script::default() };
     let outcome = run(&mut cluster, &view, &vectors, script);
-    named((outcome, vectors), words, false);
+    assert_cheater_evicted((outcome, vectors), expected_text, false);
 }
 
 #[test]
-fn strangers_and_stale_messages_change_nothing() {
-    let mut cluster = roomy();
+fn uninvited_and_stale_messages_leave_the_round_unchanged() {
+    let mut cluster = six_node_cluster();
     let view = cluster.view(0, 0, 4);
-    let cohort = six(&[0, 1, 2, 3, 4]);
+    let cohort = set_of_six(&[0, 1, 2, 3, 4]);
     let (mut server, starts) =
         ServerRound::open(&cluster.server, &cluster.facts, view.clone(), cohort).unwrap();
     let Some((node, ServerMessage::RoundStart(start))) = sends(starts).into_iter().next() else {
@@ -304,7 +325,7 @@ fn strangers_and_stale_messages_change_nothing() {
     )));
     assert!(matches!(server.handle(NodeIndex(1), commit.clone()), Err(Fault::Stale { .. })));
     assert!(server.handle(node, commit).unwrap().is_empty());
-    assert_eq!(server.waiting_for(), six(&[2, 3, 4]));
+    assert_eq!(server.waiting_for(), set_of_six(&[2, 3, 4]));
     // One more dropout aborts the attempt, and the remaining nodes are notified.
     let out = server.drop_node(NodeIndex(2));
     assert!(matches!(out.last(), Some(ServerOutput::Aborted(abort))

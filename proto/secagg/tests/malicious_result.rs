@@ -5,7 +5,9 @@
 
 use crate::common;
 
-use common::attack::{VICTIM, assert_refused, attack, blames, cluster, only_send, stopped_at};
+use common::attack::{
+    VICTIM, assert_blames, assert_refused, attack, cluster, only_send, stopped_at,
+};
 use common::{Script, lanes, run, state_of, words};
 use tributary_secagg::messages::{Kind, ResultAck, ResultQc, SignedMessage as _, SurvivorAck};
 use tributary_secagg::{
@@ -14,7 +16,7 @@ use tributary_secagg::{
 };
 
 #[test]
-fn a_wrong_sum_or_sum_root() {
+fn node_rejects_a_sum_that_contradicts_its_root() {
     let outcome = attack(Kind::RoundResult, |aggregator, message| {
         let ServerMessage::RoundResult(mut result) = message else { unreachable!() };
         result.sum_root = Digest::ZERO;
@@ -43,7 +45,7 @@ fn a_wrong_sum_or_sum_root() {
 /// The aggregator sends one node a different, validly signed sum. The node cannot detect this alone, but no quorum
 /// certifies that sum, and the certificate exposes it.
 #[test]
-fn different_sums_to_different_nodes() {
+fn certificate_exposes_a_different_sum_sent_to_one_node() {
     let mut cluster = cluster();
     let aggregator = cluster.aggregator.clone();
     let vectors = cluster.vectors(3);
@@ -74,7 +76,7 @@ fn different_sums_to_different_nodes() {
 }
 
 #[test]
-fn bad_result_certificates() {
+fn invalid_result_certificates_are_rejected() {
     let mut cluster = cluster();
     let vectors = cluster.vectors(2);
     let view = cluster.view(0, 0, 2);
@@ -83,7 +85,7 @@ fn bad_result_certificates() {
     let roster = &cluster.roster;
     assert!(quorum.verify(roster).is_ok());
     assert_eq!(quorum.signatures.len(), 4, "as many as are needed");
-    // A certificate with a fifth signature is rejected, because no party verifies more than tau.
+    // A certificate with a fifth signature is rejected, because no party verifies more than a quorum.
     let all = ResultQc {
         signatures: (0u16..)
             .map(NodeIndex)
@@ -93,7 +95,7 @@ fn bad_result_certificates() {
         ..quorum.clone()
     };
     let words = "5 signatures where 4 make a quorum";
-    blames(all.verify(roster), Party::Aggregator, words);
+    assert_blames(all.verify(roster), Party::Aggregator, words);
     assert_eq!(all.digest(), quorum.digest());
     // Any quorum for one statement has the same digest.
     for left_out in 0..5 {
@@ -103,7 +105,7 @@ fn bad_result_certificates() {
         assert_eq!(good.digest(), quorum.digest());
         good.signatures.remove(1);
         let words = "3 signatures are no quorum of 4";
-        blames(good.verify(roster), Party::Aggregator, words);
+        assert_blames(good.verify(roster), Party::Aggregator, words);
     }
     let good = quorum;
     let mut bad = vec![good.clone(); 7];
@@ -142,7 +144,7 @@ fn ack_of(certificate: &ResultQc) -> ResultAck {
 /// A certificate with more signatures than a quorum is rejected, which bounds the verification work that a sender can
 /// cause.
 #[test]
-fn more_signatures_than_a_quorum() {
+fn node_rejects_a_certificate_with_surplus_signatures() {
     let identities = cluster().identities;
     let outcome = attack(Kind::ResultQc, |_, message| {
         let ServerMessage::ResultQc(mut quorum) = message else { unreachable!() };
@@ -165,7 +167,7 @@ fn more_signatures_than_a_quorum() {
 /// A slow node may see the certificate before it has computed its own state. It
 /// still compares: an equal state certifies, another one is a loud disagreement.
 #[test]
-fn a_certificate_that_arrives_before_the_nodes_own_state() {
+fn early_certificate_is_checked_against_the_nodes_state() {
     let mut cluster = cluster();
     let (mut outcome, message) = stopped_at(&mut cluster, Kind::RoundResult);
     let ServerMessage::RoundResult(result) = message else { unreachable!() };

@@ -8,8 +8,8 @@ use crate::common;
 use std::collections::BTreeMap;
 
 use common::attack::{
-    Tap, VICTIM, assert_refused, attack, attack_in, cluster, nodes, roomy, with_grant, with_relay,
-    with_relay_in, with_start,
+    Tap, VICTIM, assert_refused, attack, attack_in, cluster, nodes, six_node_cluster, with_grant,
+    with_relay, with_relay_in, with_start,
 };
 use common::run;
 use tributary_secagg::messages::{Kind, SignedMessage as _};
@@ -27,13 +27,13 @@ fn an_untouched_round_succeeds() {
 // ---- the start of an attempt
 
 #[test]
-fn another_model_hash_for_one_node() {
+fn node_rejects_a_start_with_a_different_state_hash() {
     let outcome = with_start(|start| start.view.state_hash = hash("other model", &[]));
     assert_refused(&outcome, "state hash");
 }
 
 #[test]
-fn other_parameters_operation_length_or_history() {
+fn node_rejects_a_start_with_any_mismatched_field() {
     assert_refused(&with_start(|start| start.view.params_hash = Digest::ZERO), "parameter hash");
     assert_refused(&with_start(|start| start.view.operation = 2), "operation");
     assert_refused(&with_start(|start| start.view.vector_len = 7), "vector length");
@@ -47,13 +47,13 @@ fn other_parameters_operation_length_or_history() {
 }
 
 #[test]
-fn a_cohort_that_is_too_small() {
+fn node_rejects_a_cohort_below_u_min() {
     assert_refused(&with_start(|start| start.cohort = nodes(&[0, 1, 2])), "fewer than u_min");
 }
 
 /// A different cohort gives a different context, which has no quorum.
 #[test]
-fn another_cohort_for_one_node() {
+fn inconsistent_cohorts_give_incompatible_contexts() {
     assert_refused(&with_start(|start| start.cohort = nodes(&[0, 1, 2, 3])), "context differs");
     let mut cluster = cluster();
     let (roster, transcript) = (cluster.roster.clone(), cluster.facts.transcript);
@@ -69,19 +69,19 @@ fn another_cohort_for_one_node() {
 }
 
 #[test]
-fn this_node_is_missing_from_the_cohort_the_committed_or_the_granted() {
-    let words = "leave this node out";
-    assert_refused(&with_start(|start| start.cohort = nodes(&[1, 2, 3, 4])), words);
-    assert_refused(&with_relay(|relay| relay.committed = nodes(&[1, 2, 3, 4])), words);
+fn node_rejects_any_node_set_that_omits_it() {
+    let expected_text = "leave this node out";
+    assert_refused(&with_start(|start| start.cohort = nodes(&[1, 2, 3, 4])), expected_text);
+    assert_refused(&with_relay(|relay| relay.committed = nodes(&[1, 2, 3, 4])), expected_text);
     let granted = with_grant(&[1, 2, 3, 4]);
-    assert_refused(&granted, words);
+    assert_refused(&granted, expected_text);
     assert!(!granted.charged.contains_key(&VICTIM), "nothing was charged");
 }
 
 /// A node is counted once, wherever it is named: sets are bitmaps, and every list is
 /// in ascending order.
 #[test]
-fn duplicate_ids() {
+fn duplicate_dealers_signers_and_keys_are_rejected() {
     let twice = with_relay(|relay| relay.parcels[1] = relay.parcels[0].clone());
     assert_refused(&twice, "other shares than those of the nodes");
     assert_refused(&with_relay(|relay| relay.quorum[1] = relay.quorum[0]), "counted twice");
@@ -96,7 +96,7 @@ fn duplicate_ids() {
 }
 
 #[test]
-fn a_lowered_threshold_is_another_context() {
+fn altered_thresholds_are_rejected_or_change_the_context() {
     // A roster with weak thresholds cannot be created ...
     let honest = cluster().roster;
     let good = honest.thresholds;
@@ -108,8 +108,8 @@ fn a_lowered_threshold_is_another_context() {
         (Thresholds { corrupt: 3, ..good }, "quorum"),
     ] {
         let refusal = Roster::new(honest.job, members.clone(), honest.aggregator, weak);
-        let words = refusal.unwrap_err().to_string();
-        assert!(words.starts_with(&format!("{number} is")), "{words}");
+        let expected_text = refusal.unwrap_err().to_string();
+        assert!(expected_text.starts_with(&format!("{number} is")), "{expected_text}");
     }
     // ... and one with other, still sound, thresholds gives another context.
     let other = Thresholds { u_min: 5, ..honest.thresholds };
@@ -124,7 +124,7 @@ fn a_lowered_threshold_is_another_context() {
 }
 
 #[test]
-fn messages_not_signed_by_the_aggregator() {
+fn node_rejects_messages_not_signed_by_the_aggregator() {
     let stranger = Identity::generate().unwrap();
     for kind in [
         Kind::RoundStart,
@@ -152,7 +152,7 @@ fn messages_not_signed_by_the_aggregator() {
 /// A node cannot distinguish tampering by the aggregator from a bad dealer, so it complains and would continue without
 /// the dealer. Its vector is not in the sum, and the signed commit and relay convict the aggregator.
 #[test]
-fn swapped_or_altered_ciphertexts() {
+fn tampered_share_ciphertexts_convict_the_aggregator() {
     type Change = fn(&mut tributary_secagg::messages::ShareRelay);
     let changes: [(Change, &str); 5] = [
         (|relay| relay.parcels[1].slot += 1, "another slot than the graph gives this node"),
@@ -161,8 +161,8 @@ fn swapped_or_altered_ciphertexts() {
         (|relay| relay.parcels[1].edge_tag[0] ^= 1, "published tag"),
         (|relay| relay.parcels[1].escrow_share_hash = Digest::ZERO, "hashes were published"),
     ];
-    for (change, words) in changes {
-        let mut cluster = roomy();
+    for (change, expected_text) in changes {
+        let mut cluster = six_node_cluster();
         let aggregator = cluster.aggregator.clone();
         let tap = Tap::default();
         let server = move |node, message: ServerMessage| match message {
@@ -174,22 +174,22 @@ fn swapped_or_altered_ciphertexts() {
         };
         let vectors = cluster.vectors(3);
         let view = cluster.view(0, 0, 3);
-        let script = tap.over(server, |_, message| vec![message]);
+        let script = tap.script_with_hooks(server, |_, message| vec![message]);
         let outcome = run(&mut cluster, &view, &vectors, script);
         let [(by, dealer, why)] = outcome.complaints.as_slice() else { panic!("{outcome:?}") };
         assert_eq!((*by, *dealer), (VICTIM, NodeIndex(2)));
-        assert!(why.contains(words), "{why}");
+        assert!(why.contains(expected_text), "{why}");
         // The aggregator's state machine is honest and sent no such relay, so it evicts the node that accepted it, and
         // no other.
-        let words = "works with another relay than the one it was sent";
-        assert_eq!(outcome.evicted, BTreeMap::from([(VICTIM, words.to_owned())]));
+        let expected_text = "works with another relay than the one it was sent";
+        assert_eq!(outcome.evicted, BTreeMap::from([(VICTIM, expected_text.to_owned())]));
         assert!(outcome.evidence.is_empty(), "nothing proves anything of the victim");
         let rest = NodeSet::from_nodes(6, [1, 2, 3, 4, 5].map(NodeIndex));
         assert_eq!(outcome.opened.unwrap().1, rest);
         assert!(!outcome.charged.contains_key(&VICTIM));
         let evidence = Evidence::AlteredRelay {
             commit: tap.frame_from_node(2, Kind::RoundCommit),
-            relay: tap.to_node(0, Kind::ShareRelay),
+            relay: tap.frame_to_node(0, Kind::ShareRelay),
         };
         let (who, what) = evidence.verify(&cluster.roster).unwrap();
         assert_eq!(who, Party::Aggregator);
@@ -199,7 +199,7 @@ fn swapped_or_altered_ciphertexts() {
 
 /// If too few dealers remain, the node stops and names both suspects.
 #[test]
-fn altered_ciphertexts_of_too_many_nodes() {
+fn node_stops_if_too_many_share_ciphertexts_are_invalid() {
     let outcome = with_relay(|relay| {
         let [first, second, ..] = relay.parcels.as_mut_slice() else { unreachable!() };
         std::mem::swap(&mut first.sealed_shares, &mut second.sealed_shares);
@@ -213,7 +213,7 @@ fn altered_ciphertexts_of_too_many_nodes() {
 }
 
 #[test]
-fn parcels_of_or_for_other_nodes() {
+fn node_rejects_missing_or_misrouted_share_parcels() {
     let swapped = with_relay(|relay| relay.parcels.swap(0, 1));
     assert_refused(&swapped, "other shares than those of the nodes");
     assert_refused(&with_relay(|relay| relay.parcels[0].to = NodeIndex(2)), "for another node");
@@ -223,8 +223,8 @@ fn parcels_of_or_for_other_nodes() {
 
 /// Shares from an earlier attempt cannot be decrypted with this attempt's keys.
 #[test]
-fn ciphertexts_replayed_from_an_earlier_attempt() {
-    let mut cluster = roomy();
+fn node_rejects_shares_replayed_from_an_earlier_attempt() {
+    let mut cluster = six_node_cluster();
     let aggregator = cluster.aggregator.clone();
     let first = Tap::default();
     let vectors = cluster.vectors(2);
@@ -243,13 +243,13 @@ fn ciphertexts_replayed_from_an_earlier_attempt() {
         other => vec![other],
     };
     let view = cluster.view(0, 1, 2);
-    let script = second.over(server, |_, message| vec![message]);
+    let script = second.script_with_hooks(server, |_, message| vec![message]);
     let outcome = run(&mut cluster, &view, &vectors, script);
     let [(VICTIM, NodeIndex(2), why)] = outcome.complaints.as_slice() else { panic!() };
     assert!(why.contains("do not open under the pair's key and this context"), "{why}");
     let evidence = Evidence::AlteredRelay {
         commit: second.frame_from_node(2, Kind::RoundCommit),
-        relay: second.to_node(0, Kind::ShareRelay),
+        relay: second.frame_to_node(0, Kind::ShareRelay),
     };
     assert_eq!(evidence.verify(&cluster.roster).unwrap().0, Party::Aggregator);
     // The whole relay of the earlier attempt is of another context.
@@ -266,10 +266,10 @@ fn ciphertexts_replayed_from_an_earlier_attempt() {
     assert_refused(&run(&mut cluster, &view, &vectors, script), "of another context");
 }
 
-/// Every node signed that it is in this context, and exactly tau of the signatures are
-/// passed on: a longer certificate is refused, valid or not.
+/// Every node signs the context, but exactly a quorum of the signatures is relayed. A longer certificate is rejected
+/// even if it is valid.
 #[test]
-fn a_first_quorum_with_more_signers_than_tau() {
+fn context_certificate_with_surplus_signers_is_rejected() {
     let mut cluster = cluster();
     let identity = cluster.identities[4].clone();
     let outcome = with_relay_in(&mut cluster, |relay| {
@@ -282,7 +282,7 @@ fn a_first_quorum_with_more_signers_than_tau() {
 }
 
 #[test]
-fn a_first_quorum_with_forged_duplicated_or_missing_signers() {
+fn context_certificate_with_invalid_signers_is_rejected() {
     assert_refused(
         &with_relay(|relay| relay.quorum.truncate(3)),
         "3 signatures are no quorum of 4",
@@ -295,8 +295,8 @@ fn a_first_quorum_with_forged_duplicated_or_missing_signers() {
         relay.parcels.truncate(2);
     });
     assert_refused(&outcome, "fewer than u_min");
-    // The aggregator's set of committed nodes omits node 4.
-    let mut cluster = roomy();
+    // The aggregator's set of committed nodes omits node 5.
+    let mut cluster = six_node_cluster();
     let outcome = with_relay_in(&mut cluster, |relay| {
         relay.committed.remove(NodeIndex(5));
         relay.parcels.pop();

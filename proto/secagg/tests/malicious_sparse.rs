@@ -1,6 +1,6 @@
-//! A malicious aggregator in the sparse graph: whatever set it names, enough holders of
-//! this node's shares must be in it. Sixteen nodes on a ring, twelve neighbours each, eight
-//! of whom open a seed; nine signatures make a quorum, nine survivors are the least.
+//! A malicious aggregator in the sparse graph. Every node set that it sends must contain enough holders of the
+//! receiver's shares. The ring has sixteen nodes of degree twelve, with a Shamir threshold of eight, a quorum of nine
+//! and at least nine survivors.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test may stop")]
 
@@ -9,7 +9,7 @@ use crate::common;
 use std::collections::BTreeMap;
 
 use common::attack::{Tap, VICTIM, assert_refused, attack_in, restrict};
-use common::keying::ring;
+use common::keying::ring_thresholds;
 use common::{Cluster, Outcome, Script, plain_sum, run};
 use tributary_secagg::messages::{Kind, SignedMessage as _, UploadGrant};
 use tributary_secagg::{
@@ -18,7 +18,7 @@ use tributary_secagg::{
 };
 
 fn cluster() -> Cluster {
-    Cluster::with(ring())
+    Cluster::with(ring_thresholds())
 }
 
 /// A large enough set in which only seven of the victim's twelve neighbours are left.
@@ -33,14 +33,14 @@ fn few_holders(cluster: &Cluster) -> NodeSet {
 }
 
 #[track_caller]
-fn too_few(outcome: &Outcome, name: &str) {
-    let words =
+fn assert_too_few_holders(outcome: &Outcome, name: &str) {
+    let expected_text =
         format!("named {name} that hold 7 holders of this node's shares, fewer than shamir_t = 8");
-    assert_refused(outcome, &words);
+    assert_refused(outcome, &expected_text);
 }
 
 #[test]
-fn too_few_holders_in_the_cohort() {
+fn node_rejects_a_cohort_with_too_few_share_holders() {
     let mut cluster = cluster();
     let set = few_holders(&cluster);
     let outcome = attack_in(&mut cluster, BTreeMap::new(), Kind::RoundStart, |key, message| {
@@ -48,11 +48,11 @@ fn too_few_holders_in_the_cohort() {
         start.cohort = set.clone();
         vec![start.signed_by(key).into()]
     });
-    too_few(&outcome, "invited nodes");
+    assert_too_few_holders(&outcome, "invited nodes");
 }
 
 #[test]
-fn too_few_holders_among_the_committed() {
+fn node_rejects_a_relay_with_too_few_share_holders() {
     let mut cluster = cluster();
     let set = few_holders(&cluster);
     let outcome = attack_in(&mut cluster, BTreeMap::new(), Kind::ShareRelay, |key, message| {
@@ -61,24 +61,24 @@ fn too_few_holders_among_the_committed() {
         relay.parcels.retain(|parcel| set.contains(parcel.from));
         vec![relay.signed_by(key).into()]
     });
-    too_few(&outcome, "committed nodes");
+    assert_too_few_holders(&outcome, "committed nodes");
     assert!(!outcome.charged.contains_key(&VICTIM));
 }
 
 #[test]
-fn too_few_holders_among_the_granted() {
+fn node_rejects_a_grant_with_too_few_share_holders() {
     let mut cluster = cluster();
     let set = few_holders(&cluster);
     let outcome = attack_in(&mut cluster, BTreeMap::new(), Kind::UploadGrant, |key, message| {
         let ServerMessage::UploadGrant(grant) = message else { unreachable!() };
         vec![UploadGrant { granted: set.clone(), ..grant }.signed_by(key).into()]
     });
-    too_few(&outcome, "granted nodes");
+    assert_too_few_holders(&outcome, "granted nodes");
     assert!(!outcome.charged.contains_key(&VICTIM));
 }
 
 #[test]
-fn too_few_holders_among_the_survivors() {
+fn node_rejects_survivors_with_too_few_share_holders() {
     let mut cluster = cluster();
     let set = few_holders(&cluster);
     let outcome =
@@ -87,7 +87,7 @@ fn too_few_holders_among_the_survivors() {
             restrict(&mut manifest, set.clone());
             vec![manifest.signed_by(key).into()]
         });
-    too_few(&outcome, "survivors");
+    assert_too_few_holders(&outcome, "survivors");
     let evidence = outcome.nodes[&VICTIM].evidence();
     assert!(evidence.is_none(), "one manifest is no contradiction");
 }
@@ -107,8 +107,8 @@ fn too_many_altered_ciphertexts_leave_too_few_holders() {
     });
     let fault = &outcome.faults[&VICTIM];
     let refused = NodeSet::from_nodes(16, dealers.iter().copied());
-    let words = format!("the shares of nodes {refused}, too many to go on");
-    assert!(fault.to_string().contains(&words), "{fault}");
+    let expected_text = format!("the shares of nodes {refused}, too many to go on");
+    assert!(fault.to_string().contains(&expected_text), "{fault}");
     assert_eq!(fault.suspects(), [Party::Node(dealers[0]), Party::Aggregator]);
 }
 
@@ -141,18 +141,21 @@ fn one_altered_ciphertext_separates_the_pair() {
 /// The least number of shares of a sparse graph is computed again from its degree and the
 /// corrupt nodes; no roster is made with less.
 #[test]
-fn a_lowered_threshold() {
+fn roster_rejects_a_lowered_sparse_shamir_threshold() {
     let good = cluster().roster;
     let build = |thresholds| {
         Roster::new(good.job, good.members.clone(), good.aggregator, thresholds).map(drop)
     };
-    assert!(build(ring()).is_ok());
-    let words = build(Thresholds { shamir_t: 7, ..ring() }).unwrap_err().to_string();
-    assert!(words.starts_with("shamir_t is 7, it must be at least 8"), "{words}");
-    let words = build(Thresholds { degree: 14, ..ring() }).unwrap_err().to_string();
-    assert!(words.starts_with("shamir_t is 8, it must be at least 9"), "{words}");
-    let words = build(Thresholds { corrupt: 2, quorum: 10, u_min: 10, ..ring() }).unwrap_err();
-    assert!(words.to_string().starts_with("shamir_t is 8"), "{words}");
+    assert!(build(ring_thresholds()).is_ok());
+    let expected_text =
+        build(Thresholds { shamir_t: 7, ..ring_thresholds() }).unwrap_err().to_string();
+    assert!(expected_text.starts_with("shamir_t is 7, it must be at least 8"), "{expected_text}");
+    let expected_text =
+        build(Thresholds { degree: 14, ..ring_thresholds() }).unwrap_err().to_string();
+    assert!(expected_text.starts_with("shamir_t is 8, it must be at least 9"), "{expected_text}");
+    let expected_text =
+        build(Thresholds { corrupt: 2, quorum: 10, u_min: 10, ..ring_thresholds() }).unwrap_err();
+    assert!(expected_text.to_string().starts_with("shamir_t is 8"), "{expected_text}");
 }
 
 // ---- malicious nodes
@@ -174,7 +177,7 @@ fn cheat(
         }
         vec![message]
     };
-    let script = Script { dies_before, ..tap.over(|_, message| vec![message], node) };
+    let script = Script { dies_before, ..tap.script_with_hooks(|_, message| vec![message], node) };
     run(cluster, &view, &vectors, script)
 }
 
@@ -204,7 +207,7 @@ fn an_inconsistent_dealing_is_proved_without_the_coin() {
 /// Whatever the coin is said to have been: no choice of honest holders convicts an honest
 /// dealer, nor do its shares in another order of the slots.
 #[test]
-fn no_coin_convicts_an_honest_dealer() {
+fn no_subset_of_holders_convicts_an_honest_dealer() {
     let mut cluster = cluster();
     let tap = Tap::default();
     let dies = BTreeMap::from([(NodeIndex(5), Kind::MaskedDone)]);
@@ -241,7 +244,7 @@ fn no_coin_convicts_an_honest_dealer() {
 }
 
 #[test]
-fn a_bad_share_is_named() {
+fn altered_share_convicts_its_holder_in_the_sparse_graph() {
     let mut cluster = cluster();
     let identity = cluster.identities[2].clone();
     let tap = Tap::default();
@@ -257,7 +260,7 @@ fn a_bad_share_is_named() {
 }
 
 #[test]
-fn shares_kept_where_the_graph_has_none() {
+fn dealer_that_keeps_own_shares_is_evicted() {
     let mut cluster = cluster();
     let identity = cluster.identities[2].clone();
     let tap = Tap::default();
@@ -271,7 +274,7 @@ fn shares_kept_where_the_graph_has_none() {
 
 /// A node that is not a neighbour dealt nothing that could be bad.
 #[test]
-fn a_complaint_about_a_node_that_is_no_peer() {
+fn complaint_about_a_non_peer_evicts_its_sender() {
     let mut cluster = cluster();
     let identity = cluster.identities[2].clone();
     let tap = Tap::default();

@@ -9,8 +9,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use common::attack::{
-    Tap, VICTIM, assert_disputed, assert_refused, attack, attack_with, blames, cluster, nodes,
-    only_send, only_upload, restrict, stopped_at, with_manifest, with_quorum,
+    Tap, VICTIM, assert_blames, assert_disputed, assert_refused, attack, attack_with, cluster,
+    nodes, only_send, only_upload, restrict, stopped_at, with_manifest, with_quorum,
 };
 use common::{Cluster, Script, plain_sum, run};
 use tributary_secagg::messages::{
@@ -23,17 +23,17 @@ use tributary_secagg::{
 // ---- the survivors
 
 #[test]
-fn survivors_below_the_floor() {
+fn node_rejects_fewer_survivors_than_u_min() {
     assert_refused(&with_manifest(|m| restrict(m, nodes(&[0, 1, 2]))), "fewer than u_min");
 }
 
 #[test]
-fn survivors_without_this_node() {
+fn node_rejects_a_survivor_set_that_omits_it() {
     assert_refused(&with_manifest(|m| restrict(m, nodes(&[1, 2, 3, 4]))), "leave this node out");
 }
 
 #[test]
-fn survivors_outside_the_granted() {
+fn node_rejects_survivors_outside_the_granted_set() {
     let absent = BTreeMap::from([(NodeIndex(4), Kind::Ready)]);
     let outcome = attack_with(absent, Kind::SurvivorManifest, |aggregator, message| {
         let ServerMessage::SurvivorManifest(mut manifest) = message else { unreachable!() };
@@ -45,7 +45,7 @@ fn survivors_outside_the_granted() {
 }
 
 #[test]
-fn a_manifest_on_another_granted_set_or_other_vectors() {
+fn node_rejects_a_manifest_with_a_wrong_grant_or_roots() {
     assert_refused(&with_manifest(|m| m.granted_hash = Digest::ZERO), "different P2");
     assert_refused(&with_manifest(|m| m.roots[0] = Digest::ZERO), "another root for this node");
     assert_refused(&with_manifest(|m| m.roots.swap(0, 1)), "another root for this node");
@@ -53,7 +53,7 @@ fn a_manifest_on_another_granted_set_or_other_vectors() {
 }
 
 #[test]
-fn two_manifests_under_one_context() {
+fn conflicting_manifests_yield_equivocation_evidence() {
     let outcome = attack(Kind::SurvivorManifest, |aggregator, message| {
         let ServerMessage::SurvivorManifest(manifest) = &message else { unreachable!() };
         let mut other = manifest.clone();
@@ -70,7 +70,7 @@ fn two_manifests_under_one_context() {
 /// A node cannot be both a survivor and a dropout. The survivor set determines which of the two share types is
 /// revealed.
 #[test]
-fn a_peer_in_the_sum_and_dropped_at_once() {
+fn peer_cannot_be_both_survivor_and_dropout() {
     let mut cluster = cluster();
     let vectors = cluster.vectors(3);
     let view = cluster.view(0, 0, 3);
@@ -97,7 +97,7 @@ fn a_peer_in_the_sum_and_dropped_at_once() {
 /// The manifest is withheld from a node that uploaded. Its vector stays in the sum, because the others reconstruct its
 /// self mask. The node itself reveals and receives nothing.
 #[test]
-fn the_manifest_withheld_from_a_node_that_uploaded() {
+fn node_without_a_manifest_reveals_no_shares() {
     let mut cluster = cluster();
     let vectors = cluster.vectors(3);
     let view = cluster.view(0, 0, 3);
@@ -114,33 +114,38 @@ fn the_manifest_withheld_from_a_node_that_uploaded() {
         );
         if node == VICTIM && later { Vec::new() } else { vec![message] }
     };
-    let outcome = run(&mut cluster, &view, &vectors, tap.over(server, |_, message| vec![message]));
+    let outcome = run(
+        &mut cluster,
+        &view,
+        &vectors,
+        tap.script_with_hooks(server, |_, message| vec![message]),
+    );
     let full = NodeSet::full(5);
     assert_eq!(outcome.opened.unwrap(), (plain_sum(&vectors, &full), full));
     assert_eq!(outcome.node_certified, [1, 2, 3, 4].map(NodeIndex));
     assert_eq!(outcome.nodes[&VICTIM].phase(), NodePhase::Uploaded);
     assert!(outcome.charged.contains_key(&VICTIM), "it is charged all the same");
-    let said: Vec<Kind> = tap
+    let sent_kinds: Vec<Kind> = tap
         .node
         .borrow()
         .iter()
         .filter(|(node, _)| *node == VICTIM)
         .map(|(_, message)| message.kind())
         .collect();
-    assert_eq!(said.last(), Some(&Kind::MaskedDone), "{said:?}");
-    assert!(!said.contains(&Kind::UnmaskShares));
+    assert_eq!(sent_kinds.last(), Some(&Kind::MaskedDone), "{sent_kinds:?}");
+    assert!(!sent_kinds.contains(&Kind::UnmaskShares));
     // Shown a quorum without the manifest, it refuses.
     let mut nodes = outcome.nodes;
     let quorum = tap.sent_to(1, Kind::SurvivorQc);
-    let words = "sent a SurvivorQc while this node was waiting for the list of survivors";
-    blames(nodes.get_mut(&VICTIM).unwrap().handle(quorum), Party::Aggregator, words);
+    let expected_text = "sent a SurvivorQc while this node was waiting for the list of survivors";
+    assert_blames(nodes.get_mut(&VICTIM).unwrap().handle(quorum), Party::Aggregator, expected_text);
 }
 
 /// The attack the whole protocol is built against: after the survivors are known
 /// the aggregator wants the other kind of share of one of them as well.
 #[test]
-fn both_share_kinds_for_one_peer() {
-    let given_out = RefCell::new(Vec::new());
+fn node_never_reveals_both_share_kinds_for_one_peer() {
+    let revealed = RefCell::new(Vec::new());
     let mut cluster = cluster();
     let aggregator = cluster.aggregator.clone();
     let vectors = cluster.vectors(3);
@@ -163,7 +168,7 @@ fn both_share_kinds_for_one_peer() {
     };
     let node = |node: NodeIndex, message: NodeMessage| {
         if let (VICTIM, NodeMessage::UnmaskShares(shares)) = (node, &message) {
-            given_out.borrow_mut().push(shares.clone());
+            revealed.borrow_mut().push(shares.clone());
         }
         vec![message]
     };
@@ -171,19 +176,19 @@ fn both_share_kinds_for_one_peer() {
         Script { server: Some(Box::new(server)), node: Some(Box::new(node)), ..Script::default() };
     let outcome = run(&mut cluster, &view, &vectors, script);
     assert_refused(&outcome, "two different SurvivorManifest");
-    let given_out = given_out.into_inner();
-    assert_eq!(given_out.len(), 1, "shares leave once");
-    assert!(given_out[0].escrow_shares.is_empty(), "and of one kind for each node");
+    let revealed = revealed.into_inner();
+    assert_eq!(revealed.len(), 1, "shares leave once");
+    assert!(revealed[0].escrow_shares.is_empty(), "and of one kind for each node");
 }
 
 #[test]
-fn a_quorum_on_another_manifest() {
+fn node_rejects_a_quorum_on_another_manifest() {
     let outcome = with_quorum(|quorum| quorum.manifest = hash("another manifest", &[]));
     assert_refused(&outcome, "another manifest than the one this node signed");
 }
 
 #[test]
-fn forged_signers_in_a_quorum() {
+fn node_rejects_a_quorum_with_forged_signatures() {
     assert_refused(&with_quorum(|quorum| quorum.signatures[3].1[0] ^= 1), "node 3 is forged");
     assert_refused(
         &with_quorum(|quorum| quorum.signatures[1].1 = quorum.signatures[2].1),
@@ -191,10 +196,10 @@ fn forged_signers_in_a_quorum() {
     );
 }
 
-/// Only tau signatures are verified and counted. A forged one beyond them has no effect, and one among them is
-/// detected.
+/// Only a quorum's number of signatures are verified and counted. A forged one beyond them has no effect, and one among
+/// them is detected.
 #[test]
-fn a_forged_signer_beyond_the_quorum() {
+fn forged_signature_beyond_the_quorum_is_ignored() {
     let outcome = with_quorum(|quorum| quorum.signatures[4].1[0] ^= 1);
     assert!(outcome.faults.is_empty(), "four good ones are a quorum: {outcome:?}");
     let outcome = with_quorum(|quorum| {
@@ -209,14 +214,17 @@ fn a_forged_signer_beyond_the_quorum() {
 }
 
 #[test]
-fn duplicated_signers_in_a_quorum() {
-    let words = "counted twice or out of order";
-    assert_refused(&with_quorum(|quorum| quorum.signatures[1] = quorum.signatures[0]), words);
-    assert_refused(&with_quorum(|quorum| quorum.signatures.swap(1, 2)), words);
+fn node_rejects_a_quorum_with_duplicate_signers() {
+    let expected_text = "counted twice or out of order";
+    assert_refused(
+        &with_quorum(|quorum| quorum.signatures[1] = quorum.signatures[0]),
+        expected_text,
+    );
+    assert_refused(&with_quorum(|quorum| quorum.signatures.swap(1, 2)), expected_text);
 }
 
 #[test]
-fn signers_without_a_vote_in_a_quorum() {
+fn node_rejects_a_quorum_signed_by_a_non_survivor() {
     let absent = BTreeMap::from([(NodeIndex(4), Kind::MaskedDone)]);
     let outcome = attack_with(absent, Kind::SurvivorQc, |_, message| {
         let ServerMessage::SurvivorQc(mut quorum) = message else { unreachable!() };
@@ -228,7 +236,7 @@ fn signers_without_a_vote_in_a_quorum() {
 }
 
 #[test]
-fn a_quorum_with_too_few_signers_or_tags() {
+fn node_rejects_a_quorum_with_too_few_signers_or_tags() {
     let too_few = with_quorum(|quorum| {
         quorum.signatures.truncate(3);
         quorum.tags.truncate(2);
@@ -242,7 +250,7 @@ fn a_quorum_with_too_few_signers_or_tags() {
 /// below the quorum; it names the first of them and the aggregator, and not the aggregator
 /// alone, which did nothing.
 #[test]
-fn wrong_tags_of_colluding_signers() {
+fn invalid_tags_of_colluders_are_reported_as_a_dispute() {
     let mut cluster = Cluster::new(11, 0.15, 0.2, 6);
     let t = cluster.roster.thresholds;
     assert_eq!((t.corrupt, t.quorum, t.u_min), (2, 7, 9));
@@ -275,8 +283,9 @@ fn wrong_tags_of_colluding_signers() {
     let script =
         Script { dies_before: lost, node: Some(Box::new(colluders(&[4, 6]))), ..Script::default() };
     let outcome = run(&mut cluster, &view, &vectors, script);
-    let words = "no quorum on the manifest without the wrong tags of nodes 4, 6: 6 signatures";
-    assert_disputed(&outcome, 4, words);
+    let expected_text =
+        "no quorum on the manifest without the wrong tags of nodes 4, 6: 6 signatures";
+    assert_disputed(&outcome, 4, expected_text);
     assert_eq!(outcome.faults.len(), 1);
     assert!(outcome.evicted.is_empty() && outcome.certified.is_some(), "{outcome:?}");
 }
@@ -298,17 +307,17 @@ fn a_signature_without_its_pairwise_tag_does_not_count() {
 }
 
 /// Two manifests shown to two halves: with the one corrupt node signing both,
-/// neither reaches tau, so no share of either kind is given out.
+/// neither reaches a quorum, so no share of either kind is given out.
 #[test]
 fn no_two_manifests_can_both_find_a_quorum() {
     let mut cluster = cluster();
     let (mut outcome, message) = stopped_at(&mut cluster, Kind::SurvivorManifest);
     let ServerMessage::SurvivorManifest(full) = message else { unreachable!() };
-    let mut less = full.clone();
-    restrict(&mut less, nodes(&[0, 1, 2, 3]));
-    let less = less.signed_by(&cluster.aggregator);
+    let mut reduced = full.clone();
+    restrict(&mut reduced, nodes(&[0, 1, 2, 3]));
+    let reduced = reduced.signed_by(&cluster.aggregator);
     let corrupt = &cluster.identities[4];
-    for (manifest, shown_to) in [(&full, [0u16, 1]), (&less, [2, 3])] {
+    for (manifest, shown_to) in [(&full, [0u16, 1]), (&reduced, [2, 3])] {
         let mut signatures = Vec::new();
         let mut tags = Vec::new();
         for node in shown_to.map(NodeIndex) {
@@ -342,19 +351,19 @@ fn no_two_manifests_can_both_find_a_quorum() {
     }
 }
 
-/// Different sets P2 shown to different nodes: whichever set the manifest rests
+/// Different upload grants are shown to different nodes: whichever set the manifest rests
 /// on, the others refuse to sign it.
 #[test]
-fn different_grants_to_different_nodes() {
+fn inconsistent_grants_are_detected_at_the_manifest() {
     let mut cluster = cluster();
     let (mut outcome, message) = stopped_at(&mut cluster, Kind::UploadGrant);
     let ServerMessage::UploadGrant(full) = message else { unreachable!() };
-    let less = UploadGrant { granted: nodes(&[1, 2, 3, 4]), ..full.clone() }
+    let reduced = UploadGrant { granted: nodes(&[1, 2, 3, 4]), ..full.clone() }
         .signed_by(&cluster.aggregator);
     let mut roots = Vec::new();
     let mut hashes = Vec::new();
     for (node, machine) in &mut outcome.nodes {
-        let grant = if node.0 < 2 { &full } else { &less };
+        let grant = if node.0 < 2 { &full } else { &reduced };
         machine.handle(grant.clone().into()).unwrap();
         machine.handle(UploadTurn { context: full.context, first_chunk: 0 }.into()).unwrap();
         let upload = only_upload(machine.release_upload().unwrap());

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
 use common::attack::VICTIM;
-use common::cheat::six;
-use common::keying::ring;
+use common::cheat::set_of_six;
+use common::keying::ring_thresholds;
 use common::{Cluster, Keying, Script, key_agreement, plain_sum, run, run_cohort, sends};
 use tributary_secagg::messages::Kind;
 use tributary_secagg::{
@@ -28,8 +28,8 @@ fn five_missing(cluster: &Cluster) -> (NodeSet, NodeSet) {
 }
 
 #[test]
-fn only_a_cohort_that_can_be_opened_is_invited() {
-    let mut cluster = Cluster::with(ring());
+fn cohort_must_have_enough_share_holders_for_every_node() {
+    let mut cluster = Cluster::with(ring_thresholds());
     let (_, left) = five_missing(&cluster);
     let view = cluster.view(0, 0, 3);
     let refusal = ServerRound::open(&cluster.server, &cluster.facts, view.clone(), left.clone());
@@ -63,7 +63,7 @@ fn only_a_cohort_that_can_be_opened_is_invited() {
 /// the survivors: its mask would never come off, so the attempt ends before a manifest.
 #[test]
 fn a_survivor_with_too_few_holders_ends_the_upload() {
-    let mut cluster = Cluster::with(ring());
+    let mut cluster = Cluster::with(ring_thresholds());
     let (missing, left) = five_missing(&cluster);
     let vectors = cluster.vectors(3);
     let view = cluster.view(0, 0, 3);
@@ -71,19 +71,19 @@ fn a_survivor_with_too_few_holders_ends_the_upload() {
     let outcome = run(&mut cluster, &view, &vectors, Script { dies_before, ..Script::default() });
     let abort = outcome.aborted.unwrap();
     let graph = Graph::new(&cluster.roster.thresholds, &cluster.facts.coin);
-    let worst = left.iter().map(|node| graph.holders(node).intersection(&left).len()).min();
+    let min_holders = left.iter().map(|node| graph.holders(node).intersection(&left).len()).min();
     assert_eq!(abort.reason, AbortReason::TooFewShares);
-    assert_eq!((usize::from(abort.have), abort.need), (worst.unwrap(), 8));
+    assert_eq!((usize::from(abort.have), abort.need), (min_holders.unwrap(), 8));
     assert!(outcome.opened.is_none() && outcome.evicted.is_empty());
-    let acknowledged = |node: &NodeIndex| outcome.nodes[node].phase();
-    assert!(left.iter().all(|node| acknowledged(&node) == tributary_secagg::NodePhase::Aborted));
+    let phase_of = |node: &NodeIndex| outcome.nodes[node].phase();
+    assert!(left.iter().all(|node| phase_of(&node) == tributary_secagg::NodePhase::Aborted));
 }
 
 /// Five neighbours of a node send no encapsulations. The node is excluded from the epoch, as is every node that then
 /// has too few peers.
 #[test]
-fn an_epoch_without_whom_it_would_leave_with_too_few_peers() {
-    let cluster = Cluster::with(ring());
+fn epoch_excludes_nodes_with_too_few_peers() {
+    let cluster = Cluster::with(ring_thresholds());
     let mut missing: Option<NodeSet> = None;
     let (server, states, log) = key_agreement(&cluster.seats, &cluster.server, |node, message| {
         if let (VICTIM, NodeMessage::EpochKem(kem)) = (node, &message) {
@@ -120,21 +120,21 @@ fn an_epoch_without_whom_it_would_leave_with_too_few_peers() {
         return;
     }
     assert_eq!(server.facts().unwrap().members, expected);
-    let told = sends(log).into_iter().filter(|(_, message)| {
+    let notified = sends(log).into_iter().filter(|(_, message)| {
         matches!(message, ServerMessage::Abort(abort) if abort.reason == AbortReason::NotIncluded)
     });
-    let told = NodeSet::from_nodes(16, told.map(|(node, _)| node));
-    assert_eq!(told, NodeSet::full(16).difference(&expected));
+    let notified = NodeSet::from_nodes(16, notified.map(|(node, _)| node));
+    assert_eq!(notified, NodeSet::full(16).difference(&expected));
 }
 
 /// A node excluded from an epoch is neither invited nor awaited, and its messages are not accepted.
 #[test]
-fn an_epoch_without_a_node() {
+fn epoch_neither_awaits_nor_accepts_an_uninvited_node() {
     let cluster = Cluster::new(6, 0.1, 0.34, 4);
-    let (mut server, out) = ServerEpoch::open(&cluster.server, 2, six(&[3]));
+    let (mut server, out) = ServerEpoch::open(&cluster.server, 2, set_of_six(&[3]));
     let starts = sends(out);
     let asked = NodeSet::from_nodes(6, starts.iter().map(|(node, _)| *node));
-    assert_eq!(asked, six(&[0, 1, 2, 4, 5]));
+    assert_eq!(asked, set_of_six(&[0, 1, 2, 4, 5]));
     assert_eq!(server.waiting_for(), asked);
     let ServerMessage::EpochStart(start) = &starts[0].1 else { panic!("expected a start") };
     assert!(start.excluded.is_empty(), "left out is not excluded: it did nothing in this epoch");
@@ -153,8 +153,8 @@ fn an_epoch_without_a_node() {
 
 /// The aggregator awaits all uploads, but only nodes with a turn block it. It reports the progress of each.
 #[test]
-fn who_holds_up_the_uploads() {
-    let mut cluster = common::attack::roomy();
+fn only_nodes_with_an_upload_turn_block_the_phase() {
+    let mut cluster = common::attack::six_node_cluster();
     let two = NonZeroUsize::new(2).unwrap();
     let config = ServerConfig::new(cluster.roster.clone(), cluster.aggregator.clone()).unwrap();
     let config = config.with_uploads(two);
@@ -199,7 +199,7 @@ fn who_holds_up_the_uploads() {
         }
     }
     assert_eq!(server.phase(), ServerPhase::Uploading);
-    assert_eq!((server.blocking_nodes(), server.waiting_for()), (six(&[0, 1]), cohort));
+    assert_eq!((server.blocking_nodes(), server.waiting_for()), (set_of_six(&[0, 1]), cohort));
     assert_eq!(server.upload_progress(VICTIM), Some(0));
     assert_eq!(server.upload_progress(NodeIndex(2)), None, "it is not its turn");
     let mut upload = uploads.remove(&VICTIM).unwrap();
@@ -212,13 +212,13 @@ fn who_holds_up_the_uploads() {
         server.handle(VICTIM, message).unwrap();
     }
     assert_eq!(server.upload_progress(VICTIM), None);
-    assert_eq!(server.blocking_nodes(), six(&[1, 2]));
-    assert_eq!(server.waiting_for(), six(&[1, 2, 3, 4, 5]));
+    assert_eq!(server.blocking_nodes(), set_of_six(&[1, 2]));
+    assert_eq!(server.waiting_for(), set_of_six(&[1, 2, 3, 4, 5]));
     // A chunk that arrives after the vector is complete is already in the sum.
     assert!(server.handle(VICTIM, first).unwrap().is_empty());
-    assert_eq!(server.blocking_nodes(), six(&[1, 2]));
+    assert_eq!(server.blocking_nodes(), set_of_six(&[1, 2]));
     server.drop_node(NodeIndex(1));
-    assert_eq!(server.blocking_nodes(), six(&[2, 3]));
+    assert_eq!(server.blocking_nodes(), set_of_six(&[2, 3]));
     server.widen_uploads();
-    assert_eq!(server.blocking_nodes(), six(&[2, 3, 4]));
+    assert_eq!(server.blocking_nodes(), set_of_six(&[2, 3, 4]));
 }

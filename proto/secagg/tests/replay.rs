@@ -7,7 +7,7 @@ use crate::common;
 
 use std::collections::BTreeMap;
 
-use common::attack::{Tap, VICTIM, blames, cluster, nodes, only_send, stopped_at};
+use common::attack::{Tap, VICTIM, assert_blames, cluster, nodes, only_send, stopped_at};
 use common::{Cluster, MAX_ATTEMPTS, Script, parties, run};
 use tributary_secagg::messages::{Kind, Ready, ShareRelay, SignedMessage as _, quorum_statement};
 use tributary_secagg::{
@@ -23,7 +23,7 @@ fn start_of(cluster: &Cluster, view: &RoundView, cohort: NodeSet) -> RoundStart 
 }
 
 #[test]
-fn replayed_rounds_and_attempts() {
+fn node_rejects_replayed_rounds_and_attempts() {
     let mut cluster = cluster();
     let vectors = cluster.vectors(2);
     let mut starts = Vec::new();
@@ -39,14 +39,14 @@ fn replayed_rounds_and_attempts() {
     starts.push(start_of(&cluster, &earlier, NodeSet::full(5)));
     for start in starts {
         let view = start.view.clone();
-        let words = "this node is past round 5 attempt 2";
-        blames(cluster.open_node(VICTIM, start, &view), Party::Aggregator, words);
+        let expected_text = "this node is past round 5 attempt 2";
+        assert_blames(cluster.open_node(VICTIM, start, &view), Party::Aggregator, expected_text);
     }
     // More attempts than the job has.
     let view = cluster.view(6, MAX_ATTEMPTS, 2);
     let start = start_of(&cluster, &view, NodeSet::full(5));
-    let words = "opened attempt 4 of round 6; the job allows 4";
-    blames(cluster.open_node(VICTIM, start, &view), Party::Aggregator, words);
+    let expected_text = "opened attempt 4 of round 6; the job allows 4";
+    assert_blames(cluster.open_node(VICTIM, start, &view), Party::Aggregator, expected_text);
     // A refused start leaves the epoch as it was: the next honest one works.
     let view = cluster.view(6, 0, 2);
     let start = start_of(&cluster, &view, NodeSet::full(5));
@@ -56,23 +56,27 @@ fn replayed_rounds_and_attempts() {
 /// Keys of an earlier epoch are keys of another context: a start that names the old
 /// epoch, or the new one with the old transcript, is refused.
 #[test]
-fn a_round_of_an_earlier_epoch() {
+fn node_rejects_a_round_of_an_earlier_epoch() {
     let mut old = cluster();
     let mut new = cluster();
     assert_ne!(old.facts.transcript, new.facts.transcript);
     let view = new.view(0, 0, 2);
     let renumbered = RoundStart { epoch: 0, ..start_of(&new, &view, NodeSet::full(5)) };
     let renumbered = renumbered.signed_by(&new.aggregator);
-    blames(new.open_node(VICTIM, renumbered, &view), Party::Aggregator, "in epoch 0");
+    assert_blames(new.open_node(VICTIM, renumbered, &view), Party::Aggregator, "in epoch 0");
     let replayed = start_of(&old, &view, NodeSet::full(5));
-    blames(new.open_node(VICTIM, replayed.clone(), &view), Party::Aggregator, "context differs");
+    assert_blames(
+        new.open_node(VICTIM, replayed.clone(), &view),
+        Party::Aggregator,
+        "context differs",
+    );
     assert!(old.open_node(VICTIM, replayed, &view).is_ok(), "it was good in its own epoch");
 }
 
-/// Two attempts with different cohorts, each of which seeks a quorum under the same
-/// (round, attempt): a node is in one of them only, and tau of them are in at most one.
+/// The aggregator starts the same (round, attempt) with two different cohorts. A node joins only one of them, so at
+/// most one reaches a quorum.
 #[test]
-fn attempts_with_different_cohorts_each_seeking_a_quorum() {
+fn two_cohorts_of_one_attempt_cannot_both_reach_a_quorum() {
     let mut cluster = cluster();
     let view = cluster.view(0, 0, 2);
     let [one, other] =
@@ -84,8 +88,12 @@ fn attempts_with_different_cohorts_each_seeking_a_quorum() {
     for (node, start, second) in [(0, &one, &other), (1, &one, &other), (2, &other, &one)] {
         let node = NodeIndex(node);
         let opened = cluster.open_node(node, start.clone(), &view).unwrap();
-        let words = "this node is past round 0 attempt 0";
-        blames(cluster.open_node(node, second.clone(), &view), Party::Aggregator, words);
+        let expected_text = "this node is past round 0 attempt 0";
+        assert_blames(
+            cluster.open_node(node, second.clone(), &view),
+            Party::Aggregator,
+            expected_text,
+        );
         machines.insert(node, opened);
     }
     let (mut machine, _) = machines.remove(&VICTIM).unwrap();
@@ -109,8 +117,8 @@ fn attempts_with_different_cohorts_each_seeking_a_quorum() {
         signature: [0; 64],
     }
     .signed_by(&cluster.aggregator);
-    let words = "has no quorum in this context: the signature of node 2 is forged";
-    blames(machine.handle(relay.into()), Party::Aggregator, words);
+    let expected_text = "has no quorum in this context: the signature of node 2 is forged";
+    assert_blames(machine.handle(relay.into()), Party::Aggregator, expected_text);
 }
 
 #[test]
@@ -129,8 +137,8 @@ fn a_restarted_node_does_not_open_a_spent_attempt_again() {
     assert_eq!(again.keyed_peers(), nodes(&[1, 2, 3, 4]));
     cluster.epochs[0] = again;
     let start = start_of(&cluster, &view, NodeSet::full(5));
-    let words = "this node is past round 0 attempt 0";
-    blames(cluster.open_node(VICTIM, start, &view), Party::Aggregator, words);
+    let expected_text = "this node is past round 0 attempt 0";
+    assert_blames(cluster.open_node(VICTIM, start, &view), Party::Aggregator, expected_text);
     // Damaged bytes and another roster's are refused.
     for damaged in [&stored[1..], &stored[..stored.len() - 1], &[stored.as_slice(), &[0]].concat()]
     {
@@ -145,7 +153,7 @@ fn a_restarted_node_does_not_open_a_spent_attempt_again() {
 /// would like to go on with another vector: whatever was durable, the attempt is spent,
 /// and there is no machine that could mask a second vector in it.
 #[test]
-fn a_crash_between_durable_points_and_then_a_different_vector() {
+fn attempt_stays_spent_after_a_crash_at_any_step() {
     for point in [
         Kind::ShareRelay,
         Kind::UploadGrant,
@@ -162,8 +170,8 @@ fn a_crash_between_durable_points_and_then_a_different_vector() {
         cluster.epochs[0] = NodeEpoch::from_secret_bytes(&cluster.roster, &stored).unwrap();
         let view = cluster.view(0, 0, 3);
         let start = start_of(&cluster, &view, NodeSet::full(5));
-        let words = "this node is past round 0 attempt 0";
-        blames(cluster.open_node(VICTIM, start, &view), Party::Aggregator, words);
+        let expected_text = "this node is past round 0 attempt 0";
+        assert_blames(cluster.open_node(VICTIM, start, &view), Party::Aggregator, expected_text);
         // The next attempt is another context with other keys and fresh seeds.
         let view = cluster.view(0, 1, 3);
         let start = start_of(&cluster, &view, NodeSet::full(5));
@@ -173,7 +181,7 @@ fn a_crash_between_durable_points_and_then_a_different_vector() {
 
 /// A state machine accepts only one vector.
 #[test]
-fn a_second_vector_under_one_context() {
+fn node_rejects_a_second_vector_in_one_context() {
     let mut cluster = cluster();
     let (mut outcome, _) = stopped_at(&mut cluster, Kind::UploadGrant);
     let node = outcome.nodes.get_mut(&VICTIM).unwrap();
@@ -204,7 +212,7 @@ fn no_bit_of_the_ready_depends_on_the_vector() {
 /// prevent that with its budget ledger and anchored log. Even so, the seeds are fresh and the seal is randomised, so
 /// the two commits leak nothing. The second commit convicts the node of equivocation instead of entering a sum.
 #[test]
-fn a_restored_backup() {
+fn commit_after_a_restored_backup_is_fresh_and_detected() {
     let mut cluster = cluster();
     let view = cluster.view(0, 0, 2);
     let backup = cluster.epochs[0].to_secret_bytes();

@@ -6,13 +6,13 @@ use std::io::{self, Cursor, Read, Seek, SeekFrom, Write};
 
 use tributary_secagg::{AbortReason, CHUNK_LANES, Digest, NodeMessage, Scratch};
 
-use crate::common::attack::roomy;
-use crate::common::cheat::{CHEAT, LANES, Round, six};
+use crate::common::attack::six_node_cluster;
+use crate::common::cheat::{CHEAT, LANES, Round, set_of_six};
 use crate::common::{Script, plain_sum, run};
 
 /// A round in which one node sends all its chunks and then nothing until the deadline, or an end that it has not signed.
 fn with_dropout(scratch: &Scratch, silently: bool) -> Round {
-    let mut cluster = roomy();
+    let mut cluster = six_node_cluster();
     cluster.server = cluster.server.with_scratch(scratch.clone());
     let vectors = cluster.vectors(LANES);
     let view = cluster.view(0, 0, LANES as u32);
@@ -29,13 +29,14 @@ fn with_dropout(scratch: &Scratch, silently: bool) -> Round {
 }
 
 #[test]
-fn a_dropout_leaves_the_sum_however_full_the_disk_is() {
-    for room in [0, 1000, 4 * CHUNK_LANES, 4 * LANES] {
-        let scratch = Scratch::new(0, move || Ok(Cursor::new(vec![9_u8; room].into_boxed_slice())));
+fn partial_upload_is_subtracted_at_any_scratch_capacity() {
+    for capacity in [0, 1000, 4 * CHUNK_LANES, 4 * LANES] {
+        let scratch =
+            Scratch::new(0, move || Ok(Cursor::new(vec![9_u8; capacity].into_boxed_slice())));
         for silently in [false, true] {
             let (outcome, vectors) = with_dropout(&scratch, silently);
-            let rest = six(&[0, 1, 3, 4, 5]);
-            assert!(outcome.opened.unwrap() == (plain_sum(&vectors, &rest), rest), "{room}");
+            let rest = set_of_six(&[0, 1, 3, 4, 5]);
+            assert!(outcome.opened.unwrap() == (plain_sum(&vectors, &rest), rest), "{capacity}");
         }
     }
 }
@@ -69,10 +70,10 @@ impl Seek for Damaged {
 }
 
 #[test]
-fn chunks_that_do_not_come_back_end_the_attempt_and_blame_nobody() {
-    for (says_so, silently) in [(false, false), (false, true), (true, false), (true, true)] {
+fn unreadable_scratch_aborts_the_attempt_without_blame() {
+    for (read_fails, silently) in [(false, false), (false, true), (true, false), (true, true)] {
         let (outcome, _) = with_dropout(
-            &Scratch::new(0, move || Ok(Damaged { returns_error: says_so })),
+            &Scratch::new(0, move || Ok(Damaged { returns_error: read_fails })),
             silently,
         );
         let abort = outcome.aborted.unwrap();

@@ -25,20 +25,23 @@ fn deliver(
     nodes: &mut BTreeMap<NodeIndex, NodeRound>,
     messages: Vec<ServerOutput>,
 ) -> Vec<(NodeIndex, NodeOutput)> {
-    let mut wanted = Vec::new();
+    let mut node_outputs = Vec::new();
     for (node, message) in sends(messages) {
         let machine = nodes.get_mut(&node).unwrap();
         for output in machine.handle(message).unwrap() {
-            wanted.push((node, output));
+            node_outputs.push((node, output));
         }
     }
-    wanted
+    node_outputs
 }
 
 /// Hands the aggregator everything the nodes send.
-fn collect(server: &mut ServerRound, wanted: Vec<(NodeIndex, NodeOutput)>) -> Vec<ServerOutput> {
+fn collect(
+    server: &mut ServerRound,
+    node_outputs: Vec<(NodeIndex, NodeOutput)>,
+) -> Vec<ServerOutput> {
     let mut out = Vec::new();
-    for (node, output) in wanted {
+    for (node, output) in node_outputs {
         let messages: Vec<NodeMessage> = match output {
             NodeOutput::Send(message) => vec![message],
             NodeOutput::Upload(upload) => upload.collect(),
@@ -52,7 +55,7 @@ fn collect(server: &mut ServerRound, wanted: Vec<(NodeIndex, NodeOutput)>) -> Ve
 }
 
 #[test]
-fn five_nodes_and_one_dropout() {
+fn five_nodes_complete_a_round_with_one_dropout() {
     // Before the first round the nodes have agreed on pairwise keys (an epoch).
     // Five nodes, one of which may be corrupt: four signatures make a quorum,
     // four shares open a seed, four survivors are the least that is ever opened.
@@ -87,8 +90,8 @@ fn five_nodes_and_one_dropout() {
     // Each node receives its shares, and proof that a quorum is in
     // the same context. Bad shares would be found now. Then the machine asks for
     // the vector; in the real system training has been running meanwhile.
-    let wanted = deliver(&mut nodes, relays);
-    assert!(wanted.iter().all(|(_, output)| *output == NodeOutput::VectorNeeded));
+    let node_outputs = deliver(&mut nodes, relays);
+    assert!(node_outputs.iter().all(|(_, output)| *output == NodeOutput::VectorNeeded));
 
     // R2. The vectors are passed to the state machines. No vector data is sent yet.
     let mut ready = Vec::new();
@@ -155,10 +158,10 @@ fn five_nodes_and_one_dropout() {
         let NodeOutput::Send(NodeMessage::UnmaskShares(shares)) = output else {
             panic!("expected shares")
         };
-        let of: Vec<_> = shares.self_shares.iter().map(|(node, _)| *node).collect();
-        assert_eq!(of, survivors.iter().collect::<Vec<_>>());
-        let of: Vec<_> = shares.escrow_shares.iter().map(|(node, _)| *node).collect();
-        assert_eq!(of, [UNLUCKY]);
+        let owners: Vec<_> = shares.self_shares.iter().map(|(node, _)| *node).collect();
+        assert_eq!(owners, survivors.iter().collect::<Vec<_>>());
+        let owners: Vec<_> = shares.escrow_shares.iter().map(|(node, _)| *node).collect();
+        assert_eq!(owners, [UNLUCKY]);
     }
 
     // With b the aggregator removes the survivors' self masks. With z it opens the dropout's edges and removes the
@@ -211,7 +214,7 @@ fn five_nodes_and_one_dropout() {
 /// A message is a frame of bytes and nothing else: the transport needs to know
 /// neither its type nor its content.
 #[test]
-fn a_message_is_a_frame() {
+fn message_round_trips_through_its_frame() {
     let chunk = SumChunk {
         context: tributary_secagg::hash("context", &[]),
         index: 7,

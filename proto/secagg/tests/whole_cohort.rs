@@ -25,7 +25,8 @@ fn with_dropout(cluster: &mut Cluster, before: Kind) -> (Outcome, bool) {
     let (vectors, view, tap) = (cluster.vectors(3), cluster.view(0, 0, 3), Tap::default());
     let dies_before = BTreeMap::from([(NodeIndex(4), before)]);
     let outcome = run(cluster, &view, &vectors, Script { dies_before, ..tap.script() });
-    let revealed = tap.node.borrow().iter().any(|(_, said)| said.kind() == Kind::UnmaskShares);
+    let revealed =
+        tap.node.borrow().iter().any(|(_, message)| message.kind() == Kind::UnmaskShares);
     (outcome, revealed)
 }
 

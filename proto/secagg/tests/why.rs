@@ -11,8 +11,8 @@ use crate::common;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use common::attack::{Tap, VICTIM, blames, cluster, nodes, only_send, restrict, stopped_at};
-use common::gullible::{Gullible, open_one};
+use common::attack::{Tap, VICTIM, assert_blames, cluster, nodes, only_send, restrict, stopped_at};
+use common::gullible::{UncheckedNode, unmask_single_vector};
 use common::{Cluster, Script, run, words};
 use tributary_secagg::messages::{
     Kind, RoundCommit, SignedMessage as _, SurvivorManifest, SurvivorQc, UnmaskShares,
@@ -54,34 +54,46 @@ fn without_the_one_kind_of_share_rule_a_vector_is_recovered() {
     let tap = Tap::default();
     let outcome = run(&mut cluster, &view, &vectors, tap.script());
     let ctx = outcome.nodes[&VICTIM].ctx();
-    let gullible: Vec<Gullible> = (1..5u16)
+    let gullible: Vec<UncheckedNode> = (1..5u16)
         .map(|node| {
             let ServerMessage::ShareRelay(relay) = tap.sent_to(node, Kind::ShareRelay) else {
                 panic!("expected a relay")
             };
-            Gullible::new(NodeIndex(node), &stored[usize::from(node)], (2, 1), &relay)
+            UncheckedNode::new(NodeIndex(node), &stored[usize::from(node)], (2, 1), &relay)
         })
         .collect();
-    let of_self: Vec<_> = gullible.iter().map(|node| node.self_share(VICTIM)).collect();
+    let self_seed_shares: Vec<_> = gullible.iter().map(|node| node.self_share(VICTIM)).collect();
     // The first answer is the honest one: the same shares that the real machines gave.
-    for (holder, share) in &of_self {
+    for (holder, share) in &self_seed_shares {
         let NodeMessage::UnmaskShares(shares) = tap.sent_by(holder.0, Kind::UnmaskShares) else {
             panic!("expected shares")
         };
         assert_eq!(shares.self_shares[0].1.0, *share);
     }
-    let of_escrow: Vec<_> = gullible.iter().map(|node| node.escrow_share(VICTIM)).collect();
+    let escrow_key_shares: Vec<_> = gullible.iter().map(|node| node.escrow_share(VICTIM)).collect();
     let y = masked(&tap, 0, &cluster, 5);
     assert_ne!(y, vectors[0]);
     let commit = commit_of(&tap, 0);
-    let open = |of_self: &[_], of_escrow: &[_]| {
-        open_one(&ctx, VICTIM, &commit, &NodeSet::full(5), of_self, of_escrow, &y)
+    let open = |self_seed_shares: &[_], escrow_key_shares: &[_]| {
+        unmask_single_vector(
+            &ctx,
+            VICTIM,
+            &commit,
+            &NodeSet::full(5),
+            self_seed_shares,
+            escrow_key_shares,
+            &y,
+        )
     };
-    assert_eq!(open(&of_self, &of_escrow), vectors[0], "the victim's vector, every lane");
+    assert_eq!(
+        open(&self_seed_shares, &escrow_key_shares),
+        vectors[0],
+        "the victim's vector, every lane"
+    );
     // With one share too few, or shares of only one kind, the vector is not recovered.
-    assert_ne!(open(&of_self, &of_escrow[..3]), vectors[0]);
-    assert_ne!(open(&of_self[..3], &of_escrow), vectors[0]);
-    assert_ne!(open(&of_self, &of_self), vectors[0]);
+    assert_ne!(open(&self_seed_shares, &escrow_key_shares[..3]), vectors[0]);
+    assert_ne!(open(&self_seed_shares[..3], &escrow_key_shares), vectors[0]);
+    assert_ne!(open(&self_seed_shares, &self_seed_shares), vectors[0]);
 
     // The real state machine reveals its shares once and rejects every further request.
     for ask in [ask_with_another_quorum, ask_with_another_manifest] {
@@ -93,7 +105,7 @@ fn without_the_one_kind_of_share_rule_a_vector_is_recovered() {
         let NodeMessage::UnmaskShares(shares) = only_send(answer) else { panic!("no shares") };
         assert!(shares.escrow_shares.is_empty());
         let (second, words) = ask(&cluster, quorum);
-        blames(holder.handle(second), Party::Aggregator, words);
+        assert_blames(holder.handle(second), Party::Aggregator, words);
         assert_eq!(holder.phase(), NodePhase::Faulted);
     }
 }
@@ -194,19 +206,19 @@ fn without_the_quorum_threshold_two_manifests_recover_a_vector() {
         ServerMessage::Abort(_) => Vec::new(),
         other => vec![other],
     };
-    let script = tap.over(server, |_, message| vec![message]);
+    let script = tap.script_with_hooks(server, |_, message| vec![message]);
     let mut outcome = run(&mut cluster, &view, &vectors, script);
     let with = held_back.unwrap();
     let mut without = with.clone();
     restrict(&mut without, NodeSet::from_nodes(4, [1, 2, 3].map(NodeIndex)));
     let without = without.signed_by(&cluster.aggregator);
     // Nodes 0 and 1 see the victim in the sum, 2 and 3 see it dropped.
-    let of_self: Vec<_> = shares_for(&with, [0, 1], &mut outcome)
+    let self_seed_shares: Vec<_> = shares_for(&with, [0, 1], &mut outcome)
         .iter()
         .zip(0u16..)
         .map(|(shares, holder)| (NodeIndex(holder), shares.self_shares[0].1.0))
         .collect();
-    let of_escrow: Vec<_> = shares_for(&without, [2, 3], &mut outcome)
+    let escrow_key_shares: Vec<_> = shares_for(&without, [2, 3], &mut outcome)
         .iter()
         .zip(2u16..)
         .map(|(shares, holder)| {
@@ -217,7 +229,15 @@ fn without_the_quorum_threshold_two_manifests_recover_a_vector() {
         .collect();
     let y = masked(&tap, 0, &cluster, 5);
     let all = NodeSet::full(4);
-    let x = open_one(&with.context, VICTIM, &commit_of(&tap, 0), &all, &of_self, &of_escrow, &y);
+    let x = unmask_single_vector(
+        &with.context,
+        VICTIM,
+        &commit_of(&tap, 0),
+        &all,
+        &self_seed_shares,
+        &escrow_key_shares,
+        &y,
+    );
     assert_eq!(x, vectors[0], "no node broke a rule, and the victim's vector is out");
 
     // The roster type refuses these numbers, and with sound ones neither half is a quorum.
@@ -242,7 +262,11 @@ fn without_the_quorum_threshold_two_manifests_recover_a_vector() {
     let quorum =
         SurvivorQc { context: manifest.context, manifest: manifest.digest(), signatures, tags };
     let machine = outcome.nodes.get_mut(&VICTIM).unwrap();
-    blames(machine.handle(quorum.into()), Party::Aggregator, "2 signatures are no quorum of 3");
+    assert_blames(
+        machine.handle(quorum.into()),
+        Party::Aggregator,
+        "2 signatures are no quorum of 3",
+    );
 }
 
 /// The floor on survivors: a sum over one node is that node's vector. Without the floor
@@ -273,7 +297,11 @@ fn without_the_survivor_floor_the_sum_is_one_vector() {
     restrict(&mut alone, NodeSet::from_nodes(4, [VICTIM]));
     let alone = alone.signed_by(&sound.aggregator);
     let machine = outcome.nodes.get_mut(&VICTIM).unwrap();
-    blames(machine.handle(alone.into()), Party::Aggregator, "are 1 nodes, fewer than u_min = 3");
+    assert_blames(
+        machine.handle(alone.into()),
+        Party::Aggregator,
+        "are 1 nodes, fewer than u_min = 3",
+    );
 }
 
 /// One vector per context: two vectors under the same masks give their difference away.

@@ -58,19 +58,26 @@ fn every_frame_round_trips_and_nothing_else_decodes() {
         let bytes = message.encode();
         assert_eq!(NodeMessage::decode(&bytes, &limits), Ok(message));
         assert!(ServerMessage::decode(&bytes, &limits).is_err(), "directions are apart");
-        damaged(&bytes, |bytes| NodeMessage::decode(bytes, &limits).map(|m| m.encode()));
+        assert_corruption_is_handled(&bytes, |bytes| {
+            NodeMessage::decode(bytes, &limits).map(|m| m.encode())
+        });
     }
     for message in server_messages() {
         let bytes = message.encode();
         assert_eq!(ServerMessage::decode(&bytes, &limits), Ok(message));
         assert!(NodeMessage::decode(&bytes, &limits).is_err(), "directions are apart");
-        damaged(&bytes, |bytes| ServerMessage::decode(bytes, &limits).map(|m| m.encode()));
+        assert_corruption_is_handled(&bytes, |bytes| {
+            ServerMessage::decode(bytes, &limits).map(|m| m.encode())
+        });
     }
 }
 
 /// Every truncation, an extra byte and a foreign version are refused; a changed
 /// byte is refused or gives a message with exactly those bytes.
-fn damaged(bytes: &[u8], decode: impl Fn(&[u8]) -> Result<Vec<u8>, DecodeError>) {
+fn assert_corruption_is_handled(
+    bytes: &[u8],
+    decode: impl Fn(&[u8]) -> Result<Vec<u8>, DecodeError>,
+) {
     for cut in 0..bytes.len() {
         assert!(decode(&bytes[..cut]).is_err(), "{cut} bytes of {}", bytes.len());
     }
@@ -102,7 +109,7 @@ fn server_message(kind: Kind) -> ServerMessage {
 const HEAD: usize = 2 + 1 + 32;
 
 #[test]
-fn every_kind_has_its_frame_here() {
+fn sample_messages_cover_every_kind() {
     let mut kinds: Vec<u8> = node_messages().iter().map(|m| m.kind() as u8).collect();
     kinds.extend(server_messages().iter().map(|m| m.kind() as u8));
     kinds.sort_unstable();
@@ -112,7 +119,7 @@ fn every_kind_has_its_frame_here() {
 }
 
 #[test]
-fn unknown_kinds() {
+fn unknown_message_kinds_are_rejected() {
     let limits = limits();
     let mut bytes = node_message(Kind::Ready).encode();
     for kind in (0..=u8::MAX).filter(|kind| !(0x01..=0x0c).contains(kind)) {
@@ -127,7 +134,7 @@ fn unknown_kinds() {
 }
 
 #[test]
-fn earlier_versions_of_the_protocol() {
+fn earlier_protocol_versions_are_rejected() {
     for found in [1u16, 2] {
         let mut bytes = node_message(Kind::Ready).encode();
         bytes[..2].copy_from_slice(&found.to_le_bytes());
@@ -138,7 +145,7 @@ fn earlier_versions_of_the_protocol() {
 }
 
 #[test]
-fn lane_widths_from_one_to_thirty_two() {
+fn only_lane_widths_of_1_to_32_bits_decode() {
     let mut bytes = server_message(Kind::RoundStart).encode();
     // The field follows epoch, round, attempt, operation and vector length.
     let at = HEAD + 4 + 4 + 2 + 1 + 4;
@@ -149,23 +156,23 @@ fn lane_widths_from_one_to_thirty_two() {
         if (1..=32).contains(&bits) {
             assert!(found.is_ok());
         } else {
-            let words = "a lane width is not 1 to 32 bits";
-            assert_eq!(found, Err(DecodeError::Malformed(words)), "{bits}");
+            let expected_text = "a lane width is not 1 to 32 bits";
+            assert_eq!(found, Err(DecodeError::Malformed(expected_text)), "{bits}");
         }
     }
 }
 
 #[test]
-fn flags_that_are_neither_zero_nor_one() {
+fn flags_other_than_zero_or_one_are_rejected() {
     let mut bytes = node_message(Kind::RoundCommit).encode();
     let at = HEAD + 32 + 32;
     assert_eq!(bytes[at], 1);
     for flag in [2, 0x81, u8::MAX] {
         bytes[at] = flag;
-        let words = "a flag is neither 0 nor 1";
+        let expected_text = "a flag is neither 0 nor 1";
         assert_eq!(
             NodeMessage::decode(&bytes, &limits()),
-            Err(DecodeError::Malformed(words)),
+            Err(DecodeError::Malformed(expected_text)),
             "{flag}"
         );
     }
@@ -175,7 +182,7 @@ fn flags_that_are_neither_zero_nor_one() {
 }
 
 #[test]
-fn reasons_that_are_not_on_the_list() {
+fn unknown_abort_reasons_are_rejected() {
     let mut bytes = server_message(Kind::Abort).encode();
     for reason in 0..=u8::MAX {
         bytes[HEAD] = reason;
@@ -186,7 +193,7 @@ fn reasons_that_are_not_on_the_list() {
 
 /// Wherever a message names a node, the first index outside the roster is refused.
 #[test]
-fn indices_outside_the_roster() {
+fn node_indices_outside_the_roster_are_rejected() {
     let outside = DecodeError::Malformed("a node index lies outside the roster");
     let of_node = |kind, at: usize| {
         let mut bytes = node_message(kind).encode();
@@ -219,23 +226,29 @@ fn indices_outside_the_roster() {
 }
 
 #[test]
-fn sets_of_another_roster_or_with_bits_behind_it() {
-    // The set in each of these begins at the end of the fields in front of it.
+fn node_sets_with_a_wrong_size_or_padding_bits_are_rejected() {
+    // `at` is the byte offset of the node set in each frame.
     for (kind, at) in [(Kind::Complaint, HEAD), (Kind::EpochDone, HEAD + 32)] {
         let good = node_message(kind).encode();
         let mut other = good.clone();
         other[at] = 6;
-        let words = "a node set is over another roster size";
-        assert_eq!(NodeMessage::decode(&other, &limits()), Err(DecodeError::Malformed(words)));
+        let expected_text = "a node set is over another roster size";
+        assert_eq!(
+            NodeMessage::decode(&other, &limits()),
+            Err(DecodeError::Malformed(expected_text))
+        );
         let mut bits = good;
         bits[at + 2] |= 1 << 5;
-        let words = "a node set has bits outside the roster";
-        assert_eq!(NodeMessage::decode(&bits, &limits()), Err(DecodeError::Malformed(words)));
+        let expected_text = "a node set has bits outside the roster";
+        assert_eq!(
+            NodeMessage::decode(&bits, &limits()),
+            Err(DecodeError::Malformed(expected_text))
+        );
     }
 }
 
 #[test]
-fn limits_hold() {
+fn decoder_enforces_size_limits() {
     let bytes = node_message(Kind::RoundCommit).encode();
     let small = Limits { max_frame: bytes.len() - 1, ..limits() };
     assert!(matches!(NodeMessage::decode(&bytes, &small), Err(DecodeError::TooLarge { .. })));
@@ -258,10 +271,10 @@ fn limits_hold() {
     // Lists are no longer than the roster.
     let hellos = vec![hello_entry(0); usize::from(MEMBERS) + 1];
     let long = ServerMessage::from(EpochHellos { context: Digest::ZERO, hellos });
-    let words = "a list has more entries than the roster members";
+    let expected_text = "a list has more entries than the roster members";
     assert_eq!(
         ServerMessage::decode(&long.encode(), &limits()),
-        Err(DecodeError::Malformed(words))
+        Err(DecodeError::Malformed(expected_text))
     );
     // Every frame of the largest roster fits as well, and no roster makes it larger.
     let largest = Limits::for_members(MAX_ROSTER);
@@ -271,7 +284,7 @@ fn limits_hold() {
 }
 
 #[test]
-fn the_certificate_has_bytes_of_its_own() {
+fn result_certificate_round_trips_without_a_frame() {
     let ServerMessage::ResultQc(certificate) = server_message(Kind::ResultQc) else {
         panic!("expected the certificate")
     };

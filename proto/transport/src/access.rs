@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn only_enrolment_is_for_strangers_and_only_sessions_are_for_agencies_alone() {
+    fn only_enrolment_is_anonymous_and_agencies_have_no_control_calls() {
         for (path, callers) in ACCESS {
             let open = callers.contains(&Anonymous);
             assert_eq!(open, *path == ENROL, "{path}");

@@ -181,18 +181,20 @@ impl TransportError {
         }
     }
 
-    /// Classifies a failed handshake, as the client sees it. `own` is the expiry of the client's certificate.
+    /// Classifies a failed handshake, as the client sees it. `own_not_after` is the expiry of the client's certificate.
     pub(crate) fn from_handshake(
         endpoint: &str,
         error: &io::Error,
-        own: Option<SystemTime>,
+        own_not_after: Option<SystemTime>,
     ) -> Self {
         let name = endpoint;
         let endpoint = endpoint.to_owned();
         let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
         match tls {
             Some(rustls::Error::InvalidCertificate(fault)) => Self::from_certificate(name, fault),
-            Some(rustls::Error::AlertReceived(alert)) => Self::from_alert(name, *alert, own),
+            Some(rustls::Error::AlertReceived(alert)) => {
+                Self::from_alert(name, *alert, own_not_after)
+            }
             // The server replied without TLS.
             Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)) => {
                 Self::WebPages { endpoint }
@@ -247,11 +249,15 @@ impl TransportError {
     }
 
     /// Classifies a TLS alert from the server.
-    fn from_alert(endpoint: &str, alert: AlertDescription, own: Option<SystemTime>) -> Self {
+    fn from_alert(
+        endpoint: &str,
+        alert: AlertDescription,
+        own_not_after: Option<SystemTime>,
+    ) -> Self {
         let endpoint = endpoint.to_owned();
         match alert {
             AlertDescription::CertificateExpired => {
-                Self::OwnCertificateExpired { endpoint, not_after: own }
+                Self::OwnCertificateExpired { endpoint, not_after: own_not_after }
             }
             AlertDescription::UnknownCA | AlertDescription::DecryptError => {
                 Self::OwnCertificateForeign { endpoint }
@@ -292,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn alerts_speak_of_our_certificate() {
+    fn tls_alerts_map_to_client_certificate_errors() {
         let endpoint = || "a:1".to_owned();
         let alert = |a| classify(rustls::Error::AlertReceived(a));
         let expired = alert(AlertDescription::CertificateExpired);
@@ -315,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn the_error_is_found_behind_others() {
+    fn find_in_chain_unwraps_nested_io_errors() {
         let inner = TransportError::Closed { endpoint: "a:1".into() };
         let outer = io::Error::other(io::Error::other(inner.clone()));
         assert_eq!(TransportError::find_in_chain(&outer), Some(inner));

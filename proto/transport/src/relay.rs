@@ -159,22 +159,23 @@ impl Relay {
         authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         let roots = verify::root_store(vec![authority.self_signed(&*key)?.der().clone()])?;
 
-        let own = Zeroizing::new(KeyPair::generate()?);
+        let leaf_key = Zeroizing::new(KeyPair::generate()?);
         let issuer = Issuer::from_params(&authority, &*key);
         let mut leaf = CertificateParams::new([SERVER_NAME.to_owned()])?;
         leaf.distinguished_name.push(rcgen::DnType::CommonName, SERVER_NAME);
-        let chain = vec![leaf.signed_by(&*own, &issuer)?.der().clone()];
-        let own = || PrivatePkcs8KeyDer::from(own.serialize_der()).into();
+        let chain = vec![leaf.signed_by(&*leaf_key, &issuer)?.der().clone()];
+        let leaf_key = || PrivatePkcs8KeyDer::from(leaf_key.serialize_der()).into();
 
-        let others = WebPkiClientVerifier::builder_with_provider(roots.clone(), tls::provider());
+        let client_verifier =
+            WebPkiClientVerifier::builder_with_provider(roots.clone(), tls::provider());
         let server = ServerConfig::builder_with_provider(tls::provider())
             .with_protocol_versions(&[&TLS13])?
-            .with_client_cert_verifier(others.build()?)
-            .with_single_cert(chain.clone(), own())?;
+            .with_client_cert_verifier(client_verifier.build()?)
+            .with_single_cert(chain.clone(), leaf_key())?;
         let client = ClientConfig::builder_with_provider(tls::provider())
             .with_protocol_versions(&[&TLS13])?
             .with_root_certificates(roots)
-            .with_client_auth_cert(chain, own())?;
+            .with_client_auth_cert(chain, leaf_key())?;
         Ok(Self { server: Arc::new(server), client: Arc::new(client) })
     }
 }
@@ -215,7 +216,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn sessions_pass_between_those_who_have_the_secret_and_no_others() {
+    async fn relay_accepts_only_processes_with_the_shared_secret() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let to = listener.local_addr().unwrap().to_string();
         tokio::spawn(Relay::new(b"ours").unwrap().serve(listener, Echo));
@@ -236,9 +237,9 @@ mod tests {
         let bare = bare.with_safe_default_protocol_versions().unwrap();
         let bare =
             bare.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth();
-        for shown in [&*theirs.client, &bare] {
+        for presented in [&*theirs.client, &bare] {
             let mut client = (*ours.client).clone();
-            client.client_auth_cert_resolver = shown.client_auth_cert_resolver.clone();
+            client.client_auth_cert_resolver = presented.client_auth_cert_resolver.clone();
             assert!(pass(Relay { client: Arc::new(client), ..ours.clone() }).await.is_err());
         }
     }

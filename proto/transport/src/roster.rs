@@ -141,7 +141,7 @@ mod tests {
 
     /// Nodes of different releases compare this text. The value was computed with Python's hashlib.
     #[test]
-    fn the_fingerprint_of_a_known_roster_stays() {
+    fn roster_fingerprint_matches_the_known_value() {
         let fingerprint = RosterFingerprint::new(&roster(&[("va", 2), ("nih", 1)]));
         assert_eq!(
             fingerprint.to_string(),
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn every_name_and_key_counts_and_invitations_do_not() {
+    fn fingerprint_covers_names_and_keys_but_not_invitations() {
         let original = roster(&[("nih", 1), ("va", 2)]);
         let hash = |roster: &Roster| RosterFingerprint::new(roster).hash;
         for changed in [
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_whole_fingerprint_is_read() {
+    fn partial_fingerprints_fail_to_parse() {
         let fingerprint = RosterFingerprint::new(&roster(&[("nih", 1)]));
         let text = fingerprint.to_string();
         for spelling in [text.clone(), text.to_uppercase().replace('-', " "), format!(" {text}\n")]

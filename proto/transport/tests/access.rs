@@ -52,11 +52,11 @@ async fn channel(world: &World, caller: Caller) -> Channel {
 }
 
 #[tokio::test]
-async fn every_call_by_every_kind_of_caller() {
+async fn access_table_is_enforced_for_every_method_and_caller() {
     let world = World::start().await;
     let mut callers = vec![Caller::Anonymous, Caller::Agency];
     callers.extend(Role::ALL.map(Caller::Person));
-    let (mut through, mut refused) = (0, 0);
+    let (mut permitted, mut refused) = (0, 0);
     for caller in callers {
         for (path, allowed) in ACCESS {
             let status = call(channel(&world, caller).await, path).await;
@@ -67,7 +67,7 @@ async fn every_call_by_every_kind_of_caller() {
                     Code::DataLoss | Code::Ok | Code::InvalidArgument | Code::Internal
                 );
                 assert!(reached, "{caller:?} {path}: {status}");
-                through += 1;
+                permitted += 1;
             } else {
                 let expected = match caller {
                     Caller::Anonymous => Code::Unauthenticated,
@@ -78,11 +78,11 @@ async fn every_call_by_every_kind_of_caller() {
             }
         }
     }
-    assert_eq!((through, refused), (58, 67));
+    assert_eq!((permitted, refused), (58, 67));
 }
 
 #[tokio::test]
-async fn a_call_that_the_table_does_not_name_reaches_nothing() {
+async fn method_missing_from_the_access_table_is_denied() {
     let world = World::start().await;
     let path = "/tributary.v1.Control/Reboot";
     let operator = Caller::Person(Role::Operator);
@@ -93,7 +93,7 @@ async fn a_call_that_the_table_does_not_name_reaches_nothing() {
 }
 
 #[tokio::test]
-async fn a_refusal_says_who_may_and_whom_to_ask() {
+async fn permission_error_names_the_required_role_and_remedy() {
     let world = World::start().await;
     let researcher = Caller::Person(Role::Researcher);
     let path = "/tributary.v1.Control/Revoke";
@@ -105,7 +105,7 @@ async fn a_refusal_says_who_may_and_whom_to_ask() {
 
 #[tokio::test]
 async fn a_member_has_a_bounded_number_of_connections() {
-    let limits = ServerOptions { max_connections_per_member: 2, ..short() };
+    let limits = ServerOptions { max_connections_per_member: 2, ..short_timeouts() };
     let world = World::with(authority(), SystemTime::now(), &["127.0.0.1"], limits).await;
     let mut first = Session::open(world.connect("north").await).await.unwrap();
     let second = Session::open(world.connect("north").await).await.unwrap();
@@ -121,7 +121,7 @@ async fn a_member_has_a_bounded_number_of_connections() {
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(SOON, again).await.expect("the place is not given back");
+    tokio::time::timeout(TEST_TIMEOUT, again).await.expect("the place is not given back");
 }
 
 #[tokio::test]

@@ -16,7 +16,7 @@ async fn attempt(world: &World, token: &EnrolmentToken) -> Result<Enrolment, Enr
 }
 
 #[tokio::test]
-async fn a_token_becomes_an_identity() {
+async fn enrolment_exchanges_a_token_for_working_credentials() {
     let world = World::start().await;
     let token = EnrolmentToken::parse(&world.token("north").to_string()).unwrap();
     let enrolment = attempt(&world, &token).await.unwrap();
@@ -51,7 +51,7 @@ async fn pinning_the_leaf_is_not_enough() {
     let credentials = ca.issue_server(&["127.0.0.1"], HOUR, SystemTime::now()).unwrap();
     let leaf = pki::certificate::leaf_from_pem(&credentials.chain_pem).unwrap();
     let pin = Fingerprint::from_der(&leaf);
-    let world = World::with_credentials(ca, credentials, short()).await;
+    let world = World::with_credentials(ca, credentials, short_timeouts()).await;
     let error = connect_for_enrolment(&world.endpoint, pin, &ClientOptions::default()).await;
     assert!(matches!(error, Err(TransportError::WrongFingerprint { .. })));
 }
@@ -63,7 +63,7 @@ async fn showing_the_right_authority_without_its_signature_is_not_enough() {
     let mut credentials = attacker.issue_server(&["127.0.0.1"], HOUR, SystemTime::now()).unwrap();
     credentials.chain_pem.push_str(genuine.certificate_pem());
     let pin = genuine.fingerprint();
-    let world = World::with_credentials(attacker, credentials, short()).await;
+    let world = World::with_credentials(attacker, credentials, short_timeouts()).await;
     let error = connect_for_enrolment(&world.endpoint, pin, &ClientOptions::default()).await;
     let endpoint = world.address();
     assert_eq!(error.err(), Some(TransportError::ForeignServer { endpoint }));

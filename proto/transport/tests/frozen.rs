@@ -20,7 +20,7 @@ use tributary_transport::*;
 use tributary_wire::session::{FromNode, Secagg, ToNode};
 use tributary_wire::v1::NodeFrame;
 
-const NAP: Duration = Duration::from_millis(20);
+const THROTTLE_DELAY: Duration = Duration::from_millis(20);
 const SILENCE: Duration = Duration::from_millis(1200);
 
 /// A TCP forwarder to the server, which can freeze or throttle connections.
@@ -29,15 +29,15 @@ struct Forwarder {
     connections: AtomicUsize,
     /// Number of initial connections that forward nothing.
     frozen: AtomicUsize,
-    /// Whether traffic to the server is limited to 4 kB per `NAP`.
+    /// Whether traffic to the server is limited to 4 kB per `THROTTLE_DELAY`.
     is_slow: AtomicBool,
 }
 
 impl Forwarder {
     async fn to(world: &World) -> (Arc<Self>, SocketAddr) {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
-        let (way, address) = (Arc::new(Self::default()), listener.local_addr().unwrap());
-        let (shared, port) = (way.clone(), world.port);
+        let (forwarder, address) = (Arc::new(Self::default()), listener.local_addr().unwrap());
+        let (shared, port) = (forwarder.clone(), world.port);
         tokio::spawn(async move {
             while let Ok((near, _)) = listener.accept().await {
                 let number = shared.connections.fetch_add(1, SeqCst);
@@ -48,7 +48,7 @@ impl Forwarder {
                 tokio::spawn(shared.clone().pass(from_far, to_near, number, false));
             }
         });
-        (way, address)
+        (forwarder, address)
     }
 
     async fn pass(
@@ -64,7 +64,7 @@ impl Forwarder {
                 std::future::pending::<()>().await;
             }
             if is_upwards && self.is_slow.load(SeqCst) {
-                sleep(NAP).await;
+                sleep(THROTTLE_DELAY).await;
             }
             if to.write_all(&piece[..length]).await.is_err() {
                 return;
@@ -84,7 +84,7 @@ async fn session(
     endpoint: &str,
     options: &ClientOptions,
 ) -> (mpsc::Sender<NodeFrame>, ServerFrames) {
-    let channel = timeout(SOON, connect(endpoint, &world.node("north"), options)).await;
+    let channel = timeout(TEST_TIMEOUT, connect(endpoint, &world.node("north"), options)).await;
     let (to_server, frames) = mpsc::channel(4);
     let frames = ReceiverStream::new(frames);
     let mut answers = ServerFrames::open(channel.unwrap().unwrap(), frames, options).await.unwrap();
@@ -93,7 +93,7 @@ async fn session(
 }
 
 #[tokio::test]
-async fn an_address_that_accepts_and_stays_mute_is_passed_over() {
+async fn client_skips_an_address_that_never_responds() {
     let world = World::start().await;
     let mute = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
     let mute = mute.local_addr().unwrap();
@@ -101,32 +101,33 @@ async fn an_address_that_accepts_and_stays_mute_is_passed_over() {
     let endpoint = format!("https://{mute},https://localhost:{}", world.port);
     let options = options();
     let enrolling = connect_for_enrolment(&endpoint, world.ca.fingerprint(), &options);
-    timeout(SOON, enrolling).await.unwrap().unwrap();
+    timeout(TEST_TIMEOUT, enrolling).await.unwrap().unwrap();
 }
 
 #[tokio::test]
-async fn an_error_names_every_address_unless_one_of_them_knows_better() {
+async fn error_lists_all_addresses_unless_one_failure_is_permanent() {
     let world = World::start().await;
     let mute = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
     let mute = mute.local_addr().unwrap();
-    let deserted = TcpListener::bind(("127.0.0.1", 0)).await.unwrap().local_addr().unwrap();
-    let options = ClientOptions { handshake_timeout: 10 * NAP, ..ClientOptions::default() };
-    let endpoint = format!("https://{mute},https://{deserted}");
+    let closed_port = TcpListener::bind(("127.0.0.1", 0)).await.unwrap().local_addr().unwrap();
+    let options =
+        ClientOptions { handshake_timeout: 10 * THROTTLE_DELAY, ..ClientOptions::default() };
+    let endpoint = format!("https://{mute},https://{closed_port}");
     let error = connect(&endpoint, &world.node("north"), &options).await.unwrap_err();
     let text = error.to_string();
     assert!(error.is_transient() && text.contains(&format!("{mute}: the TLS handshake")), "{text}");
-    assert!(text.contains(&format!("{deserted}: connection refused")), "{text}");
+    assert!(text.contains(&format!("{closed_port}: connection refused")), "{text}");
     // An address of another federation's server does not prevent connecting to the right one.
     let (other, north) = (World::start().await, world.node("north"));
     let options = ClientOptions::default();
-    let endpoint = format!("https://{deserted},{}", other.endpoint);
+    let endpoint = format!("https://{closed_port},{}", other.endpoint);
     let error = connect(&endpoint, &north, &options).await.unwrap_err();
     assert_eq!(error, TransportError::ForeignServer { endpoint: other.address() });
     connect(&format!("{endpoint},{}", world.endpoint), &north, &options).await.unwrap();
 }
 
 #[tokio::test]
-async fn after_a_silence_the_other_address_comes_first() {
+async fn reconnect_prefers_another_address_after_a_freeze() {
     let world = World::start().await;
     let ((first, one), (second, other)) =
         (Forwarder::to(&world).await, Forwarder::to(&world).await);
@@ -138,31 +139,31 @@ async fn after_a_silence_the_other_address_comes_first() {
     let before = second.connections.load(SeqCst);
     // Freeze only the existing connection, so that a new one to the first address would succeed.
     first.frozen.store(1, SeqCst);
-    timeout(SOON, answers.message()).await.unwrap().unwrap_err();
+    timeout(TEST_TIMEOUT, answers.message()).await.unwrap().unwrap_err();
     session(&world, &endpoint, &options).await;
     assert!(second.connections.load(SeqCst) > before);
 }
 
 #[tokio::test]
-async fn a_balancer_that_leads_to_the_frozen_process_again_is_asked_once_more() {
+async fn client_retries_a_load_balancer_with_a_frozen_backend() {
     let world = World::start().await;
-    let (way, address) = Forwarder::to(&world).await;
+    let (forwarder, address) = Forwarder::to(&world).await;
     let (endpoint, options) = (format!("https://{address}"), options());
     let (to_server, mut answers) = session(&world, &endpoint, &options).await;
-    way.frozen.store(2, SeqCst);
+    forwarder.frozen.store(2, SeqCst);
     // In the middle of an upload.
     to_server.send(upload(3_000_000)).await.unwrap();
-    timeout(SOON, answers.message()).await.unwrap().unwrap_err();
+    timeout(TEST_TIMEOUT, answers.message()).await.unwrap().unwrap_err();
     session(&world, &endpoint, &options).await;
-    assert!(way.connections.load(SeqCst) >= 3);
+    assert!(forwarder.connections.load(SeqCst) >= 3);
 }
 
 #[tokio::test]
-async fn an_upload_that_takes_longer_than_any_silence_is_not_cut_off() {
+async fn slow_upload_does_not_trigger_the_silence_limit() {
     let world = World::start().await;
-    let (way, address) = Forwarder::to(&world).await;
+    let (forwarder, address) = Forwarder::to(&world).await;
     let (to_server, mut answers) = session(&world, &format!("https://{address}"), &options()).await;
-    way.is_slow.store(true, SeqCst);
+    forwarder.is_slow.store(true, SeqCst);
     // At least 3 s, in which no ping gets through.
     to_server.send(upload(150 * 4096)).await.unwrap();
     let echo = answers.message().await.unwrap().unwrap();

@@ -50,7 +50,7 @@ impl Rogue {
 }
 
 #[tokio::test]
-async fn a_certificate_of_a_foreign_authority() {
+async fn client_certificate_from_an_unknown_ca_is_rejected() {
     let world = World::start().await;
     let mut foreign = node_credentials(&authority(), "north", SystemTime::now());
     // The node trusts the right server; it is the server that does not know the node.
@@ -61,7 +61,7 @@ async fn a_certificate_of_a_foreign_authority() {
 }
 
 #[tokio::test]
-async fn a_server_of_a_foreign_authority() {
+async fn server_certificate_from_an_unknown_ca_is_rejected() {
     let world = World::start().await;
     let mut credentials = world.node("north");
     credentials.ca_pem = authority().certificate_pem().to_owned();
@@ -70,7 +70,7 @@ async fn a_server_of_a_foreign_authority() {
 }
 
 #[tokio::test]
-async fn an_expired_node() {
+async fn expired_client_certificate_is_reported() {
     let world = World::start().await;
     let expired = node_credentials(&world.ca, "north", SystemTime::now() - 2 * HOUR);
     let not_after = Some(expired.not_after().unwrap());
@@ -81,9 +81,9 @@ async fn an_expired_node() {
 }
 
 #[tokio::test]
-async fn an_expired_server() {
+async fn expired_server_certificate_is_reported() {
     let issued = SystemTime::now() - 2 * HOUR;
-    let world = World::with(authority(), issued, &["127.0.0.1"], short()).await;
+    let world = World::with(authority(), issued, &["127.0.0.1"], short_timeouts()).await;
     let error = world.refusal(&world.node("north")).await;
     let TransportError::ServerCertificateExpired { endpoint, not_after: Some(not_after) } = &error
     else {
@@ -100,9 +100,9 @@ async fn an_expired_server() {
 }
 
 #[tokio::test]
-async fn a_server_from_the_future() {
+async fn not_yet_valid_server_certificate_is_reported() {
     let issued = SystemTime::now() + 2 * HOUR;
-    let world = World::with(authority(), issued, &["127.0.0.1"], short()).await;
+    let world = World::with(authority(), issued, &["127.0.0.1"], short_timeouts()).await;
     let error = world.refusal(&world.node("north")).await;
     assert!(matches!(
         error,
@@ -111,8 +111,9 @@ async fn a_server_from_the_future() {
 }
 
 #[tokio::test]
-async fn a_server_with_another_name() {
-    let world = World::with(authority(), SystemTime::now(), &["other.example"], short()).await;
+async fn server_name_mismatch_is_reported() {
+    let world =
+        World::with(authority(), SystemTime::now(), &["other.example"], short_timeouts()).await;
     let error = world.refusal(&world.node("north")).await;
     assert!(
         matches!(&error, TransportError::NameMismatch { problem, .. }
@@ -122,12 +123,12 @@ async fn a_server_with_another_name() {
 }
 
 #[tokio::test]
-async fn a_member_that_plays_the_aggregator() {
+async fn member_cannot_impersonate_the_aggregator() {
     let rogue = Rogue::new();
     let north = "spiffe://tributary/agency/north";
     let (chain_pem, key_pem) = rogue.issue(&[north], ExtendedKeyUsagePurpose::ServerAuth);
     let credentials = ServerCredentials { chain_pem, key_pem };
-    let world = World::with_credentials(rogue.ca, credentials, short()).await;
+    let world = World::with_credentials(rogue.ca, credentials, short_timeouts()).await;
     let error = world.refusal(&world.node("south")).await;
     assert!(
         matches!(&error, TransportError::NotTheAggregator {
@@ -140,13 +141,13 @@ async fn a_member_that_plays_the_aggregator() {
     let NodeCredentials { chain_pem, key_pem, .. } =
         node_credentials(&ca, "north", SystemTime::now());
     let credentials = ServerCredentials { chain_pem, key_pem };
-    let world = World::with_credentials(ca, credentials, short()).await;
+    let world = World::with_credentials(ca, credentials, short_timeouts()).await;
     let error = world.refusal(&world.node("south")).await;
     assert!(!error.is_transient(), "{error:?}");
 }
 
 #[tokio::test]
-async fn a_certificate_that_names_no_agency() {
+async fn certificate_without_a_member_identity_is_rejected() {
     let rogue = Rogue::new();
     let client = || ExtendedKeyUsagePurpose::ClientAuth;
     let wrong = [
@@ -161,7 +162,7 @@ async fn a_certificate_that_names_no_agency() {
     let good = rogue.node(&["spiffe://tributary/agency/north"], client());
     let server =
         rogue.node(&["spiffe://tributary/agency/north"], ExtendedKeyUsagePurpose::ServerAuth);
-    let world = World::with(rogue.ca, SystemTime::now(), &["127.0.0.1"], short()).await;
+    let world = World::with(rogue.ca, SystemTime::now(), &["127.0.0.1"], short_timeouts()).await;
     let endpoint = world.address();
     for credentials in wrong {
         let error = world.refusal(&credentials).await;
@@ -174,7 +175,7 @@ async fn a_certificate_that_names_no_agency() {
 }
 
 #[tokio::test]
-async fn a_revoked_agency_on_a_new_connection() {
+async fn revoked_agency_cannot_connect() {
     let world = World::start().await;
     world.revocations.replace([agency("north")]);
     let error = world.refusal(&world.node("north")).await;
@@ -186,7 +187,7 @@ async fn a_revoked_agency_on_a_new_connection() {
 }
 
 #[tokio::test]
-async fn tls_1_2() {
+async fn tls_1_2_is_rejected() {
     let world = World::start().await;
     let mut roots = rustls::RootCertStore::empty();
     roots.add(pki::certificate::leaf_from_pem(world.ca.certificate_pem()).unwrap()).unwrap();
@@ -208,7 +209,7 @@ async fn tls_1_2() {
 }
 
 #[tokio::test]
-async fn another_protocol_on_the_port() {
+async fn plain_http_is_dropped_and_the_server_keeps_serving() {
     let world = World::start().await;
     let mut tcp = TcpStream::connect(("127.0.0.1", world.port)).await.unwrap();
     tokio::io::AsyncWriteExt::write_all(&mut tcp, b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
@@ -220,7 +221,7 @@ async fn another_protocol_on_the_port() {
 }
 
 #[tokio::test]
-async fn nobody_there_and_nobody_answering() {
+async fn timeout_refusal_and_unknown_host_have_distinct_errors() {
     let credentials = node_credentials(&authority(), "north", SystemTime::now());
     let options =
         ClientOptions { handshake_timeout: Duration::from_millis(200), ..ClientOptions::default() };
@@ -243,18 +244,19 @@ async fn nobody_there_and_nobody_answering() {
 }
 
 #[tokio::test]
-async fn a_client_that_never_speaks_is_cut_off() {
-    let limits = ServerOptions { handshake_timeout: Duration::from_millis(100), ..short() };
+async fn idle_client_is_closed_at_the_handshake_timeout() {
+    let limits =
+        ServerOptions { handshake_timeout: Duration::from_millis(100), ..short_timeouts() };
     let world = World::with(authority(), SystemTime::now(), &["127.0.0.1"], limits).await;
     let mut silent = TcpStream::connect(("127.0.0.1", world.port)).await.unwrap();
     let mut byte = [0];
     let read = tokio::io::AsyncReadExt::read(&mut silent, &mut byte);
-    let read = tokio::time::timeout(SOON, read).await;
+    let read = tokio::time::timeout(TEST_TIMEOUT, read).await;
     assert!(matches!(read.expect("still open"), Ok(0) | Err(_)));
 }
 
 #[tokio::test]
-async fn own_credentials_that_do_not_fit_together() {
+async fn mismatched_client_key_and_certificate_are_reported() {
     let world = World::start().await;
     let mut credentials = world.node("north");
     credentials.key_pem = world.node("south").key_pem;

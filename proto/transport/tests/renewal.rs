@@ -73,7 +73,7 @@ async fn a_renewal_is_checked_before_it_is_accepted() {
     let old = world.node("north");
     let options = ClientOptions::default();
     for (problem, tamper) in tampers {
-        *world.renewing.lock().unwrap() = Some(tamper);
+        *world.renewal_tamper.lock().unwrap() = Some(tamper);
         let channel = connect(&world.endpoint, &old, &options).await.unwrap();
         let error = renew::renew(channel, &old, &options).await.unwrap_err();
         assert_eq!(error, RenewError::Unacceptable(problem));
@@ -89,7 +89,7 @@ async fn a_new_authority_is_learnt_from_one_that_is_trusted() {
     let same = renew::refresh(connected().await, &old).await.unwrap();
     assert_eq!(same, renew::CredentialStatus { ca_pem: None, renew_now: false });
     let next = authority().certificate_pem().to_owned();
-    *world.renewing.lock().unwrap() = Some(Box::new(move |ca, _, reply| {
+    *world.renewal_tamper.lock().unwrap() = Some(Box::new(move |ca, _, reply| {
         reply.ca_pem = format!("{}{next}", ca.certificate_pem());
         reply.renew_now = true;
     }));

@@ -30,7 +30,7 @@ async fn the_identity_arrives_and_the_key_exchange_is_post_quantum() {
 }
 
 #[tokio::test]
-async fn without_a_certificate_there_is_enrolment_and_nothing_else() {
+async fn anonymous_client_may_only_enrol() {
     let world = World::start().await;
     let options = ClientOptions::default();
     let channel =
@@ -72,7 +72,7 @@ async fn revocation_ends_a_live_session_and_forbids_the_next() {
     south.receive().await.unwrap();
 
     world.revocations.revoke(agency("north"));
-    let ended = timeout(SOON, north.receive()).await.expect("the connection is still open");
+    let ended = timeout(TEST_TIMEOUT, north.receive()).await.expect("the connection is still open");
     assert!(ended.is_err());
     assert_eq!(
         world.refusal(&credentials).await,
@@ -92,8 +92,11 @@ async fn a_channel_that_cannot_reconnect_says_why() {
     let mut session = Session::open(channel.clone()).await.unwrap();
     session.receive().await.unwrap();
     world.revocations.revoke(agency("north"));
-    timeout(SOON, session.receive()).await.expect("the connection is still open").unwrap_err();
-    let reason = timeout(SOON, async {
+    timeout(TEST_TIMEOUT, session.receive())
+        .await
+        .expect("the connection is still open")
+        .unwrap_err();
+    let reason = timeout(TEST_TIMEOUT, async {
         loop {
             let status = Session::open(channel.clone()).await.err().expect("let in again");
             if let Some(error) = TransportError::find_in_chain(&status) {
@@ -107,7 +110,7 @@ async fn a_channel_that_cannot_reconnect_says_why() {
 }
 
 #[tokio::test]
-async fn a_connection_ends_with_its_certificate() {
+async fn connection_closes_when_its_certificate_expires() {
     let world = World::start().await;
     let request = CertificateRequest::generate().unwrap();
     let now = SystemTime::now();
@@ -122,16 +125,17 @@ async fn a_connection_ends_with_its_certificate() {
     let channel = connect(&world.endpoint, &credentials, &ClientOptions::default()).await.unwrap();
     let mut session = Session::open(channel).await.unwrap();
     session.receive().await.unwrap();
-    let ended = timeout(SOON, session.receive()).await.expect("the connection is still open");
+    let ended =
+        timeout(TEST_TIMEOUT, session.receive()).await.expect("the connection is still open");
     assert!(ended.is_err());
 }
 
 #[tokio::test]
-async fn strangers_are_few_and_may_not_stay() {
+async fn anonymous_connections_are_limited_in_number_and_lifetime() {
     let limits = ServerOptions {
         max_anonymous_connections: 1,
         anonymous_lifetime: Duration::from_secs(2),
-        ..short()
+        ..short_timeouts()
     };
     let world = World::with(authority(), SystemTime::now(), &["127.0.0.1"], limits).await;
     let options = ClientOptions::default();
@@ -147,19 +151,19 @@ async fn strangers_are_few_and_may_not_stay() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(SOON, again).await.expect("the first stranger is still there");
+    timeout(TEST_TIMEOUT, again).await.expect("the first stranger is still there");
     agency.receive().await.unwrap();
     drop(first);
 }
 
 #[tokio::test]
-async fn shutdown_closes_what_does_not_end_by_itself() {
+async fn shutdown_closes_open_sessions_after_the_grace_period() {
     let mut world = World::start().await;
     let mut session = Session::open(world.connect("north").await).await.unwrap();
     session.receive().await.unwrap();
     world.stop.take().unwrap().send(()).unwrap();
-    timeout(SOON, &mut world.server).await.expect("the server hangs").unwrap().unwrap();
-    assert!(timeout(SOON, session.receive()).await.expect("the session hangs").is_err());
+    timeout(TEST_TIMEOUT, &mut world.server).await.expect("the server hangs").unwrap().unwrap();
+    assert!(timeout(TEST_TIMEOUT, session.receive()).await.expect("the session hangs").is_err());
     let refused = world.refusal(&world.node("north")).await;
     assert_eq!(refused, TransportError::ConnectionRefused { endpoint: world.address() });
 }
@@ -174,7 +178,7 @@ async fn credentials_can_be_replaced_while_serving() {
     let credentials = next.issue_server(&["127.0.0.1"], HOUR, SystemTime::now()).unwrap();
     world.tls.replace(&credentials, next.certificate_pem()).unwrap();
     // A live connection whose authority is gone ends.
-    let ended = timeout(SOON, old.receive()).await.expect("the connection is still open");
+    let ended = timeout(TEST_TIMEOUT, old.receive()).await.expect("the connection is still open");
     assert!(ended.is_err());
     let foreign = world.refusal(&world.node("north")).await;
     assert_eq!(foreign, TransportError::ForeignServer { endpoint: world.address() });

@@ -118,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_read_back_and_nothing_else_is_one() {
+    fn members_round_trip_and_invalid_text_is_rejected() {
         for text in ["north", "operator/ada", "researcher/grace-2", "auditor/x"] {
             assert_eq!(text.parse::<Member>().unwrap().to_string(), text);
         }

@@ -51,7 +51,7 @@ mod tests {
     use crate::v1::{Idle, Secagg};
 
     #[test]
-    fn the_parts_are_the_message_and_share_its_frame() {
+    fn split_encoding_matches_protobuf_without_copying() {
         let secagg = |length| Secagg { job_hash: vec![3; 32], frame: vec![7; length].into() };
         let frames =
             [0, 1, 91, 92, 127, 128, 213_035].map(|length| Some(Frame::Secagg(secagg(length))));

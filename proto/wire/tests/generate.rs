@@ -11,8 +11,8 @@ use aws_lc_rs::digest::{Context, SHA256};
 fn generated_code_is_current() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let schema = fs::read(root.join("proto/tributary.proto")).unwrap();
-    for user in ["wire", "transport"] {
-        let file = root.join("..").join(user).join("src/gen/tributary.v1.rs");
+    for crate_dir in ["wire", "transport"] {
+        let file = root.join("..").join(crate_dir).join("src/gen/tributary.v1.rs");
         let text = fs::read_to_string(file).unwrap();
         let (first, code) = text.split_once('\n').unwrap();
         let mut hash = Context::new(&SHA256);
@@ -21,7 +21,7 @@ fn generated_code_is_current() {
         assert_eq!(
             first.strip_prefix("// schema and code: "),
             Some(hex::encode(hash.finish()).as_str()),
-            "{user}: after a change of the schema `cargo run --manifest-path proto/wire/generate/Cargo.toml`"
+            "{crate_dir}: after a change of the schema `cargo run --manifest-path proto/wire/generate/Cargo.toml`"
         );
     }
 }

@@ -5,7 +5,7 @@
 use crate::common;
 
 use tributary_wire::limits::*;
-use tributary_wire::session::{FromNode, JobAnswer, RefusalDetail, ToNode};
+use tributary_wire::session::{FromNode, JobDecision, RefusalDetail, ToNode};
 use tributary_wire::{WireError, v1};
 use v1::node_frame::Frame as N;
 use v1::server_frame::Frame as S;
@@ -22,14 +22,14 @@ fn field(error: &WireError) -> &'static str {
 }
 
 /// Takes the sample frame `name`, breaks it and returns the named field.
-fn node(name: &str, break_it: impl Fn(&mut N)) -> &'static str {
+fn rejected_node_field(name: &str, break_it: impl Fn(&mut N)) -> &'static str {
     let (_, frame) = common::node_frames().into_iter().find(|(n, _)| *n == name).unwrap();
     let mut wire = v1::NodeFrame::from(frame);
     break_it(wire.frame.as_mut().unwrap());
     field(&FromNode::try_from(wire).unwrap_err())
 }
 
-fn server(name: &str, break_it: impl Fn(&mut S)) -> &'static str {
+fn rejected_server_field(name: &str, break_it: impl Fn(&mut S)) -> &'static str {
     let (_, frame) = common::server_frames().into_iter().find(|(n, _)| *n == name).unwrap();
     let mut wire = v1::ServerFrame::from(frame);
     break_it(wire.frame.as_mut().unwrap());
@@ -56,113 +56,134 @@ fn an_empty_frame_is_refused() {
 }
 
 #[test]
-fn hello() {
+fn invalid_hello_fields_are_named() {
     let long = "x".repeat(MAX_TEXT_CHARS + 1);
     let break_version = with!(N::Hello, |m| m.software_version = long.clone());
-    assert_eq!(node("hello", break_version), "hello.software_version");
+    assert_eq!(rejected_node_field("hello", break_version), "hello.software_version");
     let repeated = with!(N::Hello, |m| m.datasets.push(m.datasets[0].clone()));
-    assert_eq!(node("hello", repeated), "hello.datasets");
+    assert_eq!(rejected_node_field("hello", repeated), "hello.datasets");
     let many = with!(N::Hello, |m| {
         m.datasets = (0..=MAX_DATASETS)
             .map(|i| v1::Dataset { name: format!("d{i}"), declared_records: 1, card: Vec::new() })
             .collect();
     });
-    assert_eq!(node("hello", many), "hello.datasets");
+    assert_eq!(rejected_node_field("hello", many), "hello.datasets");
     let upper = with!(N::Hello, |m| m.datasets[0].name = "Intake".into());
-    assert_eq!(node("hello", upper), "hello.datasets.name");
+    assert_eq!(rejected_node_field("hello", upper), "hello.datasets.name");
     let empty = with!(N::Hello, |m| m.datasets[0].declared_records = 0);
-    assert_eq!(node("hello", empty), "hello.datasets.declared_records");
+    assert_eq!(rejected_node_field("hello", empty), "hello.datasets.declared_records");
     let short = with!(N::Hello, |m| m.resume.as_mut().unwrap().job_hash.truncate(31));
-    assert_eq!(node("hello", short), "hello.resume.job_hash");
+    assert_eq!(rejected_node_field("hello", short), "hello.resume.job_hash");
     let short = with!(N::Hello, |m| m.waiting_jobs = vec![vec![0; 31]]);
-    assert_eq!(node("hello", short), "hello.waiting_jobs");
+    assert_eq!(rejected_node_field("hello", short), "hello.waiting_jobs");
     let many = with!(N::Hello, |m| m.waiting_jobs = vec![vec![0; 32]; MAX_WAITING_JOBS + 1]);
-    assert_eq!(node("hello", many), "hello.waiting_jobs");
+    assert_eq!(rejected_node_field("hello", many), "hello.waiting_jobs");
     let twice = with!(N::Hello, |m| m.other_jobs = m.resume.iter().cloned().collect());
-    assert_eq!(node("hello", twice), "hello.other_jobs");
+    assert_eq!(rejected_node_field("hello", twice), "hello.other_jobs");
     let many = with!(N::Hello, |m| {
         m.other_jobs = (0..MAX_TRAINING_JOBS)
             .map(|n| v1::Resume { job_hash: vec![100 + n as u8; 32], ..Default::default() })
             .collect();
     });
-    assert_eq!(node("hello", many), "hello.other_jobs");
+    assert_eq!(rejected_node_field("hello", many), "hello.other_jobs");
 }
 
 #[test]
-fn replies_and_reports() {
+fn invalid_reply_and_report_fields_are_named() {
     let none = with!(N::JobReply, |m| m.answer = None);
-    assert_eq!(node("job_reply.accepted", none), "job_reply.answer");
+    assert_eq!(rejected_node_field("job_reply.accepted", none), "job_reply.answer");
     let hash = with!(N::JobReply, |m| m.job_hash.push(0));
-    assert_eq!(node("job_reply.accepted", hash), "job_reply.job_hash");
+    assert_eq!(rejected_node_field("job_reply.accepted", hash), "job_reply.job_hash");
     let code = with!(N::JobReply, |m| {
         let Some(v1::job_reply::Answer::Refused(r)) = &mut m.answer else { panic!("accepted") };
         r.code = 0;
     });
-    assert_eq!(node("job_reply.refused", code), "job_reply.refused.code");
-    assert_eq!(node("report", with!(N::Report, |m| m.code = 99)), "report.code");
-    assert_eq!(node("report", with!(N::Report, |m| m.attempt = 65_536)), "report.attempt");
-    assert_eq!(node("report", with!(N::Report, |m| m.text = "a\nb".into())), "report.text");
-    assert_eq!(node("report", with!(N::Report, |m| m.job_hash.clear())), "report.job_hash");
+    assert_eq!(rejected_node_field("job_reply.refused", code), "job_reply.refused.code");
+    assert_eq!(rejected_node_field("report", with!(N::Report, |m| m.code = 99)), "report.code");
+    assert_eq!(
+        rejected_node_field("report", with!(N::Report, |m| m.attempt = 65_536)),
+        "report.attempt"
+    );
+    assert_eq!(
+        rejected_node_field("report", with!(N::Report, |m| m.text = "a\nb".into())),
+        "report.text"
+    );
+    assert_eq!(
+        rejected_node_field("report", with!(N::Report, |m| m.job_hash.clear())),
+        "report.job_hash"
+    );
 }
 
 #[test]
-fn secagg_both_ways() {
-    assert_eq!(node("secagg", with!(N::Secagg, |m| m.frame.clear())), "secagg.frame");
+fn invalid_secagg_frames_are_rejected_in_both_directions() {
+    assert_eq!(
+        rejected_node_field("secagg", with!(N::Secagg, |m| m.frame.clear())),
+        "secagg.frame"
+    );
     let long = with!(N::Secagg, |m| m.frame = vec![0; MAX_SECAGG_BYTES + 1].into());
-    assert_eq!(node("secagg", long), "secagg.frame");
-    assert_eq!(server("secagg", with!(S::Secagg, |m| m.job_hash.clear())), "secagg.job_hash");
+    assert_eq!(rejected_node_field("secagg", long), "secagg.frame");
+    assert_eq!(
+        rejected_server_field("secagg", with!(S::Secagg, |m| m.job_hash.clear())),
+        "secagg.job_hash"
+    );
 }
 
 #[test]
-fn session_control() {
+fn invalid_welcome_refusal_and_idle_fields_are_named() {
     let tab = with!(S::Welcome, |m| m.software_version = "0\t1".into());
-    assert_eq!(server("welcome", tab), "welcome.software_version");
-    assert_eq!(server("refused", with!(S::Refused, |m| m.code = 0)), "refused.code");
-    assert_eq!(server("idle", with!(S::Idle, |m| m.text = "\u{1b}[31m".into())), "idle.text");
+    assert_eq!(rejected_server_field("welcome", tab), "welcome.software_version");
+    assert_eq!(rejected_server_field("refused", with!(S::Refused, |m| m.code = 0)), "refused.code");
+    assert_eq!(
+        rejected_server_field("idle", with!(S::Idle, |m| m.text = "\u{1b}[31m".into())),
+        "idle.text"
+    );
 }
 
 #[test]
-fn offers_and_ends() {
+fn invalid_job_offer_and_job_end_fields_are_named() {
     let none = with!(S::JobOffer, |m| m.manifest.clear());
-    assert_eq!(server("job_offer", none), "job_offer.manifest");
+    assert_eq!(rejected_server_field("job_offer", none), "job_offer.manifest");
     let long = with!(S::JobOffer, |m| m.manifest = vec![b' '; MAX_MANIFEST_BYTES + 1]);
-    assert_eq!(server("job_offer", long), "job_offer.manifest");
+    assert_eq!(rejected_server_field("job_offer", long), "job_offer.manifest");
     let short = with!(S::JobOffer, |m| m.signature.truncate(63));
-    assert_eq!(server("job_offer", short), "job_offer.signature");
+    assert_eq!(rejected_server_field("job_offer", short), "job_offer.signature");
     let bare = with!(S::JobOffer, |m| m.start.as_mut().unwrap().certificate.clear());
-    assert_eq!(server("job_offer.start", bare), "job_offer.start.certificate");
+    assert_eq!(rejected_server_field("job_offer.start", bare), "job_offer.start.certificate");
     let long = with!(S::JobOffer, |m| m.start.as_mut().unwrap().manifest =
         vec![b' '; MAX_MANIFEST_BYTES + 1]);
-    assert_eq!(server("job_offer.start", long), "job_offer.start.manifest");
-    assert_eq!(server("job_end", with!(S::JobEnd, |m| m.outcome = 5)), "job_end.outcome");
+    assert_eq!(rejected_server_field("job_offer.start", long), "job_offer.start.manifest");
+    assert_eq!(
+        rejected_server_field("job_end", with!(S::JobEnd, |m| m.outcome = 5)),
+        "job_end.outcome"
+    );
     let uncertified = with!(S::JobEnd, |m| m.certificate.clear());
-    assert_eq!(server("job_end", uncertified), "job_end.certificate");
+    assert_eq!(rejected_server_field("job_end", uncertified), "job_end.certificate");
     let long = with!(S::JobEnd, |m| m.certificate = vec![0; MAX_CERTIFICATE_BYTES + 1]);
-    assert_eq!(server("job_end", long), "job_end.certificate");
+    assert_eq!(rejected_server_field("job_end", long), "job_end.certificate");
 }
 
 #[test]
-fn state_chunks() {
+fn invalid_state_chunk_fields_are_named() {
     let bare = with!(S::StateChunk, |m| m.certificate.clear());
-    assert_eq!(server("state_chunk", bare), "state_chunk.certificate");
+    assert_eq!(rejected_server_field("state_chunk", bare), "state_chunk.certificate");
     let late = with!(S::StateChunk, |m| m.certificate = vec![1]);
-    assert_eq!(server("state_chunk.later", late), "state_chunk.certificate");
+    assert_eq!(rejected_server_field("state_chunk.later", late), "state_chunk.certificate");
     let past = with!(S::StateChunk, |m| m.index = m.count);
-    assert_eq!(server("state_chunk.later", past), "state_chunk.index");
+    assert_eq!(rejected_server_field("state_chunk.later", past), "state_chunk.index");
     let endless = with!(S::StateChunk, |m| m.count = MAX_STATE_CHUNKS + 1);
-    assert_eq!(server("state_chunk", endless), "state_chunk.count");
+    assert_eq!(rejected_server_field("state_chunk", endless), "state_chunk.count");
     let none = with!(S::StateChunk, |m| m.count = 0);
-    assert_eq!(server("state_chunk", none), "state_chunk.count");
+    assert_eq!(rejected_server_field("state_chunk", none), "state_chunk.count");
     let empty = with!(S::StateChunk, |m| m.data.clear());
-    assert_eq!(server("state_chunk", empty), "state_chunk.data");
+    assert_eq!(rejected_server_field("state_chunk", empty), "state_chunk.data");
     let long = with!(S::StateChunk, |m| m.data = vec![0; MAX_STATE_CHUNK_BYTES + 1].into());
-    assert_eq!(server("state_chunk", long), "state_chunk.data");
+    assert_eq!(rejected_server_field("state_chunk", long), "state_chunk.data");
 }
 
 #[test]
-fn checkpoint() {
+fn invalid_checkpoint_fields_are_named() {
     let broken = |change: &dyn Fn(&mut v1::Checkpoint)| {
-        server("checkpoint", |frame| {
+        rejected_server_field("checkpoint", |frame| {
             let S::Checkpoint(m) = frame else { panic!("another frame") };
             change(m);
         })
@@ -174,21 +195,27 @@ fn checkpoint() {
 }
 
 #[test]
-fn cards() {
+fn invalid_card_fields_are_named() {
     let short = with!(N::Hello, |m| m.datasets[0].card.truncate(31));
-    assert_eq!(node("hello.card", short), "hello.datasets.card");
-    assert_eq!(node("card", with!(N::Card, |m| m.dataset = "B".into())), "card.dataset");
-    assert_eq!(node("card", with!(N::Card, |m| m.card.clear())), "card.card");
+    assert_eq!(rejected_node_field("hello.card", short), "hello.datasets.card");
+    assert_eq!(
+        rejected_node_field("card", with!(N::Card, |m| m.dataset = "B".into())),
+        "card.dataset"
+    );
+    assert_eq!(rejected_node_field("card", with!(N::Card, |m| m.card.clear())), "card.card");
     let long = with!(N::Card, |m| m.card = vec![b' '; MAX_CARD_BYTES + 1]);
-    assert_eq!(node("card", long), "card.card");
-    assert_eq!(node("card", with!(N::Card, |m| m.signature.truncate(63))), "card.signature");
+    assert_eq!(rejected_node_field("card", long), "card.card");
+    assert_eq!(
+        rejected_node_field("card", with!(N::Card, |m| m.signature.truncate(63))),
+        "card.signature"
+    );
     let none = with!(S::CardRequest, |m| m.dataset.clear());
-    assert_eq!(server("card_request", none), "card_request.dataset");
+    assert_eq!(rejected_server_field("card_request", none), "card_request.dataset");
 }
 
 #[test]
 fn the_context_of_an_upload_has_32_bytes() {
-    let named = node("hello.upload", |frame| {
+    let named = rejected_node_field("hello.upload", |frame| {
         let N::Hello(m) = frame else { panic!("another frame") };
         m.resume.as_mut().unwrap().upload_context.pop();
     });
@@ -216,7 +243,7 @@ fn a_refusal_detail_comes_from_its_field_or_else_from_the_released_text() {
         let Ok(FromNode::JobReply(reply)) = FromNode::try_from(v1::NodeFrame { frame }) else {
             panic!("refused: {detail:?}, {text}");
         };
-        let JobAnswer::Refused { detail, .. } = reply.answer else { panic!("accepted") };
+        let JobDecision::Refused { detail, .. } = reply.answer else { panic!("accepted") };
         assert_eq!(detail, expected, "{text}");
     }
 }

@@ -79,15 +79,15 @@ fn dataset_name() -> impl Strategy<Value = DatasetName> {
 fn job_reply() -> impl Strategy<Value = JobReply> {
     let refused =
         (one_of(RefusalCode::ALL), proptest::option::of(one_of(RefusalDetail::ALL)), text())
-            .prop_map(|(code, detail, text)| JobAnswer::Refused {
+            .prop_map(|(code, detail, text)| JobDecision::Refused {
                 code,
                 detail: detail.filter(|detail| detail.refines(code)),
                 text,
             });
     let source = proptest::option::of(some_bytes());
-    (any::<[u8; 32]>(), prop_oneof![Just(JobAnswer::Accepted), refused], source).prop_map(
+    (any::<[u8; 32]>(), prop_oneof![Just(JobDecision::Accepted), refused], source).prop_map(
         |(job, answer, source)| {
-            let source = source.filter(|_| answer == JobAnswer::Accepted);
+            let source = source.filter(|_| answer == JobDecision::Accepted);
             let source = source.map(|text| SignedJson { text, signature: [2; 64] });
             JobReply { job, answer, source }
         },
@@ -180,16 +180,19 @@ fn to_node() -> impl Strategy<Value = ToNode> {
         (one_of(SessionRefusalCode::ALL), text()).prop_map(|(code, text)| Refused { code, text });
     let start = (some_bytes(), some_bytes())
         .prop_map(|(manifest, certificate)| JobStart { manifest, certificate });
-    let asks = proptest::option::of(requester());
-    let offer = (some_bytes(), vec(any::<u8>(), 64), proptest::option::of(start), asks).prop_map(
-        |(manifest, signature, start, requester)| JobOffer {
-            rank: manifest.first().filter(|byte| **byte > 99).map(|byte| u64::from(*byte) << 56),
-            manifest,
-            signature: signature.try_into().unwrap(),
-            start,
-            requester,
-        },
-    );
+    let optional_requester = proptest::option::of(requester());
+    let offer =
+        (some_bytes(), vec(any::<u8>(), 64), proptest::option::of(start), optional_requester)
+            .prop_map(|(manifest, signature, start, requester)| JobOffer {
+                rank: manifest
+                    .first()
+                    .filter(|byte| **byte > 99)
+                    .map(|byte| u64::from(*byte) << 56),
+                manifest,
+                signature: signature.try_into().unwrap(),
+                start,
+                requester,
+            });
     let checkpoint = (any::<[u8; 32]>(), 1..=u64::MAX, any::<[u8; 32]>(), vec(any::<u8>(), 64))
         .prop_map(|(job, length, head, signature)| Checkpoint {
             job,
@@ -333,7 +336,7 @@ fn renewal_round_trips_and_its_bounds_hold() {
 }
 
 #[test]
-fn what_people_ask_round_trips_and_its_bounds_hold() {
+fn control_requests_round_trip_and_enforce_their_limits() {
     let submit = |job_toml: String, from_job: &str| {
         let wire =
             v1::SubmitJobRequest { job_toml, from_job: from_job.into(), ..Default::default() };
@@ -444,7 +447,7 @@ fn the_catalogue_round_trips_and_its_bounds_hold() {
 }
 
 #[test]
-fn a_fetched_file_cannot_lead_out_of_its_folder() {
+fn file_chunks_reject_path_traversal() {
     let chunk = |path: &str| {
         let (path, data) = (path.into(), vec![1]);
         control::FileChunk::try_from(v1::FileChunk { path, data, total_bytes: 0 })
@@ -466,7 +469,7 @@ fn a_fetched_file_cannot_lead_out_of_its_folder() {
 }
 
 #[test]
-fn open_settings_travel_beside_the_settled_job() {
+fn submission_carries_the_job_with_and_without_defaults() {
     let request = |open: &str| v1::SubmitJobRequest {
         job_toml: "settled".into(),
         from_job: String::new(),

@@ -32,18 +32,20 @@ pub fn load_models(
             continue;
         }
         let refuse = |problem: String| SimulationError::Results { path: path.clone(), problem };
-        let (description, whole) =
+        let (description, full_parameters) =
             read_with_description(&path).map_err(|e| refuse(e.to_string()))?;
         if description.job != Some(job.hash().to_string())
             || description.agency.as_ref() != Some(agency)
         {
             return Err(refuse(format!("is not the model of {agency} in this job")));
         }
-        let own = personal.split(&whole).map(|(_, own)| own);
-        let whole = own.and_then(|own| personal.join(state.released(), &own));
-        let whole =
-            whole.ok_or_else(|| refuse("has different tensors from the job's model".into()))?;
-        found.insert(agency.clone(), whole);
+        let personal_parameters =
+            personal.split(&full_parameters).map(|(_, personal_parameters)| personal_parameters);
+        let full_parameters = personal_parameters
+            .and_then(|personal_parameters| personal.join(state.released(), &personal_parameters));
+        let full_parameters = full_parameters
+            .ok_or_else(|| refuse("has different tensors from the job's model".into()))?;
+        found.insert(agency.clone(), full_parameters);
     }
     if found.is_empty() {
         return Err(SimulationError::Data(format!(
@@ -81,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn means_are_over_records_and_of_nothing_there_is_none() {
+    fn evaluations_are_averaged_by_record_count() {
         let one = |records, accuracy, auc| Evaluation {
             records,
             auc,

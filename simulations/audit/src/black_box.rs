@@ -35,16 +35,16 @@ pub fn epsilon_lower_bound(worlds: &Worlds, delta: f64, confidence: f64) -> f64 
     let alpha = (1.0 - confidence) / 2.0;
     let (without, without_held) = worlds.without.split_at(worlds.without.len() / 2);
     let (with, with_held) = worlds.with.split_at(worlds.with.len() / 2);
-    let tried = SortedWorlds::new(without, with);
-    let held = SortedWorlds::new(without_held, with_held);
+    let selection_half = SortedWorlds::new(without, with);
+    let held_out_half = SortedWorlds::new(without_held, with_held);
     let mut best: Option<(f64, Event)> = None;
-    for event in tried.events() {
-        let bound = tried.bound(event, delta, alpha);
+    for event in selection_half.events() {
+        let bound = selection_half.bound(event, delta, alpha);
         if best.is_none_or(|(largest, _)| bound > largest) {
             best = Some((bound, event));
         }
     }
-    best.map_or(0.0, |(_, event)| held.bound(event, delta, alpha).max(0.0))
+    best.map_or(0.0, |(_, event)| held_out_half.bound(event, delta, alpha).max(0.0))
 }
 
 /// The scores with and without the canary, each in ascending order.
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn tight_for_a_gaussian_and_never_above_it() {
+    fn epsilon_bound_is_tight_and_valid_for_a_gaussian() {
         for mu in [0.5, 1.0, 2.0] {
             let exact = gaussian_epsilon(mu, 1.0, 1e-2);
             let bounds: Vec<f64> = (0..20)
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn both_orders_count_and_equal_worlds_refute_nothing() {
+    fn bound_is_symmetric_and_near_zero_for_equal_distributions() {
         let Worlds { without, with } = normal(1.5, 10_000, 1);
         let swapped = Worlds { without: with, with: without };
         assert!(epsilon_lower_bound(&swapped, 1e-2, 0.95) > 2.0);
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn worlds_that_are_told_apart_always() {
+    fn separable_releases_give_the_clopper_pearson_limit() {
         let apart = Worlds { without: vec![0.0; 2000], with: vec![1.0; 2000] };
         let bound = epsilon_lower_bound(&apart, 1e-5, 0.95);
         // 1000 held out: at least 0.9963 against at most 0.0037.

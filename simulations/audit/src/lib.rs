@@ -124,8 +124,8 @@ pub fn run(
     let mut checks = Vec::new();
     for (i, sigma) in sampler::SIGMAS.into_iter().enumerate() {
         (runner.progress)("samplers", i as u64, sampler::SIGMAS.len() as u64);
-        let own = runner.seed(Stream::Sampler, i as u32, 0);
-        checks.extend(sampler::check(sigma, effort.samples, own)?);
+        let sampler_seed = runner.seed(Stream::Sampler, i as u32, 0);
+        checks.extend(sampler::check(sigma, effort.samples, sampler_seed)?);
     }
     let audit_lower_bound = check_mechanism(&mut runner, &mut checks)?;
     report(subject, name, effort, seed, checks, audit_lower_bound)
@@ -190,10 +190,10 @@ pub fn annotate_statement(
          --declared";
         return Err(SimulationError::evidence("privacy statement", text));
     }
-    let mut stated = statement.clone();
-    stated.about.audit_lower_bound = Some(report.audit_lower_bound);
-    stated.verify().map_err(refuse)?;
-    Ok(stated)
+    let mut annotated = statement.clone();
+    annotated.about.audit_lower_bound = Some(report.audit_lower_bound);
+    annotated.verify().map_err(refuse)?;
+    Ok(annotated)
 }
 
 fn check_mechanism(

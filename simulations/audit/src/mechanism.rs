@@ -49,10 +49,10 @@ pub trait Mechanism {
 pub struct Seed {
     /// Seed of the audit.
     pub audit: u64,
-    /// Index of the check.
-    pub check: u32,
+    /// The random stream. Each check of the audit has its own.
+    pub stream: u32,
     /// The neighbouring dataset: 0 without the canary, 1 with it.
-    pub world: u32,
+    pub neighbour: u32,
     /// Index of the repetition.
     pub round: u64,
     /// Index of the node.
@@ -65,8 +65,8 @@ impl Seed {
     pub fn key(&self) -> [u8; 32] {
         let mut key = [0; 32];
         key[..8].copy_from_slice(&self.audit.to_le_bytes());
-        key[8..12].copy_from_slice(&self.check.to_le_bytes());
-        key[12..16].copy_from_slice(&self.world.to_le_bytes());
+        key[8..12].copy_from_slice(&self.stream.to_le_bytes());
+        key[12..16].copy_from_slice(&self.neighbour.to_le_bytes());
         key[16..24].copy_from_slice(&self.round.to_le_bytes());
         key[24..28].copy_from_slice(&self.node.to_le_bytes());
         key
@@ -98,12 +98,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_part_of_a_seed_counts() {
-        let seed = Seed { audit: 1, check: 1, world: 1, round: 1, node: 1 };
+    fn every_seed_field_affects_the_key() {
+        let seed = Seed { audit: 1, stream: 1, neighbour: 1, round: 1, node: 1 };
         let others = [
             Seed { audit: 2, ..seed },
-            Seed { check: 2, ..seed },
-            Seed { world: 2, ..seed },
+            Seed { stream: 2, ..seed },
+            Seed { neighbour: 2, ..seed },
             Seed { round: 2, ..seed },
             Seed { node: 2, ..seed },
         ];

@@ -54,15 +54,16 @@ impl Moments {
         let [a, b, c, d] = self.waiting.as_slice() else { return };
         let mut before: Option<f64> = None;
         for (((a, b), c), d) in a.iter().zip(b).zip(c).zip(d) {
-            let (near, far) = ((a - b) as f64, (c - d) as f64);
-            self.squares += near * near + far * far;
+            let (first_difference, second_difference) = ((a - b) as f64, (c - d) as f64);
+            self.squares +=
+                first_difference * first_difference + second_difference * second_difference;
             self.differences += 2;
             // Neither difference has a release in common with the other.
             self.rounds.add((a - c) as f64, (b - d) as f64);
             if let Some(before) = before {
-                self.coordinates.add(before, near);
+                self.coordinates.add(before, first_difference);
             }
-            before = Some(near);
+            before = Some(first_difference);
         }
         self.waiting.clear();
     }
@@ -70,8 +71,8 @@ impl Moments {
     /// Variance of one coordinate's noise, and the degrees of freedom it is estimated with.
     #[must_use]
     pub fn variance(&self) -> (f64, f64) {
-        let freedom = self.differences as f64;
-        (self.squares / (2.0 * freedom), freedom)
+        let degrees_of_freedom = self.differences as f64;
+        (self.squares / (2.0 * degrees_of_freedom), degrees_of_freedom)
     }
 
     /// Returns the correlation sums for the noise of successive rounds.
@@ -109,9 +110,12 @@ mod tests {
             repeated.add(&last);
             flat.add(&[noise[0]; 40]);
         }
-        let (variance, freedom) = fresh.variance();
-        assert_eq!(freedom, 16_000.0);
-        assert!((variance / 2500.0 - 1.0).abs() < 5.0 * (2.0 / freedom).sqrt(), "{variance}");
+        let (variance, degrees_of_freedom) = fresh.variance();
+        assert_eq!(degrees_of_freedom, 16_000.0);
+        assert!(
+            (variance / 2500.0 - 1.0).abs() < 5.0 * (2.0 / degrees_of_freedom).sqrt(),
+            "{variance}"
+        );
         assert!(fresh.rounds().p_value() > 1e-6 && fresh.coordinates().p_value() > 1e-6);
         assert!(repeated.rounds().p_value() < 1e-12);
         assert!(flat.coordinates().p_value() < 1e-12);

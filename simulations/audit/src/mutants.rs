@@ -124,13 +124,15 @@ impl MutantPipeline {
         repeat: bool,
     ) -> Result<Lanes, SimulationError> {
         let operation = call.operation.without_noise();
-        let bare = MechanismCall { operation: &operation, noise: None, seed: vector, ..*call };
-        let lanes = self.pipeline.vector(&bare, trainer)?;
+        let noiseless_call =
+            MechanismCall { operation: &operation, noise: None, seed: vector, ..*call };
+        let lanes = self.pipeline.vector(&noiseless_call, trainer)?;
         let Some(sampler) = call.noise else { return Ok(lanes) };
         let mut values = operation.from_lanes(&lanes);
         // Use a separate key, because the vector's key was already used for sampling.
-        let mut rng =
-            SecretRng::danger_deterministic(Seed { world: noise.world + 77, ..noise }.key());
+        let mut rng = SecretRng::danger_deterministic(
+            Seed { neighbour: noise.neighbour + 77, ..noise }.key(),
+        );
         if repeat {
             let once = sampler.sample(&mut rng);
             values.iter_mut().for_each(|v| *v += once);
@@ -149,7 +151,7 @@ impl MutantPipeline {
         let Some(rotation) = call.operation.rotation(call.state.completed) else {
             return self.pipeline.vector(call, trainer);
         };
-        let key = Seed { world: call.seed.world + 55, ..call.seed }.key();
+        let key = Seed { neighbour: call.seed.neighbour + 55, ..call.seed }.key();
         let draw = SecretRng::danger_deterministic(key).next_u64() >> 11;
         let draw = draw as f64 / (1_u64 << 53) as f64;
         let plain = OperationPlan { rotation_key: None, ..call.operation.clone() };
@@ -179,18 +181,18 @@ impl Mechanism for MutantPipeline {
         trainer: &mut dyn Trainer,
     ) -> Result<Lanes, SimulationError> {
         let seed = call.seed;
-        let mut all = call.operation.clone();
-        match &mut all.mechanism {
+        let mut unsampled_plan = call.operation.clone();
+        match &mut unsampled_plan.mechanism {
             tributary_dp::Mechanism::Private(release) => release.parameters.sampling_rate = 1.0,
             tributary_dp::Mechanism::Plain(encoding) => encoding.sampling_rate = 1.0,
         }
-        let unsampled_call = MechanismCall { operation: &all, ..*call };
+        let unsampled_call = MechanismCall { operation: &unsampled_plan, ..*call };
         let scale = call.operation.scale();
         match self.mutant {
             Mutant::ShareMissing if seed.node == 0 => {
                 let operation = call.operation.without_noise();
-                let bare = MechanismCall { operation: &operation, noise: None, ..*call };
-                self.pipeline.vector(&bare, trainer)
+                let noiseless_call = MechanismCall { operation: &operation, noise: None, ..*call };
+                self.pipeline.vector(&noiseless_call, trainer)
             }
             Mutant::ShareMissing => self.pipeline.vector(call, trainer),
             Mutant::SharesTooSmall => {
@@ -217,7 +219,7 @@ impl Mechanism for MutantPipeline {
             Mutant::AlwaysIn => self.pipeline.vector(&unsampled_call, trainer),
             Mutant::FixedSize => {
                 let size = call.operation.sampling_rate() * call.data.len() as f64;
-                let key = Seed { world: seed.world + 99, ..seed }.key();
+                let key = Seed { neighbour: seed.neighbour + 99, ..seed }.key();
                 let fault = Fault::Draw(size.round() as usize, key);
                 self.with_trainer(&unsampled_call, trainer, fault)
             }
@@ -228,11 +230,11 @@ impl Mechanism for MutantPipeline {
                 self.with_trainer(call, trainer, Fault::Round(scale, f64::round))
             }
             Mutant::RotationOwn => {
-                let own = |mut key: [u8; 32]| {
+                let per_node_key = |mut key: [u8; 32]| {
                     key[0] ^= seed.node as u8 + 1;
                     key
                 };
-                let rotation_key = call.operation.rotation_key.map(own);
+                let rotation_key = call.operation.rotation_key.map(per_node_key);
                 let operation = OperationPlan { rotation_key, ..call.operation.clone() };
                 self.pipeline.vector(&MechanismCall { operation: &operation, ..*call }, trainer)
             }
@@ -247,9 +249,9 @@ impl Mechanism for MutantPipeline {
             | Mutant::PersonsUnbounded
             | Mutant::PartsMixed => self.pipeline.vector(call, trainer),
             Mutant::RoundingUncounted => {
-                let reach = scale * call.operation.clip_norm();
-                let planned = call.operation.release().map_or(reach, |r| r.sensitivity);
-                self.with_sigma(call, trainer, reach / planned)
+                let scaled_clip_norm = scale * call.operation.clip_norm();
+                let planned = call.operation.release().map_or(scaled_clip_norm, |r| r.sensitivity);
+                self.with_sigma(call, trainer, scaled_clip_norm / planned)
             }
         }
     }

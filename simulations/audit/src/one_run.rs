@@ -56,12 +56,12 @@ pub fn gaussian_epsilon_lower_bound(score: Score, delta: f64, significance: f64)
 /// Bounds the probability of at least this many correct guesses under (epsilon, delta)-DP.
 fn tail_probability(score: Score, epsilon: f64, delta: f64) -> f64 {
     let Score { canaries, guesses, correct } = score;
-    let Ok(law) = Binomial::new(1.0 / (1.0 + (-epsilon).exp()), guesses) else { return 1.0 };
-    let at_least = correct.checked_sub(1).map_or(1.0, |below| law.sf(below));
+    let Ok(binomial) = Binomial::new(1.0 / (1.0 + (-epsilon).exp()), guesses) else { return 1.0 };
+    let at_least = correct.checked_sub(1).map_or(1.0, |below| binomial.sf(below));
     let (mut sum, mut steepest) = (0.0, 0.0_f64);
     if delta > 0.0 {
         for i in 1..=correct {
-            sum += law.pmf(correct - i);
+            sum += binomial.pmf(correct - i);
             steepest = steepest.max(sum / i as f64);
         }
     }
@@ -126,7 +126,7 @@ mod tests {
     ];
 
     #[test]
-    fn known_values() {
+    fn one_run_bounds_match_known_values() {
         for (m, r, v, delta, expected, gaussian) in KNOWN {
             let bound = epsilon_lower_bound(score(m, r, v), delta, 0.05);
             assert!((bound - expected).abs() < 1e-4, "{m} {r} {v}: {bound}");
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn every_row_of_the_reference() {
+    fn one_run_bounds_match_the_reference_table() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("../../../shared/reference/audit_reference.csv");
         let Ok(text) = std::fs::read_to_string(&path) else {
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn guessing_blindly_refutes_nothing_and_more_right_guesses_refute_more() {
+    fn bound_is_zero_at_chance_and_grows_with_correct_guesses() {
         for delta in [0.0, 1e-5] {
             assert!(epsilon_lower_bound(score(1000, 1000, 510), delta, 0.05) < 1e-9);
             assert!(epsilon_lower_bound(score(1000, 100, 0), delta, 0.05) < 1e-9);

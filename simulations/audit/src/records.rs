@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn made_up_records_fit_the_job_whatever_its_cells_hold() {
+    fn synthetic_records_parse_despite_quotes_and_commas() {
         let (mut job, _) = super::super::built_in_job().unwrap();
         if let Some(FeatureSpec::Category { column, values }) = job.data.features.last_mut() {
             *column = "odd, \"column\"".into();
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn blocks_and_classes_are_made_up_too() {
+    fn synthetic_records_support_blocks_and_classes() {
         let (mut job, _) = super::super::built_in_job().unwrap();
         let (prefix, count, min, max) = ("p".to_owned(), 7, 0.0, 255.0);
         job.data.features.push(FeatureSpec::Block { prefix, count, min, max });

@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bounds_decide_and_nonsense_fails() {
+    fn check_fails_for_out_of_range_or_non_finite_values() {
         let verdict = |measured| Check::within("a.b", measured, Some(1.0), Some(2.0), "").verdict;
         assert_eq!([verdict(1.0), verdict(2.0)], [Verdict::Pass; 2]);
         for bad in [0.99, 2.01, f64::NAN, f64::INFINITY] {
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_for_people() {
+    fn numbers_are_formatted_with_four_significant_digits() {
         let shown: Vec<_> =
             [0.0, 1.23456, 1234.56, 0.012345, 1e-9, 123_456.0].map(format_number).into();
         assert_eq!(shown, ["0", "1.235", "1235", "0.01235", "1.00e-9", "1.23e5"]);

@@ -27,7 +27,7 @@ pub(super) struct Runner<'a> {
     pub progress: &'a mut dyn FnMut(&str, u64, u64),
 }
 
-/// The check that a seed belongs to.
+/// The random stream of each check.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Stream {
     Sampler = 1,
@@ -49,7 +49,7 @@ struct Neighbours {
 
 impl Runner<'_> {
     pub(super) fn seed(&self, stream: Stream, world: u32, round: u64) -> Seed {
-        Seed { audit: self.seed, check: stream as u32, world, round, node: 0 }
+        Seed { audit: self.seed, stream: stream as u32, neighbour: world, round, node: 0 }
     }
 
     /// Checks noise and epsilon at sampling rate 1, where only noise hides the canary. Returns the lower bound at the
@@ -69,8 +69,8 @@ impl Runner<'_> {
         let mut moments = Moments::default();
         let worlds = self.releases(&mut setting, &pair, Stream::Full, "noise", &mut moments)?;
         checks.extend(noise_checks(&setting, &moments));
-        let clipped = norm(&gradient) / setting.operation.clip_norm();
-        self.check_epsilon(checks, "all-records", &setting, &worlds, clipped)
+        let canary_norm_ratio = norm(&gradient) / setting.operation.clip_norm();
+        self.check_epsilon(checks, "all-records", &setting, &worlds, canary_norm_ratio)
     }
 
     /// Checks epsilon at the job's own sampling rate. Returns the lower bound at the job's delta.
@@ -87,8 +87,8 @@ impl Runner<'_> {
         let pair = neighbours(&setting, &canary, &[], &gradient)?;
         let mut unused = Moments::default();
         let worlds = self.releases(&mut setting, &pair, Stream::Sampled, "sampled", &mut unused)?;
-        let clipped = norm(&gradient) / setting.operation.clip_norm();
-        self.check_epsilon(checks, "sampled", &setting, &worlds, clipped)
+        let canary_norm_ratio = norm(&gradient) / setting.operation.clip_norm();
+        self.check_epsilon(checks, "sampled", &setting, &worlds, canary_norm_ratio)
     }
 
     /// Checks how far one record moves the sum, with several sets of background records.
@@ -104,12 +104,12 @@ impl Runner<'_> {
         }
         let mut rng = audit_rng(self.seed, Stream::Canary as u32);
         let (canary, gradient) = setting.canary(&mut rng)?;
-        let strangers = (0..BACKGROUND_RECORDS).map(|_| setting.extreme(&mut rng)).collect();
+        let random_records = (0..BACKGROUND_RECORDS).map(|_| setting.extreme(&mut rng)).collect();
         let backgrounds = [
             ("alone", Vec::new()),
             ("against", vec![canary.opposite(); BACKGROUND_RECORDS]),
             ("alike", vec![canary.clone(); BACKGROUND_RECORDS]),
-            ("strangers", strangers),
+            ("strangers", random_records),
         ];
         for (world, (name, background)) in backgrounds.into_iter().enumerate() {
             let pair = neighbours(&setting, &canary, &background, &gradient)?;
@@ -136,8 +136,8 @@ impl Runner<'_> {
         let scale = setting.operation.scale();
         let exact = setting.clipped_sum(&data)?;
         let exact: Vec<f64> = setting.rotate(&exact).iter().map(|s| s * scale).collect();
-        let between = |exact: f64| (0.05..0.95).contains(&(exact - exact.floor()));
-        let mut together = CorrelationSums::default();
+        let is_fractional = |exact: f64| (0.05..0.95).contains(&(exact - exact.floor()));
+        let mut adjacent_errors = CorrelationSums::default();
         let nodes = [data];
         let rounds = self.effort.rounding;
         let mut errors = vec![0.0; exact.len()];
@@ -150,10 +150,10 @@ impl Runner<'_> {
                 let error = *value as f64 - exact;
                 *sum += error;
                 largest = largest.max(error.abs());
-                if between(*exact) {
+                if is_fractional(*exact) {
                     let part = exact - exact.floor();
                     let error = error / (part * (1.0 - part)).sqrt();
-                    before.into_iter().for_each(|before| together.add(before, error));
+                    before.into_iter().for_each(|before| adjacent_errors.add(before, error));
                     before = Some(error);
                 }
             }
@@ -165,23 +165,23 @@ impl Runner<'_> {
             Some(1.0),
             "integer units that rounding moves a coordinate by",
         ));
-        let (mut statistic, mut freedom) = (0.0, 0.0);
+        let (mut statistic, mut degrees_of_freedom) = (0.0, 0.0);
         for (sum, exact) in errors.iter().zip(&exact) {
-            if between(*exact) {
+            if is_fractional(*exact) {
                 let part = exact - exact.floor();
                 statistic += sum * sum / (rounds as f64 * part * (1.0 - part));
-                freedom += 1.0;
+                degrees_of_freedom += 1.0;
             }
         }
-        if freedom > 0.0 {
-            let p = chi_square_p(statistic, freedom);
+        if degrees_of_freedom > 0.0 {
+            let p = chi_square_p(statistic, degrees_of_freedom);
             checks.push(Check::p_value("rounding.unbiased", p, "p-value of the mean errors"));
             if self.subject.is_compact() {
                 // The bound on the total rounding error assumes that coordinates are independent.
                 let description = "p-value: errors of neighbouring coordinates";
                 checks.push(Check::p_value(
                     "rounding.coordinates",
-                    together.p_value(),
+                    adjacent_errors.p_value(),
                     description,
                 ));
             }
@@ -284,10 +284,10 @@ impl Runner<'_> {
         name: &str,
         setting: &Setting,
         worlds: &Worlds,
-        clipped: f64,
+        canary_norm_ratio: f64,
     ) -> Result<f64, SimulationError> {
         let delta = self.subject.job().privacy.delta;
-        let mut at_job = 0.0;
+        let mut bound_at_job_delta = 0.0;
         for (which, delta) in [("at-0.01", AUDIT_DELTA), ("at-delta", delta)] {
             let bound = epsilon_lower_bound(worlds, delta, CONFIDENCE);
             let allowed = setting.accounted_epsilon(delta)?;
@@ -297,11 +297,11 @@ impl Runner<'_> {
                 None,
                 Some(allowed),
                 format!(
-                    "lower bound on epsilon of one release at delta {delta:e}; canary {clipped:.1} \
+                    "lower bound on epsilon of one release at delta {delta:e}; canary {canary_norm_ratio:.1} \
                      times the clip norm"
                 ),
             ));
-            at_job = bound;
+            bound_at_job_delta = bound;
         }
         let q = setting.operation.sampling_rate();
         let mu = fitted_shift(worlds) / q;
@@ -311,7 +311,7 @@ impl Runner<'_> {
             setting.accounted_epsilon(AUDIT_DELTA)?,
             format!("epsilon at delta {AUDIT_DELTA} of Gaussians fitted to the same releases"),
         ));
-        Ok(at_job)
+        Ok(bound_at_job_delta)
     }
 }
 
@@ -325,9 +325,9 @@ fn fitted_shift(worlds: &Worlds) -> f64 {
 }
 
 fn noise_checks(setting: &Setting, moments: &Moments) -> [Check; 3] {
-    let (variance, freedom) = moments.variance();
+    let (variance, degrees_of_freedom) = moments.variance();
     let planned = setting.noise_sd().powi(2);
-    let tolerance = normal_limit(SIGNIFICANCE_PER_CHECK) * (2.0 / freedom).sqrt();
+    let tolerance = normal_limit(SIGNIFICANCE_PER_CHECK) * (2.0 / degrees_of_freedom).sqrt();
     // Rounding adds a variance of at most 1/4 per node.
     let rounding = setting.honest as f64 * 0.25 / planned;
     [

@@ -35,12 +35,12 @@ pub fn check(sigma: f64, draws: u64, seed: Seed) -> Result<Vec<Check>, Simulatio
 
 /// Runs the goodness-of-fit checks on any source of draws.
 pub(super) fn fit(sigma: f64, draws: u64, draw: &mut dyn FnMut() -> i64) -> Vec<Check> {
-    let law = ExactDistribution::new(sigma);
+    let distribution = ExactDistribution::new(sigma);
     let width = ((sigma / BINS_PER_SIGMA).round() as i64).max(1);
-    let bins = Bins::new(&law, width, draws as f64);
+    let bins = Bins::new(&distribution, width, draws as f64);
     let mut counts = vec![0_u64; bins.expected.len()];
     let mut remainders = vec![0_u64; MODULUS as usize];
-    let (mut sum, mut squares, mut far) = (0.0, 0.0, 0_u64);
+    let (mut sum, mut squares, mut tail_count) = (0.0, 0.0, 0_u64);
     let mut neighbours = CorrelationSums::default();
     let mut before: Option<f64> = None;
     let limit = (3.0 * sigma).ceil() as i64;
@@ -50,7 +50,7 @@ pub(super) fn fit(sigma: f64, draws: u64, draw: &mut dyn FnMut() -> i64) -> Vec<
             *count += 1;
         }
         remainders[value.rem_euclid(MODULUS) as usize] += 1;
-        far += u64::from(value.abs() >= limit);
+        tail_count += u64::from(value.abs() >= limit);
         let x = value as f64 / sigma;
         sum += x;
         squares += x * x;
@@ -65,7 +65,7 @@ pub(super) fn fit(sigma: f64, draws: u64, draw: &mut dyn FnMut() -> i64) -> Vec<
         chi_square_upper_p(terms.sum(), (counts.len() as f64 - 1.0).max(1.0))
     };
     let name = |what: &str| format!("sampler.sigma-{sigma}.{what}");
-    let tail = law.tail_probability(limit);
+    let tail = distribution.tail_probability(limit);
     let mut checks = vec![
         Check::p_value(
             name("chi-square"),
@@ -81,7 +81,7 @@ pub(super) fn fit(sigma: f64, draws: u64, draw: &mut dyn FnMut() -> i64) -> Vec<
         ),
         Check::p_value(
             name("tail"),
-            normal_p((far as f64 - n * tail) / (n * tail * (1.0 - tail)).sqrt()),
+            normal_p((tail_count as f64 - n * tail) / (n * tail * (1.0 - tail)).sqrt()),
             "p-value of how often three sigma are passed",
         ),
         Check::p_value(name("independence"), neighbours.p_value(), "p-value: neighbouring draws"),
@@ -130,9 +130,10 @@ struct Bins {
 
 impl Bins {
     /// Creates bins that extend outwards while each still expects enough of the `draws` draws.
-    fn new(law: &ExactDistribution, width: i64, draws: f64) -> Self {
-        let mass =
-            |first: i64| (first..first + width).map(|x| law.probability(x)).sum::<f64>() * draws;
+    fn new(distribution: &ExactDistribution, width: i64, draws: f64) -> Self {
+        let mass = |first: i64| {
+            (first..first + width).map(|x| distribution.probability(x)).sum::<f64>() * draws
+        };
         // The bin in the middle is centred on 0 as closely as its width allows.
         let middle = -(width / 2);
         let mut reach = 1;
@@ -142,8 +143,9 @@ impl Bins {
         let first = middle - reach * width;
         let mut expected: Vec<f64> = (0..=2 * reach).map(|i| mass(first + i * width)).collect();
         let (left, right) = (first, middle + (reach + 1) * width);
-        let outside =
-            |from: i64| draws * law.probabilities.iter().skip(from as usize).rev().sum::<f64>();
+        let outside = |from: i64| {
+            draws * distribution.probabilities.iter().skip(from as usize).rev().sum::<f64>()
+        };
         expected[0] += outside(1 - left);
         if let Some(last) = expected.last_mut() {
             *last += outside(right);
@@ -164,7 +166,7 @@ mod tests {
     use super::*;
 
     fn seed(audit: u64) -> Seed {
-        Seed { audit, check: 0, world: 0, round: 0, node: 0 }
+        Seed { audit, stream: 0, neighbour: 0, round: 0, node: 0 }
     }
 
     fn failed(checks: &[Check]) -> Vec<&str> {
@@ -175,8 +177,8 @@ mod tests {
     #[test]
     fn bins_hold_all_draws() {
         for sigma in [3.0, 100.0, 1e4] {
-            let law = ExactDistribution::new(sigma);
-            let bins = Bins::new(&law, ((sigma / 8.0) as i64).max(1), 1e5);
+            let distribution = ExactDistribution::new(sigma);
+            let bins = Bins::new(&distribution, ((sigma / 8.0) as i64).max(1), 1e5);
             assert!((bins.expected.iter().sum::<f64>() - 1e5).abs() < 1e-4, "{sigma}");
             assert!(bins.expected.iter().all(|e| *e > 50.0) && bins.expected.len() > 10);
             assert_eq!(bins.index(i64::MIN / 2), 0);
@@ -198,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn other_laws_do_not_fit() {
+    fn wrong_distributions_fail_the_fit_tests() {
         let sampler = |sigma| DiscreteGaussian::new(sigma).unwrap();
         let mut rng = SecretRng::danger_deterministic([5; 32]);
         // Two per cent too narrow.

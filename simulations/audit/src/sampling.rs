@@ -65,7 +65,7 @@ impl Runner<'_> {
         let rounds = wanted.max(self.effort.sampling).min(MAX_ROUNDS);
 
         let mut sizes = vec![0_u64; background + 1];
-        let (mut outside, mut included) = (0_u64, 0_u64);
+        let (mut unexplained, mut included) = (0_u64, 0_u64);
         let (mut across_records, mut across_nodes, mut across_rounds) =
             (CorrelationSums::default(), CorrelationSums::default(), CorrelationSums::default());
         let mut before = [SampledUnits::default(); NODES];
@@ -80,12 +80,12 @@ impl Runner<'_> {
             let mut now = [SampledUnits::default(); NODES];
             for node in 0..nodes {
                 let Some(sampled) = decode_sample(&release, &steps, node) else {
-                    outside += 1;
+                    unexplained += 1;
                     continue;
                 };
                 match sizes.get_mut(sampled.background as usize) {
                     Some(count) => *count += 1,
-                    None => outside += 1,
+                    None => unexplained += 1,
                 }
                 included += u64::from(sampled.canary);
                 let (size, canary) = (sampled.background as f64 - mean, centred(sampled.canary, q));
@@ -104,7 +104,7 @@ impl Runner<'_> {
         let draws = rounds * nodes as u64;
         checks.push(Check::within(
             "sampling.readable",
-            outside as f64,
+            unexplained as f64,
             None,
             Some(0.0),
             format!("sums of {draws} that no sample explains"),
@@ -170,12 +170,12 @@ fn centred(included: bool, q: f64) -> f64 {
 /// Chi-square p-value of batch sizes against the binomial law; neighbouring sizes share a bin where
 /// few are expected.
 fn sizes_p(counts: &[u64], background: u64, q: f64) -> f64 {
-    let Ok(law) = Binomial::new(q, background) else { return 0.0 };
+    let Ok(binomial) = Binomial::new(q, background) else { return 0.0 };
     let total = counts.iter().sum::<u64>() as f64;
     let mut bins: Vec<(f64, f64)> = Vec::new();
     let (mut expected, mut seen) = (0.0, 0.0);
     for (size, count) in counts.iter().enumerate() {
-        expected += total * law.pmf(size as u64);
+        expected += total * binomial.pmf(size as u64);
         seen += *count as f64;
         if expected >= MIN_EXPECTED_PER_BIN {
             bins.push((expected, seen));
@@ -195,9 +195,9 @@ fn sizes_p(counts: &[u64], background: u64, q: f64) -> f64 {
 
 /// Exact two-sided p-value.
 fn included_p(included: u64, draws: u64, q: f64) -> f64 {
-    let Ok(law) = Binomial::new(q, draws) else { return 0.0 };
-    let at_least = included.checked_sub(1).map_or(1.0, |below| law.sf(below));
-    (2.0 * law.cdf(included).min(at_least)).min(1.0)
+    let Ok(binomial) = Binomial::new(q, draws) else { return 0.0 };
+    let at_least = included.checked_sub(1).map_or(1.0, |below| binomial.sf(below));
+    (2.0 * binomial.cdf(included).min(at_least)).min(1.0)
 }
 
 #[cfg(test)]
@@ -205,9 +205,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_held_against_the_binomial_law() {
-        let law = Binomial::new(0.25, 40).unwrap();
-        let right: Vec<u64> = (0..=40).map(|k| (4000.0 * law.pmf(k)).round() as u64).collect();
+    fn batch_sizes_are_tested_against_the_binomial_distribution() {
+        let binomial = Binomial::new(0.25, 40).unwrap();
+        let right: Vec<u64> = (0..=40).map(|k| (4000.0 * binomial.pmf(k)).round() as u64).collect();
         assert!(sizes_p(&right, 40, 0.25) > 0.9);
         assert!(sizes_p(&right, 40, 0.3) < 1e-12);
         let mut fixed = vec![0; 41];
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn only_whole_records_explain_a_sum() {
+    fn decode_sample_accepts_only_whole_record_counts() {
         let steps = [50.0; 2 * NODES];
         let mut release = [0.0; 2 * NODES + 1];
         (release[1], release[NODES + 1]) = (349.0, 52.0);

@@ -353,6 +353,7 @@ impl Setting {
 /// Returns a generator for the audit's own choices, independent of every mechanism's randomness.
 #[must_use]
 pub fn audit_rng(seed: u64, check: u32) -> ChaCha20Rng {
-    let own = Seed { audit: seed, check, world: u32::MAX, round: u64::MAX, node: u32::MAX };
-    ChaCha20Rng::from_seed(own.key())
+    let audit_seed =
+        Seed { audit: seed, stream: check, neighbour: u32::MAX, round: u64::MAX, node: u32::MAX };
+    ChaCha20Rng::from_seed(audit_seed.key())
 }

@@ -14,7 +14,9 @@ pub fn normal_p(z: f64) -> f64 {
 #[must_use]
 pub fn chi_square_p(statistic: f64, freedom: f64) -> f64 {
     match ChiSquared::new(freedom) {
-        Ok(law) if statistic >= 0.0 => (2.0 * law.sf(statistic).min(law.cdf(statistic))).min(1.0),
+        Ok(distribution) if statistic >= 0.0 => {
+            (2.0 * distribution.sf(statistic).min(distribution.cdf(statistic))).min(1.0)
+        }
         _ => 0.0,
     }
 }
@@ -23,7 +25,7 @@ pub fn chi_square_p(statistic: f64, freedom: f64) -> f64 {
 #[must_use]
 pub fn chi_square_upper_p(statistic: f64, freedom: f64) -> f64 {
     match ChiSquared::new(freedom) {
-        Ok(law) if statistic >= 0.0 => law.sf(statistic),
+        Ok(distribution) if statistic >= 0.0 => distribution.sf(statistic),
         _ => 0.0,
     }
 }
@@ -37,14 +39,14 @@ pub fn normal_limit(significance: f64) -> f64 {
 /// `P(N(0,1) <= x)`.
 #[must_use]
 pub fn normal_cdf(x: f64) -> f64 {
-    standard().map_or(f64::NAN, |law| law.cdf(x))
+    standard().map_or(f64::NAN, |distribution| distribution.cdf(x))
 }
 
 /// Returns `x` with `P(N(0,1) <= x) = p`, after clamping `p` to `[0, 1]`.
 #[must_use]
 pub fn normal_quantile(p: f64) -> f64 {
     let p = if p > 0.0 { p.min(1.0) } else { 0.0 };
-    standard().map_or(f64::NAN, |law| law.inverse_cdf(p))
+    standard().map_or(f64::NAN, |distribution| distribution.inverse_cdf(p))
 }
 
 /// Lower confidence bound of a probability that held `hits` times out of `trials` (Clopper and
@@ -55,7 +57,8 @@ pub fn probability_at_least(hits: u64, trials: u64, miss: f64) -> f64 {
     if hits == 0 || hits > trials {
         return 0.0;
     }
-    Beta::new(hits as f64, (trials - hits + 1) as f64).map_or(0.0, |law| law.inverse_cdf(miss))
+    Beta::new(hits as f64, (trials - hits + 1) as f64)
+        .map_or(0.0, |distribution| distribution.inverse_cdf(miss))
 }
 
 /// Upper confidence bound of a probability, as [`probability_at_least`].
@@ -88,17 +91,17 @@ pub fn gaussian_epsilon(mu: f64, q: f64, delta: f64) -> f64 {
 }
 
 fn gaussian_delta(mu: f64, q: f64, epsilon: f64) -> f64 {
-    let growth = epsilon.exp();
+    let exp_epsilon = epsilon.exp();
     // The likelihood ratio 1 - q + q exp(mu x - mu^2 / 2) equals `ratio` at x.
-    let place = |ratio: f64| ((ratio - 1.0 + q) / q).ln() / mu + mu / 2.0;
-    let x = place(growth);
-    let added = (1.0 - q - growth) * upper_normal(x) + q * upper_normal(x - mu);
-    if 1.0 / growth <= 1.0 - q {
+    let threshold_for = |ratio: f64| ((ratio - 1.0 + q) / q).ln() / mu + mu / 2.0;
+    let x = threshold_for(exp_epsilon);
+    let added = (1.0 - q - exp_epsilon) * upper_normal(x) + q * upper_normal(x - mu);
+    if 1.0 / exp_epsilon <= 1.0 - q {
         return added;
     }
-    let x = place(1.0 / growth);
+    let x = threshold_for(1.0 / exp_epsilon);
     let (without, with) = (normal_cdf(x), (1.0 - q) * normal_cdf(x) + q * normal_cdf(x - mu));
-    added.max(without - growth * with)
+    added.max(without - exp_epsilon * with)
 }
 
 fn upper_normal(x: f64) -> f64 {
@@ -126,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn p_values_known() {
+    fn p_values_match_statistical_tables() {
         assert!((normal_p(1.959964) - 0.05).abs() < 1e-6);
         assert!((chi_square_upper_p(18.307, 10.0) - 0.05).abs() < 1e-5);
         assert!((normal_limit(0.05) - 1.959964).abs() < 1e-6);

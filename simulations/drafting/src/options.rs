@@ -114,14 +114,14 @@ impl Roles {
     /// # Errors
     /// If a column does not exist, or two options contradict each other.
     pub fn new(options: &Options, table: &TextTable<'_>) -> Result<Self, SimulationError> {
-        let place =
+        let column_index =
             |name: &Option<String>| name.as_ref().map(|name| table.column_index(name)).transpose();
         let mut roles = Self {
             target: table.column_index(options.target.as_deref().unwrap_or_default())?,
-            site: place(&options.site)?,
-            person: place(&options.person)?,
-            duration: place(&options.duration)?,
-            exposure: place(&options.exposure)?,
+            site: column_index(&options.site)?,
+            person: column_index(&options.person)?,
+            duration: column_index(&options.duration)?,
+            exposure: column_index(&options.exposure)?,
             kept: options
                 .keep
                 .iter()

@@ -36,9 +36,9 @@ fn sites(site: &Column) -> Result<Vec<String>, String> {
         ));
     }
     let large = all.iter().filter(|value| value.rows >= SITE_LIMITS.1).count();
-    let kept = if large < 3 { all.len() } else { large.min(SITE_LIMITS.0) };
+    let site_count = if large < 3 { all.len() } else { large.min(SITE_LIMITS.0) };
     let mut names: Vec<String> =
-        all.iter().take(kept).map(|value| agency_name(&value.text)).collect();
+        all.iter().take(site_count).map(|value| agency_name(&value.text)).collect();
     names.sort();
     names.dedup();
     if names.len() < 3 {

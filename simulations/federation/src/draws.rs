@@ -22,7 +22,7 @@ pub fn uniform(rng: &mut ChaCha20Rng) -> f64 {
     (rng.next_u64() >> 11) as f64 / (1u64 << 53) as f64
 }
 
-/// Close to a standard normal: twelve uniforms, the same bits on every machine.
+/// Approximates a standard normal variate by a sum of twelve uniforms, which is bit-identical on every machine.
 pub fn normal(rng: &mut ChaCha20Rng) -> f64 {
     (0..12).map(|_| uniform(rng)).sum::<f64>() - 6.0
 }
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_purpose_has_its_own_numbers() {
+    fn stream_depends_on_seed_purpose_and_indices() {
         let first = |seed, purpose, numbers: &[u64]| stream(seed, purpose, numbers).next_u64();
         assert_eq!(first(1, "a", &[2]), first(1, "a", &[2]));
         for other in [first(2, "a", &[2]), first(1, "b", &[2]), first(1, "a", &[3])] {
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_has_everybody_once() {
+    fn shuffle_and_permuted_index_are_permutations() {
         let mut rng = stream(3, "test", &[]);
         let mut items: Vec<usize> = (0..50).collect();
         shuffle(&mut items, &mut rng);
@@ -137,7 +137,7 @@ mod tests {
 
     /// With twelve items in three groups of four, two items share a group with probability 3/11.
     #[test]
-    fn no_pair_of_places_stays_together() {
+    fn permuted_index_groups_pairs_at_the_chance_rate() {
         let mut keys = stream(4, "test", &[]);
         let keys: Vec<u64> = (0..4000).map(|_| keys.next_u64()).collect();
         for (a, b) in [(0, 1), (0, 11), (5, 6)] {
@@ -150,21 +150,21 @@ mod tests {
 
     /// Means are the parameters over their sum A, variances `m (1 - m) / (A + 1)`.
     #[test]
-    fn shares_have_the_moments_of_their_distribution() {
+    fn dirichlet_has_the_expected_mean_and_variance() {
         let mut rng = stream(5, "test", &[]);
         for parameters in [[0.5, 0.5, 0.5], [0.1, 0.2, 0.7], [4.0, 10.0, 6.0]] {
             let draws: Vec<_> = (0..8000).map(|_| dirichlet(&parameters, &mut rng)).collect();
-            let whole: f64 = parameters.iter().sum();
+            let concentration: f64 = parameters.iter().sum();
             for (at, parameter) in parameters.iter().enumerate() {
-                let wanted = parameter / whole;
+                let expected = parameter / concentration;
                 let mean = |of: fn(f64, f64) -> f64| {
-                    draws.iter().map(|draw| of(draw[at], wanted)).sum::<f64>() / 8000.0
+                    draws.iter().map(|draw| of(draw[at], expected)).sum::<f64>() / 8000.0
                 };
                 let (found, variance) =
                     (mean(|share, _| share), mean(|share, m| (share - m).powi(2)));
-                assert!((found - wanted).abs() < 0.02, "{parameters:?}: {found}");
-                let wanted = wanted * (1.0 - wanted) / (whole + 1.0);
-                assert!((variance - wanted).abs() < 0.01, "{parameters:?}: {variance}");
+                assert!((found - expected).abs() < 0.02, "{parameters:?}: {found}");
+                let expected = expected * (1.0 - expected) / (concentration + 1.0);
+                assert!((variance - expected).abs() < 0.01, "{parameters:?}: {variance}");
             }
         }
         // With tiny parameters, one share takes all the mass.

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_come_back_and_a_folder_without_a_run_is_named() {
+    fn evidence_round_trips_and_a_missing_manifest_is_reported() {
         let dir = tempfile::tempdir().unwrap();
         assert!(RunDir::find(dir.path()).unwrap_err().to_string().contains("manifest.json"));
         let evidence = Evidence {

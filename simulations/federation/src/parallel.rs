@@ -65,21 +65,21 @@ mod tests {
     #[test]
     fn each_item_is_worked_on_once_and_results_keep_their_order() {
         for (threads, count) in [(1, 5), (3, 0), (3, 1), (3, 200), (8, 2)] {
-            let (mut workers, mut heard) = (vec![0; threads], Vec::new());
+            let (mut workers, mut progress) = (vec![0; threads], Vec::new());
             let work = |taken: &mut usize, item: usize| {
                 *taken += 1;
                 std::thread::yield_now();
                 item + 1
             };
-            let results = map_with(&mut workers, 0..count, work, |done| heard.push(done));
+            let results = map_with(&mut workers, 0..count, work, |done| progress.push(done));
             assert_eq!(results, (1..=count).collect::<Vec<_>>());
-            assert_eq!((heard, workers.iter().sum::<usize>()), (results, count));
+            assert_eq!((progress, workers.iter().sum::<usize>()), (results, count));
         }
     }
 
     #[test]
     fn threads_work_at_the_same_time() {
-        let (threads, all_there) = (NonZeroUsize::new(3).unwrap(), Barrier::new(3));
-        assert_eq!(map(threads, 0..3, |_| all_there.wait(), |_| ()).len(), 3);
+        let (threads, barrier) = (NonZeroUsize::new(3).unwrap(), Barrier::new(3));
+        assert_eq!(map(threads, 0..3, |_| barrier.wait(), |_| ()).len(), 3);
     }
 }

@@ -24,7 +24,7 @@ use crate::parallel::cores;
 /// Timeout of one call. It is long because the user can interrupt a simulation.
 const CALL_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-/// Processes of the transformers trainer on the CPU.
+/// Maximum number of transformers trainer processes on the CPU.
 const MAX_PYTHON_PROCESSES: NonZeroUsize = NonZeroUsize::MIN.saturating_add(3);
 
 /// A simulation uses the first GPU.
@@ -99,7 +99,7 @@ pub fn machine(kind: TrainerKind) -> Machine {
     }
 }
 
-/// The program for the next trainer.
+/// Returns the shared process pool for a library and folder of base models, creating it on first use.
 fn program(library: Library, assets: Option<&Path>) -> Arc<Process> {
     let mut programs = PROGRAMS.lock().unwrap_or_else(PoisonError::into_inner);
     let programs = programs.get_or_insert_default();
@@ -114,7 +114,7 @@ fn program(library: Library, assets: Option<&Path>) -> Arc<Process> {
     let compute = programs.compute;
     let (path, count) = match library {
         Library::Libtorch => launch_settings(),
-        // Every process holds a copy of the base.
+        // Every process holds a copy of the base model.
         _ if trainers::has_cuda(compute.device) => (None, NonZeroUsize::MIN),
         _ => (None, cores().min(MAX_PYTHON_PROCESSES)),
     };

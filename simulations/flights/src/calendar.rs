@@ -15,7 +15,8 @@ pub struct Date {
 impl Date {
     /// Day of the year, from 1.
     pub fn day_of_year(self) -> u16 {
-        let before: u16 = (1..self.month).map(|month| u16::from(days(self.year, month))).sum();
+        let before: u16 =
+            (1..self.month).map(|month| u16::from(days_in_month(self.year, month))).sum();
         before + u16::from(self.day)
     }
 
@@ -43,7 +44,7 @@ impl Date {
         match (self.day, self.month) {
             (day, _) if day > 1 => Self { day: day - 1, ..self },
             (_, month) if month > 1 => {
-                Self { month: month - 1, day: days(self.year, month - 1), ..self }
+                Self { month: month - 1, day: days_in_month(self.year, month - 1), ..self }
             }
             _ => Self { year: self.year - 1, month: 12, day: 31 },
         }
@@ -60,7 +61,7 @@ pub fn previous_hour(date: Date, hour: u8) -> (Date, u8) {
     if hour == 0 { (date.previous(), 23) } else { (date, hour - 1) }
 }
 
-fn days(year: u16, month: u8) -> u8 {
+fn days_in_month(year: u16, month: u8) -> u8 {
     let leap = year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400));
     match month {
         2 => 28 + u8::from(leap),
@@ -78,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn known_days() {
+    fn weekday_and_day_of_year_match_known_dates() {
         assert_eq!(date(2013, 1, 1).day_of_week(), 2);
         assert_eq!(date(2013, 12, 31).day_of_week(), 2);
         assert_eq!(date(2000, 2, 29).day_of_week(), 2);

@@ -11,7 +11,7 @@ pub struct Column {
     /// The meaning of the column, with its unit.
     pub meaning: &'static str,
     /// Why it is known before departure.
-    pub known: &'static str,
+    pub why_known: &'static str,
 }
 
 /// Name of the label's column: `1` if the flight arrived more than 15 minutes late, else `0`.
@@ -22,7 +22,7 @@ pub const LATE_AFTER_MINUTES: i32 = 15;
 
 /// Columns of the source that exist only after departure; none may appear in the output.
 #[cfg(test)]
-pub const AFTER_THE_FACT: [&str; 5] =
+pub const POST_DEPARTURE_COLUMNS: [&str; 5] =
     ["dep_time", "dep_delay", "arr_time", "arr_delay", "air_time"];
 
 const SCHEDULE: &str = "published schedule";
@@ -59,7 +59,7 @@ pub const COLUMNS: [Column; 25] = [
 ];
 
 const fn column(name: &'static str, meaning: &'static str, known: &'static str) -> Column {
-    Column { name, meaning, known }
+    Column { name, meaning, why_known: known }
 }
 
 #[cfg(test)]
@@ -67,10 +67,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_distinct_and_never_after_the_fact() {
+    fn column_names_are_unique_and_exclude_post_departure_data() {
         let names: std::collections::BTreeSet<_> = COLUMNS.iter().map(|c| c.name).collect();
         assert_eq!(names.len(), COLUMNS.len());
-        assert!(AFTER_THE_FACT.iter().all(|name| !names.contains(name)));
-        assert_eq!(COLUMNS.iter().filter(|c| c.known.contains("not")).count(), 1);
+        assert!(POST_DEPARTURE_COLUMNS.iter().all(|name| !names.contains(name)));
+        assert_eq!(COLUMNS.iter().filter(|c| c.why_known.contains("not")).count(), 1);
     }
 }

@@ -37,19 +37,19 @@ pub fn for_each<const N: usize>(
 }
 
 impl Cell<'_> {
-    /// Its text.
+    /// Returns the cell's text.
     pub fn text(self) -> String {
         self.text.to_owned()
     }
 
-    /// As a number, `None` if it is empty.
+    /// Parses the cell, or returns `None` if it is empty.
     pub fn optional<T: FromStr>(self) -> Result<Option<T>> {
         let Self { text, column } = self;
         let number = || text.parse().map_err(|_| anyhow!("column {column}: cannot read {text:?}"));
         (!text.is_empty()).then(number).transpose()
     }
 
-    /// As a number; an error if it is empty.
+    /// Parses the cell. An empty cell is an error.
     pub fn required<T: FromStr>(self) -> Result<T> {
         self.optional()?.ok_or_else(|| anyhow!("column {}: empty", self.column))
     }

@@ -14,9 +14,12 @@ const INSTALL: &str =
 /// # Errors
 /// What is wrong with it, and what to install.
 pub fn with_pip() -> Result<PathBuf, String> {
-    let own = std::env::current_exe().ok().map(|own| own.with_file_name("python3"));
-    if let Some(own) = own.filter(|own| own.is_file() && problem(own).is_none()) {
-        return Ok(own);
+    let bundled_python =
+        std::env::current_exe().ok().map(|bundled_python| bundled_python.with_file_name("python3"));
+    if let Some(bundled_python) = bundled_python
+        .filter(|bundled_python| bundled_python.is_file() && problem(bundled_python).is_none())
+    {
+        return Ok(bundled_python);
     }
     let system = PathBuf::from("python3");
     problem(&system).map_or(Ok(system), Err)

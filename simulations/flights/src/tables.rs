@@ -57,7 +57,7 @@ pub struct Plane {
     pub cells: [String; 3],
 }
 
-/// An airport's clock.
+/// An airport's time zone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Airport {
     /// Minutes that standard time is ahead of UTC.
@@ -102,8 +102,8 @@ fn flights(text: &[u8]) -> Result<Vec<Flight>> {
             cells;
         flights.push(Flight {
             date: date(year.required()?, month.required()?, day.required()?)?,
-            departure: clock(departure.required()?)?,
-            arrival: clock(arrival.required()?)?,
+            departure: minutes_since_midnight(departure.required()?)?,
+            arrival: minutes_since_midnight(arrival.required()?)?,
             arrival_delay: delay.optional()?,
             carrier: carrier.text(),
             tail: tail.text(),
@@ -175,7 +175,7 @@ fn date(year: u16, month: u8, day: u8) -> Result<Date> {
 }
 
 /// Minutes since midnight of a time written as `hhmm` in a number: 517 is 05:17. 2400 is midnight.
-fn clock(hhmm: u16) -> Result<u16> {
+fn minutes_since_midnight(hhmm: u16) -> Result<u16> {
     let (hours, minutes) = (hhmm / 100, hhmm % 100);
     if hhmm <= 2400 && minutes < 60 {
         return Ok((hours * 60 + minutes) % 1440);
@@ -201,10 +201,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clocks_and_dates() {
-        assert_eq!(clock(517).unwrap(), 317);
-        assert_eq!(clock(2400).unwrap(), 0);
-        assert!(clock(1261).is_err() && clock(2459).is_err());
+    fn times_and_dates_are_validated() {
+        assert_eq!(minutes_since_midnight(517).unwrap(), 317);
+        assert_eq!(minutes_since_midnight(2400).unwrap(), 0);
+        assert!(minutes_since_midnight(1261).is_err() && minutes_since_midnight(2459).is_err());
         assert!(date(2013, 13, 1).is_err());
     }
 
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn airports_without_a_clock_are_left_out() {
+    fn airports_without_a_time_zone_are_skipped() {
         let text = b"faa,tz,dst\nJFK,-5,A\nPHX,-7,N\nQQQ,NA,U\n";
         let airports = airports(text).unwrap();
         assert_eq!(airports["JFK"], Airport { utc_offset: -300, daylight_saving: true });

@@ -75,7 +75,7 @@ fn dictionary(path: &Path) -> Result<()> {
     let mut writer = Writer::from_writer(files::create(path)?);
     writer.write_record(["column", "meaning", "known before departure because"])?;
     for column in COLUMNS {
-        writer.write_record([column.name, column.meaning, column.known])?;
+        writer.write_record([column.name, column.meaning, column.why_known])?;
     }
     writer.flush().with_context(|| format!("cannot write {}", path.display()))
 }
@@ -86,7 +86,7 @@ mod tests {
 
     use super::*;
     use crate::archive::Source;
-    use crate::columns::{AFTER_THE_FACT, LABEL};
+    use crate::columns::{LABEL, POST_DEPARTURE_COLUMNS};
     use crate::{join, manifest};
 
     const FLIGHT_HEADER: &str = "year,month,day,dep_time,sched_dep_time,dep_delay,arr_time,\
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_after_the_fact_leaks() {
+    fn no_post_departure_value_leaks_into_the_tables() {
         let dir = tempfile::tempdir().unwrap();
         prepared(dir.path());
         for file in ["ua/train.csv", "b6/train.csv", "test.csv"] {
@@ -184,7 +184,7 @@ mod tests {
             assert!(!text.contains("7770"), "{file} carries an after-the-fact value");
             let header = text.lines().next().unwrap();
             let names: Vec<_> = header.split(',').collect();
-            assert!(AFTER_THE_FACT.iter().all(|name| !names.contains(name)), "{header}");
+            assert!(POST_DEPARTURE_COLUMNS.iter().all(|name| !names.contains(name)), "{header}");
             assert_eq!(names.iter().filter(|name| **name == LABEL).count(), 1);
         }
     }

@@ -92,7 +92,7 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<GeneratedTexts, Si
     let detokenizer = Detokenizer::open(text, &assets).map_err(|e| refuse(e.to_string()))?;
     let has_encoder =
         matches!(&model.model, ModelSpec::Transformers(own) if own.task() == Task::Seq2seq);
-    let mut write = |parameters: &[f32]| {
+    let mut generate_text = |parameters: &[f32]| {
         let tokens = generate_tokens(
             trainer.as_mut(),
             parameters,
@@ -106,10 +106,11 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<GeneratedTexts, Si
         let seen = own.chars().filter(|c| *c == '\n' || is_printable(*c));
         Ok::<String, SimulationError>(seen.collect())
     };
-    let tuned = write(&parameters)?;
+    let tuned = generate_text(&parameters)?;
     // Initial adapters are zero maps, so the initial parameters give the base model.
     let has_base = model.model.tunes_language_model() && !options.no_base;
-    let base = has_base.then(|| write(&model.layout().initial_parameters(0))).transpose()?;
+    let base =
+        has_base.then(|| generate_text(&model.layout().initial_parameters(0))).transpose()?;
     Ok(GeneratedTexts { tuned, base })
 }
 
@@ -144,7 +145,7 @@ fn prompt_tokens(
         (Some(text), columns) if options.text.is_some() || columns.is_empty() => {
             prompter.encode_prefix(text)
         }
-        (_, columns) => prompter.encode_prompt(&cells(columns, &options.ask)?),
+        (_, columns) => prompter.encode_prompt(&prompt_values(columns, &options.ask)?),
     })
 }
 
@@ -154,17 +155,17 @@ fn assets(
     path: &Path,
     model: &ModelDescription,
 ) -> Result<Assets, SimulationError> {
-    let beside = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    let known = options.assets.clone().or_else(|| beside.and_then(results_folder::assets));
+    let model_folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
+    let known = options.assets.clone().or_else(|| model_folder.and_then(results_folder::assets));
     if let (None, Some(base)) = (&known, model.model.base_files()) {
         let found = tributary_scenario_loader::pretrained::base_folder(base);
         return found.map(Assets::new).map_err(SimulationError::Settings);
     }
-    Ok(Assets::new(known.unwrap_or_else(|| beside.unwrap_or(Path::new(".")).to_owned())))
+    Ok(Assets::new(known.unwrap_or_else(|| model_folder.unwrap_or(Path::new(".")).to_owned())))
 }
 
 /// The texts of a prompt's columns, in their order.
-fn cells(columns: &[String], given: &[String]) -> Result<Vec<String>, SimulationError> {
+fn prompt_values(columns: &[String], given: &[String]) -> Result<Vec<String>, SimulationError> {
     let refuse = |problem: String| Err(SimulationError::Settings(format!("--ask: {problem}")));
     let pairs: Vec<(&str, &str)> = given.iter().filter_map(|text| text.split_once('=')).collect();
     if pairs.len() != given.len() {
@@ -196,10 +197,10 @@ fn generate_tokens(
     (text, has_encoder): (&TextSpec, bool),
     options: &Options,
 ) -> Result<Vec<u32>, SimulationError> {
-    let (mut all, mut rng) = (question.to_vec(), ChaCha20Rng::seed_from_u64(options.seed));
-    while all.len() < question.len() + options.tokens {
+    let (mut sequence, mut rng) = (question.to_vec(), ChaCha20Rng::seed_from_u64(options.seed));
+    while sequence.len() < question.len() + options.tokens {
         // Drop the oldest tokens that exceed the context.
-        let seen = all.len().saturating_sub(text.context as usize);
+        let seen = sequence.len().saturating_sub(text.context as usize);
         // An encoder receives the tokens marked as input-only, and needs at least one.
         let seen = if has_encoder { seen.min(question.len().saturating_sub(1)) } else { seen };
         let value = |(place, token): (usize, &u32)| {
@@ -209,26 +210,26 @@ fn generate_tokens(
                 *token as f32
             }
         };
-        let read: Vec<f32> = all.iter().enumerate().skip(seen).map(value).collect();
-        let rows = Rows::new(&read, read.len().max(1))?;
+        let input_tokens: Vec<f32> = sequence.iter().enumerate().skip(seen).map(value).collect();
+        let rows = Rows::new(&input_tokens, input_tokens.len().max(1))?;
         let logits = trainer.next_logits(parameters, rows)?;
-        all.push(sample_token(&logits, options.temperature, &mut rng));
-        if !end.is_empty() && all.get(question.len()..).is_some_and(|own| own.ends_with(end)) {
-            all.truncate(all.len() - end.len());
+        sequence.push(sample_token(&logits, options.temperature, &mut rng));
+        if !end.is_empty() && sequence.get(question.len()..).is_some_and(|own| own.ends_with(end)) {
+            sequence.truncate(sequence.len() - end.len());
             break;
         }
     }
-    Ok(all.split_off(question.len()))
+    Ok(sequence.split_off(question.len()))
 }
 
 /// Samples a token from `logits`, or picks the most probable one at temperature 0.
 pub(crate) fn sample_token(logits: &[f32], temperature: f64, rng: &mut impl RngCore) -> u32 {
-    let most = logits.iter().copied().enumerate().filter(|(_, logit)| !logit.is_nan());
-    let Some((best, most)) = most.max_by(|a, b| a.1.total_cmp(&b.1)) else { return 0 };
+    let max_logit = logits.iter().copied().enumerate().filter(|(_, logit)| !logit.is_nan());
+    let Some((best, max_logit)) = max_logit.max_by(|a, b| a.1.total_cmp(&b.1)) else { return 0 };
     if temperature == 0.0 {
         return best as u32;
     }
-    let weight = |logit: &f32| (f64::from(logit - most) / temperature).exp();
+    let weight = |logit: &f32| (f64::from(logit - max_logit) / temperature).exp();
     let total: f64 = logits.iter().map(weight).sum();
     let mut left = (rng.next_u64() >> 11) as f64 / (1u64 << 53) as f64 * total;
     for (token, logit) in logits.iter().enumerate() {

@@ -72,8 +72,8 @@ pub fn run(
         return Err(refuse("is not a decoder: only a language model generates text".into()));
     };
     // A tokenizer's file lies beside the model that was trained with it.
-    let beside = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    let detokenizer = Detokenizer::open(text, &Assets::new(beside.unwrap_or(Path::new("."))));
+    let model_folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
+    let detokenizer = Detokenizer::open(text, &Assets::new(model_folder.unwrap_or(Path::new("."))));
     let detokenizer = detokenizer.map_err(|e| refuse(e.to_string()))?;
     let end = detokenizer.separator();
     let tokens = generate_corpus((&model, &parameters, end), options, progress);
@@ -96,7 +96,7 @@ pub fn run(
 
 /// Generates texts on all cores, in an order that does not depend on the core count.
 fn generate_corpus(
-    (model, parameters, first): (&ModelDescription, &[f32], u32),
+    (model, parameters, start_token): (&ModelDescription, &[f32], u32),
     options: &Options,
     progress: &dyn Fn(usize),
 ) -> Result<Vec<Vec<u32>>, String> {
@@ -105,7 +105,7 @@ fn generate_corpus(
     let write = |part: usize| {
         let mut rng = ChaCha20Rng::seed_from_u64(options.seed << 32 | part as u64);
         let choose = |logits: &[f32]| sample_token(logits, 1.0, &mut rng);
-        trainers::generate_texts(model, parameters, (first, BATCH_SIZE), choose)
+        trainers::generate_texts(model, parameters, (start_token, BATCH_SIZE), choose)
             .map_err(|e| e.to_string())
     };
     let texts = parallel::map(parallel::cores(), 0..parts, write, |done| {
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_come_as_often_as_logits_say() {
+    fn sampled_token_frequencies_follow_the_softmax() {
         let mut rng = ChaCha20Rng::seed_from_u64(1);
         let logits = [0.0, f32::ln(3.0), f32::NEG_INFINITY, f32::ln(6.0)];
         let mut counts = [0_i32; 4];

@@ -103,7 +103,7 @@ pub fn check_figures(path: &Path, replayed: &Replay) -> Result<ModelCard, Simula
 /// file.
 pub fn quality_matches(stated: &str, replayed: &Replay) -> bool {
     let (job, plan) = (&replayed.job, replayed.job.plan());
-    let evaluation = plan.choice(&replayed.state).evaluation;
+    let evaluation = plan.model_selection(&replayed.state).evaluation;
     let sum = evaluation.and_then(|evaluation| replayed.sums().nth(evaluation as usize));
     let roster_size = usize::from(plan.thresholds.n);
     let quality = sum.and_then(|(_, sum)| job.quality(sum, roster_size));

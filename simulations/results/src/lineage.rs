@@ -24,7 +24,8 @@ pub fn build(
     let rounds: Vec<_> = rounds.map(|entry| (entry.round, entry.survivors.clone())).collect();
     let sources = sources(run, replayed)?;
     let withdrawn = withdrawals(run, &replayed.job)?.into_iter();
-    let withdrawn = withdrawn.map(|gone| (gone.agency, format_utc_date(gone.at))).collect();
+    let withdrawn =
+        withdrawn.map(|withdrawal| (withdrawal.agency, format_utc_date(withdrawal.at))).collect();
     Lineage::from_rounds(&replayed.job, seen, &rounds, &sources, &withdrawn, from)
         .map_err(|problem| SimulationError::evidence("lineage", problem))
 }

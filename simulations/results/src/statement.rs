@@ -80,8 +80,11 @@ pub fn check(path: &Path, replayed: &Replay) -> Result<PrivacyStatement, Simulat
     let stated = read(path)?;
     stated.verify().map_err(|e| refuse(e.to_string()))?;
     let derived = build(replayed)?;
-    let says_so = stated.simulation.is_none() && stated.software.ends_with(SIMULATED);
-    if derived.simulation != stated.simulation && !(derived.simulation.is_some() && says_so) {
+    let has_legacy_simulation_mark =
+        stated.simulation.is_none() && stated.software.ends_with(SIMULATED);
+    if derived.simulation != stated.simulation
+        && !(derived.simulation.is_some() && has_legacy_simulation_mark)
+    {
         return Err(refuse("it does not say whether, or how, the run was simulated".into()));
     }
     if stated.bounds_from_table != derived.bounds_from_table {

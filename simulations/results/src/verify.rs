@@ -47,13 +47,15 @@ pub fn verify(dir: &Path, statement: Option<&Path>) -> Result<Verdict, Simulatio
     let run = RunDir::find(dir)?;
     let replay = Replay::verify(&run)?;
     let sources = tributary_evidence::sources(&run, &replay)?;
-    let silent = tributary_evidence::agencies_without_statement(&replay, &sources);
+    let agencies_without_source = tributary_evidence::agencies_without_statement(&replay, &sources);
     let sources = sources.len();
     let withdrawn = tributary_evidence::withdrawals(&run, &replay.job)?.into_iter();
-    let withdrawn = withdrawn.map(|gone| gone.agency).collect();
+    let withdrawn = withdrawn.map(|withdrawal| withdrawal.agency).collect();
     let answer = replay.answer(&run)?;
-    let beside = dir.join(statement::FILE);
-    let path = statement.map(Path::to_owned).or_else(|| beside.is_file().then_some(beside));
+    let default_statement = dir.join(statement::FILE);
+    let path = statement
+        .map(Path::to_owned)
+        .or_else(|| default_statement.is_file().then_some(default_statement));
     let statement = match path {
         Some(path) => {
             let checked = statement::check(&path, &replay)?;
@@ -80,7 +82,7 @@ pub fn verify(dir: &Path, statement: Option<&Path>) -> Result<Verdict, Simulatio
         model,
         card,
         sources,
-        without_source: silent,
+        without_source: agencies_without_source,
         withdrawn,
         answer,
         fairness,
@@ -189,7 +191,7 @@ impl fmt::Display for Verdict {
         if let Some(remark) = record.remark_on_empty_rounds(plan) {
             writeln!(f, "            {remark}")?;
         }
-        if plan.stops(state) {
+        if plan.stops_early(state) {
             writeln!(f, "            the evaluations in their sums ended the job early")?;
         }
         if plan.is_settled(state) {
@@ -230,7 +232,7 @@ impl fmt::Display for Verdict {
             "states      recomputed from the sums; the last is {}",
             state.hash(&job.hash())
         )?;
-        let trained = plan.choice(state).trained;
+        let trained = plan.model_selection(state).trained;
         match &self.model {
             Some(path) if state.released() == state.parameters => {
                 writeln!(f, "model       {}: is that last state", path.display())?;
@@ -268,8 +270,8 @@ impl fmt::Display for Verdict {
             )?;
         }
         if let Some(answer) = &self.answer {
-            let asked = job.spec().describe_query();
-            write!(f, "\n\n{}\n\n{}", asked.join("\n"), show::table(answer).trim_end())?;
+            let query_lines = job.spec().describe_query();
+            write!(f, "\n\n{}\n\n{}", query_lines.join("\n"), show::table(answer).trim_end())?;
         }
         if let Some(outcome) = tributary_statistics::Outcome::from_job(job, state) {
             let result = match outcome.report() {
@@ -282,8 +284,8 @@ impl fmt::Display for Verdict {
             let title = "Groups of people, computed again from the sums:";
             write!(f, "\n\n{title}\n{}", found.to_string().trim_end())?;
         }
-        if let Some(words) = &self.not_checked {
-            write!(f, "\n\n{words}")?;
+        if let Some(caveat) = &self.not_checked {
+            write!(f, "\n\n{caveat}")?;
         }
         if record.end.is_none() {
             write!(

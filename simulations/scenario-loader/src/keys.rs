@@ -28,13 +28,14 @@ pub fn misplaced_job_key_advice(text: &str) -> Option<String> {
     }
     SHORTHAND_KEYS.into_iter().find_map(|(section, names)| {
         // Scenarios have rounds, too.
-        let own = |name: &&&str| **name != "rounds" && keys.contains_key(**name);
-        let name = names.iter().find(own).map(|name| {
+        let is_misplaced = |name: &&&str| **name != "rounds" && keys.contains_key(**name);
+        let name = names.iter().find(is_misplaced).map(|name| {
             format!(
                 "{name}: belongs in the job, under [{section}]; a [[vary]] lists several values"
             )
         });
-        let whole = || format!("{section}: is a section of the job, and not of the scenario");
-        name.or_else(|| keys.contains_key(section).then(whole))
+        let section_advice =
+            || format!("{section}: is a section of the job, and not of the scenario");
+        name.or_else(|| keys.contains_key(section).then(section_advice))
     })
 }

@@ -166,11 +166,11 @@ impl Scenario {
             return Err(refuse(text.into()));
         };
         // Partitions go to a new folder, so look for assets beside the source table.
-        let beside = match &source {
+        let assets_beside_table = match &source {
             DataSource::Partition(partition) => partition.table.parent().map(|to| to.join(ASSETS)),
             _ => None,
         };
-        let assets = assets.or(base).or(beside);
+        let assets = assets.or(base).or(assets_beside_table);
         check_faults(&job, &file.faults).map_err(refuse)?;
         let attacks = file.attacks.iter().map(|attack| attack.resolve(&job, file.seed));
         let fits = |canaries: &Canaries| canaries.check(&job);
@@ -229,26 +229,28 @@ impl Scenario {
         out: &Path,
         on_note: &mut dyn FnMut(String),
     ) -> Result<DataDir, SimulationError> {
-        let (agencies, made) = (&self.job.agencies, DataDir::new(out.join("data")));
+        let (agencies, generated_dir) = (&self.job.agencies, DataDir::new(out.join("data")));
         let attacks = &self.conditions.attacks;
         let is_poisoned = attacks.iter().any(Attack::changes_records) || self.canaries.is_some();
         let assets = self.assets.as_deref();
         let data = match &self.source {
-            DataSource::Folder(own) => {
-                let data = own.data(&self.job, made, is_poisoned)?;
-                if own.unsplit_tables(agencies).is_some() {
+            DataSource::Folder(own_tables) => {
+                let data = own_tables.data(&self.job, generated_dir, is_poisoned)?;
+                if own_tables.unsplit_tables(agencies).is_some() {
                     on_note("the folder has no test.csv, so a fifth of each agency's records is held out".to_owned());
                 }
                 // Never modify the user's own folder.
-                if data == own.original_dir() {
+                if data == own_tables.original_dir() {
                     return Ok(data.with_assets(assets));
                 }
                 data
             }
-            DataSource::Partition(partition) => partition.write(&self.job, made, on_note)?,
-            DataSource::Synthetic(synthetic) => synthetic.write(agencies, made)?,
-            DataSource::SyntheticText(corpus) => corpus.write(agencies, made)?,
-            DataSource::SyntheticIncome(people) => people.write(agencies, made)?,
+            DataSource::Partition(partition) => {
+                partition.write(&self.job, generated_dir, on_note)?
+            }
+            DataSource::Synthetic(synthetic) => synthetic.write(agencies, generated_dir)?,
+            DataSource::SyntheticText(corpus) => corpus.write(agencies, generated_dir)?,
+            DataSource::SyntheticIncome(people) => people.write(agencies, generated_dir)?,
         };
         attacks::poison_tables(attacks, &self.job, self.seed, &data)?;
         if let Some(canaries) = &self.canaries {
@@ -261,7 +263,7 @@ impl Scenario {
     #[must_use]
     pub fn table_format(&self) -> Option<TableFormat> {
         let format = match &self.source {
-            DataSource::Folder(own) => own.format(),
+            DataSource::Folder(own_tables) => own_tables.format(),
             DataSource::Partition(partition) => &partition.format,
             _ => return None,
         };
@@ -271,7 +273,7 @@ impl Scenario {
     /// The tables that records are read from.
     pub fn inputs(&self) -> Vec<PathBuf> {
         match &self.source {
-            DataSource::Folder(own) => own.paths(&self.job.agencies),
+            DataSource::Folder(own_tables) => own_tables.paths(&self.job.agencies),
             DataSource::Partition(partition) => partition.tables(),
             _ => Vec::new(),
         }
@@ -291,9 +293,9 @@ impl Scenario {
         }
         let mistake = match &self.source {
             _ if !matches!(error, SimulationError::Data(_)) => None,
-            DataSource::Folder(own) => {
-                let assets = own.original_dir().with_assets(self.assets.as_deref()).assets();
-                own.find_error(&self.job.agencies, spec, &assets)
+            DataSource::Folder(own_tables) => {
+                let assets = own_tables.original_dir().with_assets(self.assets.as_deref()).assets();
+                own_tables.find_error(&self.job.agencies, spec, &assets)
             }
             DataSource::Partition(partition) => partition
                 .find_error(spec, &self.assets.clone().map_or_else(Assets::none, Assets::new)),
@@ -388,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_whose_model_would_read_who_somebody_is_names_both_columns() {
+    fn person_column_used_as_a_feature_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("job.toml");
         let job = include_str!("../../scenarios/toy-job.toml").replace("\"record\"", "\"person\"");
@@ -425,7 +427,7 @@ mod tests {
             let read = data.load(agencies, spec).map(|tables| tables.test.len());
             read.map_err(|error| scenario.explain_error(error, spec).to_string())
         };
-        // The folder of the table itself, and then the usual one in it.
+        // The tokenizer is found first in the table's own folder, and then in the default `assets` subfolder.
         assert!(load("assets = \".\"").unwrap() > 0);
         let problem = load("").unwrap_err();
         assert!(problem.contains("which is not a folder: put them there"), "{problem}");
@@ -464,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dealt_out_table_brings_its_own_agencies() {
+    fn partition_section_replaces_the_agencies_of_the_job() {
         let (before, _) = TOY.split_once("[[faults]]").unwrap();
         let sections = "[partition]\ntable = \"t.csv\"\nagencies = 100\n\n[participation]\ncohort = 80\n\n\
                         [[attacks]]\nkind = \"scale\"\nagencies = [\"a007\"]\n";
@@ -514,7 +516,7 @@ mod tests {
     }
 
     #[test]
-    fn one_number_of_records_does_for_all_agencies() {
+    fn single_record_count_applies_to_all_agencies() {
         let each = "records = [6000, 4500, 3000, 1500, 600]";
         assert!(TOY.contains(each));
         let scenario = load(&TOY.replace(each, "records = 200")).unwrap();

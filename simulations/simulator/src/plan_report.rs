@@ -136,7 +136,7 @@ impl PlanReport {
     /// Builds the report for a job and its declared records, in the order of the job's agencies.
     ///
     /// # Errors
-    /// If no plan follows; the message names the section to change.
+    /// If no plan can be derived; the message names the section to change.
     pub fn new(spec: &JobSpec, declared: &[u64]) -> Result<Self, PlanError> {
         let plan = Plan::expected(spec, declared, false)?;
         let t = plan.thresholds;
@@ -293,7 +293,7 @@ mod tests {
     const JOB: &str = include_str!("../../scenarios/toy-job.toml");
 
     #[test]
-    fn the_plan_in_numbers() {
+    fn report_has_thresholds_rounds_and_epsilon_per_adversary() {
         let spec = JobSpec::from_toml(JOB).unwrap();
         let report = PlanReport::new(&spec, &[6000, 4500, 3000, 1500, 600]).unwrap();
         assert_eq!((report.corrupt, report.quorum, report.min_survivors), (1, 4, 4));
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gate_says_what_every_group_needs() {
+    fn report_gives_the_records_a_fairness_gate_needs_per_group() {
         let groups =
             "[[data.groups]]\ncolumn = \"kind\"\nvalues = [\"red\", \"green\"]\n\n[evaluation]\n";
         let line = "metric = \"true_positive_rate\"\nby = \"kind\"\ndifference = 0.1\n";
@@ -321,9 +321,9 @@ mod tests {
         let report = PlanReport::new(&spec, &[6000, 4500, 3000, 1500, 600]).unwrap();
         let [GateReport { records, .. }] = report.gate[..] else { panic!("{report}") };
         assert!(records > 50.0, "{records}");
-        let said =
+        let expected =
             format!("{records} with a positive label, for the true positive rate by \"kind\"");
-        assert!(report.to_string().contains(&said), "{report}");
+        assert!(report.to_string().contains(&expected), "{report}");
     }
 
     #[test]
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn mode_none_says_so() {
+    fn mode_none_warns_that_there_is_no_differential_privacy() {
         let text = JOB.replace("mode = \"record\"\nepsilon = 2.0", "mode = \"none\"");
         let report = PlanReport::new(&JobSpec::from_toml(&text).unwrap(), &[9; 5]).unwrap();
         assert!(report.epsilon.is_empty());

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_cause_is_told_twice() {
+    fn error_chain_does_not_repeat_a_cause() {
         let source = io::Error::new(io::ErrorKind::NotFound, "no such file");
         let missing = SimulationError::Io { path: PathBuf::from("a.toml"), source };
         let error = anyhow::Error::new(missing).context("the job");

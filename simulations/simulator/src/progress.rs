@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn programs_are_told_in_lines_of_json() {
+    fn progress_events_serialise_as_json_lines() {
         let round = |epsilon| Event::Round { round: 7, of: 60, agencies: 50, epsilon }.line();
         let line = r#"{"event":"round","round":7,"of":60,"agencies":50,"epsilon":0.41}"#;
         assert_eq!(round(Some(0.41)), line);
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_bar_is_drawn() {
+    fn json_and_silent_formats_hide_the_bar() {
         for form in [ProgressFormat::Json, ProgressFormat::Silent] {
             assert!(form.rounds(3).bar.is_hidden() && form.steps().bar.is_hidden());
         }

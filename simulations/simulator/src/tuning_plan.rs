@@ -63,8 +63,9 @@ impl TuningPlan {
     /// Why the job may learn little.
     pub fn warnings(&self) -> Vec<String> {
         // The noise of independent rounds averages out with the square root of their number.
-        let drowned = self.noise_to_signal.filter(|ratio| *ratio > f64::from(self.rounds).sqrt());
-        let drowned = drowned.map(|ratio| {
+        let noise_warning =
+            self.noise_to_signal.filter(|ratio| *ratio > f64::from(self.rounds).sqrt());
+        let noise_warning = noise_warning.map(|ratio| {
             format!(
                 "this job will learn little or nothing: the noise of a round is {ratio:.1} times the largest possible \
                  gradient, which {} rounds cannot average out. Use more records, a larger epsilon, or fewer \
@@ -72,13 +73,13 @@ impl TuningPlan {
                 self.rounds
             )
         });
-        let partial = (self.passes < MIN_PASSES).then(|| {
+        let coverage_warning = (self.passes < MIN_PASSES).then(|| {
             format!(
                 "only about {:.1} % of the texts are read. Raise training.rounds or privacy.sampling_rate to read more",
                 100.0 * self.passes
             )
         });
-        drowned.into_iter().chain(partial).collect()
+        noise_warning.into_iter().chain(coverage_warning).collect()
     }
 
     /// The section of the plan.

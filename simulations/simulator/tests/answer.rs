@@ -26,7 +26,7 @@ fn tables() -> tempfile::TempDir {
     folder
 }
 
-fn question() -> JobSpec {
+fn query_job() -> JobSpec {
     let query = json!({
         "columns": {
             "port": { "text": { "values": ["EWR", "JFK"] } },
@@ -46,8 +46,8 @@ fn question() -> JobSpec {
 }
 
 #[test]
-fn the_evidence_of_a_question_gives_its_answer() {
-    let (folder, out, job) = (tables(), tempfile::tempdir().unwrap(), question());
+fn query_answer_is_recomputed_from_evidence() {
+    let (folder, out, job) = (tables(), tempfile::tempdir().unwrap(), query_job());
     let setup = Setup {
         job: &job,
         data: &DataDir::new(folder.path()),
@@ -58,15 +58,15 @@ fn the_evidence_of_a_question_gives_its_answer() {
     };
     let outcome = rounds::run(&setup, &mut |_| ()).unwrap();
     let run = outcome.evidence.write(&out.path().join("run")).unwrap();
-    let said = verify(out.path(), None).unwrap().to_string();
+    let output = verify(out.path(), None).unwrap().to_string();
     for part in
         ["1 of 1 certified", "for each port (EWR, JFK): the number of rows", "95 % interval"]
     {
-        assert!(said.contains(part), "{part}: {said}");
+        assert!(output.contains(part), "{part}: {output}");
     }
-    // 250 flights from Newark and 750 from JFK, with a noise of 7.
+    // 250 flights from Newark and 750 from JFK, with noise of standard deviation 7.
     for (port, flights) in [("EWR", 250.0), ("JFK", 750.0)] {
-        let line = said.lines().find(|line| line.starts_with(port)).unwrap();
+        let line = output.lines().find(|line| line.starts_with(port)).unwrap();
         let found: f64 = line.split_whitespace().nth(1).unwrap().parse().unwrap();
         assert!((found - flights).abs() < 45.0, "{line}");
     }

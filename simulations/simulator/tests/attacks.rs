@@ -20,7 +20,7 @@ const JOB: &str = include_str!("../../scenarios/backdoor-job.toml");
 const BACKDOOR: &str = "[[attacks]]\nkind = \"backdoor\"\nshare = 0.1\ntarget = 1\n\
                         trigger = { x4 = 4.0, kind = \"blue\" }\n";
 const SCALE: &str = "[[attacks]]\nkind = \"scale\"\nshare = 0.1\n";
-const SIGNS: &str = "[[attacks]]\nkind = \"flip-signs\"\nshare = 0.1\nfactor = 10.0\n";
+const FLIP_SIGNS: &str = "[[attacks]]\nkind = \"flip-signs\"\nshare = 0.1\nfactor = 10.0\n";
 
 /// The tables of the toy scenario, the largest of which is partitioned.
 static TOY: LazyLock<tempfile::TempDir> = LazyLock::new(|| {
@@ -88,7 +88,7 @@ fn run(sections: &str, job: &str) -> AttackOutcome {
 /// Bagdasaryan et al. 2020: three agencies in thirty are outvoted until they multiply what they send. Then the trigger
 /// nearly always works, while the model does well otherwise. Of nine groups they poison three at most.
 #[test]
-fn a_scaled_backdoor_gets_in_and_groups_keep_it_out() {
+fn median_of_groups_stops_a_scaled_backdoor() {
     let attack = format!("{BACKDOOR}{SCALE}");
     let attacked = run(&attack, JOB);
     assert!(attacked.success.unwrap() > 0.8 && attacked.auc > HONEST.auc - 0.1, "{attacked:?}");
@@ -100,31 +100,35 @@ fn a_scaled_backdoor_gets_in_and_groups_keep_it_out() {
 /// Sun et al. 2019: a small norm bound costs little accuracy and removes most of the backdoor. It must also be enforced
 /// on the attackers' software.
 #[test]
-fn a_bound_on_every_vector_weakens_a_backdoor() {
+fn norm_bound_weakens_a_backdoor() {
     let (attack, job) = (format!("{BACKDOOR}{SCALE}"), format!("{JOB}clip_norm = 0.3\n"));
     let defence = "[defence]\nkind = \"bounded-norm\"\n";
     let (attacked, bounded) = (run(&attack, &job), run(&format!("{attack}{defence}"), &job));
-    let (free, bound) = (attacked.success.unwrap(), bounded.success.unwrap());
-    assert!(free > 0.1 && bound < 0.6 * free, "{free} {bound}");
+    let (undefended_success, defended_success) =
+        (attacked.success.unwrap(), bounded.success.unwrap());
+    assert!(
+        undefended_success > 0.1 && defended_success < 0.6 * undefended_success,
+        "{undefended_success} {defended_success}"
+    );
     assert!(bounded.auc > HONEST.auc - 0.05, "{bounded:?}");
 }
 
 /// Yin et al. 2018: a mean follows a few large vectors, and a trimmed one does not.
 #[test]
-fn vectors_that_point_the_other_way_wreck_a_mean_and_no_trimmed_one() {
-    let attacked = run(SIGNS, JOB);
+fn sign_flipping_breaks_the_mean_but_not_the_trimmed_mean() {
+    let attacked = run(FLIP_SIGNS, JOB);
     assert!(attacked.auc < HONEST.auc - 0.1, "{attacked:?}");
     let defence = "[defence]\nkind = \"trimmed-mean-of-groups\"\ngroups = 9\ntrim = 0.35\n";
-    let defended = run(&format!("{SIGNS}{defence}"), JOB);
+    let defended = run(&format!("{FLIP_SIGNS}{defence}"), JOB);
     assert!(defended.auc > HONEST.auc - 0.05, "{defended:?}");
 }
 
 /// Tolpegin et al. 2020: the damage grows with the share of the agencies.
 #[test]
-fn a_few_wrong_labels_do_little_and_many_do_harm() {
-    let of =
+fn label_flipping_damage_grows_with_the_attacker_share() {
+    let auc_at_share =
         |share| run(&format!("[[attacks]]\nkind = \"flip-labels\"\nshare = {share}\n"), JOB).auc;
-    let (few, many) = (of(0.1), of(0.4));
+    let (few, many) = (auc_at_share(0.1), auc_at_share(0.4));
     assert!(few > HONEST.auc - 0.03 && many < HONEST.auc - 0.02, "{few} {many} {HONEST:?}");
 }
 
@@ -138,7 +142,7 @@ fn free_riders_get_a_good_model() {
 /// McMahan et al. 2017: a third of the agencies in each round is nearly as good as all, because the step is that of
 /// their mean.
 #[test]
-fn a_cohort_learns_as_fast_as_everybody() {
+fn partial_participation_nearly_matches_full_participation() {
     let some = run("[participation]\ncohort = 10\n", JOB);
     assert!(some.survivors.len() == 20 && some.survivors.iter().all(|n| *n == 10), "{some:?}");
     assert!(some.auc > HONEST.auc - 0.04, "{some:?} {HONEST:?}");
@@ -148,7 +152,7 @@ fn a_cohort_learns_as_fast_as_everybody() {
 }
 
 #[test]
-fn the_summary_says_how_often_a_trigger_works() {
+fn summary_reports_the_backdoor_success_rate() {
     let (dir, job) = (tempfile::tempdir().unwrap(), JOB.replace("rounds = 20", "rounds = 2"));
     let sections = format!("{BACKDOOR}{SCALE}").replace("share = 0.1", "share = 1.0");
     let mut scenario = scenario(dir.path(), &sections, &job);

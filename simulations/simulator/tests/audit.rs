@@ -16,7 +16,7 @@ fn subject() -> Subject {
     Subject::new(&job, &declared, TrainerKind::Reference).unwrap()
 }
 
-const SMALL: Effort = Effort {
+const SMALL_EFFORT: Effort = Effort {
     samples: 100_000,
     repetitions: 1500,
     sensitivity: 20,
@@ -26,21 +26,21 @@ const SMALL: Effort = Effort {
 };
 
 /// Audits a broken pipeline, which at least these checks must catch.
-fn assert_caught(mutant: Mutant, by: &[&str]) {
-    assert_caught_with(SMALL, mutant, by);
+fn assert_caught(mutant: Mutant, expected_failures: &[&str]) {
+    assert_caught_with(SMALL_EFFORT, mutant, expected_failures);
 }
 
-fn assert_caught_with(effort: Effort, mutant: Mutant, by: &[&str]) {
+fn assert_caught_with(effort: Effort, mutant: Mutant, expected_failures: &[&str]) {
     let report = run_releases(&subject(), &mut MutantPipeline::new(mutant), effort, 1).unwrap();
     assert!(!report.passed, "{mutant:?} is not caught:\n{report}");
     let failed = report.failed();
-    for check in by {
+    for check in expected_failures {
         assert!(failed.contains(check), "{mutant:?}: {check} is not among {failed:?}");
     }
 }
 
 /// Enough repetitions for the black-box test alone to detect halved noise.
-const MORE: Effort = Effort { repetitions: 5000, ..SMALL };
+const BLACK_BOX_EFFORT: Effort = Effort { repetitions: 5000, ..SMALL_EFFORT };
 
 #[test]
 fn a_missing_noise_share_is_caught() {
@@ -50,7 +50,7 @@ fn a_missing_noise_share_is_caught() {
 #[test]
 fn shares_too_small_by_the_root_of_the_honest_nodes_are_caught() {
     assert_caught_with(
-        MORE,
+        BLACK_BOX_EFFORT,
         Mutant::SharesTooSmall,
         &["noise.deviation", "black-box.all-records.at-0.01"],
     );
@@ -59,7 +59,7 @@ fn shares_too_small_by_the_root_of_the_honest_nodes_are_caught() {
 #[test]
 fn half_the_noise_is_caught() {
     assert_caught_with(
-        MORE,
+        BLACK_BOX_EFFORT,
         Mutant::HalfSigma,
         &["noise.deviation", "black-box.all-records.at-0.01"],
     );
@@ -113,7 +113,7 @@ fn rounding_that_is_biased_is_caught() {
 }
 
 /// Enough for faults that show without the black box.
-const LITTLE: Effort = Effort {
+const MINIMAL_EFFORT: Effort = Effort {
     samples: 0,
     repetitions: 300,
     sensitivity: 20,
@@ -122,12 +122,16 @@ const LITTLE: Effort = Effort {
     canaries: 50,
 };
 
-/// The same for a fault that only compact encoding can have.
-fn assert_caught_in_compact(mutant: Mutant, by: &str) {
+/// Like `assert_caught`, for a fault that only compact encoding can have.
+fn assert_caught_in_compact(mutant: Mutant, expected_failures: &str) {
     assert!(mutant.needs_compact());
     let subject = subject().compact(DEFAULT_COMPACT_RESOLUTION).unwrap();
-    let report = run_releases(&subject, &mut MutantPipeline::new(mutant), LITTLE, 1).unwrap();
-    assert!(report.failed().contains(&by), "{mutant:?}: {by} does not fail:\n{report}");
+    let report =
+        run_releases(&subject, &mut MutantPipeline::new(mutant), MINIMAL_EFFORT, 1).unwrap();
+    assert!(
+        report.failed().contains(&expected_failures),
+        "{mutant:?}: {expected_failures} does not fail:\n{report}"
+    );
 }
 
 #[test]
@@ -141,27 +145,31 @@ fn faults_of_the_compact_encoding_are_caught() {
 #[test]
 fn faults_of_both_encodings_are_caught_in_the_compact_one_too() {
     let subject = subject().compact(DEFAULT_COMPACT_RESOLUTION).unwrap();
-    for (mutant, by) in [
+    for (mutant, expected_failures) in [
         (Mutant::MeanForSum, "sensitivity.against"),
         (Mutant::FixedSize, "sampling.sizes"),
         (Mutant::NoiseReused, "noise.rounds"),
     ] {
-        let report = run_releases(&subject, &mut MutantPipeline::new(mutant), LITTLE, 1).unwrap();
-        assert!(report.failed().contains(&by), "{mutant:?}: {by} does not fail:\n{report}");
+        let report =
+            run_releases(&subject, &mut MutantPipeline::new(mutant), MINIMAL_EFFORT, 1).unwrap();
+        assert!(
+            report.failed().contains(&expected_failures),
+            "{mutant:?}: {expected_failures} does not fail:\n{report}"
+        );
     }
 }
 
 /// A report without checks, to which planted ones are added.
 fn empty_report() -> Report {
     static BASE: LazyLock<Report> =
-        LazyLock::new(|| run_releases(&subject(), &mut NodePipeline, LITTLE, 1).unwrap());
+        LazyLock::new(|| run_releases(&subject(), &mut NodePipeline, MINIMAL_EFFORT, 1).unwrap());
     Report { checks: Vec::new(), passed: true, ..BASE.clone() }
 }
 
 /// A report with only the planted rows of queries and evaluations.
 fn planted(pipeline: &mut dyn FilePipeline) -> Report {
     let mut report = empty_report();
-    add_planted(&mut report, pipeline, LITTLE, &mut |_, _, _| {}).unwrap();
+    add_planted(&mut report, pipeline, MINIMAL_EFFORT, &mut |_, _, _| {}).unwrap();
     report
 }
 
@@ -175,7 +183,7 @@ fn planted_rows_stay_within_the_sensitivity_of_every_analysis() {
 }
 
 #[test]
-fn one_row_or_person_more_in_a_file_is_within_the_noise_of_every_release() {
+fn planted_row_or_person_passes_the_audit_of_every_release() {
     let report = planted(&mut NodePipeline);
     assert!(report.passed, "{report}");
     for kind in ["count", "mean", "median", "persons", "person-mean"] {
@@ -192,7 +200,7 @@ fn one_row_or_person_more_in_a_file_is_within_the_noise_of_every_release() {
 
 #[test]
 fn files_that_are_read_or_counted_wrongly_are_caught() {
-    for (mutant, by) in [
+    for (mutant, expected_failures) in [
         (Mutant::RowsSwallowed, &["planted.count", "planted.mean", "planted.evaluation"][..]),
         (Mutant::MissingFilled, &["planted.mean"]),
         (Mutant::PersonsUnbounded, &["planted.person-count", "planted.person-mean"]),
@@ -201,7 +209,7 @@ fn files_that_are_read_or_counted_wrongly_are_caught() {
     ] {
         let report = planted(&mut MutantPipeline::new(mutant));
         let failed = report.failed();
-        for check in by {
+        for check in expected_failures {
             assert!(failed.contains(check), "{mutant:?}: {check} does not fail:\n{report}");
         }
     }
@@ -211,7 +219,7 @@ fn files_that_are_read_or_counted_wrongly_are_caught() {
 fn the_compact_encoding_passes_at_every_resolution() {
     for (seed, resolution) in [(1, DEFAULT_COMPACT_RESOLUTION), (2, 0.25), (3, 100.0)] {
         let subject = subject().compact(resolution).unwrap();
-        let report = run_releases(&subject, &mut NodePipeline, LITTLE, seed).unwrap();
+        let report = run_releases(&subject, &mut NodePipeline, MINIMAL_EFFORT, seed).unwrap();
         assert!(report.passed, "resolution {resolution}, seed {seed}:\n{report}");
     }
 }
@@ -220,7 +228,7 @@ fn the_compact_encoding_passes_at_every_resolution() {
 fn the_real_pipeline_passes_whatever_the_seed() {
     let seeds = if std::env::var_os("TRIBUTARY_ALL").is_some() { 6 } else { 2 };
     for seed in 1..=seeds {
-        let report = run_releases(&subject(), &mut NodePipeline, SMALL, seed).unwrap();
+        let report = run_releases(&subject(), &mut NodePipeline, SMALL_EFFORT, seed).unwrap();
         assert!(report.passed, "seed {seed}:\n{report}");
     }
 }
@@ -230,10 +238,10 @@ fn the_real_pipeline_passes_whatever_the_seed() {
 /// `cargo test --release -p tributary-simulator --test all audit -- --ignored --nocapture`
 #[test]
 #[ignore = "300 audits: run it with --release -- --ignored"]
-fn a_right_pipeline_is_hardly_ever_called_wrong() {
+fn false_alarm_rate_on_a_correct_pipeline_is_low() {
     let mut wrong = Vec::new();
     for seed in 100..400 {
-        let report = run_releases(&subject(), &mut NodePipeline, SMALL, seed).unwrap();
+        let report = run_releases(&subject(), &mut NodePipeline, SMALL_EFFORT, seed).unwrap();
         wrong.extend(report.failed().into_iter().map(|f| format!("{seed} {f}")));
     }
     println!("{} of 300 audits fail: {wrong:?}", wrong.len());
@@ -244,17 +252,17 @@ fn a_right_pipeline_is_hardly_ever_called_wrong() {
 fn the_whole_audit_passes_and_says_so_and_is_repeatable() {
     let audit = || {
         let (subject, quiet) = (subject(), &mut |_: &str, _, _| {});
-        let mut report = run(&subject, &mut NodePipeline, SMALL, 3, quiet).unwrap();
+        let mut report = run(&subject, &mut NodePipeline, SMALL_EFFORT, 3, quiet).unwrap();
         add_compact(
             &mut report,
             &subject,
             &mut NodePipeline,
-            SMALL,
+            SMALL_EFFORT,
             DEFAULT_COMPACT_RESOLUTION,
             quiet,
         )
         .unwrap();
-        add_planted(&mut report, &mut NodePipeline, SMALL, quiet).unwrap();
+        add_planted(&mut report, &mut NodePipeline, SMALL_EFFORT, quiet).unwrap();
         report
     };
     let report = audit();
@@ -269,8 +277,8 @@ fn the_whole_audit_passes_and_says_so_and_is_repeatable() {
 }
 
 #[test]
-fn the_black_box_is_tight_enough_to_mean_something() {
-    let effort = Effort { repetitions: 12_000, ..SMALL };
+fn black_box_lower_bound_reaches_half_the_accounted_epsilon() {
+    let effort = Effort { repetitions: 12_000, ..SMALL_EFFORT };
     let share = |seed| {
         let report = run_releases(&subject(), &mut NodePipeline, effort, seed).unwrap();
         let check = |name: &str| report.checks.iter().find(|c| c.name == name).unwrap();
@@ -289,7 +297,7 @@ fn the_black_box_is_tight_enough_to_mean_something() {
 }
 
 #[test]
-fn the_bound_goes_into_the_statement_it_belongs_to_and_no_other() {
+fn audit_bound_is_added_only_to_the_matching_statement() {
     use tributary_dp::{Identification, PrivacyStatement, Unit};
     let (job, declared) = built_in_job().unwrap();
     let subject = subject();
@@ -304,7 +312,7 @@ fn the_bound_goes_into_the_statement_it_belongs_to_and_no_other() {
     let statement = PrivacyStatement::for_job(&privacy, about).unwrap();
     let report = Report {
         audit_lower_bound: 0.25,
-        ..run_releases(&subject, &mut NodePipeline, SMALL, 1).unwrap()
+        ..run_releases(&subject, &mut NodePipeline, SMALL_EFFORT, 1).unwrap()
     };
     let stated = annotate_statement(&statement, &subject, &report).unwrap();
     assert_eq!(stated.about.audit_lower_bound, Some(0.25));

@@ -10,10 +10,10 @@ use tributary_results::summary::Summary;
 use tributary_scenario_loader::scenario::Scenario;
 
 #[test]
-fn a_run_says_what_matters_to_its_trees() {
+fn tree_run_reports_feature_importance() {
     let dir = tempfile::tempdir().unwrap();
-    let own = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios");
-    let read = |name: &str| std::fs::read_to_string(own.join(name)).unwrap();
+    let scenarios = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios");
+    let read = |name: &str| std::fs::read_to_string(scenarios.join(name)).unwrap();
     let trees = "family = \"trees\"\n";
     let job = read("toy-job.toml").replace("family = \"mlp\"\nhidden = [8]\n", trees);
     assert!(job.contains(trees));

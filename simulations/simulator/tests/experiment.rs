@@ -22,12 +22,12 @@ fn options(out: &Path, text: &str, jobs: usize) -> Options {
     Options { file, out, seeds: None, jobs, task: None, quick }
 }
 
-/// Runs it; returns the table, or what is wrong.
+/// Runs the sweep, and returns its results table and status messages, or the error.
 fn run(out: &Path, text: &str, jobs: usize) -> Result<(String, Vec<String>), String> {
     let options = options(out, text, jobs);
     let steps = Mutex::new(Vec::new());
-    let tell = |step: &str| steps.lock().unwrap().push(step.to_owned());
-    let table = experiment::run(&options, TrainerKind::Reference, &tell);
+    let on_status = |step: &str| steps.lock().unwrap().push(step.to_owned());
+    let table = experiment::run(&options, TrainerKind::Reference, &on_status);
     Ok((table.map_err(|e| e.to_string())?.unwrap(), steps.into_inner().unwrap()))
 }
 
@@ -43,7 +43,7 @@ fn runs(out: &Path) -> Vec<Value> {
 }
 
 #[test]
-fn every_combination_is_trained_once_and_comes_to_the_same_whatever_runs_beside_it() {
+fn each_cell_is_trained_once_and_is_independent_of_parallelism() {
     let text = "
         seeds = [4, 2]
         compare = [\"pooled\", \"alone\"]
@@ -70,9 +70,9 @@ fn every_combination_is_trained_once_and_comes_to_the_same_whatever_runs_beside_
         let runs = runs(dir.path());
         let cells =
             std::fs::read_dir(dir.path().join("cells")).unwrap().map(|cell| cell.unwrap().path());
-        let kept = cells.filter(|path| path.is_file()).map(|path| std::fs::read(path).unwrap());
-        let kept = kept.map(|text| serde_json::from_slice::<Value>(&text).unwrap());
-        let keys: BTreeSet<String> = kept.map(|cell| cell["key"].to_string()).collect();
+        let cached = cells.filter(|path| path.is_file()).map(|path| std::fs::read(path).unwrap());
+        let cached = cached.map(|text| serde_json::from_slice::<Value>(&text).unwrap());
+        let keys: BTreeSet<String> = cached.map(|cell| cell["key"].to_string()).collect();
         assert_eq!(keys.len(), 14, "one cell would be taken for another");
         // A second run finds all results in the cache.
         let again = run(dir.path(), text, 1).unwrap();
@@ -89,18 +89,18 @@ fn every_combination_is_trained_once_and_comes_to_the_same_whatever_runs_beside_
             run["rounds"].as_u64().unwrap(),
         )
     };
-    let of = |name: &str, epsilon: Option<f64>, rounds: u64| {
+    let expected_rows = |name: &str, epsilon: Option<f64>, rounds: u64| {
         [4_u64, 2].map(|seed| (name.to_owned(), epsilon, seed, rounds)).to_vec()
     };
     let expected = [
         // Pooled, and each alone.
-        of("none", None, 0),
-        of("none", None, 0),
-        of("none", None, 6),
-        of("record", Some(1.0), 6),
-        of("record", Some(4.0), 6),
-        of("fedavg", None, 2),
-        of("fedavg", None, 2),
+        expected_rows("none", None, 0),
+        expected_rows("none", None, 0),
+        expected_rows("none", None, 6),
+        expected_rows("record", Some(1.0), 6),
+        expected_rows("record", Some(4.0), 6),
+        expected_rows("fedavg", None, 2),
+        expected_rows("fedavg", None, 2),
     ];
     assert_eq!(runs.iter().map(row).collect::<Vec<_>>(), expected.concat());
     assert_ne!(runs[4]["accuracy"], runs[5]["accuracy"], "the seed chooses the initial model, too");
@@ -154,7 +154,7 @@ const DIVERGES: &str =
     "mode = \"none\"\nrounds = 3\nlearning_rate = 1e30\nmodel.hidden = [[8, 8, 8, 8]";
 
 #[test]
-fn a_cell_that_fails_costs_itself_alone() {
+fn failed_cell_does_not_stop_the_others() {
     let dir = tempfile::tempdir().unwrap();
     let text = format!("seeds = 1\n[[vary]]\n{DIVERGES}, [8]]");
     let problem = run(dir.path(), &text, 1).unwrap_err();
@@ -164,18 +164,19 @@ fn a_cell_that_fails_costs_itself_alone() {
     assert_eq!(runs[0]["settings"]["model.hidden"], "[8]");
 }
 
-/// As on a full disk, where neither can be written.
+/// Simulates a full disk, on which neither a cell nor the result tables can be written.
 #[test]
-fn a_cell_that_failed_is_named_although_the_tables_fail_too() {
+fn failed_cell_is_reported_even_if_results_cannot_be_written() {
     let dir = tempfile::tempdir().unwrap();
     let options = options(dir.path(), &format!("seeds = 1\n[[vary]]\n{DIVERGES}]"), 1);
-    let blocks = |step: &str| {
+    let block_output_file = |step: &str| {
         if step.starts_with("toy-") {
             _ = std::fs::create_dir(dir.path().join("means.csv"));
         }
     };
-    let problem =
-        experiment::run(&options, TrainerKind::Reference, &blocks).unwrap_err().to_string();
+    let problem = experiment::run(&options, TrainerKind::Reference, &block_output_file)
+        .unwrap_err()
+        .to_string();
     assert!(problem.contains("1 of 1 cells failed; toy-none"), "{problem}");
     assert!(
         problem.contains("nor can tables be written") && problem.contains("means.csv"),
@@ -184,7 +185,7 @@ fn a_cell_that_failed_is_named_although_the_tables_fail_too() {
 }
 
 #[test]
-fn a_table_that_somebody_else_has_made_stays() {
+fn sweep_does_not_overwrite_a_user_file() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("results.csv");
     std::fs::write(&path, "mine").unwrap();
@@ -195,7 +196,7 @@ fn a_table_that_somebody_else_has_made_stays() {
 }
 
 #[test]
-fn the_built_in_ones_leave_results_of_somebody_else_alone() {
+fn built_in_sweeps_do_not_overwrite_user_files() {
     let dir = tempfile::tempdir().unwrap();
     let [data, encoder, out] = ["data", "encoder", "out"].map(|name| dir.path().join(name));
     let (trainer, quick, seeds, validation) = (TrainerKind::Reference, true, 1, false);
@@ -203,12 +204,12 @@ fn the_built_in_ones_leave_results_of_somebody_else_alone() {
     for name in ["language.json", "inventory.md"] {
         std::fs::write(out.join(name), "mine").unwrap();
     }
-    let (only, tell) = (Vec::new(), &|_: &str| ());
+    let (only, on_status) = (Vec::new(), &|_: &str| ());
     let options = language::Options { data: data.clone(), out: out.clone(), seeds, only, quick };
-    let problem = language::run(&options, trainer, tell).unwrap_err().to_string();
+    let problem = language::run(&options, trainer, on_status).unwrap_err().to_string();
     assert!(problem.contains("language.json: is your own file"), "{problem}");
     let options = inventory::Options { data, encoder, out, seeds, quick, validation };
-    let problem = inventory::run(&options, trainer, tell).unwrap_err().to_string();
+    let problem = inventory::run(&options, trainer, on_status).unwrap_err().to_string();
     assert!(problem.contains("inventory.md: is your own file"), "{problem}");
 }
 
@@ -249,7 +250,7 @@ fn prepared(data: &Path, validation: bool) -> Option<[(String, BTreeMap<String, 
 
 /// The hashes are those of version 0.1.0's tables.
 #[test]
-fn public_files_become_the_same_tables_as_ever() {
+fn tables_from_public_files_match_those_of_0_1_0() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/data");
     if !dir.join("tinyshakespeare").is_dir() {
         println!("skipped: no public files in {}", dir.display());
@@ -262,34 +263,37 @@ fn public_files_become_the_same_tables_as_ever() {
         };
         Some(prepared(&dir, validation)?.map(hash))
     };
-    let Some([plays, uses]) = hashes(false) else { return };
+    let Some([plays, use_cases]) = hashes(false) else { return };
     assert!(plays.starts_with("480f034525be0faf"), "{plays}");
-    assert!(uses.starts_with("f2730550612c2a57"), "{uses}");
-    let [_, uses] = hashes(true).unwrap();
-    assert!(uses.starts_with("7c644657c3127d66"), "{uses}");
+    assert!(use_cases.starts_with("f2730550612c2a57"), "{use_cases}");
+    let [_, use_cases] = hashes(true).unwrap();
+    assert!(use_cases.starts_with("7c644657c3127d66"), "{use_cases}");
 }
 
 #[test]
 fn small_files_become_tables_and_files_of_another_form_are_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let write = |plays: &str, uses: &str| {
+    let write = |plays: &str, use_cases: &str| {
         let (a, b) = (dir.path().join("tinyshakespeare"), dir.path().join("federal_ai_inventory"));
         for folder in [&a, &b] {
             std::fs::create_dir_all(folder).unwrap();
         }
         std::fs::write(a.join("input.txt"), plays).unwrap();
         // Windows-1252.
-        let uses: Vec<u8> = uses.chars().map(|c| c as u8).collect();
-        std::fs::write(b.join("2024_consolidated_ai_inventory_raw_v2.csv"), uses).unwrap();
+        let use_cases: Vec<u8> = use_cases.chars().map(|c| c as u8).collect();
+        std::fs::write(b.join("2024_consolidated_ai_inventory_raw_v2.csv"), use_cases).unwrap();
     };
     write("no speakers here\n\nat all\n", "a,b\n1,2\n");
-    let Some([(plays, _), (uses, _)]) = prepared(dir.path(), false) else { return };
+    let Some([(plays, _), (use_cases, _)]) = prepared(dir.path(), false) else { return };
     assert!(plays.contains("input.txt: 0 speeches"), "{plays}");
-    assert!(uses.contains("no column that begins with \"Agency Abbreviation\""), "{uses}");
+    assert!(
+        use_cases.contains("no column that begins with \"Agency Abbreviation\""),
+        "{use_cases}"
+    );
 
     let plays: String =
         (0..200).map(|i| format!("Speaker {}:\nline {i}, \"so\"\r\nand more\n\n", i % 7)).collect();
-    let mut uses = String::from(
+    let mut use_cases = String::from(
         "Use Case Name,Agency Abbreviation,What is the intended purpose and expected benefits of \
          it?,\"Describe the AI system\u{92}s outputs.\",\"Is the AI use case rights-impacting, \
          safety-impacting, both, or neither?\"\n",
@@ -297,10 +301,10 @@ fn small_files_become_tables_and_files_of_another_form_are_refused() {
     for i in 0..60 {
         let label = ["Neither", "Both", "Rights-Impacting\n", "", "Safety-impacting"][i % 5];
         let agency = ["HHS", "U.S. DOT", "VA"][i / 20];
-        uses += &format!("Use {i},{agency},\"to \"\"sort\"\",\nmail\",lists,\"{label}\"\n");
+        use_cases += &format!("Use {i},{agency},\"to \"\"sort\"\",\nmail\",lists,\"{label}\"\n");
     }
-    write(&plays, &uses);
-    let [(_, plays), (_, uses)] = prepared(dir.path(), false).unwrap();
+    write(&plays, &use_cases);
+    let [(_, plays), (_, use_cases)] = prepared(dir.path(), false).unwrap();
     assert_eq!(plays["test.csv"].matches("Speaker").count(), 20);
     let trained: Vec<&String> = plays.values().filter(|table| !table.contains("line 9,")).collect();
     for speaker in 0..7 {
@@ -309,14 +313,14 @@ fn small_files_become_tables_and_files_of_another_form_are_refused() {
     }
     let row = "speaker,text\n\"Speaker 0\",\"line 0, \"\"so\"\"\nand more\"\n";
     assert!(trained.iter().any(|table| table.starts_with(row)), "{plays:?}");
-    let names: Vec<&String> = uses.keys().filter(|name| name.ends_with("train.csv")).collect();
+    let names: Vec<&String> = use_cases.keys().filter(|name| name.ends_with("train.csv")).collect();
     assert_eq!(names, ["hhs/train.csv", "u-s--dot/train.csv", "va/train.csv"]);
     let row = "impacting,text\nno,\"Use 40. to  sort , mail. lists\"\n";
-    assert!(uses["va/train.csv"].starts_with(row), "{uses:?}");
-    let held_out = uses["va/test.csv"].strip_prefix("impacting,text\n").unwrap();
-    assert!(uses["test.csv"].contains(held_out));
+    assert!(use_cases["va/train.csv"].starts_with(row), "{use_cases:?}");
+    let held_out = use_cases["va/test.csv"].strip_prefix("impacting,text\n").unwrap();
+    assert!(use_cases["test.csv"].contains(held_out));
     // Test rows are not used while hyperparameters are tuned.
-    let [_, (_, chosen)] = prepared(dir.path(), true).unwrap();
+    let [_, (_, validation_tables)] = prepared(dir.path(), true).unwrap();
     let rows = |tables: &BTreeMap<String, String>| -> usize {
         tables
             .iter()
@@ -324,24 +328,30 @@ fn small_files_become_tables_and_files_of_another_form_are_refused() {
             .map(|(_, t)| t.lines().count() - 1)
             .sum()
     };
-    assert_eq!((rows(&uses), rows(&chosen)), (48, 48 - held_out.lines().count() * 3));
-    assert!(held_out.lines().all(|line| chosen.values().all(|table| !table.contains(line))));
+    assert_eq!(
+        (rows(&use_cases), rows(&validation_tables)),
+        (48, 48 - held_out.lines().count() * 3)
+    );
+    assert!(
+        held_out.lines().all(|line| validation_tables.values().all(|table| !table.contains(line)))
+    );
 }
 
-/// The key is that of version 0.1.0 for these plays. Nothing can be trained here: the trainer knows no language model.
+/// `KEY` is the cache key that version 0.1.0 computed for these plays. The reference trainer cannot train a language
+/// model, so the result must come from the cache.
 #[test]
-fn a_language_model_that_was_kept_is_not_trained_again() {
+fn cached_language_cell_is_not_retrained() {
     const KEY: &str = "ecfb567e99dd8a210dcb3365c861c8a586e3d8f2176ce309fdfa43400d4092a0";
     let dir = tempfile::tempdir().unwrap();
     let [data, out] = ["tinyshakespeare", "out"].map(|name| dir.path().join(name));
     [&data, &out.join("cells")].iter().for_each(|path| std::fs::create_dir_all(path).unwrap());
     let plays: String = (0..200).map(|i| format!("Speaker {}:\nline {i}\n\n", i % 7)).collect();
     std::fs::write(data.join("input.txt"), plays).unwrap();
-    let kept = serde_json::json!({
+    let cached = serde_json::json!({
         "name": "federated", "seed": 0, "mode": "none", "epsilon": null, "delta": 1e-5, "bits": 2.125,
         "accuracy": 0.5, "rounds": 1200, "parameters": 998_016, "curve": [[1200, 2.125]], "seconds": 9.0, "key": KEY,
     });
-    std::fs::write(out.join("cells/federated-0.json"), kept.to_string()).unwrap();
+    std::fs::write(out.join("cells/federated-0.json"), cached.to_string()).unwrap();
     let only = vec!["federated".to_owned()];
     let options = language::Options { data, out: out.clone(), seeds: 1, only, quick: false };
     let table = language::run(&options, TrainerKind::Reference, &|_| ()).map_err(|e| e.to_string());
@@ -352,7 +362,7 @@ fn a_language_model_that_was_kept_is_not_trained_again() {
     assert!(table.unwrap().contains("| federated | - | - | 50.0 | 2.125 | 1 |"));
     let text = std::fs::read(out.join(language::JSON)).unwrap();
     let document: Value = serde_json::from_slice(&text).unwrap();
-    for (name, value) in kept.as_object().unwrap().iter().filter(|(name, _)| *name != "key") {
+    for (name, value) in cached.as_object().unwrap().iter().filter(|(name, _)| *name != "key") {
         assert_eq!(&document["cells"][0][name], value, "{name}");
     }
 }

@@ -24,19 +24,20 @@ use tributary_results::summary::Summary;
 const SURVIVAL: &str = include_str!("../../scenarios/demo/survival.toml");
 const DIGITS: &str = include_str!("../../scenarios/demo/digits-cnn.toml");
 
-/// Numbers in [0, 1) without any order (Weyl's sequence, mixed).
-fn unit(i: usize) -> f64 {
+/// Returns a pseudorandom number in `[0, 1)` from a mixed Weyl sequence.
+fn pseudo_uniform(i: usize) -> f64 {
     let mut z = (i as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     ((z ^ (z >> 31)) >> 11) as f64 / (1u64 << 53) as f64
 }
 
-/// People whose rate falls with age and rises with years in the job; care finds work fastest.
+/// Generates unemployment claims. The hazard of finding work falls with age, rises with tenure, and is highest in the
+/// care sector.
 fn claims(first: usize, count: usize) -> String {
     let mut text = "person,age,weekly_pay,tenure,branch,weeks,found_work\n".to_owned();
     for i in first..first + count {
-        let draw = |k: usize| unit(i * 8 + k);
+        let draw = |k: usize| pseudo_uniform(i * 8 + k);
         let (age, pay, tenure) = (16.0 + 59.0 * draw(0), 5000.0 * draw(1), 40.0 * draw(2));
         let branch = ["trade", "care", "building", "other"][(draw(3) * 4.0) as usize];
         let score = -0.04 * (age - 45.0)
@@ -59,7 +60,7 @@ fn images(first: usize, count: usize) -> String {
     }
     text.push('\n');
     for i in first..first + count {
-        let (digit, at) = (i % 3, 1 + (unit(i) * 4.0) as usize);
+        let (digit, at) = (i % 3, 1 + (pseudo_uniform(i) * 4.0) as usize);
         let _ = write!(text, "{},{digit}", i / 2);
         for p in 0..36 {
             let (y, x) = (p / 6, p % 6);
@@ -68,7 +69,7 @@ fn images(first: usize, count: usize) -> String {
                 1 => y == at,
                 _ => x == at && y >= 2 || y == 2 && x >= at,
             };
-            let grey = 40.0 * unit(i * 36 + p) + if on { 200.0 } else { 0.0 };
+            let grey = 40.0 * pseudo_uniform(i * 36 + p) + if on { 200.0 } else { 0.0 };
             let _ = write!(text, ",{grey:.0}");
         }
         text.push('\n');
@@ -79,7 +80,7 @@ fn images(first: usize, count: usize) -> String {
 fn run(
     out: &Path,
     job: &JobSpec,
-    (trainer, compares): (TrainerKind, bool),
+    (trainer, with_baselines): (TrainerKind, bool),
     table: impl Fn(usize, usize) -> String,
 ) -> Result<Summary, SimulationError> {
     job.validate().unwrap();
@@ -102,14 +103,14 @@ fn run(
         trainer,
         timings: BTreeMap::new(),
         round_millis: Some(outcome.round_millis),
-        with_baselines: compares,
+        with_baselines,
         with_trees: false,
         scenario: None,
     };
     finish(&task, &mut |_| ())
 }
 
-/// The job in a mode, with so many rounds.
+/// Parses a job, and sets its privacy mode, person column and number of rounds.
 fn in_mode(text: &str, mode: PrivacyMode, persons: Option<&str>, rounds: u32) -> JobSpec {
     let mut job = JobSpec::from_toml(text).unwrap();
     job.training.rounds = rounds;
@@ -120,7 +121,7 @@ fn in_mode(text: &str, mode: PrivacyMode, persons: Option<&str>, rounds: u32) ->
     job
 }
 
-fn by_local_steps(mut job: JobSpec, learning_rate: f32) -> JobSpec {
+fn with_local_steps(mut job: JobSpec, learning_rate: f32) -> JobSpec {
     job.privacy.sampling_rate = 1.0;
     job.training.learning_rate = 1.0;
     job.training.final_learning_rate = None;
@@ -139,8 +140,8 @@ fn by_local_steps(mut job: JobSpec, learning_rate: f32) -> JobSpec {
     job
 }
 
-/// Every mode, and local steps, beat a coin and say what they cost; the released file holds log hazard
-/// ratios of the right sign under the names of the layout.
+/// In every mode, and with local steps, concordance exceeds chance and private jobs report an epsilon; the released
+/// file holds log hazard ratios of the right sign under the names of the layout.
 #[test]
 fn times_to_an_event_are_learned_in_every_mode() {
     let jobs = [
@@ -148,26 +149,26 @@ fn times_to_an_event_are_learned_in_every_mode() {
         (in_mode(SURVIVAL, PrivacyMode::Person, Some("person"), 25), 0.60),
         (in_mode(SURVIVAL, PrivacyMode::RecordLocal, None, 25), 0.55),
         (in_mode(SURVIVAL, PrivacyMode::None, None, 25), 0.65),
-        (by_local_steps(in_mode(SURVIVAL, PrivacyMode::None, None, 4), 0.05), 0.65),
+        (with_local_steps(in_mode(SURVIVAL, PrivacyMode::None, None, 4), 0.05), 0.65),
     ];
-    for (job, least) in jobs {
+    for (job, min_quality) in jobs {
         let dir = tempfile::tempdir().unwrap();
         let summary = run(dir.path(), &job, (TrainerKind::Reference, true), claims).unwrap();
-        let what = format!("{:?} {:?}", job.privacy.mode, job.training.local.is_some());
+        let case = format!("{:?} {:?}", job.privacy.mode, job.training.local.is_some());
         let concordance = summary.test_auc.unwrap();
-        assert!(concordance > least, "{what}: {concordance}");
-        assert!(summary.pooled_test_auc.unwrap() > 0.65, "{what}: {:?}", summary.pooled_test_auc);
-        assert_eq!(summary.epsilon.is_some(), job.privacy.mode.is_private(), "{what}");
+        assert!(concordance > min_quality, "{case}: {concordance}");
+        assert!(summary.pooled_test_auc.unwrap() > 0.65, "{case}: {:?}", summary.pooled_test_auc);
+        assert_eq!(summary.epsilon.is_some(), job.privacy.mode.is_private(), "{case}");
         assert_eq!((summary.metric_name(), summary.parameters), ("concordance", 6 + 9));
         let page = std::fs::read_to_string(dir.path().join("report.html")).unwrap();
-        assert!(page.contains("Harrell"), "{what}");
+        assert!(page.contains("Harrell"), "{case}");
         let (description, parameters) =
             read_with_description(&dir.path().join("model.safetensors")).unwrap();
         assert_eq!(description.model, job.model);
         if job.privacy.mode == PrivacyMode::None {
             // Age, pay, years, and the branches trade, care, building.
-            assert!(parameters[0] < -0.3 && parameters[1].abs() < 0.2, "{what}: {parameters:?}");
-            assert!(parameters[2] > 0.15 && parameters[4] > 0.2, "{what}: {parameters:?}");
+            assert!(parameters[0] < -0.3 && parameters[1].abs() < 0.2, "{case}: {parameters:?}");
+            assert!(parameters[2] > 0.15 && parameters[4] > 0.2, "{case}: {parameters:?}");
         }
     }
 }
@@ -178,12 +179,12 @@ fn is_long() -> bool {
 }
 
 /// Returns the first and last job, or all of them in the long test run.
-fn tried<T>(jobs: [T; 5]) -> Vec<T> {
+fn jobs_to_run<T>(jobs: [T; 5]) -> Vec<T> {
     let kept = jobs.into_iter().enumerate().filter(|(i, _)| is_long() || [0, 4].contains(i));
     kept.map(|(_, job)| job).collect()
 }
 
-/// As above with images, from libtorch. Chance is a third; so few rounds learn a part of it.
+/// Trains a CNN with libtorch. Chance accuracy is one third, and the thresholds are low because there are few rounds.
 #[test]
 fn images_are_learned_in_every_mode() {
     use tributary_job::family::{Cnn, ImageShape, ModelSpec};
@@ -204,16 +205,16 @@ fn images_are_learned_in_every_mode() {
         (small(in_mode(DIGITS, PrivacyMode::Person, Some("writer"), 25)), 0.5),
         (small(in_mode(DIGITS, PrivacyMode::RecordLocal, None, 25)), 0.5),
         (small(in_mode(DIGITS, PrivacyMode::None, None, 25)), 0.5),
-        (by_local_steps(small(in_mode(DIGITS, PrivacyMode::None, None, 4)), 0.1), 0.45),
+        (with_local_steps(small(in_mode(DIGITS, PrivacyMode::None, None, 4)), 0.1), 0.45),
     ];
-    for (job, least) in tried(jobs) {
+    for (job, min_quality) in jobs_to_run(jobs) {
         let dir = tempfile::tempdir().unwrap();
-        // The two tests below compare with what libtorch trains without a federation.
+        // Baselines are trained only in the long test run. The tests below also cover libtorch baselines.
         let summary = run(dir.path(), &job, (TrainerKind::Auto, is_long()), images).unwrap();
-        let what = format!("{:?} {:?}", job.privacy.mode, job.training.local.is_some());
-        println!("{what}: {:.3}", summary.quality());
-        assert!(summary.test_accuracy > Some(least), "{what}: {}", summary.quality());
-        assert_eq!(summary.epsilon.is_some(), job.privacy.mode.is_private(), "{what}");
+        let case = format!("{:?} {:?}", job.privacy.mode, job.training.local.is_some());
+        println!("{case}: {:.3}", summary.quality());
+        assert!(summary.test_accuracy > Some(min_quality), "{case}: {}", summary.quality());
+        assert_eq!(summary.epsilon.is_some(), job.privacy.mode.is_private(), "{case}");
         let (description, parameters) =
             read_with_description(&dir.path().join("model.safetensors")).unwrap();
         assert_eq!((description.model, parameters.len()), (job.model, 6 * 10 + 3 * (24 + 1)));
@@ -222,7 +223,7 @@ fn images_are_learned_in_every_mode() {
 
 /// Checks the error when this build or the chosen trainer lacks libtorch.
 #[test]
-fn networks_of_ones_own_need_libtorch_and_say_so() {
+fn reference_trainer_rejects_the_graph_family() {
     let text = r#"{"family": "graph", "inputs": [], "steps": [], "tensors": []}"#;
     let data = DataSpec::new(LabelSpec::binary("y", "1", "0"), Vec::new());
     let model = (&serde_json::from_str(text).unwrap(), &data);
@@ -231,11 +232,11 @@ fn networks_of_ones_own_need_libtorch_and_say_so() {
     assert!(problem.contains("does not support the model family \"graph\""), "{problem}");
 }
 
-/// Texts of one letter, of four that there are.
+/// Generates texts that each repeat one of four letters.
 fn letters(first: usize) -> String {
     let mut text = "speaker,text\n".to_owned();
     for i in first..first + 60 {
-        let letter = ["a", "e", "r", "t"][(unit(i) * 4.0) as usize];
+        let letter = ["a", "e", "r", "t"][(pseudo_uniform(i) * 4.0) as usize];
         let _ = writeln!(text, "{},{}", i / 2, letter.repeat(8 + i % 5));
     }
     text
@@ -244,7 +245,7 @@ fn letters(first: usize) -> String {
 /// The same test with masked tokens. An untrained model needs 5 bits per token, and a uniform guess among four letters
 /// needs 2.
 #[test]
-fn gaps_are_filled_in_every_mode() {
+fn masked_language_model_learns_in_every_mode() {
     use tributary_job::spec::ModelSpec;
     if !trainers::program_is_built() {
         return;
@@ -264,7 +265,7 @@ fn gaps_are_filled_in_every_mode() {
         job.privacy.clip_norm = 1.0;
         job
     };
-    let mut local = by_local_steps(small(in_mode(GAPS, PrivacyMode::None, None, 4)), 0.1);
+    let mut local = with_local_steps(small(in_mode(GAPS, PrivacyMode::None, None, 4)), 0.1);
     local.training.optimiser = OptimiserKind::Sgd;
     let jobs = [
         small(in_mode(GAPS, PrivacyMode::Record, None, 12)),
@@ -273,14 +274,14 @@ fn gaps_are_filled_in_every_mode() {
         small(in_mode(GAPS, PrivacyMode::None, None, 12)),
         local,
     ];
-    for job in tried(jobs) {
+    for job in jobs_to_run(jobs) {
         let dir = tempfile::tempdir().unwrap();
         let summary = run(dir.path(), &job, (TrainerKind::Auto, true), |i, _| letters(i)).unwrap();
-        let what = format!("{:?} {:?}", job.privacy.mode, job.training.local.is_some());
+        let case = format!("{:?} {:?}", job.privacy.mode, job.training.local.is_some());
         let bits = summary.bits_per_token.unwrap();
-        println!("{what}: {:.3} {:.3}", bits.federated, bits.pooled.unwrap());
-        assert!(bits.federated < 3.0, "{what}: {bits:?}");
-        assert_eq!(summary.epsilon.is_some(), job.privacy.mode.is_private(), "{what}");
+        println!("{case}: {:.3} {:.3}", bits.federated, bits.pooled.unwrap());
+        assert!(bits.federated < 3.0, "{case}: {bits:?}");
+        assert_eq!(summary.epsilon.is_some(), job.privacy.mode.is_private(), "{case}");
         let (description, parameters) =
             read_with_description(&dir.path().join("model.safetensors")).unwrap();
         assert_eq!((&description.model, parameters.len()), (&job.model, 2_783));
@@ -293,7 +294,7 @@ fn gaps_are_filled_in_every_mode() {
 fn stays(first: usize, count: usize) -> String {
     let mut text = "person,days,nights,cost\n".to_owned();
     for i in first..first + count {
-        let [days, nights, chance] = [0, 1, 2].map(|k| unit(i * 8 + k));
+        let [days, nights, chance] = [0, 1, 2].map(|k| pseudo_uniform(i * 8 + k));
         let cost = 300.0 * days - 200.0 * nights + 20.0 * chance;
         let _ = writeln!(text, "{},{},{},{cost}", i / 2, 30.0 * days, 10.0 * nights);
     }
@@ -340,7 +341,7 @@ sampling_rate = 0.3
 
 /// Costs are standardised, so always predicting the mean has an error of 1.
 #[test]
-fn numbers_are_learned_in_every_mode() {
+fn regression_network_learns_in_every_mode() {
     if !trainers::program_is_built() {
         return;
     }
@@ -349,29 +350,29 @@ fn numbers_are_learned_in_every_mode() {
         in_mode(STAYS, PrivacyMode::Person, Some("person"), 12),
         in_mode(STAYS, PrivacyMode::RecordLocal, None, 12),
         in_mode(STAYS, PrivacyMode::None, None, 12),
-        by_local_steps(in_mode(STAYS, PrivacyMode::None, None, 4), 0.1),
+        with_local_steps(in_mode(STAYS, PrivacyMode::None, None, 4), 0.1),
     ];
-    for job in tried(jobs) {
+    for job in jobs_to_run(jobs) {
         let dir = tempfile::tempdir().unwrap();
         // Baselines do not depend on the privacy mode or local steps, so they are trained once.
-        let compares = job.privacy.mode == PrivacyMode::Record;
-        let summary = run(dir.path(), &job, (TrainerKind::Auto, compares), stays).unwrap();
-        let what = format!("{:?} {:?}", job.privacy.mode, job.training.local.is_some());
+        let with_baselines = job.privacy.mode == PrivacyMode::Record;
+        let summary = run(dir.path(), &job, (TrainerKind::Auto, with_baselines), stays).unwrap();
+        let case = format!("{:?} {:?}", job.privacy.mode, job.training.local.is_some());
         let error = summary.squared_error.as_ref().unwrap();
-        assert!(error.federated < 0.2, "{what}: {error:?}");
-        if compares {
-            assert!(error.pooled.unwrap() < 0.05 && error.silos.len() == 5, "{what}: {error:?}");
+        assert!(error.federated < 0.2, "{case}: {error:?}");
+        if with_baselines {
+            assert!(error.pooled.unwrap() < 0.05 && error.silos.len() == 5, "{case}: {error:?}");
         }
         assert_eq!(summary.metric_name(), "mean squared error");
         assert_eq!((summary.test_auc, summary.test_accuracy), (None, None));
-        assert_eq!(summary.epsilon.is_some(), job.privacy.mode.is_private(), "{what}");
+        assert_eq!(summary.epsilon.is_some(), job.privacy.mode.is_private(), "{case}");
         if !job.privacy.mode.is_private() {
             // The agencies' held-out records give the same error, and a regression has no accuracy.
             let held_out = summary.held_out.as_ref().unwrap();
-            assert!((held_out.log_loss - error.federated).abs() < 0.05, "{what}: {held_out:?}");
+            assert!((held_out.log_loss - error.federated).abs() < 0.05, "{case}: {held_out:?}");
             assert_eq!(held_out.accuracy, None);
         }
         let page = std::fs::read_to_string(dir.path().join("report.html")).unwrap();
-        assert!(page.contains("mean squared error") && !page.contains("accuracy"), "{what}");
+        assert!(page.contains("mean squared error") && !page.contains("accuracy"), "{case}");
     }
 }

@@ -17,7 +17,8 @@ use tributary_scenario_loader::scenario::Scenario;
 
 const JOB: &str = include_str!("../../scenarios/toy-job.toml");
 
-/// The toy job with four rounds of training, in which records of two colours must be treated alike, by this line.
+/// Runs the toy job for four training rounds with a fairness gate on two colour groups. `line` is the gate's criterion
+/// in TOML.
 fn run(out: &Path, line: &str) -> Summary {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios/toy.toml");
     let mut scenario = Scenario::load(&file).unwrap();
@@ -56,7 +57,7 @@ fn run(out: &Path, line: &str) -> Summary {
 }
 
 #[test]
-fn a_model_that_passes_ends_its_job_and_everything_says_so() {
+fn passing_gate_skips_attribution_and_shows_in_report_and_card() {
     let dir = tempfile::tempdir().unwrap();
     let summary = run(dir.path(), "metric = \"accuracy\", difference = 0.9");
     let found = summary.fairness.as_ref().unwrap();
@@ -76,7 +77,7 @@ fn a_model_that_passes_ends_its_job_and_everything_says_so() {
 }
 
 #[test]
-fn a_gap_is_explained_and_no_card_can_hide_it() {
+fn failed_gate_gets_attribution_and_a_forged_card_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let summary = run(dir.path(), "metric = \"selection_rate\", difference = 0.001");
     let found = summary.fairness.as_ref().unwrap();
@@ -92,16 +93,17 @@ fn a_gap_is_explained_and_no_card_can_hide_it() {
     std::fs::remove_file(path.with_extension("md")).unwrap();
     let text = std::fs::read_to_string(&path).unwrap();
     assert!(!text.contains("attribution"), "it would name agencies: {text}");
-    let with = |change: &dyn Fn(&mut Value)| {
+    let verify_with_card = |change: &dyn Fn(&mut Value)| {
         let mut card: Value = serde_json::from_str(&text).unwrap();
         change(&mut card);
         std::fs::write(&path, card.to_string()).unwrap();
         verify(dir.path(), None).map(|verdict| verdict.to_string()).map_err(|e| e.to_string())
     };
-    let forged = with(&|card| card["fairness"]["checked"]["verdict"] = "pass".into()).unwrap_err();
+    let forged = verify_with_card(&|card| card["fairness"]["checked"]["verdict"] = "pass".into())
+        .unwrap_err();
     assert!(forged.contains(".fairness.checked.verdict"), "{forged}");
     let waiver = json!({"by": "operator/bob", "at": "2026-12-21T10:00:00Z", "reason": "A pilot"});
-    let waived = with(&|card| card["fairness"]["waiver"] = waiver.clone()).unwrap();
-    let word = "NOT CHECKED, the card's word alone: operator/bob let it out on 2026-12-21";
-    assert!(waived.contains(word) && !waived.contains("names nobody"), "{waived}");
+    let waived = verify_with_card(&|card| card["fairness"]["waiver"] = waiver.clone()).unwrap();
+    let caveat = "NOT CHECKED, the card's word alone: operator/bob let it out on 2026-12-21";
+    assert!(waived.contains(caveat) && !waived.contains("names nobody"), "{waived}");
 }

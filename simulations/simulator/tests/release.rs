@@ -39,31 +39,33 @@ fn verdict(dir: &Path, key: Option<&str>, evidence: Option<&Path>) -> (Vec<Strin
 }
 
 #[test]
-fn a_release_is_verified_alone_and_whose_it_is_by_the_aggregators_key() {
+fn release_verifies_without_evidence_against_the_aggregator_key() {
     let dir = golden();
     assert!(is_release(&dir));
     let aggregator = Identity::from_seed(&[7; 32]).unwrap().verifying_key();
     let (findings, text) = verdict(&dir, Some(&aggregator.to_string()), None);
     assert!(findings.is_empty(), "{findings:?}");
-    let made = "released  2026-12-21T10:00:00Z";
-    for part in [&*aggregator.fingerprint(), made, "none given", "terms  health", "nih/flights"] {
+    let released_line = "released  2026-12-21T10:00:00Z";
+    for part in
+        [&*aggregator.fingerprint(), released_line, "none given", "terms  health", "nih/flights"]
+    {
         assert!(text.contains(part), "{part}: {text}");
     }
     let (findings, text) = verdict(&dir, None, None);
     assert!(findings.is_empty() && text.contains("SHA-256"), "{text}");
     let other = Identity::from_seed(&[8; 32]).unwrap().verifying_key();
-    for (key, said) in [
+    for (key, expected) in [
         (other.to_string(), "not signed by the aggregator"),
         (aggregator.fingerprint(), "a fingerprint does not check it"),
     ] {
         let (findings, text) = verdict(&dir, Some(&key), None);
-        assert!(matches!(&findings[..], [one] if one.contains(said)), "{findings:?}");
+        assert!(matches!(&findings[..], [one] if one.contains(expected)), "{findings:?}");
         assert_eq!(text.lines().count(), 1, "{text}");
     }
 }
 
 #[test]
-fn what_does_not_belong_to_a_release_is_named() {
+fn added_and_missing_release_files_are_reported() {
     let copy = tempfile::tempdir().unwrap();
     for file in std::fs::read_dir(golden()).unwrap() {
         let file = file.unwrap();
@@ -94,13 +96,13 @@ fn what_does_not_belong_to_a_release_is_named() {
 }
 
 /// A release of the toy run, its evidence, and the aggregator's key.
-struct Released {
+struct ToyRelease {
     results: tempfile::TempDir,
     aggregator: Identity,
     key: ReleaseKey,
 }
 
-impl Released {
+impl ToyRelease {
     fn new() -> Self {
         let results = toy::copy();
         let run = RunDir::find(results.path()).unwrap();
@@ -189,8 +191,8 @@ fn source(job: &Job, agency: &str, key: &Identity) -> SignedSource {
 }
 
 #[test]
-fn evidence_proves_a_release_and_names_what_it_says_otherwise() {
-    let released = Released::new();
+fn evidence_confirms_a_release_and_exposes_a_false_lineage() {
+    let released = ToyRelease::new();
     let (dir, run) = (released.release(), released.evidence());
     let fingerprint = released.aggregator.verifying_key().fingerprint();
     let (findings, text) = verdict(&dir, Some(&fingerprint), Some(released.results.path()));
@@ -203,8 +205,9 @@ fn evidence_proves_a_release_and_names_what_it_says_otherwise() {
     // A correctly signed but false lineage.
     released.write(|lineage| lineage.datasets[0].declared_records += 1);
     let (findings, _) = verdict(&dir, None, Some(run.root()));
-    let said = "lineage.json: .datasets[0].declared_records of job toy does not match the evidence";
-    assert_eq!(findings, [said]);
+    let expected =
+        "lineage.json: .datasets[0].declared_records of job toy does not match the evidence";
+    assert_eq!(findings, [expected]);
     // The lineage names agencies although the job forbids it.
     released.write(|lineage| lineage.hides_agencies = false);
     let (findings, _) = verdict(&dir, None, Some(run.root()));
@@ -231,8 +234,8 @@ fn evidence_proves_a_release_and_names_what_it_says_otherwise() {
 
 /// The aggregator can write any sums into a job log without round certificates.
 #[test]
-fn a_record_without_certificates_proves_no_release() {
-    let released = Released::new();
+fn job_log_without_certificates_does_not_prove_a_release() {
+    let released = ToyRelease::new();
     let run = released.evidence();
     let text = std::fs::read_to_string(run.record()).unwrap();
     for keeps_certificates in [true, false] {
@@ -254,28 +257,28 @@ fn a_record_without_certificates_proves_no_release() {
         }
         std::fs::write(run.record(), lines).unwrap();
         let (findings, _) = verdict(&released.release(), None, Some(run.root()));
-        let said = if keeps_certificates {
+        let expected = if keeps_certificates {
             "round 0: has a certificate"
         } else {
             "the evidence of job toy is of a simulation in which no agency has signed"
         };
-        assert!(matches!(&findings[..], [one] if one.starts_with(said)), "{findings:?}");
+        assert!(matches!(&findings[..], [one] if one.starts_with(expected)), "{findings:?}");
     }
 }
 
-/// An older release in the place of a newer one, or an aggregator that keeps quiet about it.
+/// A release omits a withdrawal if it is outdated, or if the aggregator conceals the withdrawal.
 #[test]
-fn a_release_that_does_not_tell_of_a_withdrawal_is_named() {
-    let released = Released::new();
+fn release_that_omits_a_withdrawal_is_reported() {
+    let released = ToyRelease::new();
     let (dir, run) = (released.release(), released.evidence());
     let signature = identity("north").sign(&withdrawal_digest("north", "toy", 86_400).0);
-    let gone = SignedWithdrawal {
+    let withdrawal = SignedWithdrawal {
         agency: "north".into(),
         dataset: "toy".into(),
         at: 86_400,
         signature: hex::encode(signature),
     };
-    let line = serde_json::to_string(&gone).unwrap();
+    let line = serde_json::to_string(&withdrawal).unwrap();
     std::fs::write(run.root().join(WITHDRAWALS), line).unwrap();
     let (findings, _) = verdict(&dir, None, Some(run.root()));
     assert!(
@@ -289,8 +292,8 @@ fn a_release_that_does_not_tell_of_a_withdrawal_is_named() {
 
 /// A recipient must see a waiver without having to read the model card.
 #[test]
-fn a_release_says_whether_its_model_treats_groups_alike() {
-    let released = Released::new();
+fn release_verification_shows_the_fairness_verdict_and_waiver() {
+    let released = ToyRelease::new();
     let dir = released.release();
     assert!(!verdict(&dir, None, None).1.contains("groups "));
     let (by, at) = ("operator/bob".to_owned(), "2026-12-21T10:00:00Z".to_owned());
@@ -308,8 +311,8 @@ fn a_release_says_whether_its_model_treats_groups_alike() {
 
 /// A model card beside a run is checked without a signed release.
 #[test]
-fn a_card_says_no_more_of_its_data_than_their_agencies() {
-    let released = Released::new();
+fn card_terms_must_match_the_source_statements() {
+    let released = ToyRelease::new();
     let results = released.results.path();
     for name in ["model-card.json", "model-card.md"] {
         std::fs::copy(released.release().join(name), results.join(name)).unwrap();
@@ -326,7 +329,7 @@ fn a_card_says_no_more_of_its_data_than_their_agencies() {
 
 /// Where every agency's software makes source statements, the aggregator can leave none out.
 #[test]
-fn a_survivor_without_a_source_is_named_in_jobs_that_know_them() {
+fn source_statements_are_required_from_manifest_version_6() {
     let results = toy::copy();
     let run = RunDir::find(results.path()).unwrap();
     let _ = std::fs::remove_file(run.root().join(SOURCES));

@@ -39,7 +39,7 @@ fn scenario(name: &str) -> Scenario {
     scenario
 }
 
-/// Runs it; `visit` sees every state.
+/// Runs the scenario and replays its evidence, calling `visit` with every state.
 fn run(scenario: &Scenario, out: &Path, mut visit: impl FnMut(&ModelState)) -> Replay {
     let data = scenario.data(out).unwrap();
     let declared = data.load(&scenario.job.agencies, &scenario.job.data).unwrap().sizes();
@@ -62,16 +62,16 @@ fn run(scenario: &Scenario, out: &Path, mut visit: impl FnMut(&ModelState)) -> R
 
 /// Without noise, an evaluation equals a direct measurement on every agency's held-out windows.
 #[test]
-fn an_evaluation_says_what_the_held_out_windows_say() {
-    says_what_the_held_out_windows_say("babble.toml");
+fn causal_evaluation_matches_a_direct_measurement() {
+    assert_evaluation_matches_direct_measurement("babble.toml");
 }
 
 #[test]
-fn an_evaluation_counts_hidden_tokens_too() {
-    says_what_the_held_out_windows_say("gaps.toml");
+fn masked_evaluation_matches_a_direct_measurement() {
+    assert_evaluation_matches_direct_measurement("gaps.toml");
 }
 
-fn says_what_the_held_out_windows_say(name: &str) {
+fn assert_evaluation_matches_direct_measurement(name: &str) {
     if !trainers::program_is_built() {
         return;
     }
@@ -133,7 +133,7 @@ fn a_private_language_job_ends_early_by_its_evaluations() {
     evaluation.stopping = Some(StoppingSpec { metric, patience, min_improvement });
     evaluation.noise_multiplier = 3.0;
     let replayed = run(&scenario, dir.path(), |_| ());
-    assert!(replayed.job.plan().stops(&replayed.state));
+    assert!(replayed.job.plan().stops_early(&replayed.state));
     assert_eq!((replayed.state.completed, replayed.evaluation_points().len()), (6, 2));
     assert!(replayed.job.plan().epsilon().unwrap().unwrap().epsilon <= 8.0);
 }

@@ -20,13 +20,13 @@ use tributary_results::summary::Summary;
 use tributary_results::verify::verify;
 use tributary_scenario_loader::scenario::Scenario;
 
-const NEVER: StoppingSpec =
+const UNREACHABLE_IMPROVEMENT: StoppingSpec =
     StoppingSpec { metric: Metric::LogLoss, patience: 1, min_improvement: Some(8.0) };
 
 /// No model improves by 8 nats, so the second evaluation stops the job. Shared by the read-only tests.
 static STOPPED: LazyLock<tempfile::TempDir> = LazyLock::new(|| {
     let dir = tempfile::tempdir().unwrap();
-    run(dir.path(), Some(NEVER), Keep::Best);
+    run(dir.path(), Some(UNREACHABLE_IMPROVEMENT), Keep::Best);
     dir
 });
 
@@ -94,7 +94,7 @@ fn verified_with(name: &str, change: impl Fn(String) -> String) -> Result<(), St
 }
 
 #[test]
-fn a_job_that_no_longer_improves_ends_early_and_anybody_can_check_it() {
+fn job_without_improvement_stops_early_and_verifies() {
     let dir = STOPPED.path();
     let s = summary(dir);
     // Statistics, and twice five rounds of training with an evaluation; the plan has 49 rounds.
@@ -108,7 +108,7 @@ fn a_job_that_no_longer_improves_ends_early_and_anybody_can_check_it() {
         assert!(verdict.contains(part), "{part}: {verdict}");
     }
     let replayed = Replay::verify(&RunDir::find(dir).unwrap()).unwrap();
-    assert!(replayed.job.plan().stops(&replayed.state));
+    assert!(replayed.job.plan().stops_early(&replayed.state));
     let (_, parameters) = read_with_description(&dir.join("model.safetensors")).unwrap();
     assert_eq!(parameters, replayed.state.released());
     let best = replayed.state.evaluations.as_ref().unwrap().best.as_ref().unwrap();
@@ -126,7 +126,7 @@ fn a_job_that_no_longer_improves_ends_early_and_anybody_can_check_it() {
 }
 
 #[test]
-fn a_card_that_says_otherwise_than_the_evidence_is_refused() {
+fn card_that_contradicts_the_evidence_is_refused() {
     verified_with("model-card.json", |text| text).unwrap();
     let better = verified_with("model-card.json", |text| {
         let mut card: serde_json::Value = serde_json::from_str(&text).unwrap();
@@ -165,8 +165,8 @@ fn a_statement_that_leaves_evaluations_out_is_refused() {
     assert!(error.contains("does not say whether, or how, the run was simulated"), "{error}");
     forged = forged.simulated(statement.simulation.unwrap());
     forged.verify().unwrap();
-    let less = forged.claims.as_ref().unwrap().epsilon;
-    assert!(less <= claims.epsilon, "{less}");
+    let forged_epsilon = forged.claims.as_ref().unwrap().epsilon;
+    assert!(forged_epsilon <= claims.epsilon, "{forged_epsilon}");
     let forged = serde_json::to_string(&forged).unwrap();
     let error = verified_with(name, |_| forged.clone()).unwrap_err();
     assert!(error.contains("parameters are not those of the job"), "{error}");
@@ -174,7 +174,7 @@ fn a_statement_that_leaves_evaluations_out_is_refused() {
 
 /// A model of another round, such as the last one of a job that keeps the best, is not the released one.
 #[test]
-fn without_stopping_every_evaluation_is_made_and_best_and_last_are_told_apart() {
+fn without_early_stopping_keep_selects_the_best_or_last_model() {
     let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let best = run(first.path(), None, Keep::Best);
     let last = run(second.path(), None, Keep::Last);
@@ -191,8 +191,11 @@ fn without_stopping_every_evaluation_is_made_and_best_and_last_are_told_apart() 
     let lowest = losses.enumerate().min_by(|a, b| a.1.total_cmp(&b.1)).unwrap().0;
     assert_eq!(released.evaluation, Some(lowest as u32));
     assert_eq!(released.trained, (lowest as u32 + 1) * 5);
-    let of = last.released.as_ref().unwrap();
-    assert_eq!((of.trained, of.evaluation, of.best), (40, Some(7), false));
+    let last_choice = last.released.as_ref().unwrap();
+    assert_eq!(
+        (last_choice.trained, last_choice.evaluation, last_choice.best),
+        (40, Some(7), false)
+    );
     verify(first.path(), None).unwrap();
     verify(second.path(), None).unwrap();
 }

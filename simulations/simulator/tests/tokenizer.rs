@@ -11,7 +11,7 @@ use tributary_model_files::description::ModelDescription;
 use tributary_model_files::export::write_model;
 
 #[test]
-fn a_released_model_writes_the_text_of_the_next_jobs_tokenizer() {
+fn tokenizer_is_trained_on_text_generated_by_a_released_model() {
     if !trainers::program_is_built() {
         return;
     }
@@ -46,7 +46,7 @@ fn a_released_model_writes_the_text_of_the_next_jobs_tokenizer() {
     assert!(job_snippet(&written.spec, &out).contains(sha256));
     // The same seed writes the same text.
     assert_eq!(run(&options, &|_| ()).unwrap().spec, written.spec);
-    // The next job takes it.
+    // A job that uses the new tokenizer is valid.
     job.data.text.as_mut().unwrap().tokenizer = written.spec;
     job.validate().unwrap();
 

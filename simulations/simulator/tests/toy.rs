@@ -26,7 +26,7 @@ use tributary_scenario_loader::scenario::Scenario;
 /// Results of one run, shared by the tests that only read.
 static RESULTS: LazyLock<tempfile::TempDir> = LazyLock::new(|| {
     let dir = tempfile::tempdir().unwrap();
-    compared(dir.path(), |_| ());
+    run_with_baselines(dir.path(), |_| ());
     dir
 });
 
@@ -35,13 +35,13 @@ fn run(out: &Path, change: impl FnOnce(&mut Scenario)) -> Summary {
 }
 
 /// Runs the scenario with baselines, which take longer than the federation.
-fn compared(out: &Path, change: impl FnOnce(&mut Scenario)) -> Summary {
+fn run_with_baselines(out: &Path, change: impl FnOnce(&mut Scenario)) -> Summary {
     try_run(out, true, change).unwrap()
 }
 
 fn try_run(
     out: &Path,
-    compares: bool,
+    with_baselines: bool,
     change: impl FnOnce(&mut Scenario),
 ) -> Result<Summary, SimulationError> {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios/toy.toml");
@@ -69,7 +69,7 @@ fn try_run(
         trainer: TrainerKind::Reference,
         timings: BTreeMap::new(),
         round_millis: Some(outcome.round_millis),
-        with_baselines: compares,
+        with_baselines,
         with_trees: false,
         scenario: None,
     };
@@ -113,7 +113,7 @@ fn refusal(dir: &Path) -> String {
 }
 
 #[test]
-fn a_lost_agency_is_named_and_comes_back() {
+fn dropout_is_recorded_and_rejoins() {
     let summary = summary();
     assert_eq!(summary.rounds, 41);
     assert_eq!(summary.dropped, BTreeMap::from([(8, vec!["west".to_owned()])]));
@@ -127,15 +127,15 @@ fn a_lost_agency_is_named_and_comes_back() {
 
 /// Masks cancel and agencies make the same random draws without them, so skipping them only saves time.
 #[test]
-fn sums_without_masks_have_the_same_bits() {
+fn unmasked_protocol_gives_a_bit_identical_model() {
     let dir = tempfile::tempdir().unwrap();
-    let open = run(dir.path(), |scenario| scenario.conditions.protocol = Protocol::Sums);
+    let unmasked = run(dir.path(), |scenario| scenario.conditions.protocol = Protocol::Sums);
     let model = |dir: &Path| std::fs::read(dir.join("model.safetensors")).unwrap();
     assert!(model(dir.path()) == model(RESULTS.path()), "other bits");
-    let whole = summary();
-    assert_eq!((open.survivors, open.dropped), (whole.survivors, whole.dropped));
-    let said = verify(dir.path(), None).unwrap().to_string();
-    assert!(said.contains("NOT CERTIFIED: vectors were added in the open"), "{said}");
+    let masked = summary();
+    assert_eq!((unmasked.survivors, unmasked.dropped), (masked.survivors, masked.dropped));
+    let reported = verify(dir.path(), None).unwrap().to_string();
+    assert!(reported.contains("NOT CERTIFIED: vectors were added in the open"), "{reported}");
     // Only a simulation that is marked as unmasked may have uncertified sums.
     edit(&dir.path().join("run/rounds.jsonl"), |text| text.replacen("unmasked", "epoch", 1));
     assert!(refusal(dir.path()).contains("rounds.jsonl"));
@@ -153,9 +153,10 @@ fn bounds_that_are_far_too_wide_are_remarked_on() {
             *max = 1e6;
         }
     });
-    let said = |remark: &String| remark.starts_with("the values of x3, x4 lie so close together");
-    assert!(summary.remarks.iter().any(said), "{:?}", summary.remarks);
-    assert!(!self::summary().remarks.iter().any(said));
+    let reported =
+        |remark: &String| remark.starts_with("the values of x3, x4 lie so close together");
+    assert!(summary.remarks.iter().any(reported), "{:?}", summary.remarks);
+    assert!(!self::summary().remarks.iter().any(reported));
 }
 
 #[test]
@@ -229,7 +230,7 @@ fn the_model_is_whole_and_everything_verifies() {
 
 /// Tampers with the model's provenance metadata and with its card's page.
 #[test]
-fn a_model_or_a_page_that_tells_another_story_than_the_evidence_is_refused() {
+fn forged_model_metadata_or_card_page_is_refused() {
     let dir = copy();
     let path = dir.path().join("model.safetensors");
     let run = RunDir::find(dir.path()).unwrap();
@@ -263,7 +264,7 @@ fn one_seed_gives_one_model_and_another_seed_another() {
 }
 
 #[test]
-fn a_card_says_nothing_of_sums_whose_size_no_evidence_has() {
+fn card_of_an_unmasked_run_without_noise_omits_min_survivors() {
     let dir = tempfile::tempdir().unwrap();
     run(dir.path(), |scenario| {
         scenario.job.training.rounds = 2;
@@ -292,7 +293,7 @@ fn a_card_says_nothing_of_sums_whose_size_no_evidence_has() {
 }
 
 #[test]
-fn without_noise_and_with_a_loss_in_the_first_round_the_run_still_verifies() {
+fn non_private_run_with_a_first_round_dropout_verifies() {
     let dir = tempfile::tempdir().unwrap();
     let summary = run(dir.path(), |scenario| {
         scenario.job.training.rounds = 6;
@@ -316,9 +317,9 @@ fn without_noise_and_with_a_loss_in_the_first_round_the_run_still_verifies() {
 /// Nodes die in rounds of SCAFFOLD and come back: the run goes on, and an auditor computes the shared
 /// control variate again from the published sums and who survived.
 #[test]
-fn scaffold_goes_on_through_losses_and_verifies() {
+fn scaffold_survives_dropouts_and_verifies() {
     let dir = tempfile::tempdir().unwrap();
-    let summary = compared(dir.path(), |scenario| {
+    let summary = run_with_baselines(dir.path(), |scenario| {
         let job = &mut scenario.job;
         job.training.rounds = 10;
         (job.training.learning_rate, job.training.final_learning_rate) = (1.0, None);
@@ -357,9 +358,9 @@ fn scaffold_goes_on_through_losses_and_verifies() {
 /// Every agency keeps its last layer, also one that dies in a round and comes back: the evidence and the
 /// released file have what is shared, and each agency a model of its own.
 #[test]
-fn agencies_keep_a_layer_for_themselves() {
+fn personalised_layer_stays_at_each_agency() {
     let dir = tempfile::tempdir().unwrap();
-    let summary = compared(dir.path(), |scenario| {
+    let summary = run_with_baselines(dir.path(), |scenario| {
         let job = &mut scenario.job;
         job.training.rounds = 8;
         (job.training.learning_rate, job.training.final_learning_rate) = (1.0, None);
@@ -405,7 +406,7 @@ fn agencies_keep_a_layer_for_themselves() {
 /// Every privacy mode runs the same rounds, is named in the results, and verifies.
 #[test]
 fn every_privacy_mode_runs_and_verifies() {
-    let of = |mode: PrivacyMode| {
+    let run_in_mode = |mode: PrivacyMode| {
         let dir = tempfile::tempdir().unwrap();
         let summary = run(dir.path(), |scenario| {
             let job = &mut scenario.job;
@@ -450,14 +451,14 @@ fn every_privacy_mode_runs_and_verifies() {
         let release = &statement.claims.as_ref().unwrap().releases.last().unwrap().release;
         release.sigma_local * f64::from(release.parameters.cohort).sqrt() / release.scale
     };
-    let (record, _) = of(PrivacyMode::Record);
-    let (local, _) = of(PrivacyMode::RecordLocal);
-    let (central, _) = of(PrivacyMode::Central);
+    let (record, _) = run_in_mode(PrivacyMode::Record);
+    let (local, _) = run_in_mode(PrivacyMode::RecordLocal);
+    let (central, _) = run_in_mode(PrivacyMode::Central);
     assert_eq!([honest(&record), honest(&local), honest(&central)], [4, 1, 5]);
     // Local DP needs more noise than distributed DP, which needs more than central DP.
     assert!(noise(&local) > 1.7 * noise(&record) && noise(&record) > 1.1 * noise(&central));
-    assert_eq!(of(PrivacyMode::Person).0.about.unit, tributary_dp::Unit::Person);
-    assert_eq!(of(PrivacyMode::Silo).0.about.unit, tributary_dp::Unit::Silo);
+    assert_eq!(run_in_mode(PrivacyMode::Person).0.about.unit, tributary_dp::Unit::Person);
+    assert_eq!(run_in_mode(PrivacyMode::Silo).0.about.unit, tributary_dp::Unit::Silo);
 }
 
 /// A clip norm that is far too wide is brought down by what the rounds themselves release.
@@ -485,9 +486,9 @@ fn adaptive_clipping_finds_its_norm_and_verifies() {
     assert!(found > fixed - 0.1, "{found}, with a fixed norm {fixed}");
 }
 
-/// A last round measures on records that no round trained on, for a price that the statement names.
+/// A final round evaluates the model on held-out records, and the privacy statement includes its cost.
 #[test]
-fn an_evaluation_round_says_what_the_test_table_says() {
+fn evaluation_round_agrees_with_the_test_table() {
     for mode in [PrivacyMode::None, PrivacyMode::Record] {
         let dir = tempfile::tempdir().unwrap();
         let summary = run(dir.path(), |scenario| {
@@ -574,7 +575,7 @@ fn too_few_agencies_stop_the_job_with_a_reason() {
 }
 
 #[test]
-fn a_changed_record_is_refused() {
+fn modified_job_log_is_refused() {
     let dir = copy();
     let record = dir.path().join("run/rounds.jsonl");
     edit(&record, |text| text.replacen("\"attempt_kind\":\"whole-cohort\",", "", 1));
@@ -670,7 +671,7 @@ fn a_statement_that_is_consistent_but_of_fewer_attempts_is_refused() {
 }
 
 #[test]
-fn the_report_tells_the_story_and_can_be_drawn_again() {
+fn report_lists_the_dropout_and_can_be_regenerated() {
     let dir = copy();
     let page = std::fs::read_to_string(dir.path().join("report.html")).unwrap();
     let lost = "west was lost during round 8; the round was finished without it. It took part \

@@ -23,7 +23,7 @@ use tributary_training::local::{LocalTraining, Optimiser, Source, train};
 const HOSPITALS: [&str; 4] = ["cleveland", "hungarian", "switzerland", "va"];
 
 /// Prefixes of the cache keys that version 0.1.0 computed for the raw files below.
-const KEPT: [(&str, &str); 12] = [
+const RELEASED_CACHE_KEYS: [(&str, &str); 12] = [
     ("heart-pooled", "48c2ec71"),
     ("heart-none-0", "92c1d22d"),
     ("heart-own-intercept-0", "12fc0d09"),
@@ -39,7 +39,7 @@ const KEPT: [(&str, &str); 12] = [
 ];
 
 /// Writes raw files in the public formats: a few patients, a few digits of 20 writers.
-fn raw(dir: &Path) {
+fn write_raw_files(dir: &Path) {
     let heart = dir.join("heart_disease");
     std::fs::create_dir_all(&heart).unwrap();
     let mut split = "center,line,set\n".to_owned();
@@ -116,8 +116,8 @@ fn quick(data: &Path, out: &Path) -> Options {
 
 fn run(options: &Options) -> Result<Vec<String>, String> {
     let steps = Mutex::new(Vec::new());
-    let tell = |step: &str| steps.lock().unwrap().push(step.to_owned());
-    utility::run(options, TrainerKind::Reference, &tell).map_err(|e| e.to_string())?;
+    let on_status = |step: &str| steps.lock().unwrap().push(step.to_owned());
+    utility::run(options, TrainerKind::Reference, &on_status).map_err(|e| e.to_string())?;
     Ok(steps.into_inner().unwrap())
 }
 
@@ -125,51 +125,59 @@ fn json(path: &Path) -> Value {
     serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap()
 }
 
-/// The public files beside the repository; says so where there are none.
-fn public() -> Option<PathBuf> {
+/// Returns the folder of public data beside the repository. Prints a skip notice if it is missing.
+fn public_data_dir() -> Option<PathBuf> {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/data");
-    let there = dir.join("heart_disease").is_dir() && dir.join("mnist_by_writer").is_dir();
-    if !there {
+    let exists = dir.join("heart_disease").is_dir() && dir.join("mnist_by_writer").is_dir();
+    if !exists {
         println!("skipped: no public files in {}", dir.display());
     }
-    there.then_some(dir)
+    exists.then_some(dir)
 }
 
 /// Training and held-out rows of each agency.
 fn sizes(data: &DataDir, agencies: &[&str]) -> Vec<(usize, usize)> {
     let rows = |path: PathBuf| std::fs::read_to_string(path).unwrap().lines().count() - 1;
-    let of = |agency: &&str| {
+    let describe = |agency: &&str| {
         let train = data.train(agency);
         (rows(train.clone()), rows(train.with_file_name("test.csv")))
     };
-    agencies.iter().map(of).collect()
+    agencies.iter().map(describe).collect()
 }
 
 #[test]
 fn from_raw_files_to_table_and_plot() {
     let dir = tempfile::tempdir().unwrap();
-    raw(dir.path());
+    write_raw_files(dir.path());
     let out = dir.path().join("out");
     let options = quick(dir.path(), &out);
     let steps = run(&options).unwrap();
     assert!(steps.iter().any(|step| step.contains("flights-v1 is not there")), "{steps:?}");
     let document = json(&out.join(utility::JSON));
     let rows = document["rows"].as_array().unwrap();
-    let of = |problem: &str| -> String {
-        let own = rows.iter().filter(|row| row["problem"] == problem);
+    let describe = |problem: &str| -> String {
+        let problem_rows = rows.iter().filter(|row| row["problem"] == problem);
         let name = |row: &Value| match row["what"].as_str().unwrap() {
             "federated" => format!("{} {}", row["mode"].as_str().unwrap(), row["target"]),
             what => what.to_owned(),
         };
-        own.map(name).collect::<Vec<_>>().join(", ").replace(" null", "").replace(" 1.0", " 1")
+        problem_rows
+            .map(name)
+            .collect::<Vec<_>>()
+            .join(", ")
+            .replace(" null", "")
+            .replace(" 1.0", " 1")
     };
     assert_eq!(
-        of("heart"),
+        describe("heart"),
         "pooled, alone, cyclic, none, fedavg, fedprox, scaffold, own-intercept, fedavgm, fedadagrad, \
          fedadam, fedyogi, central 1, record 1, record-local 1"
     );
-    assert_eq!(of("digits"), "pooled, alone, none, central 1, record 1, record-local 1, person 1");
-    assert_eq!(of("income"), "pooled, alone, cyclic, none, fedavg, record 1, record-local 1");
+    assert_eq!(
+        describe("digits"),
+        "pooled, alone, none, central 1, record 1, record-local 1, person 1"
+    );
+    assert_eq!(describe("income"), "pooled, alone, cyclic, none, fedavg, record 1, record-local 1");
     for row in rows {
         assert!((0.0..=1.0).contains(&row["accuracy"][0].as_f64().unwrap()), "{row}");
         assert!(row["epsilon"].as_f64().is_none_or(|e| e > 0.5 && e <= 1.0), "{row}");
@@ -187,11 +195,12 @@ fn from_raw_files_to_table_and_plot() {
         assert!(svg.starts_with("<svg xmlns") && svg.contains("record-local"), "{svg}");
     }
     // Results cached by earlier releases are found under the same keys.
-    for (cell, key) in KEPT {
+    for (cell, key) in RELEASED_CACHE_KEYS {
         let found = json(&out.join(format!("cells/{cell}.json")));
         assert!(found["key"].as_str().unwrap().starts_with(key), "{cell}: {}", found["key"]);
     }
-    // The second time everything is found again, and is the same. Version 0.1.0 kept no list of its files.
+    // A second run gives the same results from the cache, even without a list of written files, which version 0.1.0
+    // did not keep.
     std::fs::remove_dir_all(out.join(".simulate")).unwrap();
     let steps = run(&options).unwrap();
     assert!(steps.iter().all(|step| !step.contains("record")), "{steps:?}");
@@ -199,9 +208,9 @@ fn from_raw_files_to_table_and_plot() {
 }
 
 #[test]
-fn files_of_somebody_else_stay() {
+fn user_files_are_not_overwritten() {
     let dir = tempfile::tempdir().unwrap();
-    raw(dir.path());
+    write_raw_files(dir.path());
     let out = dir.path().join("out");
     for name in ["utility.json", "utility.csv", "data/heart/va/train.csv", "data/heart-none.toml"] {
         let path = out.join(name);
@@ -219,7 +228,7 @@ fn files_of_somebody_else_stay() {
 #[test]
 fn validation_leaves_the_held_out_records_alone() {
     let dir = tempfile::tempdir().unwrap();
-    raw(dir.path());
+    write_raw_files(dir.path());
     let tables = |validation| {
         let (raw, root) = (dir.path().join("heart_disease"), dir.path().join("tables"));
         sizes(&utility::tables(Choice::Heart, &raw, &root, validation).unwrap(), &HOSPITALS)
@@ -233,14 +242,14 @@ fn validation_leaves_the_held_out_records_alone() {
 }
 
 #[test]
-fn files_that_do_not_fit_are_named() {
+fn errors_name_the_malformed_raw_file() {
     let dir = tempfile::tempdir().unwrap();
     let refused = |problem| {
         run(&Options { problem, ..quick(dir.path(), &dir.path().join("out")) }).unwrap_err()
     };
     assert!(refused(Choice::All).contains("reference/accuracy.md"));
     assert!(refused(Choice::Heart).contains("heart_disease"));
-    raw(dir.path());
+    write_raw_files(dir.path());
     let change = |file: &str, text: &str| std::fs::write(dir.path().join(file), text).unwrap();
     let writers = "mnist_by_writer/qmnist_labels_first10000.tsv";
     let text = std::fs::read_to_string(dir.path().join(writers)).unwrap();
@@ -261,7 +270,7 @@ fn files_that_do_not_fit_are_named() {
 
 #[test]
 fn the_public_files_give_the_published_numbers_of_records() {
-    let (Some(dir), out) = (public(), tempfile::tempdir().unwrap()) else { return };
+    let (Some(dir), out) = (public_data_dir(), tempfile::tempdir().unwrap()) else { return };
     let hearts = utility::tables(Choice::Heart, &dir.join("heart_disease"), out.path(), false);
     let expected = [(199, 104), (172, 89), (30, 16), (85, 45)];
     assert_eq!(sizes(&hearts.unwrap(), &HOSPITALS), expected);
@@ -278,8 +287,8 @@ fn the_public_files_give_the_published_numbers_of_records() {
 /// Both models are trained identically, without privacy, on 1600 digits by writers outside the test set. The
 /// convolutional one makes fewer than three quarters as many errors.
 #[test]
-fn a_few_digits_are_told_apart_better_by_convolutions_than_by_softmax_regression() {
-    let Some(dir) = public().filter(|_| trainers::program_is_built()) else { return };
+fn cnn_beats_softmax_regression_on_a_digit_subset() {
+    let Some(dir) = public_data_dir().filter(|_| trainers::program_is_built()) else { return };
     let out = tempfile::tempdir().unwrap();
     let data = utility::tables(Choice::Digits, &dir.join("mnist_by_writer"), out.path(), false);
     let job = JobSpec::from_toml(include_str!("../../scenarios/public/digits-job.toml")).unwrap();
@@ -287,7 +296,7 @@ fn a_few_digits_are_told_apart_better_by_convolutions_than_by_softmax_regression
     let silos: Vec<_> = tables.silos.iter().map(|(_, data)| (data, all_rows(data))).collect();
     let sources: Vec<_> = silos.iter().map(|(dataset, rows)| Source { dataset, rows }).collect();
     let (norm, inputs) = (Normalisation::identity(0), job.data.input_width());
-    let mistakes = |model: ModelSpec| {
+    let error_rate = |model: ModelSpec| {
         let trainer = trainers::make(TrainerKind::Auto, (&model, &job.data), &Assets::none());
         let mut trainer = trainer.unwrap();
         let initial = ParameterLayout::from_model(&model, inputs, 10).initial_parameters(1);
@@ -299,10 +308,10 @@ fn a_few_digits_are_told_apart_better_by_convolutions_than_by_softmax_regression
         let measured = evaluate(trainer.as_mut(), &trained, &tables.test, &rows, &norm).unwrap();
         1.0 - measured.accuracy.unwrap()
     };
-    let softmax = mistakes(ModelSpec::Mlp(Mlp { hidden: vec![] }));
+    let softmax = error_rate(ModelSpec::Mlp(Mlp { hidden: vec![] }));
     let image = ImageShape { height: 14, width: 14, channels: 1 };
     let cnn = Cnn { image, channels: vec![8, 16], kernel: 3, pool: 2, microbatch: 64 };
-    let cnn = mistakes(ModelSpec::Cnn(cnn));
+    let cnn = error_rate(ModelSpec::Cnn(cnn));
     println!("mistakes: softmax regression {softmax:.4}, convolutions {cnn:.4}");
     assert!(cnn < 0.75 * softmax && cnn < 0.10, "{cnn} against {softmax}");
 }
@@ -312,7 +321,7 @@ fn a_few_digits_are_told_apart_better_by_convolutions_than_by_softmax_regression
 #[test]
 #[ignore = "minutes; see the comment"]
 fn the_targets_are_met() {
-    let Some(dir) = public() else { return };
+    let Some(dir) = public_data_dir() else { return };
     let out = tempfile::tempdir().unwrap();
     let options = Options { quick: false, ..quick(&dir, out.path()) };
     let (_, targets) = utility::run(&options, TrainerKind::Reference, &|_| ()).unwrap();

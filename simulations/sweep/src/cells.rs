@@ -85,12 +85,12 @@ impl ResultCache {
         let left: Vec<usize> = (0..cells.len()).filter(|at| !results.contains_key(at)).collect();
         let (saved, to_train, started) = (results.len(), left.len(), Instant::now());
         let trained = AtomicUsize::new(0);
-        let ready = |done: usize| {
+        let report_done = |done: usize| {
             trained.store(done, Ordering::Relaxed);
             let left = estimate_remaining(done, to_train, started);
             count(CellsDone { done: saved + done, total: cells.len(), remaining: left });
         };
-        ready(0);
+        report_done(0);
         let work = |at: usize| {
             let (name, key) = &cells[at];
             let report = |text: &str| {
@@ -110,7 +110,7 @@ impl ResultCache {
             (at, result)
         };
         let mut failed = BTreeMap::new();
-        for (at, result) in parallel::map(jobs, left, work, ready) {
+        for (at, result) in parallel::map(jobs, left, work, report_done) {
             match result {
                 Ok(result) => drop(results.insert(at, result)),
                 Err(error) => drop(failed.insert(at, error)),
@@ -137,12 +137,12 @@ impl ResultCache {
                 [path.file_stem(), path.extension()].map(|part| part.and_then(OsStr::to_str));
             let stem = stem.unwrap_or_default();
             // Another sweep may share this folder. Temporary names end in six random characters.
-            let is_own = || {
+            let belongs_to_cell = || {
                 names.iter().any(|name| stem.strip_prefix(name).is_some_and(|rest| rest.len() == 6))
             };
             // Ignore errors: another task may have removed it first.
             match kind {
-                Some("run") if is_own() => drop(fs::remove_dir_all(&path)),
+                Some("run") if belongs_to_cell() => drop(fs::remove_dir_all(&path)),
                 Some(ROUNDS_EXTENSION) if names.contains(&stem) => drop(fs::remove_dir_all(&path)),
                 Some("part") if stem.starts_with(".tmp") => drop(fs::remove_file(&path)),
                 _ => {}
@@ -158,9 +158,9 @@ impl ResultCache {
             // their seed.
             let seeded = name.rsplit_once('-').filter(|(_, seed)| seed.parse::<u32>().is_ok());
             let names = [name, seeded.map_or(name, |(kind, _)| kind)];
-            let is_own =
+            let belongs_to_cell =
                 |text: &Vec<u8>| field(text, "name").is_none_or(|own| names.contains(&&*own));
-            let text = read(self.archive_path(key)).filter(is_own)?;
+            let text = read(self.archive_path(key)).filter(belongs_to_cell)?;
             self.put(name, key, &text).ok()?;
             Some(text)
         })?;
@@ -270,7 +270,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn results_of_the_same_name_are_all_kept() {
+    fn result_with_the_same_name_and_another_key_is_archived() {
         let dir = tempfile::tempdir().unwrap();
         let cache = ResultCache::new(dir.path()).unwrap();
         let result = |key: &str| json!({ "key": key, "rounds": 3 });
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_is_not_taken_for_another_one_of_the_same_key() {
+    fn archived_result_must_match_both_key_and_name() {
         let dir = tempfile::tempdir().unwrap();
         let cache = ResultCache::new(dir.path()).unwrap();
         for (key, name) in [("aa", "pooled"), ("aa", "alone"), ("bb", "pooled"), ("bb", "alone")] {
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_left_of_these_cells_is_removed() {
+    fn remove_leftovers_affects_only_the_named_cells() {
         let dir = tempfile::tempdir().unwrap();
         let cache = ResultCache::new(dir.path()).unwrap();
         let folders = ["toy-0aB3dE6.run", "toy-10aB3dE6.run", "plate.run"];

@@ -34,7 +34,7 @@ const KNOWN_CYCLES: &[&str] = &[
 ];
 
 #[test]
-fn no_circle_has_more_than_three_files() {
+fn no_import_cycle_has_more_than_three_files() {
     let found = in_every_crate(oversized_cycles);
     assert!(found.is_empty(), "move what several need below them:\n{}\n", found.join("\n"));
 }
@@ -173,12 +173,12 @@ fn imports(modules: &Modules) -> Edges {
     let used = modules.iter().map(|(name, code)| (name, paths(code)));
     let used: BTreeMap<&String, Vec<(bool, String)>> = used.collect();
     // Using a re-exported name counts as using the module that defines it.
-    let mut passed = BTreeMap::new();
+    let mut reexports = BTreeMap::new();
     for (module, paths) in &used {
         for (_, path) in paths.iter().filter(|(is_public, _)| *is_public) {
             if let Some((to, name)) = resolve(modules, module, path).filter(|(to, _)| to != *module)
             {
-                passed.insert(((*module).clone(), name.clone()), (to, name));
+                reexports.insert(((*module).clone(), name.clone()), (to, name));
             }
         }
     }
@@ -186,15 +186,15 @@ fn imports(modules: &Modules) -> Edges {
         let target = |(_, path): &(bool, String)| {
             let mut found = resolve(modules, module, path)?;
             for _ in 0..8 {
-                found = passed.get(&found).cloned().unwrap_or(found);
+                found = reexports.get(&found).cloned().unwrap_or(found);
             }
-            let is_above = module
+            let is_ancestor = module
                 .strip_prefix(&found.0)
                 .is_some_and(|rest| rest.is_empty() || rest.starts_with("::"));
-            (!is_above && !found.0.is_empty()).then_some(found.0)
+            (!is_ancestor && !found.0.is_empty()).then_some(found.0)
         };
-        let is_passed_on = |path: &&(bool, String)| !path.0;
-        ((*module).clone(), paths.iter().filter(is_passed_on).filter_map(target).collect())
+        let is_private_import = |path: &&(bool, String)| !path.0;
+        ((*module).clone(), paths.iter().filter(is_private_import).filter_map(target).collect())
     });
     edges.collect()
 }
@@ -212,17 +212,17 @@ fn cycles(edges: &Edges, max_size: usize) -> Vec<Vec<String>> {
     };
     let reached: BTreeMap<&String, BTreeSet<String>> =
         edges.keys().map(|at| (at, reach(at))).collect();
-    let together = |one: &String| {
+    let component_of = |one: &String| {
         let back = |other: &&String| reached.get(other).is_some_and(|all| all.contains(one));
         reached[one].iter().filter(back).cloned().collect::<Vec<_>>()
     };
-    let all: BTreeSet<Vec<String>> = edges.keys().map(together).collect();
-    all.into_iter().filter(|circle| circle.len() > max_size).collect()
+    let all: BTreeSet<Vec<String>> = edges.keys().map(component_of).collect();
+    all.into_iter().filter(|cycle| cycle.len() > max_size).collect()
 }
 
 #[test]
-fn a_circle_is_found_and_a_module_may_use_those_above() {
-    let of = |files: &[(&str, &str)]| {
+fn cycle_detection_ignores_imports_from_ancestors() {
+    let cycles_in = |files: &[(&str, &str)]| {
         let modules = files.iter().map(|(name, text)| ((*name).to_owned(), code(text)));
         oversized_cycles(&modules.collect())
     };
@@ -234,9 +234,9 @@ fn a_circle_is_found_and_a_module_may_use_those_above() {
         ("d", ""),
         ("d::e", "use crate::{x, a::A};"),
     ];
-    assert_eq!(of(&ring), [["a", "b", "c", "d::e"]]);
+    assert_eq!(cycles_in(&ring), [["a", "b", "c", "d::e"]]);
     let cut = [&ring[..5], &[("d::e", "// use crate::a::A;\nuse super::D;")]].concat();
-    assert!(of(&cut).is_empty());
+    assert!(cycles_in(&cut).is_empty());
 }
 
 #[test]

@@ -148,7 +148,7 @@ pub fn format_path(reached: &BTreeMap<String, String>, to: &str) -> String {
 }
 
 #[test]
-fn reaching_is_transitive_and_says_how() {
+fn transitive_dependencies_record_their_path() {
     let set = |names: &[&str]| names.iter().map(|n| (*n).to_owned()).collect::<BTreeSet<_>>();
     let edges: Edges = [("a", set(&["b"])), ("b", set(&["c", "a"])), ("d", set(&["a"]))]
         .map(|(user, uses)| (user.to_owned(), uses))

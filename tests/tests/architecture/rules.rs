@@ -7,7 +7,7 @@ use super::graph::{
 };
 
 /// A crate may use these crates of the workspace and no other.
-const ONLY: &[(&str, &[&str], &str)] = &[
+const ALLOWED_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     ("tributary-secagg", &[], "the protocol is proved and reviewed by itself"),
     ("tributary-ledger", &[], "an auditor reads a record without knowing what it is about"),
     ("tributary-value", &[], "what a text means must not depend on where it stands"),
@@ -172,7 +172,7 @@ const ONLY: &[(&str, &[&str], &str)] = &[
 ];
 
 /// A crate must not reach these crates of the workspace, not even through others.
-const NEVER: &[(&str, &[&str], &str)] = &[
+const FORBIDDEN_DEPENDENCIES: &[(&str, &[&str], &str)] = &[
     (
         "tributary-wire",
         &["tributary-transport", "tributary-coordinator", "tributary-node", "tributary-server"],
@@ -289,10 +289,10 @@ const SIMULATOR: &[&str] = &[
 ];
 
 /// The other crates that may use both agency and aggregator crates.
-const BOTH: &[&str] = &["simulate", "tributary-tests", "tributary-benchmarks"];
+const USERS_OF_BOTH_SIDES: &[&str] = &["simulate", "tributary-tests", "tributary-benchmarks"];
 
 /// Crates on which only the listed workspace crates may depend directly.
-const SOLE: &[(&str, &[&str], &str)] = &[
+const RESTRICTED_CRATES: &[(&str, &[&str], &str)] = &[
     ("tch", &["tributary-torch"], "whoever links libtorch cannot be built without it"),
     ("torch-sys", &["tributary-torch"], "whoever links libtorch cannot be built without it"),
     ("prost", &["tributary-wire"], "messages are parsed once, at the edge"),
@@ -358,7 +358,7 @@ const SOLE: &[(&str, &[&str], &str)] = &[
 ];
 
 /// A crate must not be built with these outside crates, not even through others.
-const FREE_OF: &[(&[&str], &[&str], &str)] = &[
+const FORBIDDEN_EXTERNAL_CRATES: &[(&[&str], &[&str], &str)] = &[
     (
         &[
             "tributary-secagg",
@@ -391,7 +391,7 @@ const FREE_OF: &[(&[&str], &[&str], &str)] = &[
 ];
 
 /// Outside crates that nothing may be built with.
-const NOWHERE: &[(&str, &str)] = &[
+const BANNED_CRATES: &[(&str, &str)] = &[
     ("ring", "one provider of cryptography: with two in one program rustls panics at its start"),
     ("openssl", "TLS is rustls with aws-lc; no second stack to patch"),
     ("openssl-sys", "TLS is rustls with aws-lc; no system library to match"),
@@ -399,16 +399,16 @@ const NOWHERE: &[(&str, &str)] = &[
 ];
 
 /// Returns a description of every broken rule.
-fn broken(declared: &Edges, resolved: &Edges) -> Vec<String> {
+fn broken_rules(declared: &Edges, resolved: &Edges) -> Vec<String> {
     let mut found = Vec::new();
     let inside = |name: &str| declared.contains_key(name);
-    for (user, allowed, why) in ONLY {
+    for (user, allowed, why) in ALLOWED_DEPENDENCIES {
         let uses = declared.get(*user).into_iter().flatten();
         for used in uses.filter(|u| inside(u) && !allowed.contains(&u.as_str())) {
             found.push(format!("{user} must not use {used}: {why}"));
         }
     }
-    for (user, forbidden, why) in NEVER {
+    for (user, forbidden, why) in FORBIDDEN_DEPENDENCIES {
         let reached = transitive_dependencies(declared, user);
         for used in forbidden.iter().filter(|f| reached.contains_key(**f)) {
             found.push(format!(
@@ -417,20 +417,23 @@ fn broken(declared: &Edges, resolved: &Edges) -> Vec<String> {
             ));
         }
     }
-    for user in declared.keys().filter(|u| !BOTH.iter().chain(SIMULATOR).any(|both| both == u)) {
+    for user in declared
+        .keys()
+        .filter(|u| !USERS_OF_BOTH_SIDES.iter().chain(SIMULATOR).any(|both| both == u))
+    {
         let reached = transitive_dependencies(declared, user);
         let touches = |side: &[&str]| side.iter().any(|s| s == user || reached.contains_key(*s));
         if touches(AGGREGATOR) && touches(AGENCY) {
             found.push(format!("{user} uses both sides: only simulations and tests may"));
         }
     }
-    for (used, users, why) in SOLE {
+    for (used, users, why) in RESTRICTED_CRATES {
         let others = declared.iter().filter(|(u, _)| !users.contains(&u.as_str()));
         for (user, _) in others.filter(|(_, uses)| uses.contains(*used)) {
             found.push(format!("only {} may name {used}, not {user}: {why}", users.join(", ")));
         }
     }
-    for (users, forbidden, why) in FREE_OF {
+    for (users, forbidden, why) in FORBIDDEN_EXTERNAL_CRATES {
         for user in *users {
             let reached = transitive_dependencies(resolved, user);
             for used in forbidden.iter().filter(|f| reached.contains_key(**f)) {
@@ -443,7 +446,7 @@ fn broken(declared: &Edges, resolved: &Edges) -> Vec<String> {
     }
     for user in declared.keys() {
         let reached = transitive_dependencies(resolved, user);
-        for (used, why) in NOWHERE.iter().filter(|(n, _)| reached.contains_key(*n)) {
+        for (used, why) in BANNED_CRATES.iter().filter(|(n, _)| reached.contains_key(*n)) {
             found.push(format!("{used} is banned ({}): {why}", format_path(&reached, used)));
         }
     }
@@ -498,11 +501,14 @@ fn folders_depend_on_each_other_the_right_way() {
 fn dependencies_point_the_right_way() {
     let metadata = metadata();
     let (declared, resolved) = (declared(&metadata), resolved(&metadata));
-    let found = broken(&declared, &resolved);
+    let found = broken_rules(&declared, &resolved);
     assert!(found.is_empty(), "\n{}\n", found.join("\n"));
     // A rule about a renamed crate would pass vacuously.
-    let ruled = ONLY.iter().map(|r| r.0).chain(NEVER.iter().map(|r| r.0));
-    let ruled = ruled.chain(AGGREGATOR.iter().chain(AGENCY).chain(BOTH).chain(SIMULATOR).copied());
+    let ruled =
+        ALLOWED_DEPENDENCIES.iter().map(|r| r.0).chain(FORBIDDEN_DEPENDENCIES.iter().map(|r| r.0));
+    let ruled = ruled.chain(
+        AGGREGATOR.iter().chain(AGENCY).chain(USERS_OF_BOTH_SIDES).chain(SIMULATOR).copied(),
+    );
     for name in ruled {
         assert!(declared.contains_key(name), "a rule names {name}, which is no crate any more");
     }
@@ -512,9 +518,10 @@ fn dependencies_point_the_right_way() {
 }
 
 #[test]
-fn every_crate_is_ruled() {
+fn every_crate_has_a_dependency_rule() {
     for name in declared(&metadata()).keys() {
-        let ruled = ONLY.iter().any(|r| r.0 == name) || NEVER.iter().any(|r| r.0 == name);
+        let ruled = ALLOWED_DEPENDENCIES.iter().any(|r| r.0 == name)
+            || FORBIDDEN_DEPENDENCIES.iter().any(|r| r.0 == name);
         assert!(ruled, "{name}: say here what it may use");
     }
 }
@@ -551,7 +558,7 @@ fn a_broken_rule_is_noticed() {
         let (mut declared, mut resolved) = (declared.clone(), resolved.clone());
         let edges = if in_tree { &mut resolved } else { &mut declared };
         edges.entry(user.to_owned()).or_default().insert(used.to_owned());
-        let found = broken(&declared, &resolved);
+        let found = broken_rules(&declared, &resolved);
         assert!(found.iter().any(|f| f.contains(expected)), "{user} -> {used}: {found:?}");
     }
 }

@@ -50,12 +50,15 @@ fn sample_configurations_are_valid() {
             }
             "delays.toml" => JobSpec::from_toml(&text).map(drop).map_err(|e| e.to_string()),
             "study.toml" => {
-                let asked = StudyRequester { by: "researcher/ada".into(), on: "2026-01-01".into() };
-                Study::from_toml(&text, asked).map(drop).map_err(|e| e.to_string())
+                let requester =
+                    StudyRequester { by: "researcher/ada".into(), on: "2026-01-01".into() };
+                Study::from_toml(&text, requester).map(drop).map_err(|e| e.to_string())
             }
             "project.toml" => {
-                let asked = StudyRequester { by: "operator/joe".into(), on: "2026-01-01".into() };
-                tributary_control_plane::project_file::Project::from_toml(&text, &asked).map(drop)
+                let requester =
+                    StudyRequester { by: "operator/joe".into(), on: "2026-01-01".into() };
+                tributary_control_plane::project_file::Project::from_toml(&text, &requester)
+                    .map(drop)
             }
             mapping if mapping.starts_with("mapping-") => {
                 Records::new(path.clone(), Kind::File, Some(&text)).map(drop)

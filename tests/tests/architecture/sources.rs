@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 const MAX_LINES: usize = 800;
 
 /// The folders that may name a kind of release: one defines it and its cost, the other computes a node's contribution.
-const KINDS: [&str; 2] = ["proto/job/src/release/", "agency-node/engine/src/contribution/"];
+const RELEASE_KIND_FOLDERS: [&str; 2] =
+    ["proto/job/src/release/", "agency-node/engine/src/contribution/"];
 
 /// Folders that hold no source of ours.
 const NOT_OURS: [&str; 4] = ["target", ".git", ".cache", "gen"];
 
 #[test]
-fn files_are_small_and_say_what_they_are() {
+fn source_files_are_small_and_have_module_docs() {
     let root = tributary_tests::root();
     let files = files(&root, "rs");
     assert!(files.len() > 100, "only {} files below {}", files.len(), root.display());
@@ -30,7 +31,7 @@ fn files_are_small_and_say_what_they_are() {
 
 /// An unlisted migration would never be applied.
 #[test]
-fn every_step_of_a_database_is_listed() {
+fn every_database_migration_is_listed() {
     let owners =
         [("agency-node/node", "src/state/schema.rs"), ("aggregator/store", "src/schema/mod.rs")];
     // rustfmt spreads a long entry over several lines and adds a trailing comma.
@@ -55,23 +56,23 @@ fn every_step_of_a_database_is_listed() {
 }
 
 #[test]
-fn only_its_own_files_name_a_kind_of_release() {
+fn operation_variants_are_named_only_in_designated_folders() {
     let root = tributary_tests::root();
     let mut found = Vec::new();
     for path in files(&root, "rs") {
         let name = path.strip_prefix(&root).unwrap().display().to_string();
         let tests = ["tests/", "tests.rs", "fixtures/", "kill.rs"];
         let tests = tests.iter().any(|part| name.contains(part));
-        if !tests && !KINDS.iter().any(|folder| name.starts_with(folder)) {
+        if !tests && !RELEASE_KIND_FOLDERS.iter().any(|folder| name.starts_with(folder)) {
             let text = std::fs::read_to_string(&path).unwrap();
-            found.extend(naming(&text).map(|line| format!("{name}:{line}")));
+            found.extend(lines_naming_an_operation(&text).map(|line| format!("{name}:{line}")));
         }
     }
     assert!(found.is_empty(), "a new kind would be forgotten here:\n{}\n", found.join("\n"));
 }
 
 /// Lines that name a kind (`Operation::Training`, not `Operation::ALL`), tests at the end left out.
-fn naming(text: &str) -> impl Iterator<Item = usize> {
+fn lines_naming_an_operation(text: &str) -> impl Iterator<Item = usize> {
     let code = text.split("mod tests {").next().unwrap_or_default();
     let names = |line: &str| {
         line.match_indices("Operation::").any(|(at, found)| {
@@ -114,14 +115,17 @@ pub fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
 }
 
 #[test]
-fn a_large_or_silent_file_is_noticed() {
+fn oversized_or_undocumented_file_is_detected() {
     assert!(problems("//! Words.\n").is_empty());
     assert_eq!(problems("fn main() {}\n").len(), 1);
     assert_eq!(problems(&format!("//! Words.\n{}", "\n".repeat(MAX_LINES))).len(), 1);
 }
 
 #[test]
-fn a_kind_that_is_named_elsewhere_is_noticed() {
-    assert_eq!(naming("//! x\nlet a = Operation::Training;\n").collect::<Vec<_>>(), [2]);
-    assert_eq!(naming("Operation::ALL; Operation::named(x)").count(), 0);
+fn operation_variant_is_detected_but_other_items_are_not() {
+    assert_eq!(
+        lines_naming_an_operation("//! x\nlet a = Operation::Training;\n").collect::<Vec<_>>(),
+        [2]
+    );
+    assert_eq!(lines_naming_an_operation("Operation::ALL; Operation::named(x)").count(), 0);
 }

@@ -26,7 +26,7 @@ const PANDAS: (&str, &str) = ("pandas, matplotlib", "results.txt");
 const KERNEL: (&str, &str) = ("pandas, matplotlib, nbclient, ipykernel", "notebook.txt");
 
 #[test]
-fn python_has_a_federations_methods_on_local_files() {
+fn python_federation_api_works_on_local_files() {
     let Some(python) = interpreter(PANDAS) else { return };
     call_within(&mut script(&python, "test_local.py"), LIMIT).ok();
 }
@@ -41,7 +41,7 @@ fn the_notebook_goes_from_the_catalogue_to_a_published_table_and_figure() {
 }
 
 #[test]
-fn python_comes_back_to_jobs_and_studies_at_real_agencies() {
+fn python_reattaches_to_jobs_and_studies_at_real_agencies() {
     if !runs_all() {
         return println!("skipped: trains at real agencies; `cargo xtask test --all` runs it");
     }

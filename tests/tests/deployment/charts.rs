@@ -54,7 +54,7 @@ fn the_charts_are_of_this_version_and_share_their_helpers() {
 
 /// The kubelet's layout: `key` leads to `..data/key`, and `..data` to the folder of the newest version.
 #[test]
-fn a_secret_behind_links_is_judged_by_the_file_that_is_read() {
+fn permissions_of_a_symlinked_secret_are_checked_on_its_target() {
     let volume = tempfile::tempdir().unwrap();
     let at = |name: &str| volume.path().join(name);
     symlink("..data/key", at("key")).unwrap();

@@ -14,7 +14,7 @@ use tributary_tests::{Aggregator, Evidence, Job, Node, table};
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
 
 /// The log message of a daemon in FIPS mode.
-const LOGGED: &str = "cryptography in FIPS mode";
+const FIPS_LOG_MESSAGE: &str = "cryptography in FIPS mode";
 
 fn fips_programs() -> Option<PathBuf> {
     let folder = std::env::var_os("TRIBUTARY_FIPS_BINARIES");
@@ -52,7 +52,7 @@ fn ordinary_daemons_do_not_start_where_fips_is_required() {
     aggregator.serve();
     let node = Node::new("north", root.path());
     node.enrol(&aggregator);
-    assert!(!aggregator.process().log().contains(LOGGED));
+    assert!(!aggregator.process().log().contains(FIPS_LOG_MESSAGE));
     aggregator.terminate();
     require_fips(&node.dir().join("node.toml"));
     require_fips(&aggregator.dir().join("aggregator.toml"));
@@ -67,17 +67,20 @@ fn fips_and_ordinary_programs_finish_secure_rounds_together() {
         if is_fips { fips.join(program.name()) } else { binaries::path(program) }
     };
     // Nodes of both kinds in each: shares are opened and masks cancelled across the builds.
-    for (centre, kinds) in [(false, [true, true, false]), (true, [false, false, true])] {
+    for (is_aggregator_fips, nodes_are_fips) in
+        [(false, [true, true, false]), (true, [false, false, true])]
+    {
         let folder = tempfile::tempdir().unwrap();
         let root = folder.path();
-        let mut aggregator = Aggregator::init_with(&program(Program::Aggregator, centre), root);
-        if centre {
+        let mut aggregator =
+            Aggregator::init_with(&program(Program::Aggregator, is_aggregator_fips), root);
+        if is_aggregator_fips {
             require_fips(&aggregator.dir().join("aggregator.toml"));
         }
         aggregator.serve();
-        assert_eq!(aggregator.process().log().contains(LOGGED), centre);
+        assert_eq!(aggregator.process().log().contains(FIPS_LOG_MESSAGE), is_aggregator_fips);
         let mut nodes = Vec::new();
-        for (seed, (agency, is_fips)) in (0..).zip(AGENCIES.into_iter().zip(kinds)) {
+        for (seed, (agency, is_fips)) in (0..).zip(AGENCIES.into_iter().zip(nodes_are_fips)) {
             let mut node = Node::with_program(agency, &program(Program::AgencyNode, is_fips), root);
             node.enrol(&aggregator);
             node.write_policy(&["toy"], 3);
@@ -87,7 +90,7 @@ fn fips_and_ordinary_programs_finish_secure_rounds_together() {
             }
             node.serve();
             node.wait_for_session();
-            assert_eq!(node.process().log().contains(LOGGED), is_fips);
+            assert_eq!(node.process().log().contains(FIPS_LOG_MESSAGE), is_fips);
             nodes.push(node);
         }
         let job = aggregator.submit(&Job::new(AGENCIES, 3));
@@ -106,9 +109,9 @@ fn fips_and_ordinary_programs_finish_secure_rounds_together() {
 fn the_fips_build_names_its_module_and_refuses_tls_that_is_not_approved() {
     let Some(fips) = fips_programs() else { return };
     for name in ["aggregator", "agency-node"] {
-        let said = call(Command::new(fips.join(name)).arg("--version")).ok();
+        let output = call(Command::new(fips.join(name)).arg("--version")).ok();
         // A different release series has a different FIPS certificate: see docs/trust/fips.md.
-        assert!(said.contains("(AWS-LC FIPS 4.") && said.contains("FIPS mode"), "{said}");
+        assert!(output.contains("(AWS-LC FIPS 4.") && output.contains("FIPS mode"), "{output}");
     }
     for (program, is_fips) in
         [(fips.join("aggregator"), true), (binaries::path(Program::Aggregator), false)]
@@ -124,8 +127,8 @@ fn the_fips_build_names_its_module_and_refuses_tls_that_is_not_approved() {
             let mut client = Command::new("openssl");
             client.args(["s_client", "-alpn", "h2", "-groups", group, "-ciphersuites", suite]);
             client.arg("-connect").arg(aggregator.address().to_string()).stdin(Stdio::null());
-            let said = client.output().expect("openssl runs").stdout;
-            let agreed = String::from_utf8_lossy(&said).contains(&format!("Cipher is {suite}"));
+            let output = client.output().expect("openssl runs").stdout;
+            let agreed = String::from_utf8_lossy(&output).contains(&format!("Cipher is {suite}"));
             assert_eq!(agreed, is_approved || !is_fips, "{group}, {suite}, FIPS: {is_fips}");
         }
     }

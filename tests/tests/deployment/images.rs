@@ -8,7 +8,7 @@ use tributary_tests::call::call_within;
 use tributary_tests::python;
 
 #[test]
-fn the_images_run_by_themselves_and_know_authorities_and_time_zones() {
+fn images_run_standalone_with_ca_certificates_and_time_zones() {
     let mut check = Command::new("python3");
     check.arg(python::folder().join("images.py"));
     check.args([Program::Aggregator, Program::AgencyNode].map(binaries::path));

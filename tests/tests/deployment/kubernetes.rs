@@ -24,10 +24,10 @@ fn the_schema_of_kubernetes_accepts_a_sweep() {
     sweep.arg("sweep").arg(root().join("simulations/sweep/toy.toml"));
     sweep.arg("--out").arg(folder.path().join("it's $(HOME)")).arg("--kubernetes").arg(&manifest);
     sweep.args(["--image", "registry.example/simulate:1", "--claim", "research", "--mount", "/"]);
-    let said = call(sweep.args(["--tasks", "3", "--memory", "8G", "--cpus-per-task", "2"])).ok();
-    assert!(said.starts_with("3 tasks"), "{said}");
+    let output = call(sweep.args(["--tasks", "3", "--memory", "8G", "--cpus-per-task", "2"])).ok();
+    assert!(output.starts_with("3 tasks"), "{output}");
     let script = python::folder().join("schemas/check_kubernetes.py");
-    let said = call(Command::new(python).arg(script).arg(manifest)).ok();
-    let command = said.lines().last().unwrap();
+    let output = call(Command::new(python).arg(script).arg(manifest)).ok();
+    let command = output.lines().last().unwrap();
     assert!(command.contains("it's $$(HOME)") && command.ends_with("$(JOB_COMPLETION_INDEX)/3"));
 }

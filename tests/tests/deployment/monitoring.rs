@@ -18,12 +18,12 @@ fn check(arguments: &[&OsStr]) {
 
 /// Checks that every metric and label in the rules and dashboards appears in the two daemons' `/metrics` output after a
 /// job.
-pub fn uses_only_what_is_exported(aggregator: &str, node: &str) {
+pub fn assert_rules_use_exported_metrics(aggregator: &str, node: &str) {
     check(&["exported", aggregator, node].map(OsStr::new));
 }
 
 #[test]
-fn every_alert_says_what_to_do_and_has_its_cases_and_its_line_in_the_guide() {
+fn every_alert_has_a_remedy_test_cases_and_a_guide_entry() {
     check(&[OsStr::new("complete")]);
 }
 

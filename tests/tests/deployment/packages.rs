@@ -31,7 +31,7 @@ fn run(program: impl AsRef<OsStr>, args: &[&OsStr]) -> Outcome {
 }
 
 /// Returns whether a tool is installed, and prints a message if it is not.
-fn has(tool: &str, args: &[&str]) -> bool {
+fn has_tool(tool: &str, args: &[&str]) -> bool {
     if Command::new(tool).args(args).output().is_ok_and(|output| output.status.success()) {
         return true;
     }
@@ -51,14 +51,14 @@ fn package(kind: &str, out: &Path) {
     call_within(&mut command, LIMIT).ok();
 }
 
-fn made(out: &Path, extension: &str) -> Vec<PathBuf> {
+fn built_packages(out: &Path, extension: &str) -> Vec<PathBuf> {
     let files = fs::read_dir(out).unwrap().map(|entry| entry.unwrap().path());
     files.filter(|path| path.extension().is_some_and(|e| e == extension)).collect()
 }
 
 #[test]
-fn the_wheel_brings_programs_that_train_and_a_module_that_reads_what_they_write() {
-    if !has("python3", &["-m", "pip", "--version"]) {
+fn installed_wheel_runs_the_demo_and_reads_its_results() {
+    if !has_tool("python3", &["-m", "pip", "--version"]) {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
@@ -70,7 +70,7 @@ fn the_wheel_brings_programs_that_train_and_a_module_that_reads_what_they_write(
             std::thread::sleep(Duration::from_millis(5));
         }
     });
-    let [wheel] = &made(folder.path(), "whl")[..] else { panic!("one wheel is made") };
+    let [wheel] = &built_packages(folder.path(), "whl")[..] else { panic!("one wheel is made") };
     let name = wheel.file_name().unwrap().to_str().unwrap();
     assert!(name.starts_with("tributary_federated-") && name.contains("-py3-none-"), "{name}");
 
@@ -79,9 +79,9 @@ fn the_wheel_brings_programs_that_train_and_a_module_that_reads_what_they_write(
     call_within(install.args(["--no-index", "--no-deps"]).arg(wheel), LIMIT).ok();
     let bin = home.join("bin");
     for program in ["tributary", "agency-node", "aggregator", "simulate"] {
-        let said = run(bin.join(program), &["--version".as_ref()]).ok();
+        let stdout = run(bin.join(program), &["--version".as_ref()]).ok();
         let prefix = format!("{program} {} (commit ", env!("CARGO_PKG_VERSION"));
-        assert!(said.starts_with(&prefix), "{said}");
+        assert!(stdout.starts_with(&prefix), "{stdout}");
     }
 
     let size = |program: &str| fs::metadata(bin.join(program)).unwrap().len();
@@ -96,9 +96,9 @@ fn the_wheel_brings_programs_that_train_and_a_module_that_reads_what_they_write(
     demo.current_dir(folder.path()).args(["demo", "--rounds", "4", "--out", "demo"]);
     // Baselines for ten agencies are computed only in the long test run; `demo.rs` covers those for five.
     demo.args(std::env::var_os("TRIBUTARY_ALL").is_none().then_some("--no-comparisons"));
-    let said = call_within(&mut demo, LIMIT).ok();
+    let stdout = call_within(&mut demo, LIMIT).ok();
     let out = folder.path().join("demo");
-    assert!(said.contains("report.html") && out.join("report.html").is_file(), "{said}");
+    assert!(stdout.contains("report.html") && out.join("report.html").is_file(), "{stdout}");
 
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let Some(pandas) = python::interpreter_with("pandas", "results.txt", temporary) else {
@@ -107,22 +107,23 @@ fn the_wheel_brings_programs_that_train_and_a_module_that_reads_what_they_write(
     let script = tributary_tests::root().join("python/tests/test_results.py");
     let mut check = Command::new(pandas);
     // The module as it was installed, with pandas of another environment.
-    let ask = |code: &str| run(bin.join("python3"), &["-c".as_ref(), code.as_ref()]).last_line();
-    let packages = ask("import site; print(site.getsitepackages()[0])");
+    let run_python =
+        |code: &str| run(bin.join("python3"), &["-c".as_ref(), code.as_ref()]).last_line();
+    let packages = run_python("import site; print(site.getsitepackages()[0])");
     check.env("PYTHONPATH", packages);
-    let found = ask("import tributary._program as program; print(program.find().resolve())");
+    let found = run_python("import tributary._program as program; print(program.find().resolve())");
     assert_eq!(Path::new(&found), bin.join("simulate").canonicalize().unwrap());
     call_within(check.arg(script).arg(out), LIMIT).ok();
 }
 
 #[test]
-fn debian_packages_run_a_federation_and_keep_its_state_when_they_go() {
-    if !has("dpkg-deb", &["--version"]) {
+fn debian_packages_run_a_federation_and_keep_state_on_removal() {
+    if !has_tool("dpkg-deb", &["--version"]) {
         return;
     }
     let folder = tempfile::tempdir().unwrap();
     package("--deb", folder.path());
-    let debs = made(folder.path(), "deb");
+    let debs = built_packages(folder.path(), "deb");
     assert_eq!(debs.len(), PACKAGES.len(), "{debs:?}");
     let root = folder.path().join("root");
     fs::create_dir(&root).unwrap();
@@ -201,9 +202,9 @@ fn state_is_kept(debs: &[PathBuf], root: &Path) {
     dpkg("--install", &debs);
     let names = PACKAGES.map(|(name, ..)| OsStr::new(name));
     for action in ["--remove", "--purge"] {
-        let said = dpkg(action, &names);
+        let stdout = dpkg(action, &names);
         assert!(!root.join("usr/bin/agency-node").exists(), "{action}");
         assert!(states.iter().all(|state| state.is_file()), "{action}");
-        assert!(action == "--remove" || said.contains("is kept"), "{said}");
+        assert!(action == "--remove" || stdout.contains("is kept"), "{stdout}");
     }
 }

@@ -53,11 +53,11 @@ fn every_client_of_the_aggregator_takes_https_proxy_before_all_proxy() {
         let settings = format!("listen = '127.0.0.1:0'\nhosts = ['127.0.0.1']\n{section}\n");
         fs::write(dir.join("aggregator.toml"), settings).unwrap();
         let outcome = run(words);
-        let heard: Vec<_> = tunnels.try_iter().collect();
+        let requests: Vec<_> = tunnels.try_iter().collect();
         let expected = format!("CONNECT {host}.invalid:443 ");
         assert!(
-            !heard.is_empty() && heard.iter().all(|head| head.starts_with(&expected)),
-            "{host}: {heard:?} {outcome:?}"
+            !requests.is_empty() && requests.iter().all(|head| head.starts_with(&expected)),
+            "{host}: {requests:?} {outcome:?}"
         );
     }
 }

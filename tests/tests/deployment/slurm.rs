@@ -101,23 +101,23 @@ fn process(ending: &str) -> Option<String> {
     fs::read_dir("/proc").unwrap().flatten().find_map(|entry| {
         let line = fs::read(entry.path().join("cmdline")).ok()?;
         let line = String::from_utf8_lossy(&line).replace('\0', " ");
-        let is_it = line.trim_end().ends_with(ending);
-        is_it.then(|| entry.file_name().to_string_lossy().into_owned())
+        let is_match = line.trim_end().ends_with(ending);
+        is_match.then(|| entry.file_name().to_string_lossy().into_owned())
     })
 }
 
 #[test]
-fn slurm_runs_a_sweep_and_what_is_killed_runs_again() {
+fn slurm_runs_a_sweep_and_requeues_a_killed_task() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
         println!("skipped: long; `cargo xtask test --all` runs it");
         return;
     }
     // Without a configuration even `sbatch -V` looks for a cluster in the network.
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let is_there = ["sbatch", "slurmctld", "slurmd"]
+    let has_slurm = ["sbatch", "slurmctld", "slurmd"]
         .iter()
         .all(|name| std::env::split_paths(&path).any(|folder| folder.join(name).is_file()));
-    if !is_there || fs::metadata("/proc/self").unwrap().uid() != 0 {
+    if !has_slurm || fs::metadata("/proc/self").unwrap().uid() != 0 {
         println!("skipped: needs Slurm (Debian: slurm-wlm), and root for its node");
         return;
     }
@@ -132,10 +132,10 @@ fn slurm_runs_a_sweep_and_what_is_killed_runs_again() {
     let slurm = Slurm::start(folder.path());
     let mut sweep = slurm.command(binaries::path(Program::Simulate), &["sweep", "--slurm"]);
     sweep.args(["--tasks", "2", "--trainer", "reference", "--cpus-per-task", "1", "--out"]);
-    let said = call(sweep.arg(&out).arg(&file)).ok();
+    let stdout = call(sweep.arg(&out).arg(&file)).ok();
     let array =
-        said.split_whitespace().skip_while(|word| *word != "job").nth(1).unwrap().to_owned();
-    assert!(said.contains("in 2 tasks"), "{said}");
+        stdout.split_whitespace().skip_while(|word| *word != "job").nth(1).unwrap().to_owned();
+    assert!(stdout.contains("in 2 tasks"), "{stdout}");
 
     let killed = eventually("start the second task", SHORT_TIMEOUT, || {
         process("--task 1/2").ok_or_else(|| slurm.queue())

@@ -14,7 +14,7 @@ const UNITS: [(&str, &str, u32); 2] =
 const VERSION: &str = "systemd 252 ";
 
 /// Tolerance in tenths for other systemd versions, which score slightly differently.
-const OTHER_VERSIONS: u32 = 3;
+const VERSION_TOLERANCE: u32 = 3;
 
 #[test]
 fn units_are_valid_and_expose_no_more_than_the_guides_say() {
@@ -27,21 +27,26 @@ fn units_are_valid_and_expose_no_more_than_the_guides_say() {
         return;
     }
     let version = Command::new("systemd-analyze").arg("--version").output().unwrap();
-    let same = String::from_utf8_lossy(&version.stdout).starts_with(VERSION);
+    let is_reference_version = String::from_utf8_lossy(&version.stdout).starts_with(VERSION);
     let root = tributary_tests::root();
     for (unit, guide, tenths) in UNITS {
         let path = root.join("deploy/systemd").join(unit);
-        let most = tenths + if same { 0 } else { OTHER_VERSIONS };
+        let max_exposure = tenths + if is_reference_version { 0 } else { VERSION_TOLERANCE };
         let output = Command::new("systemd-analyze")
-            .args(["security", "--offline=yes", "--no-pager", &format!("--threshold={most}")])
+            .args([
+                "security",
+                "--offline=yes",
+                "--no-pager",
+                &format!("--threshold={max_exposure}"),
+            ])
             .arg(&path)
             .output()
             .unwrap();
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        let complaints = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(output.status.success(), "{unit}: {said}\n{complaints}");
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(output.status.success(), "{unit}: {stdout}\n{stderr}");
         // A line that systemd does not understand is ignored, with a complaint.
-        assert!(!complaints.contains("nknown"), "{unit}: {complaints}");
+        assert!(!stderr.contains("nknown"), "{unit}: {stderr}");
         let stated = format!("exposure level {}.{}", tenths / 10, tenths % 10);
         let text = fs::read_to_string(root.join("docs").join(guide)).unwrap();
         assert!(text.contains(&stated), "{guide} does not say {stated:?}");

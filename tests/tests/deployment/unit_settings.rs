@@ -55,9 +55,10 @@ impl Unit {
                     ("ReadWritePaths", "/"),
                 ];
                 places.iter().any(|(directive, parent)| {
-                    let holds = |own: &&str| {
-                        Path::new(path)
-                            .starts_with(Path::new(parent).join(own.trim_start_matches('-')))
+                    let holds = |allowed_path: &&str| {
+                        Path::new(path).starts_with(
+                            Path::new(parent).join(allowed_path.trim_start_matches('-')),
+                        )
                     };
                     self.words(directive).iter().any(holds)
                 })
@@ -128,7 +129,7 @@ fn the_units_allow_every_port_and_path_of_the_guides() {
 }
 
 #[test]
-fn the_services_never_give_up_and_see_the_machines_memory() {
+fn units_restart_without_limit_and_can_read_meminfo() {
     for (name, ..) in DAEMONS {
         let unit = Unit::load(&[name]);
         assert!(
@@ -140,7 +141,7 @@ fn the_services_never_give_up_and_see_the_machines_memory() {
 }
 
 #[test]
-fn the_drop_in_opens_gpus_to_trainers_that_make_code() {
+fn gpu_drop_in_allows_devices_and_jit_compilation() {
     let gpu = Need::Read("/dev/nvidia0".into());
     assert!(!Unit::load(&["agency-node.service"]).allows(&gpu));
     let unit = Unit::load(&["agency-node.service", "agency-node-gpu.conf"]);

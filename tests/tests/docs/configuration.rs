@@ -63,15 +63,15 @@ const FILES: [(&str, &str, &str, &str); 7] = [
 ];
 
 #[test]
-fn the_pages_of_settings_are_what_the_programs_say() {
+fn settings_pages_match_the_generated_reference() {
     let mut list = HEAD.to_owned();
     for (daemon, file, title, what) in FILES {
         let mut tributary = Command::new(binaries::path(Program::Tributary));
-        let said = call(tributary.args([daemon, "reference", file])).ok();
-        let said = said.trim().replace("\n### ", "\n## ");
+        let reference = call(tributary.args([daemon, "reference", file])).ok();
+        let reference = reference.trim().replace("\n### ", "\n## ");
         assert_page_is_current(
             &format!("{FOLDER}/{file}.md"),
-            &format!("# {title}\n\n{what}\n\n{said}\n"),
+            &format!("# {title}\n\n{what}\n\n{reference}\n"),
             "configuration",
         );
         list += &format!("| [{title}]({file}.md) | {what} |\n");

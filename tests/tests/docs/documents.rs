@@ -72,12 +72,12 @@ fn every_guide_is_found_from_the_readme() {
         }
     }
     let guides = pages.keys().filter(|page| page.starts_with("docs/"));
-    let lost: Vec<_> = guides.filter(|page| !found.contains(*page)).collect();
-    assert!(lost.is_empty(), "no way from README.md leads to {lost:?}");
+    let unreachable_pages: Vec<_> = guides.filter(|page| !found.contains(*page)).collect();
+    assert!(unreachable_pages.is_empty(), "no way from README.md leads to {unreachable_pages:?}");
 }
 
 #[test]
-fn every_path_that_developers_read_is_there() {
+fn every_source_path_in_developer_docs_exists() {
     let root = tributary_tests::root();
     let mut known = BTreeSet::new();
     for path in files(&root, "") {
@@ -108,8 +108,9 @@ fn every_path_that_developers_read_is_there() {
 fn is_path(word: &str) -> bool {
     let is_plain =
         !word.contains([' ', '*', '<', '=', '~', ':', '(', '!']) && !word.contains("NAME");
-    let is_made = word.starts_with("target") || word.starts_with('.') || word.contains("/gen/");
-    is_plain && !is_made && (word.contains('/') || word.ends_with(".rs"))
+    let is_generated =
+        word.starts_with("target") || word.starts_with('.') || word.contains("/gen/");
+    is_plain && !is_generated && (word.contains('/') || word.ends_with(".rs"))
 }
 
 /// Expands `a/{b,c}.rs` to `a/b.rs` and `a/c.rs`.
@@ -162,8 +163,9 @@ fn anchors(text: &str) -> BTreeSet<String> {
     let mut anchors: BTreeSet<String> = ids.map(str::to_owned).collect();
     for heading in text.lines().filter(|line| line.starts_with('#')) {
         let words = heading.trim_start_matches('#').trim().to_lowercase();
-        let kept = words.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
-        let name: String = kept.map(|c| if c == ' ' { '-' } else { c }).collect();
+        let slug_chars =
+            words.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
+        let name: String = slug_chars.map(|c| if c == ' ' { '-' } else { c }).collect();
         // The second heading of a name is `name-1`.
         let names = std::iter::once(name.clone()).chain((1..).map(|n| format!("{name}-{n}")));
         let free = names.into_iter().find(|name| !anchors.contains(name));
@@ -173,7 +175,7 @@ fn anchors(text: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn links_anchors_and_paths_are_taken_apart() {
+fn links_anchors_and_paths_are_parsed() {
     let text = "# A page\n## `[tls]`, and more\n## Twice\n## Twice\n```sh\n# no heading\n```\n<a id=\"old\"></a>";
     let wanted = ["a-page", "old", "tls-and-more", "twice", "twice-1"].map(str::to_owned);
     assert_eq!(anchors(text), BTreeSet::from(wanted));

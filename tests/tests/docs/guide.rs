@@ -71,27 +71,27 @@ const EXPECTED_OUTPUT: [(&str, &[&str]); 6] = [
 ];
 
 #[test]
-fn the_tutorial_leads_from_nothing_through_all_its_chapters() {
+fn tutorial_runs_from_start_to_finish() {
     let dir = tempfile::tempdir().unwrap();
-    let said = follow(&page("tutorial.md"), dir.path());
+    let stdout = run_page(&page("tutorial.md"), dir.path());
     for (title, expected) in EXPECTED_OUTPUT {
-        let said = chapter(&said, title);
+        let stdout = chapter(&stdout, title);
         for expected in expected {
-            assert!(said.contains(expected), "{title}: {expected}: {said}");
+            assert!(stdout.contains(expected), "{title}: {expected}: {stdout}");
         }
     }
     let model = fs::read(dir.path().join("model.safetensors")).unwrap();
     let text = String::from_utf8_lossy(&model);
     assert!(text.contains("tributary.held_out") && text.contains("accuracy_within"));
 
-    let answers = chapter(&said, "2. A question");
+    let answers = chapter(&stdout, "2. A question");
     let intervals = answers.matches("95 % interval").count();
     assert!(intervals >= 4, "two answers with two intervals each: {answers}");
-    let release = chapter(&said, "3. A study and a signed release");
+    let release = chapter(&stdout, "3. A study and a signed release");
     assert_eq!(release.matches("Everything that was checked holds.").count(), 2, "{release}");
 
     // The two agencies whose tables lack women come first.
-    let gap = chapter(&said, "4. A gap between women and men");
+    let gap = chapter(&stdout, "4. A gap between women and men");
     let (_, agencies) = gap.split_once("\n  without  ").unwrap();
     let first = agencies.lines().skip(1).take(2).filter_map(|line| line.split_whitespace().next());
     let mut first: Vec<&str> = first.collect();
@@ -111,7 +111,7 @@ fn a_project_is_made_joined_used_and_closed() {
     let (dir, tutorial) = (tempfile::tempdir().unwrap(), page("tutorial.md"));
     let (set_up, _) = tutorial.split_once("## 1. ").unwrap();
     let end = "## Beside it\n```sh\ntributary node study list --data-dir usda --all --json\nkill $(jobs -p)\nwait\n```\n";
-    let said = follow(&[set_up, &page("central/projects.md"), end].concat(), dir.path());
+    let stdout = run_page(&[set_up, &page("central/projects.md"), end].concat(), dir.path());
     for (title, expected) in [
         ("Make one", &["project returns is created"][..]),
         ("Agencies join", &["approved the project returns", "joined until "]),
@@ -121,8 +121,8 @@ fn a_project_is_made_joined_used_and_closed() {
         // An agency that was not included has received nothing.
         ("Beside it", &["[]\n"]),
     ] {
-        let said = chapter(&said, title);
-        assert!(expected.iter().all(|words| said.contains(words)), "{title}: {said}");
+        let stdout = chapter(&stdout, title);
+        assert!(expected.iter().all(|words| stdout.contains(words)), "{title}: {stdout}");
     }
 }
 
@@ -168,22 +168,25 @@ fn five_agencies_with_five_file_formats_train_and_answer() {
         &page("agency/files.md"),
         end,
     ];
-    let said = follow(&parts.concat(), dir.path());
-    assert!(chapter(&said, "1. A model").contains("Everything that was checked holds."), "{said}");
-    let count = chapter(&said, "Count")
+    let stdout = run_page(&parts.concat(), dir.path());
+    assert!(
+        chapter(&stdout, "1. A model").contains("Everything that was checked holds."),
+        "{stdout}"
+    );
+    let count = chapter(&stdout, "Count")
         .lines()
         .find_map(|line| line.split(',').next()?.parse::<f64>().ok());
     // Each agency has 6,000 rows, and the noise has a deviation of about 25.
-    assert!((count.unwrap() - 30_000.0).abs() < 500.0, "{said}");
+    assert!((count.unwrap() - 30_000.0).abs() < 500.0, "{stdout}");
     for (title, name) in [
         ("gzip and zip", "packed"),
         ("Excel", "workbook"),
         ("Fixed-width text", "fixed"),
         ("SAS, Stata and SPSS", "converted"),
     ] {
-        let said = chapter(&said, title);
-        assert!(said.contains(&format!("{name}: 8000 records declared")), "{title}: {said}");
-        assert!(said.contains("predicts returned"), "{title}: {said}");
+        let stdout = chapter(&stdout, title);
+        assert!(stdout.contains(&format!("{name}: 8000 records declared")), "{title}: {stdout}");
+        assert!(stdout.contains("predicts returned"), "{title}: {stdout}");
     }
 }
 
@@ -192,13 +195,13 @@ pub(super) fn page(name: &str) -> String {
 }
 
 /// Returns the output of one chapter.
-pub(super) fn chapter<'a>(said: &'a str, title: &str) -> &'a str {
-    let (_, rest) = said.split_once(&format!("{CHAPTER}{title}\n")).unwrap();
+pub(super) fn chapter<'a>(stdout: &'a str, title: &str) -> &'a str {
+    let (_, rest) = stdout.split_once(&format!("{CHAPTER}{title}\n")).unwrap();
     rest.split(CHAPTER).next().unwrap()
 }
 
 /// Runs a page's commands in a folder and returns their output.
-fn follow(page: &str, dir: &Path) -> String {
+fn run_page(page: &str, dir: &Path) -> String {
     // The tutorial runs in a folder of the clone.
     let docs = format!("source '{}'/docs/", tributary_tests::root().display());
     let script = script(page).replace("source ../docs/", &docs);
@@ -228,14 +231,14 @@ pub(super) fn run_script(script: &str, dir: &Path) -> String {
         .env_remove("TRIBUTARY_AGGREGATOR_DIR")
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    let failed = String::from_utf8_lossy(&output.stderr).into_owned();
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     let logs = || {
         let log = |name: &str| fs::read_to_string(dir.join(name)).unwrap_or_default();
         ["aggregator.log", "nih.log"].map(log).join("\n---\n")
     };
-    assert!(output.status.success(), "{said}\n{failed}\n{}", logs());
-    said
+    assert!(output.status.success(), "{stdout}\n{stderr}\n{}", logs());
+    stdout
 }
 
 /// Joins all plain `sh` fences into a script that prints each chapter's title before its commands.

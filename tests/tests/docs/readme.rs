@@ -144,7 +144,7 @@ fn command_line(text: &str) -> Option<Line> {
 }
 
 #[test]
-fn command_lines_are_found_and_taken_apart() {
+fn command_lines_are_extracted_and_parsed() {
     let text = "aggregator outside\n```sh\n$ aggregator job submit \\\n  --data-dir X job.toml\n\
                 cargo xtask demo --rounds=8   # a --comment\n\
                 agency-node policy example > policy.toml\ncat --nothing\n```\n";

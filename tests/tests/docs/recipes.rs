@@ -43,7 +43,7 @@ struct Machine<'a> {
 
 impl Machine<'_> {
     /// Runs the commands of a fence, with the test's node as the service.
-    fn follow(&mut self, fence: &str) {
+    fn run_fence(&mut self, fence: &str) {
         let mut lines = String::new();
         for line in fence.lines() {
             match line.strip_prefix("systemctl ") {
@@ -87,7 +87,7 @@ impl Machine<'_> {
 }
 
 #[test]
-fn the_guides_recipes_bring_a_node_back_with_all_that_it_has_spent() {
+fn documented_recovery_procedures_preserve_all_budget_charges() {
     let mut federation = Federation::start(&["north", "east", "isle"]);
     let backup = federation.root().join("backup");
     let (dir, old) = (federation.node("isle").dir().to_owned(), federation.root().join("old"));
@@ -100,11 +100,11 @@ fn the_guides_recipes_bring_a_node_back_with_all_that_it_has_spent() {
     let before = spend(&mut federation);
     let [back_up, restore] =
         ["Back up", "Restore"].map(|section| fences("backup-and-move.md", section).remove(0));
-    let behind = fences("budget.md", "The book is behind its head");
+    let stale_ledger_fences = fences("budget.md", "The ledger is older than its head file");
     let isle = |federation: &mut Federation, act: &dyn Fn(&mut Machine<'_>)| {
         act(&mut Machine { node: federation.node("isle"), backup: backup.clone() });
     };
-    isle(&mut federation, &|isle| isle.follow(&back_up));
+    isle(&mut federation, &|isle| isle.run_fence(&back_up));
 
     // The export predates this job, so the procedure has to find the newest state.
     let later = spend(&mut federation);
@@ -115,12 +115,12 @@ fn the_guides_recipes_bring_a_node_back_with_all_that_it_has_spent() {
             restore.lines().filter(|line| !line.starts_with("systemctl")).collect();
         isle.run(&lines.join("\n")).refused(&["a newer export is needed"]);
         isle.node.try_serve().refused(&["Restore the newest node.db"]);
-        isle.follow(&behind[0]);
+        isle.run_fence(&stale_ledger_fences[0]);
         isle.serve();
         assert_eq!(isle.node.charges(), later);
         // The same procedure works with a new export.
         isle.run("tributary node budget export > /srv/backup/book.jsonl").ok();
-        isle.follow(&restore);
+        isle.run_fence(&restore);
         assert_eq!(isle.node.charges(), later);
     });
 
@@ -135,14 +135,14 @@ fn the_guides_recipes_bring_a_node_back_with_all_that_it_has_spent() {
         let restored =
             isle.run("tributary node backup restore /srv/backup/node-2026-11-26.tar").ok();
         assert!(restored.contains("the node does not start yet"), "{restored}");
-        isle.follow(&behind[1]);
+        isle.run_fence(&stale_ledger_fences[1]);
         isle.serve();
         assert_eq!(isle.node.charges(), newest);
         // Move the node to another machine.
         let [from, to] = &fences("backup-and-move.md", "Another machine")[..] else { panic!() };
-        isle.follow(from);
+        isle.run_fence(from);
         fs::rename(&dir, &old).unwrap();
-        isle.follow(to);
+        isle.run_fence(to);
         assert_eq!(isle.node.charges(), newest);
     });
     assert!(spend(&mut federation).len() > newest.len());

@@ -7,7 +7,7 @@ use std::fs;
 use super::guide::{chapter, page, run_script, script};
 
 #[test]
-fn the_guide_writes_tables_on_which_questions_and_jobs_run() {
+fn guide_writes_synthetic_tables_that_queries_and_jobs_can_use() {
     let dir = tempfile::tempdir().unwrap();
     let output = run_script(&script(&page("researchers/synthetic.md")), dir.path());
     for (title, expected) in [

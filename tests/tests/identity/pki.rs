@@ -45,7 +45,7 @@ impl Authority {
     }
 
     /// Returns an empty revocation list.
-    fn list(&self) -> String {
+    fn empty_crl(&self) -> String {
         let list = CertificateRevocationListParams {
             this_update: date_time_ymd(2020, 1, 1),
             next_update: date_time_ymd(2090, 1, 1),
@@ -84,7 +84,7 @@ fn credentials(node: &Node, (certificate, key): &(PathBuf, PathBuf)) -> NodeCred
 }
 
 #[test]
-fn an_agency_brings_a_certificate_of_its_own_authority() {
+fn agency_can_use_a_certificate_from_its_own_ca() {
     let (nih, root) = (Authority::new(), tempfile::tempdir().unwrap());
     let pki = root.path();
     let mut federation = configured(&["east", "south"], |dir, text| {
@@ -94,16 +94,17 @@ fn an_agency_brings_a_certificate_of_its_own_authority() {
     });
     let aggregator = &federation.aggregator;
     aggregator.call(&["check-config"]).ok();
-    let enrol =
-        |node: &Node, token: &str, own: &(PathBuf, PathBuf)| enrol(aggregator, node, token, own);
+    let enrol = |node: &Node, token: &str, certificate_and_key: &(PathBuf, PathBuf)| {
+        enrol(aggregator, node, token, certificate_and_key)
+    };
 
-    // Only the agreed name, only this agency, only this authority.
+    // Enrolment requires the configured URI, a token for this agency, and the configured certificate authority.
     let token = aggregator.token("north");
     let node = Node::new("north", federation.root());
     let other = nih.issue("spiffe://nih.example/mail", &pki.join("other"));
     enrol(&node, &token, &other).refused(&["names no agency of this federation"]);
-    let posing = nih.issue("spiffe://tributary/agency/east", &pki.join("posing"));
-    enrol(&node, &token, &posing).refused(&["names no agency of this federation"]);
+    let impersonating = nih.issue("spiffe://tributary/agency/east", &pki.join("posing"));
+    enrol(&node, &token, &impersonating).refused(&["names no agency of this federation"]);
     let foreign = Authority::new().issue(NAME, &pki.join("foreign"));
     enrol(&node, &token, &foreign).refused(&["does not accept the authority"]);
     let good = nih.issue(NAME, &pki.join("good"));
@@ -131,7 +132,7 @@ fn an_agency_brings_a_certificate_of_its_own_authority() {
     process.wait_for_log("reconnecting with the fresh certificate", SHORT_TIMEOUT);
     federation.aggregator.wait_until_done(&job);
 
-    // Revoked by its serial number, as the aggregator has seen it.
+    // Revoke the certificate by the serial number that the aggregator lists.
     let aggregator = &federation.aggregator;
     let list = aggregator.call(&["certificate", "list"]).ok();
     let line = list.lines().find(|l| l.contains("north") && l.contains("valid")).unwrap();
@@ -145,17 +146,17 @@ fn an_agency_brings_a_certificate_of_its_own_authority() {
     });
     federation.aggregator.process().wait_for_log("end=Revoked", SHORT_TIMEOUT);
     // A new certificate from the same authority is accepted, because only the old one was revoked.
-    let heard = federation.node("north").process().log_len();
+    let log_offset = federation.node("north").process().log_len();
     nih.issue(NAME, &pki.join("good"));
     let next = credentials(&federation.nodes[2], &good);
     assert_eq!(try_connect(&federation.aggregator, &next), None);
 
-    // Revoked as an agency, it comes back with a token and a certificate of a fresh key.
+    // After the whole agency is revoked, it needs a token and a certificate with a new key to rejoin.
     let process = federation.node("north").process();
-    process.wait_for_more_log(heard, "session with the aggregator is open", SHORT_TIMEOUT);
-    let heard = process.log_len();
+    process.wait_for_more_log(log_offset, "session with the aggregator is open", SHORT_TIMEOUT);
+    let log_offset = process.log_len();
     federation.aggregator.call(&["node", "revoke", "north"]).ok();
-    federation.node("north").process().wait_for_more_log(heard, "is revoked", SHORT_TIMEOUT);
+    federation.node("north").process().wait_for_more_log(log_offset, "is revoked", SHORT_TIMEOUT);
     assert_eq!(federation.node("north").terminate(), Some(0));
     nih.issue(NAME, &pki.join("good"));
     // The certificate alone opens no session.
@@ -171,11 +172,11 @@ fn an_agency_brings_a_certificate_of_its_own_authority() {
 }
 
 #[test]
-fn two_agencies_share_an_authority_and_a_broken_list_cuts_off_one() {
+fn invalid_crl_blocks_only_one_of_two_agencies_sharing_a_ca() {
     let (shared, root) = (Authority::new(), tempfile::tempdir().unwrap());
     let mut federation = configured(&[], |dir, text| {
         fs::write(dir.join("shared.pem"), &shared.pem).unwrap();
-        fs::write(dir.join("north.crl"), shared.list()).unwrap();
+        fs::write(dir.join("north.crl"), shared.empty_crl()).unwrap();
         let entry = |agency: &str| {
             let name = format!("{NAME}/{agency}");
             format!(
@@ -186,11 +187,12 @@ fn two_agencies_share_an_authority_and_a_broken_list_cuts_off_one() {
         Some(format!("{text}\n{north}\ncrl = \"north.crl\"\n\n{east}\n"))
     });
     let member = |agency: &str| {
-        let own = shared.issue(&format!("{NAME}/{agency}"), &root.path().join(agency));
+        let certificate_and_key =
+            shared.issue(&format!("{NAME}/{agency}"), &root.path().join(agency));
         let (node, token) =
             (Node::new(agency, federation.root()), federation.aggregator.token(agency));
-        enrol(&federation.aggregator, &node, &token, &own).ok();
-        credentials(&node, &own)
+        enrol(&federation.aggregator, &node, &token, &certificate_and_key).ok();
+        credentials(&node, &certificate_and_key)
     };
     let (north, east) = (member("north"), member("east"));
     assert_eq!(try_connect(&federation.aggregator, &north), None);
@@ -215,6 +217,6 @@ fn two_agencies_share_an_authority_and_a_broken_list_cuts_off_one() {
     federation.aggregator.serve();
     assert_eq!(try_connect(&federation.aggregator, &east), None);
     assert_eq!(try_connect(&federation.aggregator, &north), refused);
-    fs::write(&list, shared.list()).unwrap();
+    fs::write(&list, shared.empty_crl()).unwrap();
     wait_for("north is back", || try_connect(&federation.aggregator, &north).is_none());
 }

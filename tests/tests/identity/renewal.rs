@@ -81,11 +81,11 @@ fn an_operator_renews_by_hand_with_the_certificate_or_with_a_token() {
     for old in [first, second] {
         assert!(list.lines().any(|l| l.contains(&old) && l.contains("revoked")), "{list}");
     }
-    // Both sides show one string to compare.
+    // The node and the aggregator display the same fingerprints.
     let fingerprint = key.lines().next().unwrap().split_whitespace().last().unwrap().to_owned();
     let agencies = federation.aggregator.call(&["agency", "list"]).ok();
     assert!(agencies.contains(&fingerprint), "{agencies}");
     let status = federation.aggregator.call(&["status"]).ok();
-    let own = key.lines().nth(1).unwrap().split_whitespace().last().unwrap();
-    assert!(status.contains(own), "{status}");
+    let aggregator_fingerprint = key.lines().nth(1).unwrap().split_whitespace().last().unwrap();
+    assert!(status.contains(aggregator_fingerprint), "{status}");
 }

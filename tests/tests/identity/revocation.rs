@@ -24,8 +24,8 @@ fn a_stolen_certificate_is_cut_off_and_stays_refused_after_its_agency_is_back() 
     let revoke = |serial: &str| federation.aggregator.call(&["certificate", "revoke", serial]);
     revoke("00ff").refused(&["no certificate 00ff", "certificate list"]);
     revoke("north").refused(&["not a serial number", "certificate list"]);
-    let said = revoke(&serial(&federation.nodes[0])).ok();
-    assert!(said.contains(": 2"), "the thief's goes with it: {said}");
+    let stdout = revoke(&serial(&federation.nodes[0])).ok();
+    assert!(stdout.contains(": 2"), "the thief's goes with it: {stdout}");
     let process = federation.nodes[0].process();
     process.wait_for_log("this certificate of it, is revoked", SHORT_TIMEOUT);
     let endpoint = federation.aggregator.address().to_string();
@@ -46,7 +46,7 @@ fn a_stolen_certificate_is_cut_off_and_stays_refused_after_its_agency_is_back() 
     }
     // The other agency has not noticed anything, until it is revoked itself.
     assert!(federation.nodes[1].process().exit_status().is_none());
-    revoke_the_east_and_let_it_back(&mut federation);
+    revoke_and_readmit_east(&mut federation);
     // The certificates stay revoked after a restart of the service.
     assert_eq!(federation.aggregator.terminate(), Some(0));
     federation.aggregator.serve();
@@ -56,7 +56,7 @@ fn a_stolen_certificate_is_cut_off_and_stays_refused_after_its_agency_is_back() 
 }
 
 /// Revokes a whole agency. A new token readmits it, and earlier tokens do not.
-fn revoke_the_east_and_let_it_back(federation: &mut Federation) {
+fn revoke_and_readmit_east(federation: &mut Federation) {
     federation.aggregator.call(&["node", "revoke", "nobody"]).refused(&["nobody", "node list"]);
     let unused = federation.aggregator.token("east");
     federation.aggregator.call(&["node", "revoke", "east"]).ok();

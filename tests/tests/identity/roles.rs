@@ -33,9 +33,9 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
     aggregator.call(&["model", "export", &id, "--out", local.to_str().unwrap()]).ok();
     assert_eq!(std::fs::read(model).unwrap(), std::fs::read(&local).unwrap());
     // Any user with a role can look up the model's lineage, even from the model file alone.
-    let said = call_with_identity(&carl, &["lineage", model]).ok();
+    let stdout = call_with_identity(&carl, &["lineage", model]).ok();
     for words in [id.as_str(), "researcher/ada on ", "north/", "is as it was given out"] {
-        assert!(said.contains(words), "{words}: {said}");
+        assert!(stdout.contains(words), "{words}: {stdout}");
     }
     let release = root.join("release");
     let release = ["model", "release", &id, "--out", release.to_str().unwrap()];
@@ -100,17 +100,21 @@ fn a_job_from_submission_to_evidence_without_a_shell_on_the_aggregator() {
     call_with_identity(&ada, &["job", "status", "toy-0"]).refused(&["no job toy-0", "job list"]);
 
     // Revoking access ends the user's jobs, and a later user with the same name does not own them.
-    let left = call_with_identity(&bob, &["job", "submit", file]).last_line();
+    let pending_job = call_with_identity(&bob, &["job", "submit", file]).last_line();
     let revoked = call_with_identity(&olga, &["role", "revoke", "researcher/bob"]).ok();
-    assert!(revoked.contains("jobs that have ended") && revoked.contains(&left), "{revoked}");
-    let reason = aggregator.status(&left)["reason"].clone();
+    assert!(
+        revoked.contains("jobs that have ended") && revoked.contains(&pending_job),
+        "{revoked}"
+    );
+    let reason = aggregator.status(&pending_job)["reason"].clone();
     assert!(reason.as_str().unwrap().contains("researcher/bob, who had submitted it"), "{reason}");
     let again = ["role", "token", "--role", "researcher", "--name", "bob"];
     let token = call_with_identity(&olga, &again);
     assert!(token.stderr.contains("starts afresh"), "{token:?}");
     let next = root.join("bob-2");
     try_person(aggregator, &next, &token.last_line()).ok();
-    call_with_identity(&next, &["job", "retire", &left]).refused(&["researcher/bob (revoked "]);
+    call_with_identity(&next, &["job", "retire", &pending_job])
+        .refused(&["researcher/bob (revoked "]);
     std::fs::write(file, "agencies = [").unwrap();
     call_with_identity(&ada, &["job", "submit", file]).refused(&["job.toml"]);
 

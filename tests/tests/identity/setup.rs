@@ -37,24 +37,24 @@ pub(crate) fn free_port() -> u16 {
 }
 
 /// A folder with an aggregator that has invited the agencies a, b and c, and with their files.
-struct Scene(tempfile::TempDir);
+struct SetupFixture(tempfile::TempDir);
 
-impl Scene {
+impl SetupFixture {
     fn new() -> Self {
-        let scene = Self(tempfile::tempdir().unwrap());
+        let fixture = Self(tempfile::tempdir().unwrap());
         for (name, text) in
             [("visits.csv", "x\n1\n2\n"), ("card.toml", CARD), ("setup.toml", ANSWERS)]
         {
-            scene.write(name, text);
+            fixture.write(name, text);
         }
-        scene
+        fixture
             .run(&format!(
                 "tributary aggregator init --data-dir central --listen 127.0.0.1:{}",
                 free_port()
             ))
             .ok();
-        scene.run("tributary aggregator invite --data-dir central --out . a b c").ok();
-        scene
+        fixture.run("tributary aggregator invite --data-dir central --out . a b c").ok();
+        fixture
     }
 
     fn write(&self, name: &str, text: &str) {
@@ -110,137 +110,143 @@ impl Scene {
 }
 
 #[test]
-fn an_interrupted_set_up_goes_on_and_a_bad_invitation_loses_nothing() {
-    let scene = Scene::new();
-    scene.run("tributary node setup a.invitation --data-dir a").refused(&[
+fn interrupted_setup_resumes_and_a_bad_invitation_changes_nothing() {
+    let fixture = SetupFixture::new();
+    fixture.run("tributary node setup a.invitation --data-dir a").refused(&[
         "--path",
         "--preset",
         "--steward",
     ]);
-    assert!(!scene.0.path().join("a").exists());
-    scene.run("tributary aggregator invite --data-dir central --out . d E").refused(&["\"E\""]);
-    assert!(!scene.0.path().join("d.invitation").exists());
+    assert!(!fixture.0.path().join("a").exists());
+    fixture.run("tributary aggregator invite --data-dir central --out . d E").refused(&["\"E\""]);
+    assert!(!fixture.0.path().join("d.invitation").exists());
 
     // The copy is a node that has sent its request and never stored the reply.
-    scene.setup("a", "a", "").refused(&["is the aggregator running"]);
-    scene.run("cp -a a lost").ok();
-    let _aggregator = scene.serve();
-    scene.setup("a", "lost", "").ok();
-    scene.setup("a", "a", "--path nowhere.csv").refused(&["nowhere.csv", "run the command again"]);
+    fixture.setup("a", "a", "").refused(&["is the aggregator running"]);
+    fixture.run("cp -a a lost").ok();
+    let _aggregator = fixture.serve();
+    fixture.setup("a", "lost", "").ok();
+    fixture
+        .setup("a", "a", "--path nowhere.csv")
+        .refused(&["nowhere.csv", "run the command again"]);
     assert_eq!(
-        scene.run("tributary node fingerprint --data-dir a").ok(),
-        scene.run("tributary node fingerprint --data-dir lost").ok()
+        fixture.run("tributary node fingerprint --data-dir a").ok(),
+        fixture.run("tributary node fingerprint --data-dir lost").ok()
     );
-    scene.setup("a", "thief", "").refused(&["used already", "invite a --again"]);
-    scene.setup("b", "a", "").refused(&["the node of a", "nothing was changed"]);
+    fixture.setup("a", "thief", "").refused(&["used already", "invite a --again"]);
+    fixture.setup("b", "a", "").refused(&["the node of a", "nothing was changed"]);
 
     // The key file exists, as after an interruption before its registration.
     let public =
-        scene.run("tributary node steward key jane --key a.key --no-passphrase").last_line();
+        fixture.run("tributary node steward key jane --key a.key --no-passphrase").last_line();
     expect_words(
         "setup",
-        &scene.setup("a", "a", "").ok(),
+        &fixture.setup("a", "a", "").ok(),
         &["a draft card", "not enrolled yet: b, c", "[card:visits]"],
     );
-    assert!(scene.run("tributary node steward list --data-dir a --json").ok().contains(&public));
-    scene.write("a/visits.card.toml", "half written");
+    assert!(fixture.run("tributary node steward list --data-dir a --json").ok().contains(&public));
+    fixture.write("a/visits.card.toml", "half written");
     let files = || {
         ["a/policy.toml", "a/visits.card.toml", "a.key", "a/signing-key.hex"]
-            .map(|name| scene.read(name))
+            .map(|name| fixture.read(name))
     };
     let before = files();
-    expect_words("setup", &scene.setup("a", "a", "--preset strict").ok(), &["policy.toml is kept"]);
-    scene.setup("a", "a", "--epsilon-limit 8").refused(&["a budget of epsilon 4"]);
+    expect_words(
+        "setup",
+        &fixture.setup("a", "a", "--preset strict").ok(),
+        &["policy.toml is kept"],
+    );
+    fixture.setup("a", "a", "--epsilon-limit 8").refused(&["a budget of epsilon 4"]);
     assert_eq!(files(), before);
 
-    let mut expired = Invitation::parse(&scene.read("b.invitation")).unwrap();
+    let mut expired = Invitation::parse(&fixture.read("b.invitation")).unwrap();
     let (member, authority) = (expired.token.member().clone(), expired.token.ca_fingerprint());
     expired.token =
         EnrolmentToken::new(member, authority, SystemTime::now() - Duration::from_secs(9)).unwrap();
-    scene.write("b.invitation", &expired.to_text(""));
-    scene.setup("b", "b", "").refused(&["expired at", "invite b --again"]);
-    let again = scene.run("tributary aggregator invite --data-dir central --out . a b c").ok();
+    fixture.write("b.invitation", &expired.to_text(""));
+    fixture.setup("b", "b", "").refused(&["expired at", "invite b --again"]);
+    let again = fixture.run("tributary aggregator invite --data-dir central --out . a b c").ok();
     expect_words(
         "invite",
         &again,
         &["a is already enrolled", "./b.invitation\n", "c.invitation is kept"],
     );
-    scene.setup("b", "b", "").ok();
+    fixture.setup("b", "b", "").ok();
 }
 
 #[test]
 fn the_doctors_fixes_lead_to_a_working_node_and_a_changed_roster_is_not_pinned() {
-    let scene = Scene::new();
-    assert_eq!(scene.checks("node", "a"), "enrolment");
-    let _aggregator = scene.serve();
-    scene.setup("a", "a", "").ok();
-    scene.setup("b", "b", "--card card.toml").ok();
-    let early = scene.run("tributary node peers roster --data-dir a").last_line();
+    let fixture = SetupFixture::new();
+    assert_eq!(fixture.checks("node", "a"), "enrolment");
+    let _aggregator = fixture.serve();
+    fixture.setup("a", "a", "").ok();
+    fixture.setup("b", "b", "--card card.toml").ok();
+    let early = fixture.run("tributary node peers roster --data-dir a").last_line();
     assert_eq!(
-        scene.checks("aggregator", "central"),
+        fixture.checks("aggregator", "central"),
         "invitation connection connection too-few-agencies"
     );
-    scene.setup("c", "c", "--card card.toml").ok();
-    scene
+    fixture.setup("c", "c", "--card card.toml").ok();
+    fixture
         .run(&format!("tributary node peers pin --data-dir a {early}"))
         .refused(&["nothing was pinned", "3 agencies now"]);
 
     // The example policy has neither this dataset, nor its steward, nor queries.
-    scene.run("tributary node policy example > a/policy.toml").ok();
-    let problems = scene.problems("node", "a");
+    fixture.run("tributary node policy example > a/policy.toml").ok();
+    let problems = fixture.problems("node", "a");
     let checks: Vec<&str> = problems.iter().map(|(check, _)| check.as_str()).collect();
     assert_eq!(
         checks.join(" "),
         "card policy-dataset steward operation unpinned-keys too-few-agencies daemon"
     );
-    let confirmed = scene.run("tributary node peers roster --data-dir b").last_line();
+    let confirmed = fixture.run("tributary node peers roster --data-dir b").last_line();
     let mut daemon = None;
     for (check, fix) in &problems {
         let fix = fix
             .replace("agency-node ", "tributary node ")
             .replace("CONFIRMED-FINGERPRINT", &confirmed);
         match check.as_str() {
-            "daemon" => daemon = Some(scene.spawn("node", &fix)),
-            _ => drop(scene.run(&format!("EDITOR='cp card.toml'; {fix}")).ok()),
+            "daemon" => daemon = Some(fixture.spawn("node", &fix)),
+            _ => drop(fixture.run(&format!("EDITOR='cp card.toml'; {fix}")).ok()),
         }
     }
     eventually("nothing prevents work", SHORT_TIMEOUT, || {
-        let checks = scene.checks("node", "a");
+        let checks = fixture.checks("node", "a");
         checks.is_empty().then_some(()).ok_or(checks)
     });
 
-    scene.run("tributary aggregator invite --data-dir central --out . c --again").ok();
-    scene.setup("c", "new", "").ok();
+    fixture.run("tributary aggregator invite --data-dir central --out . c --again").ok();
+    fixture.setup("c", "new", "").ok();
     assert_eq!(
-        (scene.checks("node", "a"), scene.checks("node", "c").contains("certificate")),
+        (fixture.checks("node", "a"), fixture.checks("node", "c").contains("certificate")),
         ("changed-key".into(), true)
     );
-    let pinned = scene.run("tributary node peers list --data-dir a").ok();
-    let changed = scene.run("tributary aggregator roster --data-dir central").last_line();
-    scene
+    let pinned = fixture.run("tributary node peers list --data-dir a").ok();
+    let changed = fixture.run("tributary aggregator roster --data-dir central").last_line();
+    fixture
         .run(&format!("tributary node peers pin --data-dir a {changed}"))
         .refused(&["roster has changed", "peers remove c"]);
-    assert_eq!(scene.run("tributary node peers list --data-dir a").ok(), pinned);
+    assert_eq!(fixture.run("tributary node peers list --data-dir a").ok(), pinned);
     drop(daemon);
 }
 
 #[test]
 fn the_fix_for_a_readable_key_changes_its_mode_and_replaces_nothing() {
-    let scene = Scene::new();
-    let _aggregator = scene.serve();
-    scene.setup("a", "a", "").ok();
+    let fixture = SetupFixture::new();
+    let _aggregator = fixture.serve();
+    fixture.setup("a", "a", "").ok();
     for (party, folder, file, check) in [
         ("node", "a", "signing-key.hex", "signing-key"),
         ("node", "a", "key.pem", "certificate"),
         ("aggregator", "central", "signing-key.hex", "signing-key"),
         ("aggregator", "central", "ca-key.pem", "authority"),
     ] {
-        scene.run(&format!("chmod 644 {folder}/{file}")).ok();
+        fixture.run(&format!("chmod 644 {folder}/{file}")).ok();
         let expected = (check.to_owned(), format!("chmod 600 {folder}/{file}"));
-        let problems = scene.problems(party, folder);
+        let problems = fixture.problems(party, folder);
         assert!(problems.contains(&expected), "{problems:?}");
-        scene.run(&expected.1).ok();
-        assert!(!scene.checks(party, folder).contains(check));
+        fixture.run(&expected.1).ok();
+        assert!(!fixture.checks(party, folder).contains(check));
     }
 }
 
@@ -282,17 +288,17 @@ fn mock_provider() -> String {
 
 #[test]
 fn the_aggregators_doctor_finds_a_wrong_client_secret() {
-    let scene = Scene::new();
+    let fixture = SetupFixture::new();
     let sign_in = format!(
         "[portal]\nlisten = '127.0.0.1:{}'\n[sign_in]\nissuer = '{}'\nclient = 'c'\nclient_secret_file = 'secret'\n\
          roles = {{ r = 'researcher' }}\n",
         free_port(),
         mock_provider()
     );
-    scene.write("central/aggregator.toml", &(scene.read("central/aggregator.toml") + &sign_in));
+    fixture.write("central/aggregator.toml", &(fixture.read("central/aggregator.toml") + &sign_in));
     for (secret, is_wrong) in [("right", false), ("wrong", true)] {
-        scene.run(&format!("umask 077; echo {secret} > central/secret")).ok();
-        let checks = scene.checks("aggregator", "central");
+        fixture.run(&format!("umask 077; echo {secret} > central/secret")).ok();
+        let checks = fixture.checks("aggregator", "central");
         assert!(checks.contains("service") && checks.contains("sign-in") == is_wrong, "{checks}");
     }
 }

@@ -21,8 +21,8 @@ fn s_client(aggregator: &Aggregator, args: &[&str]) -> Option<(bool, String)> {
     child.stdin.take().unwrap().write_all(b"Q\n").unwrap();
     let output = child.wait_with_output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let said = format!("{}{}", text(&output.stdout), text(&output.stderr));
-    Some((output.status.success(), said))
+    let transcript = format!("{}{}", text(&output.stdout), text(&output.stderr));
+    Some((output.status.success(), transcript))
 }
 
 #[test]
@@ -30,27 +30,35 @@ fn tls_1_3_alone_with_a_post_quantum_key_exchange() {
     let root = tempfile::tempdir().unwrap();
     let mut aggregator = Aggregator::init(root.path());
     aggregator.serve();
-    let Some((through, said)) = s_client(&aggregator, &["-tls1_3"]) else {
+    let Some((is_connected, transcript)) = s_client(&aggregator, &["-tls1_3"]) else {
         println!("skipped: there is no openssl");
         return;
     };
     // Positive control: the client connects, verifies the chain and negotiates HTTP/2.
-    assert!(through && said.contains("Verify return code: 0 (ok)"), "{said}");
-    assert!(said.contains("TLSv1.3") && said.contains("ALPN protocol: h2"), "{said}");
+    assert!(is_connected && transcript.contains("Verify return code: 0 (ok)"), "{transcript}");
+    assert!(
+        transcript.contains("TLSv1.3") && transcript.contains("ALPN protocol: h2"),
+        "{transcript}"
+    );
     for older in ["-tls1_2", "-tls1_1"] {
-        let (through, said) = s_client(&aggregator, &[older]).unwrap();
-        assert!(!through, "{older}: {said}");
+        let (is_connected, transcript) = s_client(&aggregator, &[older]).unwrap();
+        assert!(!is_connected, "{older}: {transcript}");
     }
-    let (_, said) = s_client(&aggregator, &["-tls1_2"]).unwrap();
-    assert!(said.contains("alert protocol version"), "it is the server that refuses: {said}");
+    let (_, transcript) = s_client(&aggregator, &["-tls1_2"]).unwrap();
+    assert!(
+        transcript.contains("alert protocol version"),
+        "it is the server that refuses: {transcript}"
+    );
 
     let hybrid = s_client(&aggregator, &["-tls1_3", "-groups", "X25519MLKEM768"]).unwrap();
     match hybrid {
-        (true, said) => assert!(said.contains("X25519MLKEM768"), "{said}"),
+        (true, transcript) => assert!(transcript.contains("X25519MLKEM768"), "{transcript}"),
         // OpenSSL before 3.5 does not know this group and does not connect.
-        (false, said) if said.contains("group") && !said.contains("CONNECTED") => {
+        (false, transcript)
+            if transcript.contains("group") && !transcript.contains("CONNECTED") =>
+        {
             println!("skipped: this openssl does not know X25519MLKEM768");
         }
-        (false, said) => panic!("{said}"),
+        (false, transcript) => panic!("{transcript}"),
     }
 }

@@ -15,10 +15,10 @@ use tributary_tests::call::call;
 use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually};
 
 use self::servers::Servers;
-use crate::observe::{free, get};
+use crate::observe::{get, unused_address};
 
 /// Text that chat tools, mail programs and shells would interpret unless it is escaped.
-const ACTIVE: &str = "<!channel> @all [see](there) =?utf-8?q?=0D=0ABcc:_x?= $(id)";
+const INJECTION_TEXT: &str = "<!channel> @all [see](there) =?utf-8?q?=0D=0ABcc:_x?= $(id)";
 
 /// The guide's code fences of a language.
 fn fences(language: &str) -> Vec<String> {
@@ -66,14 +66,14 @@ fn targets(servers: &Servers, lines: &[&str]) -> String {
 }
 
 #[test]
-fn everybody_is_told_in_order_also_after_failures_and_a_kill_and_copies_can_be_verified() {
+fn notifications_arrive_in_order_after_failures_and_log_copies_verify() {
     let Some(servers) = Servers::start(&fences("text")[0]) else { return };
     let mut federation = Federation::enrolled(&["north", "east", "south"]);
     assert_eq!(federation.aggregator.terminate(), Some(0));
-    let (file, metrics) = (federation.aggregator.dir().join("aggregator.toml"), free());
+    let (file, metrics) = (federation.aggregator.dir().join("aggregator.toml"), unused_address());
     let settings = format!("metrics = \"{metrics}\"\n{}", fs::read_to_string(&file).unwrap());
-    an_open_key_of_the_portal_is_named(&federation, &settings, &servers);
-    nothing_goes_to_a_server_that_is_not_trusted(&federation, &settings, &servers);
+    check_readable_portal_key_warning(&federation, &settings, &servers);
+    check_untrusted_servers_receive_nothing(&federation, &settings, &servers);
     let central = targets(
         &servers,
         &[
@@ -104,16 +104,20 @@ fn everybody_is_told_in_order_also_after_failures_and_a_kill_and_copies_can_be_v
     federation.aggregator.kill();
     fs::rename(servers.file("central-file"), servers.file("central-file.1")).unwrap();
     federation.aggregator.serve();
-    let told = servers.wait_for_json("signed.jsonl", &["\"waits\"", &job, "not connected"]);
-    let tried = servers.wait_for_json("tried.jsonl", &[]);
-    assert!(tried.len() == 2 && tried.iter().all(|notice| *notice == told[0]), "{tried:?}");
+    let delivered = servers.wait_for_json("signed.jsonl", &["\"waits\"", &job, "not connected"]);
+    let failed_deliveries = servers.wait_for_json("tried.jsonl", &[]);
+    assert!(
+        failed_deliveries.len() == 2
+            && failed_deliveries.iter().all(|notice| *notice == delivered[0]),
+        "{failed_deliveries:?}"
+    );
     assert_eq!(servers.read("chat.jsonl"), "", "no redirect is followed");
 
     // Configure one node as the guide describes.
     let key = federation.nodes[0].require_approval();
     federation.nodes[0].edit("node.toml", |text| format!("{text}\n{}", guide_targets(&servers)));
-    let said = run(&fences("sh")[0], &federation.nodes[0], &servers);
-    assert_eq!(said.matches("accepted a test notification").count(), 3, "{said}");
+    let output = run(&fences("sh")[0], &federation.nodes[0], &servers);
+    assert_eq!(output.matches("accepted a test notification").count(), 3, "{output}");
     servers.wait_for_json("mail.jsonl", &["stewards@example.gov", "notifications arrive here"]);
     federation.nodes[0].serve_with(&[("SSL_CERT_FILE", servers.file("ca.pem").to_str().unwrap())]);
     federation.nodes[1..].iter_mut().for_each(Node::serve);
@@ -132,18 +136,18 @@ fn everybody_is_told_in_order_also_after_failures_and_a_kill_and_copies_can_be_v
     servers.wait_for_json("chat.jsonl", &["\"ended\"", &hash]);
 
     // Untrusted text from other parties.
-    north.call(&["dataset", "withdraw", "--name", "toy", "--reason", ACTIVE, "--yes"]).ok();
+    north.call(&["dataset", "withdraw", "--name", "toy", "--reason", INJECTION_TEXT, "--yes"]).ok();
     let chat = servers.wait_for_json("chat.jsonl", &["\"withdrawn\""]).pop().unwrap();
     let text = chat["text"].as_str().unwrap();
     assert!(
         text.contains("!channel") && !text.contains(['<', '@']) && !text.contains("]("),
         "{text}"
     );
-    assert_eq!(chat["entry"]["body"]["reason"], ACTIVE);
+    assert_eq!(chat["entry"]["body"]["reason"], INJECTION_TEXT);
     let mail = servers.wait_for_json("mail.jsonl", &["withdrew toy"]).pop().unwrap();
     let subject = mail["subject"].as_str().unwrap();
     assert!(
-        subject.contains("=0D=0A") && mail["text"].as_str().unwrap().contains(ACTIVE),
+        subject.contains("=0D=0A") && mail["text"].as_str().unwrap().contains(INJECTION_TEXT),
         "{mail}"
     );
     servers.wait_for_json("signed.jsonl", &["north has withdrawn toy"]);
@@ -158,20 +162,21 @@ fn everybody_is_told_in_order_also_after_failures_and_a_kill_and_copies_can_be_v
         call(command.args(arguments).args(["--identity", "ada"]).current_dir(servers.file("")))
     };
     remote(&["connect", "--aggregator", &aggregator.url(), "--token-file", "ada.token"]).ok();
-    let lost = remote(&["job", "submit", "job.toml"]).last_line();
+    let revoked_job = remote(&["job", "submit", "job.toml"]).last_line();
     aggregator.call(&["role", "revoke", "researcher/ada"]).ok();
     servers.wait_for_json(
         "mail.jsonl",
-        &["[\"a@example.gov\", \"b@example.gov\"]", &format!("job {lost} has failed")],
+        &["[\"a@example.gov\", \"b@example.gov\"]", &format!("job {revoked_job} has failed")],
     );
     servers.wait_for_text("texts", &["mutual tributary-aggregator revoked: ", "researcher/ada"]);
 
-    let told = servers.wait_for_json("signed.jsonl", &["\"failed\"", &lost]);
-    let numbers: Vec<_> = told.iter().map(|notice| notice["entry"]["sequence"].as_u64()).collect();
+    let delivered = servers.wait_for_json("signed.jsonl", &["\"failed\"", &revoked_job]);
+    let numbers: Vec<_> =
+        delivered.iter().map(|notice| notice["entry"]["sequence"].as_u64()).collect();
     assert!(numbers.is_sorted(), "{numbers:?}");
-    let count = |kind: &str| told.iter().filter(|notice| notice["kind"] == kind).count();
+    let count = |kind: &str| delivered.iter().filter(|notice| notice["kind"] == kind).count();
     assert_eq!([count("enrolled"), count("ended")], [1, 1], "none of the past, none twice");
-    assert!(count("agency-away") >= 3 && count("agency-back") >= 3, "{told:?}");
+    assert!(count("agency-away") >= 3 && count("agency-back") >= 3, "{delivered:?}");
     let (_, text) = get(metrics, "/metrics");
     let pending = "tributary_aggregator_follow_pending_entries{target=\"hangs\"} ";
     assert!(text.contains(pending) && !text.contains(&format!("{pending}0\n")), "{text}");
@@ -179,8 +184,8 @@ fn everybody_is_told_in_order_also_after_failures_and_a_kill_and_copies_can_be_v
     let due = list
         .lines()
         .find_map(|line| line.strip_prefix("hangs")?.split_whitespace().next()?.parse().ok());
-    assert!(due >= Some(told.len()), "{list}");
-    copies_are_the_record(&federation, &servers);
+    assert!(due >= Some(delivered.len()), "{list}");
+    check_copies_match_the_audit_log(&federation, &servers);
     let log = federation.aggregator.process().log() + &federation.nodes[0].process().log();
     assert!(
         !log.contains("sesame") && !log.contains("/chat/") && !log.contains("/signed"),
@@ -188,11 +193,11 @@ fn everybody_is_told_in_order_also_after_failures_and_a_kill_and_copies_can_be_v
     );
 }
 
-fn an_open_key_of_the_portal_is_named(federation: &Federation, settings: &str, servers: &Servers) {
+fn check_readable_portal_key_warning(federation: &Federation, settings: &str, servers: &Servers) {
     let (certificate, key) = (servers.file("server.pem"), servers.file("server.key"));
     let portal = format!(
         "[portal]\nlisten = \"{}\"\ncertificate = {certificate:?}\nkey = {key:?}\n",
-        free()
+        unused_address()
     );
     fs::write(federation.aggregator.dir().join("aggregator.toml"), format!("{settings}\n{portal}"))
         .unwrap();
@@ -205,7 +210,7 @@ fn an_open_key_of_the_portal_is_named(federation: &Federation, settings: &str, s
 }
 
 /// Also checks that no password is sent over a connection that should be encrypted but is not.
-fn nothing_goes_to_a_server_that_is_not_trusted(
+fn check_untrusted_servers_receive_nothing(
     federation: &Federation,
     settings: &str,
     servers: &Servers,
@@ -237,7 +242,7 @@ fn nothing_goes_to_a_server_that_is_not_trusted(
         "{}",
         checked.stderr
     );
-    let said = federation.aggregator.call(&["follow", "test"]).refused(&[]);
+    let output = federation.aggregator.call(&["follow", "test"]).refused(&[]);
     for (name, why) in [
         ("hook", "UnknownIssuer"),
         ("syslog", "UnknownIssuer"),
@@ -248,37 +253,37 @@ fn nothing_goes_to_a_server_that_is_not_trusted(
         ("gone", "gone"),
     ] {
         let line =
-            said.lines().find_map(|line| line.split_once(&format!("{name} was not notified")));
-        assert!(line.is_some_and(|(_, rest)| rest.contains(why)), "{name}: {said}");
+            output.lines().find_map(|line| line.split_once(&format!("{name} was not notified")));
+        assert!(line.is_some_and(|(_, rest)| rest.contains(why)), "{name}: {output}");
     }
-    assert!(!said.contains("sesame") && !said.contains("/chat/"), "{said}");
+    assert!(!output.contains("sesame") && !output.contains("/chat/"), "{output}");
     assert_eq!(["chat.jsonl", "mail.jsonl", "texts"].map(|name| servers.read(name)), [""; 3]);
 }
 
-fn copies_are_the_record(federation: &Federation, servers: &Servers) {
+fn check_copies_match_the_audit_log(federation: &Federation, servers: &Servers) {
     let (aggregator, north) = (&federation.aggregator, &federation.nodes[0]);
-    let is_copy = |record: &str, files: &[&str]| {
+    let is_copy = |audit_log: &str, files: &[&str]| {
         eventually(&format!("{files:?} have the record"), SHORT_TIMEOUT, || {
             let text: String = files.iter().map(|name| servers.read(name)).collect();
             let mut seen = std::collections::BTreeSet::new();
             let once: String =
                 text.split_inclusive('\n').filter(|line| seen.insert(*line)).collect();
-            if once.starts_with(record) { Ok(()) } else { Err(text.clone()) }
+            if once.starts_with(audit_log) { Ok(()) } else { Err(text.clone()) }
         });
     };
-    let record = aggregator.call(&["audit", "export"]).ok();
-    is_copy(&record, &["central-file.1", "central-file"]);
-    is_copy(&record, &["central.jsonl"]);
-    is_copy(&record, &["otlp.jsonl"]);
-    let record = north.call(&["audit", "export"]).ok();
-    is_copy(&record, &["audit.jsonl"]);
-    is_copy(&record, &["tributary.jsonl"]);
-    let last: Value = serde_json::from_str(record.lines().last().unwrap()).unwrap();
+    let audit_log = aggregator.call(&["audit", "export"]).ok();
+    is_copy(&audit_log, &["central-file.1", "central-file"]);
+    is_copy(&audit_log, &["central.jsonl"]);
+    is_copy(&audit_log, &["otlp.jsonl"]);
+    let audit_log = north.call(&["audit", "export"]).ok();
+    is_copy(&audit_log, &["audit.jsonl"]);
+    is_copy(&audit_log, &["tributary.jsonl"]);
+    let last: Value = serde_json::from_str(audit_log.lines().last().unwrap()).unwrap();
     assert!(last["sequence"].as_u64() > Some(10), "{last}");
-    let said = run(&fences("sh")[1], north, servers);
+    let output = run(&fences("sh")[1], north, servers);
     assert!(
-        said.contains("copy.jsonl holds")
-            && said.contains("the beginning of this node's audit log"),
-        "{said}"
+        output.contains("copy.jsonl holds")
+            && output.contains("the beginning of this node's audit log"),
+        "{output}"
     );
 }

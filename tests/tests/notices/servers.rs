@@ -8,7 +8,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 use serde_json::Value;
 use tributary_tests::{Process, SHORT_TIMEOUT, eventually, python};
 
-use crate::observe::free;
+use crate::observe::unused_address;
 
 const RSYSLOG: &str = "/usr/sbin/rsyslogd";
 
@@ -43,7 +43,12 @@ impl Servers {
         script.wait_for_log("listening", SHORT_TIMEOUT);
         let ports = fs::read_to_string(dir.join("ports.json")).unwrap();
         let mut ports: Value = serde_json::from_str(&ports).unwrap();
-        let (tcp, tls, mutual, at) = (free().port(), free().port(), free().port(), dir.display());
+        let (tcp, tls, mutual, at) = (
+            unused_address().port(),
+            unused_address().port(),
+            unused_address().port(),
+            dir.display(),
+        );
         (ports["tcp"], ports["tls"], ports["mutual"]) = (tcp.into(), tls.into(), mutual.into());
         let rule = rule.replace("/var/log", &at.to_string());
         let settings = format!(

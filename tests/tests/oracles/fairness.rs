@@ -24,7 +24,7 @@ const CHANGES: [(&str, &str); 3] = [
 const LIMIT: Duration = Duration::from_secs(300);
 
 #[test]
-fn another_library_gives_the_same_figures_by_group() {
+fn group_metrics_match_fairlearn() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
         println!("skipped: long; `cargo xtask test --all` runs it");
         return;
@@ -34,9 +34,9 @@ fn another_library_gives_the_same_figures_by_group() {
     let Some(python) = python else { return };
     let (folder, scenarios) = (tempfile::tempdir().unwrap(), root().join("simulations/scenarios"));
     let mut job = fs::read_to_string(scenarios.join("states-job.toml")).unwrap();
-    for (is, becomes) in CHANGES {
-        assert!(job.contains(is), "{is}");
-        job = job.replacen(is, becomes, 1);
+    for (original, replacement) in CHANGES {
+        assert!(job.contains(original), "{original}");
+        job = job.replacen(original, replacement, 1);
     }
     let [path, out] = ["states.toml", "out"].map(|name| folder.path().join(name));
     fs::copy(scenarios.join("states.toml"), &path).unwrap();
@@ -55,6 +55,7 @@ fn another_library_gives_the_same_figures_by_group() {
     let held_out = folder.path().join("held-out.csv");
     fs::write(&held_out, rows).unwrap();
     let mut compare = Command::new(python);
-    let said = call(compare.arg(python::folder().join("fairness.py")).arg(out).arg(held_out)).ok();
-    assert_eq!(said.trim_end(), "21 figures, 0 differ");
+    let stdout =
+        call(compare.arg(python::folder().join("fairness.py")).arg(out).arg(held_out)).ok();
+    assert_eq!(stdout.trim_end(), "21 figures, 0 differ");
 }

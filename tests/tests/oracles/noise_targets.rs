@@ -56,10 +56,10 @@ fn check_with_another_accountant(plan: &Plan) {
         };
         let statement = PrivacyStatement::for_job(privacy, about).unwrap();
         let output = recompute(&python, &serde_json::to_string(&statement).unwrap());
-        let said = String::from_utf8(output.stdout).unwrap();
-        assert!(output.status.success(), "{said}");
+        let stdout = String::from_utf8(output.stdout).unwrap();
+        assert!(output.status.success(), "{stdout}");
         let figure = |line: &str| line.split("recomputed ").nth(1)?.split(',').next()?.parse().ok();
-        said.lines().map(|line| figure(line).unwrap()).collect::<Vec<f64>>()
+        stdout.lines().map(|line| figure(line).unwrap()).collect::<Vec<f64>>()
     };
     let planned = plan.privacy.clone().unwrap();
     let mut tolerant = planned.clone();
@@ -73,7 +73,7 @@ fn check_with_another_accountant(plan: &Plan) {
 }
 
 #[test]
-fn a_count_over_ten_agencies_is_exact_to_44_at_the_cost_that_gave_51() {
+fn whole_cohort_attempt_narrows_a_count_interval_at_equal_cost() {
     let [adaptive, in_advance] = plans(COUNT, 10);
     let half_width = |plan: &Plan, kind| {
         (1.96 * plan.main().for_attempt(kind, 10).noise_in_units(10)).round() as u32
@@ -92,7 +92,7 @@ fn a_count_over_ten_agencies_is_exact_to_44_at_the_cost_that_gave_51() {
 fn a_default_job_has_at_least_15_percent_less_noise_at_the_same_epsilon() {
     // Trees are the default. A network has 350 rounds here, beside which ten spare attempts weigh less.
     let (trees, network) = ("family = 'trees'", "family = 'mlp'\nhidden = [16]");
-    for (model, agencies, least) in [(trees, 5, 0.17), (trees, 10, 0.15), (network, 5, 0.14)] {
+    for (model, agencies, min_saving) in [(trees, 5, 0.17), (trees, 10, 0.15), (network, 5, 0.14)] {
         let [adaptive, in_advance] = plans(&format!("{TRAINING}{model}"), agencies);
         assert_eq!(adaptive.rounds, in_advance.rounds);
         for plan in [&adaptive, &in_advance] {
@@ -101,7 +101,7 @@ fn a_default_job_has_at_least_15_percent_less_noise_at_the_same_epsilon() {
         }
         let noise = |plan: &Plan| plan.main().noise_in_units(agencies);
         let saved = 1.0 - noise(&adaptive) / noise(&in_advance);
-        assert!(saved >= least, "{model}: {saved}");
+        assert!(saved >= min_saving, "{model}: {saved}");
         check_with_another_accountant(&adaptive);
     }
 }

@@ -54,14 +54,14 @@ fn the_estimators_follow_scikit_learn() {
 }
 
 #[test]
-fn the_guide_leads_to_the_curve_of_a_model_of_ones_own() {
+fn custom_model_guide_produces_a_learning_curve() {
     if program_is_built() {
         check(&["test_own_model.py"], ("pandas, matplotlib", "results.txt"));
     }
 }
 
 #[test]
-fn a_cluster_finds_the_model_of_one_machine() {
+fn dask_cluster_trains_the_same_model_as_one_machine() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
         return println!("skipped: starts a cluster of Dask; `cargo xtask test --all` runs it");
     }

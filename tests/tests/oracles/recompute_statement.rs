@@ -48,29 +48,31 @@ fn find_python() -> Result<PathBuf, String> {
     let lock = File::create(temporary.join("accounting-venv.lock")).map_err(|e| e.to_string())?;
     lock.lock().map_err(|error| error.to_string())?;
     let home = temporary.join("accounting-venv");
-    let own = home.join(if cfg!(windows) { "Scripts/python.exe" } else { "bin/python3" });
-    if !has_library(&own) {
+    let venv_python = home.join(if cfg!(windows) { "Scripts/python.exe" } else { "bin/python3" });
+    if !has_library(&venv_python) {
         let mut venv = Command::new(&system);
         succeeds(venv.args(["-m", "venv"]).arg(&home), "python3 makes no virtual environment")?;
-        let mut pip = Command::new(&own);
+        let mut pip = Command::new(&venv_python);
         pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "-r"]);
         succeeds(
             pip.arg(folder().join("requirements/accounting.txt")),
             "pip does not install the library",
         )?;
     }
-    Ok(own)
+    Ok(venv_python)
 }
 
 fn has_library(python: &Path) -> bool {
     succeeds(Command::new(python).args(["-c", "import dp_accounting.rdp"]), "").is_ok()
 }
 
-fn succeeds(command: &mut Command, otherwise: &str) -> Result<(), String> {
+fn succeeds(command: &mut Command, failure_message: &str) -> Result<(), String> {
     match command.output() {
         Ok(output) if output.status.success() => Ok(()),
-        Ok(output) => Err(format!("{otherwise}: {}", String::from_utf8_lossy(&output.stderr))),
-        Err(error) => Err(format!("{otherwise}: {error}")),
+        Ok(output) => {
+            Err(format!("{failure_message}: {}", String::from_utf8_lossy(&output.stderr)))
+        }
+        Err(error) => Err(format!("{failure_message}: {error}")),
     }
 }
 
@@ -141,10 +143,10 @@ fn another_accountant_agrees_within_one_per_cent() {
     ] {
         let statement = statement(compact, accountant);
         let output = recompute(&python, &serde_json::to_string(&statement).unwrap());
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        let failed = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(output.status.success(), "{said}{failed}");
-        assert_eq!(said.lines().filter(|line| line.ends_with(", agrees")).count(), 4, "{said}");
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(output.status.success(), "{stdout}{stderr}");
+        assert_eq!(stdout.lines().filter(|line| line.ends_with(", agrees")).count(), 4, "{stdout}");
     }
     let statement = statement(None, Accountant::Losses);
 
@@ -154,18 +156,18 @@ fn another_accountant_agrees_within_one_per_cent() {
         let claim = &mut lie.claims.as_mut().unwrap().adversaries[i];
         claim.guarantee.as_mut().unwrap().epsilon.epsilon *= 0.98;
         let output = recompute(&python, &serde_json::to_string(&lie).unwrap());
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        assert_eq!(output.status.code(), Some(1), "{i}: {said}");
-        assert!(said.contains("DISAGREES"), "{i}: {said}");
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        assert_eq!(output.status.code(), Some(1), "{i}: {stdout}");
+        assert!(stdout.contains("DISAGREES"), "{i}: {stdout}");
     }
 }
 
 /// Epsilon against the colluding aggregator by the other accountant, which has to agree with the statement.
 fn recomputed_epsilon(python: &Path, job: &JobPrivacy) -> f64 {
     let output = recompute(python, &serde_json::to_string(&statement_for(job)).unwrap());
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(output.status.success(), "{said}{}", String::from_utf8_lossy(&output.stderr));
-    let line = said.lines().find(|line| line.starts_with("colluders")).unwrap();
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success(), "{stdout}{}", String::from_utf8_lossy(&output.stderr));
+    let line = stdout.lines().find(|line| line.starts_with("colluders")).unwrap();
     line.split_once("recomputed ").unwrap().1.split(',').next().unwrap().parse().unwrap()
 }
 

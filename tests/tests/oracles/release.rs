@@ -33,10 +33,13 @@ fn simulate(arguments: &[&str]) -> Command {
 }
 
 #[test]
-fn whoever_verifies_a_release_sees_where_it_comes_from_or_what_is_wrong() {
+fn verify_prints_the_lineage_or_the_defects_of_a_release() {
     let golden = root().join("proto/model-files/tests/release");
-    let said = call(simulate(&["verify"]).arg(&golden)).ok();
-    assert!(said.contains("nih/flights") && said.ends_with("that was checked holds.\n"), "{said}");
+    let printed = call(simulate(&["verify"]).arg(&golden)).ok();
+    assert!(
+        printed.contains("nih/flights") && printed.ends_with("that was checked holds.\n"),
+        "{printed}"
+    );
 
     let folder = tempfile::tempdir().unwrap();
     for file in fs::read_dir(&golden).unwrap().flatten() {
@@ -47,7 +50,11 @@ fn whoever_verifies_a_release_sees_where_it_comes_from_or_what_is_wrong() {
     let outcome = call(simulate(&["verify"]).arg(folder.path()));
     assert_eq!(outcome.code, Some(1), "{outcome:?}");
     for line in ["bom.cdx.json: missing", "model-card.md: changed since it was signed"] {
-        assert!(outcome.stdout.lines().any(|said| said == line), "{line}: {}", outcome.stdout);
+        assert!(
+            outcome.stdout.lines().any(|printed| printed == line),
+            "{line}: {}",
+            outcome.stdout
+        );
     }
     outcome.refused(&["NOT VERIFIED"]);
     let empty = tempfile::tempdir().unwrap();
@@ -56,7 +63,7 @@ fn whoever_verifies_a_release_sees_where_it_comes_from_or_what_is_wrong() {
 
 /// Uses the formats' reference validators, whose dependencies take minutes to install.
 #[test]
-fn the_checkers_of_its_forms_accept_a_release() {
+fn reference_validators_accept_a_release() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
         println!("skipped: long; `cargo xtask test --all` runs it");
         return;
@@ -76,13 +83,13 @@ fn the_checkers_of_its_forms_accept_a_release() {
     let seed = Scenario::load(&scenario).unwrap().seed;
     let aggregator = rounds::identity(seed, "aggregator").unwrap();
     let signature = hex::encode(aggregator.sign(&release_key_digest(&signer.0).0));
-    let vouched = json!({"key": signer.0, "signature": signature}).to_string();
+    let signed_key = json!({"key": signer.0, "signature": signature}).to_string();
     let files = release_files(
         &lineage::build(&run, &replayed, None).unwrap(),
         &card::build(&replayed).unwrap(),
         vec![
             (MODEL.to_owned(), fs::read(out.join(MODEL)).unwrap()),
-            (SIGNED_KEY.to_owned(), vouched.into_bytes()),
+            (SIGNED_KEY.to_owned(), signed_key.into_bytes()),
         ],
         &signer,
         "2026-12-21T10:00:00Z",

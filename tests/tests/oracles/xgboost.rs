@@ -8,7 +8,7 @@ use tributary_tests::call::call;
 use tributary_tests::python;
 
 #[test]
-fn trees_say_the_same_in_xgboost() {
+fn released_trees_predict_the_same_in_xgboost() {
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let Some(python) = python::interpreter_with("xgboost", "interop.txt", temporary) else {
         return;

@@ -33,7 +33,7 @@ fn prepare(node: &Node, keys: &str) {
     });
 }
 
-fn figures(result: &str) -> Vec<(f64, f64)> {
+fn estimates_and_errors(result: &str) -> Vec<(f64, f64)> {
     let result: Value = serde_json::from_str(result).unwrap();
     let figure =
         |term: &Value| (term["estimate"].as_f64().unwrap(), term["std_error"].as_f64().unwrap());
@@ -107,8 +107,8 @@ fn a_regression_is_charged_verified_and_agrees_with_local_files() {
         "json",
         "--data",
     ];
-    let exact = figures(&call(simulate().args(local).arg(&data)).ok());
-    let noisy = figures(&result);
+    let exact = estimates_and_errors(&call(simulate().args(local).arg(&data)).ok());
+    let noisy = estimates_and_errors(&result);
     for ((estimate, error), (truth, _)) in noisy.iter().zip([exact[0], exact[2], exact[1]]) {
         assert!((estimate - truth).abs() < 6.0 * error, "{noisy:?} against {exact:?}");
     }

@@ -16,8 +16,7 @@ use tributary_tests::{Federation, Node, Outcome, SHORT_TIMEOUT, eventually};
 
 use crate::identity::help::{call_with_identity, person};
 
-const QUESTION: &str =
-    "SELECT kind, COUNT(*) AS n, AVG(x1) AS x FROM toy GROUP BY kind ORDER BY kind";
+const QUERY: &str = "SELECT kind, COUNT(*) AS n, AVG(x1) AS x FROM toy GROUP BY kind ORDER BY kind";
 
 pub(super) const CARD: &str = r#"
 title = "Made-up visits"
@@ -41,11 +40,11 @@ max_rounds = 1
 "#;
 
 /// Publishes a dataset card, and either approves queries automatically or forbids them.
-fn prepare(node: &Node, allows: bool) {
+fn prepare(node: &Node, allows_queries: bool) {
     let file = node.dir().join("card.toml");
     std::fs::write(&file, CARD).unwrap();
     node.call(&["dataset", "card", "--name", "toy", "--set", file.to_str().unwrap()]).ok();
-    let operations = if allows {
+    let operations = if allows_queries {
         "operations = [\"statistics\", \"training\", \"query\"]"
     } else {
         "operations = [\"statistics\", \"training\"]"
@@ -78,20 +77,20 @@ fn truth(agencies: u64) -> BTreeMap<String, (f64, f64)> {
 }
 
 /// The job that an answer names.
-pub(super) fn job_of(said: &str) -> String {
-    let words = said.split_whitespace().rev().filter(|word| word.starts_with("query-"));
+pub(super) fn job_of(output: &str) -> String {
+    let words = output.split_whitespace().rev().filter(|word| word.starts_with("query-"));
     words.map(|word| word.trim_matches(['.', ',', ':'])).next().unwrap().to_owned()
 }
 
 #[test]
-fn agencies_answer_a_question_and_are_charged_once() {
+fn agencies_answer_a_query_and_are_charged_once() {
     let agencies = ["north", "east", "south", "west", "isle", "wary"];
     let mut federation = Federation::enrolled(&agencies);
     federation.nodes.iter().for_each(|node| prepare(node, node.agency() != "wary"));
     federation.serve_nodes();
     let root = federation.root().to_owned();
     let ada = person(&federation.aggregator, &root, "researcher", "ada");
-    let ask = |more: &[&str]| call_with_identity(&ada, &[&["query", QUESTION][..], more].concat());
+    let ask = |more: &[&str]| call_with_identity(&ada, &[&["query", QUERY][..], more].concat());
 
     // Dataset cards and sessions appear shortly after the nodes start.
     let plan = eventually("everybody can be asked", SHORT_TIMEOUT, || {
@@ -104,9 +103,9 @@ fn agencies_answer_a_question_and_are_charged_once() {
 
     let first = ask(&["--format", "json"]);
     let refused = "wary: it refuses (policy-operation";
-    let (said, json) = (first.stderr.clone(), first.ok());
-    expect_words("query", &said, &["asking 6 agencies", refused, "asking 5 agencies"]);
-    expect_words("query", &said, &["5 of 6 agencies. Cost to each agency: 0.36 %"]);
+    let (output, json) = (first.stderr.clone(), first.ok());
+    expect_words("query", &output, &["asking 6 agencies", refused, "asking 5 agencies"]);
+    expect_words("query", &output, &["5 of 6 agencies. Cost to each agency: 0.36 %"]);
     let rows: Vec<Value> = serde_json::from_str(&json).unwrap();
     let truth = truth(5);
     for row in &rows[..3] {
@@ -120,7 +119,7 @@ fn agencies_answer_a_question_and_are_charged_once() {
     }
 
     // Every participating agency has recorded a charge, and the answer can be verified.
-    let job = job_of(&said);
+    let job = job_of(&output);
     for node in &federation.nodes {
         let spent = node.settled_budget("toy")["spent"].as_f64().unwrap();
         let charges = usize::from(node.agency() != "wary");
@@ -132,7 +131,7 @@ fn agencies_answer_a_question_and_are_charged_once() {
 
     // A repeated query is answered from the store, also for other users.
     let bob = person(&federation.aggregator, &root, "researcher", "bob");
-    let again = call_with_identity(&bob, &["query", "--format", "json", QUESTION]);
+    let again = call_with_identity(&bob, &["query", "--format", "json", QUERY]);
     expect_words("again", &again.stderr, &[&job, "the stored answer", "--again"]);
     assert_eq!(again.ok(), json);
     let back = federation.aggregator.call(&["query", "--job", &job, "--format", "json"]);
@@ -147,12 +146,12 @@ fn agencies_answer_a_question_and_are_charged_once() {
 
 fn verify(evidence: &Path) {
     let simulate = binaries::path(Program::Simulate);
-    let said = call(Command::new(simulate).args(["verify", "--run"]).arg(evidence)).ok();
-    expect_words("verify", &said, &["1 of 1 certified", "Everything that was checked holds."]);
+    let output = call(Command::new(simulate).args(["verify", "--run"]).arg(evidence)).ok();
+    expect_words("verify", &output, &["1 of 1 certified", "Everything that was checked holds."]);
 }
 
 #[test]
-fn a_question_that_cannot_be_asked_says_why() {
+fn rejected_query_reports_the_reason() {
     let mut federation = Federation::enrolled(&["north", "east", "south"]);
     prepare(&federation.nodes[0], true);
     federation.serve_nodes();
@@ -160,8 +159,8 @@ fn a_question_that_cannot_be_asked_says_why() {
     ask("SELECT MAX(x1) FROM toy").refused(&["line 1, column 8: MAX shows a single record"]);
     let few = ["1 agency can be asked about toy", "east: it has published no card"];
     eventually("one agency has a card", SHORT_TIMEOUT, || {
-        let said = ask("SELECT COUNT(*) FROM toy").stderr;
-        if few.iter().all(|part| said.contains(part)) { Ok(()) } else { Err(said) }
+        let output = ask("SELECT COUNT(*) FROM toy").stderr;
+        if few.iter().all(|part| output.contains(part)) { Ok(()) } else { Err(output) }
     });
     ask("SELECT COUNT(*) FROM tay").refused(&["no agency has a dataset tay; did you mean toy?"]);
 }

@@ -14,7 +14,7 @@ use tributary_tests::{Federation, SHORT_TIMEOUT, eventually, python};
 use crate::identity::help::{call_with_identity, person};
 
 /// A steward's edits to the template that `--new` prints.
-const FILLED: [(&str, &str); 6] = [
+const TEMPLATE_EDITS: [(&str, &str); 6] = [
     ("title = \"\"", "title = \"Made-up visits\""),
     ("description = \"\"", "description = \"Records that a test has drawn.\""),
     ("name = \"\"", "name = \"Data office\""),
@@ -27,7 +27,7 @@ const FILLED: [(&str, &str); 6] = [
 ];
 
 #[test]
-fn a_researcher_finds_what_a_steward_has_written() {
+fn published_dataset_card_is_found_in_the_catalogue() {
     let mut federation = Federation::enrolled(&["north", "south", "west"]);
     for node in federation.nodes.iter_mut().take(2) {
         node.serve();
@@ -37,13 +37,13 @@ fn a_researcher_finds_what_a_steward_has_written() {
     let west = RawSession::welcomed(&federation.aggregator.url(), federation.nodes[2].dir());
     let Federation { aggregator, nodes, .. } = &federation;
     let ada = person(aggregator, federation.root(), "researcher", "ada");
-    let until = |words: &str, line: &str| {
+    let wait_for_result = |words: &str, line: &str| {
         eventually(&format!("{words}: {line}"), SHORT_TIMEOUT, || {
             let found = call_with_identity(&ada, &["catalogue", "search", words]).ok();
             if found.contains(line) { Ok(()) } else { Err(found) }
         });
     };
-    until("toy", "toy  3 agencies, 900 records: no card\n");
+    wait_for_result("toy", "toy  3 agencies, 900 records: no card\n");
 
     let north = &nodes[0];
     let card =
@@ -58,7 +58,7 @@ fn a_researcher_finds_what_a_steward_has_written() {
         "contact.email",
         "terms.permission",
     ]);
-    for (form, filled) in FILLED {
+    for (form, filled) in TEMPLATE_EDITS {
         assert!(text.contains(form), "{form}: {text}");
         text = text.replace(form, filled);
     }
@@ -68,9 +68,9 @@ fn a_researcher_finds_what_a_steward_has_written() {
     assert!(card(&["--set", path]).ok().contains("toy: card 1 is published"));
 
     // The running node has published its card, and agencies without one are still listed.
-    until("delay", "toy  1 agency, 300 records: Made-up visits\n");
-    until("delay", "  columns   x1 (min, -4 to 4)\n");
-    until("", "toy  3 agencies, 900 records: Made-up visits\n");
+    wait_for_result("delay", "toy  1 agency, 300 records: Made-up visits\n");
+    wait_for_result("delay", "  columns   x1 (min, -4 to 4)\n");
+    wait_for_result("", "toy  3 agencies, 900 records: Made-up visits\n");
     let show = |dataset: &str, format: &str| {
         call_with_identity(&ada, &["catalogue", "show", dataset, "--format", format])
     };
@@ -94,23 +94,23 @@ fn a_researcher_finds_what_a_steward_has_written() {
     let data = federation.root().join("data.json");
     let export = ["catalogue", "export", "--format", "dcat-us", "--out", data.to_str().unwrap()];
     assert!(aggregator.call(&export).ok().contains("no card: south/toy, west/toy"));
-    is_dcat(&data);
+    assert_valid_dcat(&data);
     let croissant = federation.root().join("croissant.json");
     fs::write(&croissant, show("north/toy", "croissant").ok()).unwrap();
-    is_croissant(&croissant);
+    assert_valid_croissant(&croissant);
 
     // A withdrawn card disappears.
     card(&["--withdraw"]).ok();
-    until("toy", "toy  3 agencies, 900 records: no card\n");
+    wait_for_result("toy", "toy  3 agencies, 900 records: no card\n");
     north.call(&["dataset", "retire", "--name", "toy"]).ok();
-    until("toy", "toy  2 agencies, 600 records: no card\n");
+    wait_for_result("toy", "toy  2 agencies, 600 records: no card\n");
     aggregator.call(&["node", "revoke", "west"]).ok();
-    until("toy", "toy  1 agency, 300 records: no card\n");
+    wait_for_result("toy", "toy  1 agency, 300 records: no card\n");
     drop(west);
 }
 
 /// Validates a catalogue against the DCAT-US schema, if that is present beside the repository.
-fn is_dcat(file: &Path) {
+fn assert_valid_dcat(file: &Path) {
     let schema = tributary_tests::root().join("../shared/reference/dcat-us-3.0");
     if !schema.is_dir() {
         println!("skipped: there is no schema at {}", schema.display());
@@ -125,7 +125,7 @@ fn is_dcat(file: &Path) {
 }
 
 /// Reads a description with the reference library of Croissant. Its dependencies take minutes to install.
-fn is_croissant(file: &Path) {
+fn assert_valid_croissant(file: &Path) {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
         println!("skipped: long; `cargo xtask test --all` runs it");
         return;

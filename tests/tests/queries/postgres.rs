@@ -14,7 +14,7 @@ use tributary_tests::call::call;
 use self::server::{POOL_PORT, Server};
 
 #[test]
-fn the_file_alone_says_what_is_read_and_it_is_read_once() {
+fn postgres_dataset_ignores_pg_variables_and_is_read_once() {
     let Some(server) = Server::start() else { return };
     server.sql(
         None,
@@ -53,16 +53,20 @@ fn the_file_alone_says_what_is_read_and_it_is_read_once() {
     };
     let _pool = server.pool("transaction");
     let pooled = write("a.toml", "transaction", POOL_PORT, "SELECT id, dose FROM t");
-    let before = server.begun();
+    let before = server.query_count();
     assert!(add("a", &pooled).ok().contains("a: 200 records"), "of the schema that is public");
     // The dataset is counted and compared with the node's existing table.
-    assert_eq!(server.begun(), before + 1);
-    // One start each: the new dataset and the one that it is compared with.
+    assert_eq!(server.query_count(), before + 1);
+    // The new dataset and the one that it is compared with are each read once.
     let other = write("b.toml", "", 5432, "SELECT id, dose + 1 AS dose FROM t");
     add("b", &other).ok();
-    assert_eq!(server.begun(), before + 3);
+    assert_eq!(server.query_count(), before + 3);
     let wrong = write("c.toml", "", 5432, "SELECT id FROM nothing");
-    let said =
+    let message =
         add("c", &wrong).refused(&["c.toml is not registered", "PostgreSQL: the query: relation"]);
-    assert_eq!((said.matches("nothing").count(), said.matches("c.toml").count()), (1, 1), "{said}");
+    assert_eq!(
+        (message.matches("nothing").count(), message.matches("c.toml").count()),
+        (1, 1),
+        "{message}"
+    );
 }

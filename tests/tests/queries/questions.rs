@@ -10,7 +10,7 @@ use tributary_tests::call::call;
 use tributary_tests::python;
 
 #[test]
-fn another_engine_gives_the_same_answers() {
+fn query_answers_match_duckdb() {
     agrees("compare_duckdb.py");
 }
 

@@ -6,7 +6,7 @@
 use serde_json::Value;
 use tributary_tests::{Federation, SHORT_TIMEOUT, eventually};
 
-const QUESTION: &str = r#"
+const QUERY_JOB: &str = r#"
 name = "query-rows"
 description = "How many rows there are."
 agencies = ["north", "east", "south"]
@@ -34,13 +34,13 @@ fn enrolled() -> Federation {
 }
 
 #[test]
-fn questions_are_answered_between_two_rounds_of_training() {
+fn queries_are_answered_between_training_rounds() {
     let mut federation = enrolled();
     federation.serve_nodes();
     let aggregator = &federation.aggregator;
     let training = aggregator.submit(&federation.job(400));
     aggregator.wait_for_round(&training, 2);
-    let questions = [(); 2].map(|()| aggregator.try_submit(QUESTION).last_line());
+    let questions = [(); 2].map(|()| aggregator.try_submit(QUERY_JOB).last_line());
     for question in &questions {
         aggregator.wait_until_done(question);
     }
@@ -58,12 +58,12 @@ fn questions_are_answered_between_two_rounds_of_training() {
 }
 
 #[test]
-fn a_question_that_waits_for_a_steward_holds_up_no_other() {
+fn query_awaiting_approval_does_not_block_others() {
     let mut federation = enrolled();
     let key = federation.node("south").require_approval();
     federation.serve_nodes();
     let (aggregator, south) = (&federation.aggregator, &federation.nodes[2]);
-    let ask = |name| aggregator.try_submit(&QUESTION.replace("query-rows", name)).last_line();
+    let ask = |name| aggregator.try_submit(&QUERY_JOB.replace("query-rows", name)).last_line();
     let [first, next] = ["query-first", "query-next"].map(ask);
     let approve = |name: &str| {
         let hash = eventually(&format!("{name} waits for a steward"), SHORT_TIMEOUT, || {
@@ -93,11 +93,11 @@ fn a_dataset_is_registered_beside_a_running_job() {
     isle.add_dataset("more", &tributary_tests::table::table(9, 200), &[]);
     assert_eq!(isle.budget("more")["spent"], 0.0);
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
-    let back = |s: &Value| {
+    let has_rejoined = |s: &Value| {
         let survivors = s["survivors_last"].as_array().unwrap();
         survivors.iter().any(|name| name == "isle") && s["round"].as_u64() > Some(round + 3)
     };
-    federation.aggregator.wait_until(&job, "with isle again", SHORT_TIMEOUT, back);
+    federation.aggregator.wait_until(&job, "with isle again", SHORT_TIMEOUT, has_rejoined);
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     let isle = federation.node("isle");
     isle.settled_budget("toy");

@@ -14,8 +14,8 @@ const HOUR: Duration = Duration::from_secs(3600);
 #[test]
 fn a_foreign_or_expired_certificate_does_not_get_in() {
     let mut federation = Federation::enrolled(&["north"]);
-    let own = federation.nodes[0].dir().to_owned();
-    let good = NodeCredentials::load(&own).unwrap();
+    let node_dir = federation.nodes[0].dir().to_owned();
+    let good = NodeCredentials::load(&node_dir).unwrap();
 
     // A node of the same name in another federation, which trusts our server.
     let other_root = tempfile::tempdir().unwrap();
@@ -25,12 +25,12 @@ fn a_foreign_or_expired_certificate_does_not_get_in() {
     stranger.enrol(&other);
     let mut foreign = NodeCredentials::load(stranger.dir()).unwrap();
     foreign.ca_pem.clone_from(&good.ca_pem);
-    foreign.save(&own).unwrap();
+    foreign.save(&node_dir).unwrap();
     let words = ["does not accept the authority", "enrol with this aggregator"];
     federation.nodes[0].try_serve().refused(&words);
 
     // The aggregator's certificate, too, must come from the authority of our own enrolment.
-    NodeCredentials::load(stranger.dir()).unwrap().save(&own).unwrap();
+    NodeCredentials::load(stranger.dir()).unwrap().save(&node_dir).unwrap();
     // Only the aggregator can fix this, so the node keeps running and retrying.
     federation.nodes[0].serve();
     let process = federation.nodes[0].process();
@@ -38,7 +38,7 @@ fn a_foreign_or_expired_certificate_does_not_get_in() {
     process.wait_for_log("intercepting", SHORT_TIMEOUT);
     assert_eq!(federation.nodes[0].terminate(), Some(0));
 
-    expired(federation.aggregator.dir(), "north").save(&own).unwrap();
+    expired(federation.aggregator.dir(), "north").save(&node_dir).unwrap();
     federation.nodes[0].try_serve().refused(&[
         "refused our certificate as expired",
         "renew",
@@ -46,7 +46,7 @@ fn a_foreign_or_expired_certificate_does_not_get_in() {
     ]);
 
     // With its own certificate back, it is let in: nothing else has changed.
-    good.save(&own).unwrap();
+    good.save(&node_dir).unwrap();
     federation.nodes[0].serve();
     federation.nodes[0].wait_for_session();
     assert_eq!(federation.nodes[0].terminate(), Some(0));

@@ -5,7 +5,7 @@ use std::fs;
 use tributary_tests::{Aggregator, Federation, Job, contents};
 
 #[test]
-fn a_node_starts_only_with_a_whole_configuration_and_a_policy() {
+fn node_starts_only_with_a_valid_configuration_and_policy() {
     let mut federation = Federation::enrolled(&["north"]);
     let node = &mut federation.nodes[0];
     let config = fs::read_to_string(node.dir().join("node.toml")).unwrap();
@@ -42,7 +42,7 @@ fn a_node_starts_only_with_a_whole_configuration_and_a_policy() {
 }
 
 #[test]
-fn an_aggregator_needs_its_port_and_a_whole_configuration() {
+fn aggregator_needs_a_free_port_and_a_valid_configuration() {
     let root = tempfile::tempdir().unwrap();
     let mut aggregator = Aggregator::init(root.path());
     let before = contents(aggregator.dir());

@@ -11,7 +11,7 @@ use tributary_tests::{Aggregator, Federation, SHORT_TIMEOUT, python};
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
 
 #[test]
-fn on_a_full_disk_the_aggregator_waits_and_the_job_goes_on_by_itself_when_there_is_room() {
+fn aggregator_pauses_on_a_full_disk_and_resumes_automatically() {
     let mut federation = Federation::enrolled(&AGENCIES);
     let Some(disk) = super::storage::SmallDisk::mount(&federation.root().join("small")) else {
         println!("skipped: mounting a small file system needs root");
@@ -24,16 +24,16 @@ fn on_a_full_disk_the_aggregator_waits_and_the_job_goes_on_by_itself_when_there_
     assert!(copied.success());
     fs::remove_dir_all(&dir).unwrap();
     std::os::unix::fs::symlink(&small, &dir).unwrap();
-    let watched = crate::observe::free();
+    let metrics_address = crate::observe::unused_address();
     let config = dir.join("aggregator.toml");
     let text = fs::read_to_string(&config).unwrap();
-    fs::write(&config, format!("metrics = \"{watched}\"\n{text}")).unwrap();
+    fs::write(&config, format!("metrics = \"{metrics_address}\"\n{text}")).unwrap();
     federation.aggregator.serve();
     federation.serve_nodes();
     let job = federation.aggregator.submit(&federation.job(200));
     federation.aggregator.wait_for_round(&job, 2);
 
-    let stands_still = |aggregator: &mut Aggregator, times: usize| {
+    let wait_for_pause = |aggregator: &mut Aggregator, times: usize| {
         let deadline = Instant::now() + SHORT_TIMEOUT;
         loop {
             let log = aggregator.process().log();
@@ -45,14 +45,14 @@ fn on_a_full_disk_the_aggregator_waits_and_the_job_goes_on_by_itself_when_there_
         }
     };
     disk.fill();
-    let log = stands_still(&mut federation.aggregator, 1);
+    let log = wait_for_pause(&mut federation.aggregator, 1);
     let folder = format!("state database in {}", dir.display());
     assert!(log.contains(&folder) && log.contains("Free disk space"), "{log}");
     assert!(!log.contains("backup"), "nothing is to be restored: {log}");
     // Every status source reports the same cause, and no agency is blamed.
-    let (status, page) = crate::observe::get(watched, "/readyz");
+    let (status, page) = crate::observe::get(metrics_address, "/readyz");
     assert!(status.contains("503") && page.contains("disk is full"), "{status} {page}");
-    let (_, page) = crate::observe::get(watched, "/metrics");
+    let (_, page) = crate::observe::get(metrics_address, "/metrics");
     assert!(page.contains("\ntributary_aggregator_state_writable 0\n"), "{page}");
     federation.aggregator.call(&["status"]).refused(&["no room left in", "df -h"]);
     let status = federation.aggregator.status(&job);
@@ -66,7 +66,7 @@ fn on_a_full_disk_the_aggregator_waits_and_the_job_goes_on_by_itself_when_there_
     federation.aggregator.wait_for_round(&job, round + 3);
     // The service can be stopped while it waits, and reports why it did not shut down cleanly.
     disk.fill();
-    stands_still(&mut federation.aggregator, 2);
+    wait_for_pause(&mut federation.aggregator, 2);
     assert_eq!(federation.aggregator.terminate(), Some(1));
     disk.empty();
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
@@ -74,15 +74,16 @@ fn on_a_full_disk_the_aggregator_waits_and_the_job_goes_on_by_itself_when_there_
     federation.aggregator.wait_for_round(&job, round + 3);
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     federation.aggregator.wait_until_over(&job);
-    let free = |s: &serde_json::Value| s["reason"].as_str().is_some_and(|r| !r.is_empty());
-    federation.aggregator.wait_until(&job, "over", SHORT_TIMEOUT, free);
+    let has_end_reason =
+        |s: &serde_json::Value| s["reason"].as_str().is_some_and(|r| !r.is_empty());
+    federation.aggregator.wait_until(&job, "over", SHORT_TIMEOUT, has_end_reason);
     let evidence = federation.evidence(&job);
     assert!(evidence.rounds.len() as u64 >= round + 3, "no certified round was lost");
 }
 
 /// A database trigger simulates a write failure that affects only one job.
 #[test]
-fn what_one_job_cannot_store_ends_that_job_alone() {
+fn storage_failure_of_one_job_fails_only_that_job() {
     let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let Some(python) = python::interpreter_with("sqlite3", "accounting.txt", temporary) else {
         return;
@@ -97,8 +98,9 @@ fn what_one_job_cannot_store_ends_that_job_alone() {
     let script = "import sqlite3, sys\n\
                   sqlite3.connect(sys.argv[1], timeout=30, isolation_level=None).execute(sys.argv[2])";
     let file = federation.aggregator.dir().join("aggregator.db");
-    let made = Command::new(python).args(["-c", script]).arg(file).arg(trigger).status().unwrap();
-    assert!(made.success());
+    let exit_status =
+        Command::new(python).args(["-c", script]).arg(file).arg(trigger).status().unwrap();
+    assert!(exit_status.success());
     let reason = federation.aggregator.wait_until_failed(&job);
     assert!(reason.contains("cannot be stored") && reason.contains("not this one"), "{reason}");
     // Its agencies are free, and the service has never stopped.
@@ -108,7 +110,7 @@ fn what_one_job_cannot_store_ends_that_job_alone() {
 }
 
 #[test]
-fn damaged_and_half_written_files_of_the_aggregator_are_named_and_left_as_they_are() {
+fn damaged_aggregator_files_are_reported_and_left_unchanged() {
     let root = tempfile::tempdir().unwrap();
     let aggregator = Aggregator::init(root.path());
     let file = aggregator.dir().join("aggregator.db");
@@ -128,21 +130,21 @@ fn damaged_and_half_written_files_of_the_aggregator_are_named_and_left_as_they_a
     let config = aggregator.dir().join("aggregator.toml");
     let text = fs::read_to_string(&config).unwrap();
     fs::write(&config, &text[..text.len() / 3]).unwrap();
-    let said = aggregator.call(&["serve"]).refused(&["aggregator.toml"]);
-    assert!(said.contains("missing field") || said.contains("expected"), "{said}");
+    let message = aggregator.call(&["serve"]).refused(&["aggregator.toml"]);
+    assert!(message.contains("missing field") || message.contains("expected"), "{message}");
     fs::write(&config, &text).unwrap();
 
     let key = aggregator.dir().join("signing-key.hex");
     let secret = fs::read_to_string(&key).unwrap();
     fs::write(&key, &secret[..20]).unwrap();
-    let said = aggregator.call(&["serve"]).refused(&["signing-key.hex"]);
-    assert!(!said.contains(&secret[..20]), "a secret was repeated: {said}");
+    let message = aggregator.call(&["serve"]).refused(&["signing-key.hex"]);
+    assert!(!message.contains(&secret[..20]), "a secret was repeated: {message}");
     fs::write(&key, &secret).unwrap();
     aggregator.call(&["check-config"]).ok();
 }
 
 #[test]
-fn a_read_only_file_system_is_named() {
+fn read_only_file_system_is_reported() {
     let root = tempfile::tempdir().unwrap();
     let Some(disk) = super::storage::SmallDisk::mount(&root.path().join("disk")) else {
         println!("skipped: mounting a small file system needs root");
@@ -150,9 +152,9 @@ fn a_read_only_file_system_is_named() {
     };
     let aggregator = Aggregator::init(disk.path());
     disk.read_only(true);
-    let said = aggregator.call(&["serve"]).refused(&["state database"]);
-    assert!(said.contains("Read-only file system"), "{said}");
-    assert!(said.contains("fix the permissions"), "{said}");
+    let message = aggregator.call(&["serve"]).refused(&["state database"]);
+    assert!(message.contains("Read-only file system"), "{message}");
+    assert!(message.contains("fix the permissions"), "{message}");
     disk.read_only(false);
     aggregator.call(&["job", "list"]).ok();
 }

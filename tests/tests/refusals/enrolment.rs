@@ -41,16 +41,17 @@ fn only_a_fresh_token_of_this_aggregator_enrols() {
 }
 
 #[test]
-fn the_port_of_the_web_pages_is_named_and_a_proxys_password_stays_secret() {
+fn enrolment_detects_the_portal_port_and_protects_the_proxy_password() {
     let root = tempfile::tempdir().unwrap();
     let mut aggregator = Aggregator::init(root.path());
-    let pages = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let portal_address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let self_signed = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let file = |name: &str| aggregator.dir().join(name);
-    fs::write(file("pages.pem"), own.cert.pem()).unwrap();
-    fs::write(file("pages-key.pem"), own.signing_key.serialize_pem()).unwrap();
-    let portal =
-        format!("listen = \"{pages}\"\ncertificate = \"pages.pem\"\nkey = \"pages-key.pem\"");
+    fs::write(file("pages.pem"), self_signed.cert.pem()).unwrap();
+    fs::write(file("pages-key.pem"), self_signed.signing_key.serialize_pem()).unwrap();
+    let portal = format!(
+        "listen = \"{portal_address}\"\ncertificate = \"pages.pem\"\nkey = \"pages-key.pem\""
+    );
     let text = fs::read_to_string(file("aggregator.toml")).unwrap();
     fs::write(file("aggregator.toml"), format!("{text}\n[portal]\n{portal}\n")).unwrap();
     #[cfg(unix)]
@@ -58,15 +59,16 @@ fn the_port_of_the_web_pages_is_named_and_a_proxys_password_stays_secret() {
     aggregator.serve();
     let (north, token) = (Node::new("north", root.path()), aggregator.token("north"));
     north
-        .try_enrol(&format!("https://{pages}"), &token)
+        .try_enrol(&format!("https://{portal_address}"), &token)
         .refused(&["port serves web pages", "7443"]);
 
     let proxy = LossyRelay::proxy(ProxyRule { authorization: Some("Basic dXNlcjpwYXNz".into()) });
-    let (way, at) = (format!("http://user:pass@{}", proxy.address()), root.path().join("token"));
-    fs::write(&at, token).unwrap();
+    let (proxy_url, token_file) =
+        (format!("http://user:pass@{}", proxy.address()), root.path().join("token"));
+    fs::write(&token_file, token).unwrap();
     let url = aggregator.url();
-    let enrol = ["enrol", "--aggregator", &url, "--proxy", &way, "--token-file"];
-    north.call(&[&enrol[..], &[at.to_str().unwrap()]].concat()).ok();
+    let enrol = ["enrol", "--aggregator", &url, "--proxy", &proxy_url, "--token-file"];
+    north.call(&[&enrol[..], &[token_file.to_str().unwrap()]].concat()).ok();
     #[cfg(unix)]
     assert_eq!(mode(&north.dir().join("node.toml")), 0o600);
 }
@@ -83,8 +85,8 @@ fn set_mode(path: &Path, mode: u32) {
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
 }
 
-/// With `--settings` both commands may run again: they take settings that are valid, and touch nothing else.
-fn settings_are_all_that_changes(aggregator: &Aggregator, node: &Node, root: &Path) {
+/// Checks that `enrol` and `init` can be repeated with `--settings`: they apply valid settings and change nothing else.
+fn check_rerun_changes_only_settings(aggregator: &Aggregator, node: &Node, root: &Path) {
     let file = root.join("settings.toml");
     let path = file.to_str().unwrap();
     let read = |dir: &Path, name: &str| fs::read_to_string(dir.join(name)).unwrap();
@@ -130,7 +132,7 @@ fn setting_up_twice_changes_nothing() {
     let token = aggregator.token("north");
     node.try_enrol(&aggregator.url(), &token).refused(&["already enrolled", "nothing was changed"]);
     assert_eq!(contents(node.dir()), before);
-    settings_are_all_that_changes(&aggregator, &node, root.path());
+    check_rerun_changes_only_settings(&aggregator, &node, root.path());
     // The token was not used up by that.
     Node::new("fresh", root.path()).try_enrol(&aggregator.url(), &token).ok();
     // However, it replaced north's signing key, so the operator must be warned.

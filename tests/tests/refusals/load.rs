@@ -13,7 +13,7 @@ use tributary_wire::session::{FromNode, Secagg};
 const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 
 /// Number of unauthenticated connections, which exceeds the aggregator's handshake limit.
-const STRANGERS: usize = 200;
+const UNAUTHENTICATED_CONNECTIONS: usize = 200;
 
 /// Handshakes that may be under way from one address.
 const MAX_HANDSHAKES_PER_ADDRESS: usize = 64;
@@ -22,10 +22,10 @@ const MAX_HANDSHAKES_PER_ADDRESS: usize = 64;
 const HELLO: [u8; 9] = [0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc];
 
 #[test]
-fn strangers_that_say_nothing_or_say_it_slowly_hold_nobody_up_and_are_closed() {
+fn stalled_handshakes_are_closed_and_do_not_block_a_job() {
     let mut federation = Federation::enrolled(&AGENCIES[..3]);
     let address = federation.aggregator.address();
-    let mut strangers: Vec<TcpStream> = (0..STRANGERS)
+    let mut strangers: Vec<TcpStream> = (0..UNAUTHENTICATED_CONNECTIONS)
         .map(|i| {
             let mut stream = TcpStream::connect(address).unwrap();
             if i % 2 == 1 {
@@ -62,17 +62,20 @@ fn strangers_that_say_nothing_or_say_it_slowly_hold_nobody_up_and_are_closed() {
         log.contains(&format!("{MAX_HANDSHAKES_PER_ADDRESS} handshakes from this address already")),
         "{log}"
     );
-    assert!(log.matches("connection refused").count() < STRANGERS, "the log grows with every one");
+    assert!(
+        log.matches("connection refused").count() < UNAUTHENTICATED_CONNECTIONS,
+        "the log grows with every one"
+    );
 }
 
 #[test]
-fn noise_on_the_port_disturbs_nobody() {
+fn random_bytes_on_the_port_do_not_disturb_a_job() {
     // A round needs all three agencies, so a disturbance of any one is visible.
     let federation = Federation::start(&AGENCIES[..3]);
     let address = federation.aggregator.address();
     let job = federation.aggregator.submit(&federation.job(20));
     federation.aggregator.wait_for_round(&job, 2);
-    // Any bytes, the same in every run: no TLS, broken TLS, HTTP without TLS.
+    // Send deterministic pseudorandom bytes: alone, after a TLS record header, and after a plaintext HTTP/2 preface.
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let mut next = || {
         state ^= state << 13;
@@ -95,7 +98,7 @@ fn noise_on_the_port_disturbs_nobody() {
 }
 
 #[test]
-fn a_member_that_does_not_stop_sending_takes_nothing_from_the_others() {
+fn flooding_member_neither_stalls_a_job_nor_exhausts_memory() {
     let mut federation = Federation::start(&AGENCIES);
     let flood = Node::new("flood", federation.root());
     flood.enrol(&federation.aggregator);

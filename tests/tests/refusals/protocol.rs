@@ -57,15 +57,16 @@ fn a_member_that_sends_garbage_is_cut_off_and_named() {
     federation.aggregator.wait_for_round(&job, round + 2);
     // The real node comes back and takes part again.
     federation.node("isle").serve();
-    let back = |s: &serde_json::Value| {
+    let has_rejoined = |s: &serde_json::Value| {
         s["survivors_last"].as_array().unwrap().iter().any(|name| name == "isle")
     };
-    federation.aggregator.wait_until(&job, "with isle again", SHORT_TIMEOUT, back);
+    federation.aggregator.wait_until(&job, "with isle again", SHORT_TIMEOUT, has_rejoined);
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     let reason = federation.aggregator.wait_until_failed(&job);
     assert!(reason.contains("cancelled by the operator"), "{reason}");
-    let free = |s: &serde_json::Value| s["reason"].as_str().is_some_and(|r| !r.is_empty());
-    federation.aggregator.wait_until(&job, "over", SHORT_TIMEOUT, free);
+    let has_end_reason =
+        |s: &serde_json::Value| s["reason"].as_str().is_some_and(|r| !r.is_empty());
+    federation.aggregator.wait_until(&job, "over", SHORT_TIMEOUT, has_end_reason);
 
     // The job log blames the agency only for what it sent.
     let evidence = federation.evidence(&job);
@@ -78,7 +79,7 @@ fn a_member_that_sends_garbage_is_cut_off_and_named() {
 }
 
 #[test]
-fn a_session_begins_with_a_hello() {
+fn hello_with_duplicate_datasets_is_refused() {
     let federation = Federation::enrolled(&["north"]);
     let mut broken = hello(PROTOCOL_VERSION);
     // Two datasets of one name are not an acceptable hello.

@@ -50,7 +50,7 @@ fn a_damaged_state_database_is_refused_and_left_as_it_is() {
 }
 
 #[test]
-fn on_a_full_disk_the_node_sends_nothing_and_goes_on_by_itself_when_there_is_room() {
+fn node_sends_nothing_on_a_full_disk_and_resumes_automatically() {
     let mut federation = Federation::enrolled(&["north", "east", "south", "west"]);
     let Some(disk) = SmallDisk::mount(&federation.root().join("isle")) else {
         println!("skipped: mounting a small file system needs root");
@@ -77,10 +77,10 @@ fn on_a_full_disk_the_node_sends_nothing_and_goes_on_by_itself_when_there_is_roo
     federation.aggregator.wait_for_round(&job, round + 3);
 
     disk.empty();
-    let back = |s: &serde_json::Value| {
+    let has_rejoined = |s: &serde_json::Value| {
         s["survivors_last"].as_array().unwrap().iter().any(|name| name == "isle")
     };
-    federation.aggregator.wait_until(&job, "with isle again", SHORT_TIMEOUT, back);
+    federation.aggregator.wait_until(&job, "with isle again", SHORT_TIMEOUT, has_rejoined);
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     federation.aggregator.wait_until_over(&job);
     let evidence = federation.evidence(&job);

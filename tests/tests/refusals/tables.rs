@@ -10,7 +10,7 @@ use tributary_tests::{Federation, Job, Node, Outcome, SHORT_TIMEOUT};
 const AGENCIES: [&str; 3] = ["north", "east", "south"];
 
 #[test]
-fn a_table_that_is_none_is_not_registered() {
+fn malformed_or_duplicate_table_is_not_registered() {
     let federation = Federation::enrolled(&["north"]);
     let node = &federation.nodes[0];
     let list = node.call(&["dataset", "list"]).ok();
@@ -39,7 +39,7 @@ fn a_table_that_is_none_is_not_registered() {
 }
 
 #[test]
-fn a_wrong_cell_is_shown_to_its_owner_and_to_nobody_else() {
+fn invalid_cell_is_reported_only_at_its_own_agency() {
     let mut federation = Federation::enrolled(&AGENCIES);
     let job = Job { dataset: "odd".into(), ..federation.job(2) };
     let job_file = federation.root().join("odd.toml");
@@ -60,8 +60,8 @@ fn a_wrong_cell_is_shown_to_its_owner_and_to_nobody_else() {
     for (line, text, words) in bad {
         fs::write(&file, with_line(line, text)).unwrap();
         let check = ["dataset", "check", "--name", "odd", "--job", job_file.to_str().unwrap()];
-        let said = south.call(&check).refused(&[&format!("line {line}"), words]);
-        assert!(!said.contains("cold") && !said.contains("maybe"), "{said}");
+        let message = south.call(&check).refused(&[&format!("line {line}"), words]);
+        assert!(!message.contains("cold") && !message.contains("maybe"), "{message}");
     }
     let all = bad.into_iter().fold(table(1, 60), |t, (line, text, _)| replaced(&t, line, text));
     fs::write(&file, all).unwrap();
@@ -83,7 +83,7 @@ fn a_wrong_cell_is_shown_to_its_owner_and_to_nobody_else() {
 }
 
 #[test]
-fn a_column_that_is_not_there_is_named_and_costs_nothing() {
+fn missing_column_is_reported_and_spends_no_budget() {
     let mut federation = Federation::start(&AGENCIES);
     let wrong = Job { column: "x9".into(), ..federation.job(2) };
     let id = federation.aggregator.submit(&wrong);

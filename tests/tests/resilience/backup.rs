@@ -61,7 +61,7 @@ fn backup(federation: &Federation, name: &str, more: &[&str]) -> std::path::Path
 }
 
 #[test]
-fn a_job_goes_on_after_its_newest_state_was_put_back() {
+fn job_resumes_after_restoring_an_up_to_date_backup() {
     let mut federation = Federation::start(&MIN_AGENCIES);
     let job = federation.aggregator.submit(&federation.job(25));
     federation.aggregator.wait_for_round(&job, 5);
@@ -69,8 +69,12 @@ fn a_job_goes_on_after_its_newest_state_was_put_back() {
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     let file = backup(&federation, "newest.tar", &[]);
     // A restore overwrites nothing. Then simulate the loss of the disk, with only the keys kept elsewhere.
-    let there = federation.aggregator.call(&["backup", "restore", file.to_str().unwrap()]);
-    there.refused(&["aggregator.db already exists", "nothing was changed", "move that file"]);
+    let over_existing = federation.aggregator.call(&["backup", "restore", file.to_str().unwrap()]);
+    over_existing.refused(&[
+        "aggregator.db already exists",
+        "nothing was changed",
+        "move that file",
+    ]);
     let keys = federation.root().join("safe");
     fs::create_dir(&keys).unwrap();
     for name in ["ca-key.pem", "signing-key.hex"] {
@@ -81,8 +85,8 @@ fn a_job_goes_on_after_its_newest_state_was_put_back() {
     let words = ["signing-key.hex, ca-key.pem", "--keys", "Nothing was changed"];
     federation.aggregator.call(&args).refused(&words);
     let with_keys = [&args[..], &["--keys", keys.to_str().unwrap()]].concat();
-    let said = federation.aggregator.call(&with_keys).ok();
-    assert!(said.contains(&format!("{job} was at round {round} of 26")), "{said}");
+    let output = federation.aggregator.call(&with_keys).ok();
+    assert!(output.contains(&format!("{job} was at round {round} of 26")), "{output}");
 
     federation.aggregator.serve();
     federation.aggregator.wait_until_done(&job);
@@ -92,28 +96,27 @@ fn a_job_goes_on_after_its_newest_state_was_put_back() {
 }
 
 #[test]
-fn agencies_that_are_further_keep_the_job_until_the_newest_state_is_back_and_release_nothing_twice()
-{
+fn stale_aggregator_backup_pauses_the_job_without_repeating_a_release() {
     let mut federation = Federation::start(&MIN_AGENCIES);
     let job = federation.aggregator.submit(&federation.job(400));
     federation.aggregator.wait_for_round(&job, 4);
     // Take a backup while all daemons run.
     let file = backup(&federation, "older.tar", &["--with-keys"]);
-    let kept = federation.aggregator.status(&job)["round"].as_u64().unwrap();
-    federation.aggregator.wait_for_round(&job, kept + 4);
+    let backup_round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
+    federation.aggregator.wait_for_round(&job, backup_round + 4);
     federation.aggregator.kill();
     let before: Vec<_> = federation.nodes.iter().map(|node| node.charges()).collect();
     let newest = set_aside(&federation);
 
-    let said = restore(&federation.aggregator, &file);
+    let output = restore(&federation.aggregator, &file);
     for words in [" at 20", "In that case it waits", "or cancel it"] {
-        assert!(said.contains(words), "{said}");
+        assert!(output.contains(words), "{output}");
     }
     federation.aggregator.serve();
-    let held = |s: &serde_json::Value| {
+    let is_paused = |s: &serde_json::Value| {
         s["step"].as_str().is_some_and(|step| step.contains("restored from a backup"))
     };
-    federation.aggregator.wait_until(&job, "held", SHORT_TIMEOUT, held);
+    federation.aggregator.wait_until(&job, "held", SHORT_TIMEOUT, is_paused);
     let status = federation.aggregator.status(&job);
     let reason = status["step"].as_str().unwrap();
     for words in [
@@ -132,14 +135,14 @@ fn agencies_that_are_further_keep_the_job_until_the_newest_state_is_back_and_rel
     federation.aggregator.kill();
     put_back(&federation, &newest);
     federation.aggregator.serve();
-    federation.aggregator.wait_for_round(&job, kept + 8);
+    federation.aggregator.wait_for_round(&job, backup_round + 8);
     expect_no_double_charge(&federation);
 
     // If that is lost the job is cancelled, and the agencies are free for the next one.
     federation.aggregator.kill();
     restore(&federation.aggregator, &file);
     federation.aggregator.serve();
-    federation.aggregator.wait_until(&job, "held", SHORT_TIMEOUT, held);
+    federation.aggregator.wait_until(&job, "held", SHORT_TIMEOUT, is_paused);
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     federation.aggregator.wait_until_failed(&job);
     for node in &federation.nodes {
@@ -151,29 +154,29 @@ fn agencies_that_are_further_keep_the_job_until_the_newest_state_is_back_and_rel
     let evidence = federation.export(&job);
     let cut =
         federation.nodes[0].call(&["job", "checkpoints", "--evidence", evidence.to_str().unwrap()]);
-    let said = cut.refused(&["the aggregator signed"]);
-    assert!(said.contains("truncated") || said.contains("rewritten"), "{said}");
+    let output = cut.refused(&["the aggregator signed"]);
+    assert!(output.contains("truncated") || output.contains("rewritten"), "{output}");
     let whole = federation.export(&next);
     // Wait for three rounds and the end of the job, which the aggregator records before the agencies learn of it.
     let deadline = Instant::now() + SHORT_TIMEOUT;
     loop {
         let args = ["job", "checkpoints", "--evidence", whole.to_str().unwrap()];
-        let said = federation.nodes[0].call(&args).ok();
-        if said.contains("matches all 4 checkpoints") {
+        let output = federation.nodes[0].call(&args).ok();
+        if output.contains("matches all 4 checkpoints") {
             break;
         }
-        assert!(Instant::now() < deadline, "{said}");
+        assert!(Instant::now() < deadline, "{output}");
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
 #[test]
-fn a_node_comes_back_from_its_backup_with_its_newest_book_and_sends_nothing_twice() {
+fn node_restored_with_its_newest_ledger_repeats_no_release() {
     let mut federation = Federation::start(&AGENCIES);
     let job = federation.aggregator.submit(&federation.job(400));
     federation.aggregator.wait_for_round(&job, 3);
     let text = |name: &str| federation.root().join(name).to_str().unwrap().to_owned();
-    let (file, book, lost) = (text("isle.tar"), text("book.jsonl"), text("lost"));
+    let (file, ledger_export, lost) = (text("isle.tar"), text("book.jsonl"), text("lost"));
     // Take a backup while the node runs.
     let isle = federation.node("isle");
     isle.call(&["backup", "create", "--with-keys", "--out", &file]).ok();
@@ -181,16 +184,16 @@ fn a_node_comes_back_from_its_backup_with_its_newest_book_and_sends_nothing_twic
     federation.aggregator.wait_for_round(&job, round + 4);
     let isle = federation.node("isle");
     isle.kill();
-    fs::write(&book, isle.call(&["budget", "export"]).ok()).unwrap();
+    fs::write(&ledger_export, isle.call(&["budget", "export"]).ok()).unwrap();
     let (before, dir) = (isle.charges(), isle.dir().to_owned());
     // The machine is lost, including the stored head of the budget ledger.
     fs::rename(&dir, &lost).unwrap();
     let restore = ["backup", "restore", &file];
     isle.call(&restore).refused(&["--book", "--write-off", "Nothing was changed"]);
     assert!(!dir.exists());
-    let said = isle.call(&[&restore[..], &["--book", &book]].concat()).ok();
-    assert!(said.contains("the job in progress was ended here"), "{said}");
-    assert!(said.contains(" at 20"), "the backup has a date: {said}");
+    let output = isle.call(&[&restore[..], &["--book", &ledger_export]].concat()).ok();
+    assert!(output.contains("the job in progress was ended here"), "{output}");
+    assert!(output.contains(" at 20"), "the backup has a date: {output}");
     fs::copy(Path::new(&lost).join("toy.csv"), dir.join("toy.csv")).unwrap();
     assert_eq!(isle.charges(), before);
     isle.serve();
@@ -208,7 +211,7 @@ fn a_node_comes_back_from_its_backup_with_its_newest_book_and_sends_nothing_twic
 }
 
 #[test]
-fn a_node_whose_whole_directory_is_an_older_one_sees_it_in_the_certificate_and_releases_nothing() {
+fn node_detects_its_rollback_from_the_certificate_and_releases_nothing() {
     let mut federation = Federation::start(&AGENCIES);
     let job = federation.aggregator.submit(&federation.job(400));
     federation.aggregator.wait_for_round(&job, 3);
@@ -222,10 +225,10 @@ fn a_node_whose_whole_directory_is_an_older_one_sees_it_in_the_certificate_and_r
     cp(&dir, &copy);
     federation.node("isle").serve();
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
-    let back = |s: &serde_json::Value| {
+    let has_rejoined = |s: &serde_json::Value| {
         s["survivors_last"].as_array().unwrap().len() == 5 && s["round"].as_u64() > Some(round + 3)
     };
-    federation.aggregator.wait_until(&job, "with isle again", SHORT_TIMEOUT, back);
+    federation.aggregator.wait_until(&job, "with isle again", SHORT_TIMEOUT, has_rejoined);
     // The agency is in the newest sum when everything stops. A killed aggregator would keep the sum, but perhaps not
     // the ledger head.
     federation.aggregator.terminate();

@@ -35,15 +35,15 @@ fn variables<'a>(library: &'a str, file: &'a str) -> [(&'a str, &'a str); 4] {
     ]
 }
 
-/// Asserts that the entries' timestamps never decrease.
-fn in_order(lines: &str) -> usize {
+/// Asserts that the entries' timestamps never decrease, and returns the number of entries.
+fn assert_timestamps_monotonic(lines: &str) -> usize {
     let entries: Vec<Entry> = lines.lines().map(|l| serde_json::from_str(l).unwrap()).collect();
     assert!(entries.windows(2).all(|two| two[0].at <= two[1].at), "{lines}");
     entries.len()
 }
 
 #[test]
-fn clocks_that_jump_lose_nothing_and_no_record_goes_back_in_time() {
+fn clock_jumps_lose_no_round_and_keep_log_timestamps_monotonic() {
     let Some(library) = library() else { return };
     let library = library.to_str().unwrap();
     let mut federation = Federation::enrolled(&AGENCIES);
@@ -84,8 +84,10 @@ fn clocks_that_jump_lose_nothing_and_no_record_goes_back_in_time() {
         node.settled_budget("toy");
         assert_eq!(node.charges().len(), 61, "{}", node.agency());
         node.call(&["audit", "verify"]).ok();
-        assert!(in_order(&node.call(&["audit", "export"]).ok()) > 0);
+        assert!(assert_timestamps_monotonic(&node.call(&["audit", "export"]).ok()) > 0);
     }
     federation.aggregator.call(&["audit", "verify"]).ok();
-    assert!(in_order(&federation.aggregator.call(&["audit", "export"]).ok()) > 5);
+    assert!(
+        assert_timestamps_monotonic(&federation.aggregator.call(&["audit", "export"]).ok()) > 5
+    );
 }

@@ -11,7 +11,7 @@ use std::process::Command;
 use tributary_tests::{Federation, Node, SHORT_TIMEOUT, eventually};
 
 /// The log message of a node that has stopped reconnecting.
-const AWAY: &str = "no session until this node's operator acts";
+const STOPPED_RECONNECTING: &str = "no session until this node's operator acts";
 
 fn copy_folder(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap().success());
@@ -26,7 +26,7 @@ fn wait_until_healthy(node: &mut Node) {
 }
 
 #[test]
-fn the_older_of_two_copies_stays_away_until_what_the_newer_one_has_spent_counts_there() {
+fn older_node_copy_stays_offline_until_it_absorbs_the_newer_ledger() {
     let mut federation = Federation::start(&["north", "east", "isle"]);
     let first = federation.aggregator.submit(&federation.job(2));
     federation.aggregator.wait_until_done(&first);
@@ -55,26 +55,26 @@ fn the_older_of_two_copies_stays_away_until_what_the_newer_one_has_spent_counts_
     copy.terminate();
     let file = moved.join("old.jsonl");
     fs::write(&file, federation.node("isle").call(&["budget", "export"]).ok()).unwrap();
-    let said = copy.call(&["budget", "absorb", file.to_str().unwrap()]).ok();
-    assert!(said.contains("all of its charges are already counted here"), "{said}");
+    let stdout = copy.call(&["budget", "absorb", file.to_str().unwrap()]).ok();
+    assert!(stdout.contains("all of its charges are already counted here"), "{stdout}");
 
     // After the newer copy stops, the older one does not take over, even after a restart.
     let isle = federation.node("isle");
-    isle.process().wait_for_log(AWAY, SHORT_TIMEOUT);
+    isle.process().wait_for_log(STOPPED_RECONNECTING, SHORT_TIMEOUT);
     isle.terminate();
     isle.serve();
-    isle.process().wait_for_log(AWAY, SHORT_TIMEOUT);
+    isle.process().wait_for_log(STOPPED_RECONNECTING, SHORT_TIMEOUT);
     isle.call(&["health"]).refused(&["budget absorb"]);
     let (file, spent) = (moved.join("new.jsonl"), copy.budget("toy")["spent"].as_f64().unwrap());
     fs::write(&file, copy.call(&["budget", "export"]).ok()).unwrap();
-    let said = isle.call(&["budget", "absorb", file.to_str().unwrap()]).ok();
-    assert!(said.contains("the node may connect again"), "{said}");
+    let stdout = isle.call(&["budget", "absorb", file.to_str().unwrap()]).ok();
+    assert!(stdout.contains("the node may connect again"), "{stdout}");
     assert!(isle.budget("toy")["spent"].as_f64().unwrap() >= spent);
     wait_until_healthy(isle);
 }
 
 #[test]
-fn an_older_state_that_is_back_spends_nothing_until_the_newest_book_is_there() {
+fn rolled_back_node_spends_nothing_until_its_ledger_is_recovered() {
     let mut federation = Federation::start(&["north", "east", "isle"]);
     let isle = federation.node("isle");
     isle.terminate();
@@ -93,7 +93,7 @@ fn an_older_state_that_is_back_spends_nothing_until_the_newest_book_is_there() {
         copy_folder(&older, &below.join("isle"));
         let mut copy = Node::new("isle", &below);
         copy.serve();
-        copy.process().wait_for_log(AWAY, SHORT_TIMEOUT);
+        copy.process().wait_for_log(STOPPED_RECONNECTING, SHORT_TIMEOUT);
         let log = copy.process().log();
         assert!(
             !log.contains("connection was closed") && log.contains("unwanted copy permanently.")
@@ -101,8 +101,8 @@ fn an_older_state_that_is_back_spends_nothing_until_the_newest_book_is_there() {
         copy.terminate();
     }
     isle.terminate();
-    let (book, before) = (dir.with_extension("jsonl"), isle.charges());
-    fs::write(&book, isle.call(&["budget", "export"]).ok()).unwrap();
+    let (ledger_export, before) = (dir.with_extension("jsonl"), isle.charges());
+    fs::write(&ledger_export, isle.call(&["budget", "export"]).ok()).unwrap();
 
     // Roll the whole data directory back to an earlier snapshot.
     fs::remove_dir_all(&dir).unwrap();
@@ -111,7 +111,7 @@ fn an_older_state_that_is_back_spends_nothing_until_the_newest_book_is_there() {
     isle.process().wait_for_log("has seen a budget ledger of this agency with", SHORT_TIMEOUT);
     isle.call(&["status"]).refused(&["an older state was restored"]);
     isle.terminate();
-    isle.call(&["budget", "recover", "--export", book.to_str().unwrap()]).ok();
+    isle.call(&["budget", "recover", "--export", ledger_export.to_str().unwrap()]).ok();
     isle.serve();
     wait_until_healthy(isle);
     assert_eq!(isle.charges(), before);

@@ -14,29 +14,32 @@ use tributary_tests::{Federation, SHORT_TIMEOUT};
 const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 
 /// Enough rounds that a process can die and come back before they are over.
-const MANY: u32 = 400;
+const MANY_ROUNDS: u32 = 400;
 
 #[test]
-fn a_lost_agency_is_named_and_takes_part_again() {
+fn killed_node_is_logged_as_a_dropout_and_rejoins() {
     let mut federation = Federation::start(&AGENCIES);
-    let job = federation.aggregator.submit(&federation.job(MANY));
+    let job = federation.aggregator.submit(&federation.job(MANY_ROUNDS));
     federation.aggregator.wait_for_round(&job, 3);
     // A node that dies after uploading its vector still counts as a survivor, so several kills may be needed until one
     // precedes the upload.
-    let mut named = false;
+    let mut is_dropout_logged = false;
     for _ in 0..8 {
         let round = die_in_mid_round(&mut federation, &job);
         let lost = federation.evidence(&job).rounds_without("west");
-        named = lost.contains(&(round, true));
-        assert!(named || lost.iter().any(|(r, _)| *r == round + 1), "{round}: {lost:?}");
+        is_dropout_logged = lost.contains(&(round, true));
+        assert!(
+            is_dropout_logged || lost.iter().any(|(r, _)| *r == round + 1),
+            "{round}: {lost:?}"
+        );
         federation.node("west").serve();
-        let back = |s: &serde_json::Value| names(&s["survivors_last"]).contains("west");
-        federation.aggregator.wait_until(&job, "with west again", SHORT_TIMEOUT, back);
-        if named {
+        let has_rejoined = |s: &serde_json::Value| names(&s["survivors_last"]).contains("west");
+        federation.aggregator.wait_until(&job, "with west again", SHORT_TIMEOUT, has_rejoined);
+        if is_dropout_logged {
             break;
         }
     }
-    assert!(named, "the record names it in no round that it had begun");
+    assert!(is_dropout_logged, "the record names it in no round that it had begun");
     federation.aggregator.cancel_after_progress(&job);
 
     let evidence = federation.evidence(&job);
@@ -77,7 +80,7 @@ fn the_aggregator_may_die_at_any_time() {
 #[test]
 fn a_round_that_a_crash_interrupts_stays_empty_and_is_paid_for_once() {
     let mut federation = Federation::start(&AGENCIES[..3]);
-    let job = federation.aggregator.submit(&federation.job(MANY));
+    let job = federation.aggregator.submit(&federation.job(MANY_ROUNDS));
     federation.aggregator.wait_for_round(&job, 3);
     // A frozen node holds the job in the middle of an attempt.
     federation.node("south").process().freeze();
@@ -93,8 +96,11 @@ fn a_round_that_a_crash_interrupts_stays_empty_and_is_paid_for_once() {
     let empty = evidence.rounds.iter().filter(|entry| entry.attempt_kind == AttemptKind::Empty);
     assert_eq!(empty.map(|entry| entry.round).collect::<Vec<_>>(), [round]);
     let mut verify = Command::new(binaries::path(Program::Simulate));
-    let said = call(verify.arg("verify").arg("--run").arg(federation.export(&job))).ok();
-    assert!(said.contains(&format!("1 of {MANY} training rounds stayed empty")), "{said}");
+    let stdout = call(verify.arg("verify").arg("--run").arg(federation.export(&job))).ok();
+    assert!(
+        stdout.contains(&format!("1 of {MANY_ROUNDS} training rounds stayed empty")),
+        "{stdout}"
+    );
     expect_no_double_charge(&federation);
 }
 

@@ -15,28 +15,28 @@ use tributary_tests::{Federation, Node, SHORT_TIMEOUT};
 const AGENCIES: [&str; 5] = ["north", "east", "south", "west", "isle"];
 
 /// Creates a federation in which the given agencies connect through their own relays.
-fn behind_lines(agencies: &[&str]) -> (Federation, Vec<LossyRelay>) {
+fn federation_with_relays(agencies: &[&str]) -> (Federation, Vec<LossyRelay>) {
     let mut federation = Federation::enrolled(&AGENCIES);
     let url = federation.aggregator.url();
     let to = federation.aggregator.address();
-    let lines: Vec<_> = agencies.iter().map(|_| LossyRelay::to(to)).collect();
-    for (agency, line) in agencies.iter().zip(&lines) {
-        let through = line.url();
-        federation.node(agency).edit("node.toml", |t| t.replace(&url, &through));
+    let relays: Vec<_> = agencies.iter().map(|_| LossyRelay::to(to)).collect();
+    for (agency, line) in agencies.iter().zip(&relays) {
+        let relay_url = line.url();
+        federation.node(agency).edit("node.toml", |t| t.replace(&url, &relay_url));
     }
-    (federation, lines)
+    (federation, relays)
 }
 
 #[test]
-fn an_upload_that_is_cut_goes_on_at_the_chunk_that_is_due() {
-    let (mut federation, lines) = behind_lines(&["isle"]);
+fn interrupted_upload_resumes_at_the_next_chunk() {
+    let (mut federation, relays) = federation_with_relays(&["isle"]);
     federation.serve_nodes();
     let mut job = federation.job(3);
     // Nearly 300,000 parameters: five chunks, almost a megabyte.
     job.hidden = "[40000]".into();
     let job = federation.aggregator.submit(&job);
     federation.aggregator.wait_for_round(&job, 1);
-    lines[0].cut_after(500_000);
+    relays[0].cut_after(500_000);
     federation.aggregator.wait_until_done(&job);
     let log = federation.aggregator.process().log();
     let at = log.split("isle is back; its upload resumes at chunk ").nth(1);
@@ -48,7 +48,7 @@ fn an_upload_that_is_cut_goes_on_at_the_chunk_that_is_due() {
         .parse()
         .unwrap();
     assert!((1..5).contains(&chunk), "it started over, or there was nothing left: {chunk}");
-    assert_eq!(lines[0].connections(), 2, "cut once");
+    assert_eq!(relays[0].connections(), 2, "cut once");
     let evidence = federation.evidence(&job);
     assert_eq!(evidence.rounds_without("isle"), [], "no round went on without it");
     assert!(evidence.rounds.iter().all(|r| r.attempt == 0), "no attempt was lost");
@@ -56,17 +56,17 @@ fn an_upload_that_is_cut_goes_on_at_the_chunk_that_is_due() {
 }
 
 #[test]
-fn slow_late_and_blinking_lines_only_cost_time() {
-    let (mut federation, lines) = behind_lines(&["west", "isle"]);
+fn low_bandwidth_latency_and_short_stalls_cause_no_dropout() {
+    let (mut federation, relays) = federation_with_relays(&["west", "isle"]);
     federation.serve_nodes();
-    lines[0].delay(Duration::from_millis(15));
-    lines[1].limit(60_000);
+    relays[0].delay(Duration::from_millis(15));
+    relays[1].limit(60_000);
     let job = federation.aggregator.submit(&federation.job(3));
     federation.aggregator.wait_for_round(&job, 1);
     // A short stall: no data passes, but no connection breaks.
-    lines[0].silence(true);
+    relays[0].silence(true);
     std::thread::sleep(Duration::from_millis(1500));
-    lines[0].silence(false);
+    relays[0].silence(false);
     federation.aggregator.wait_until_done(&job);
     let evidence = federation.evidence(&job);
     for agency in AGENCIES {
@@ -76,8 +76,8 @@ fn slow_late_and_blinking_lines_only_cost_time() {
 }
 
 #[test]
-fn a_line_that_is_dead_and_looks_alive_holds_nobody_up_for_long() {
-    let (mut federation, lines) = behind_lines(&["isle"]);
+fn silently_stalled_connection_times_out_and_the_job_continues() {
+    let (mut federation, relays) = federation_with_relays(&["isle"]);
     assert_eq!(federation.aggregator.terminate(), Some(0));
     let config = federation.aggregator.dir().join("aggregator.toml");
     let text = std::fs::read_to_string(&config).unwrap();
@@ -90,20 +90,20 @@ fn a_line_that_is_dead_and_looks_alive_holds_nobody_up_for_long() {
     federation.serve_nodes();
     let job = federation.aggregator.submit(&federation.job(400));
     federation.aggregator.wait_for_round(&job, 2);
-    lines[0].silence(true);
+    relays[0].silence(true);
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
     federation.aggregator.wait_for_round(&job, round + 4);
-    let named = |s: &serde_json::Value| {
+    let has_dropped_out = |s: &serde_json::Value| {
         !s["survivors_last"].as_array().unwrap().iter().any(|name| name == "isle")
     };
-    federation.aggregator.wait_until(&job, "without isle", SHORT_TIMEOUT, named);
+    federation.aggregator.wait_until(&job, "without isle", SHORT_TIMEOUT, has_dropped_out);
     // Restore the link by closing the old connection, as a firewall restart would.
-    lines[0].cut();
-    lines[0].silence(false);
-    let back = |s: &serde_json::Value| {
+    relays[0].cut();
+    relays[0].silence(false);
+    let has_rejoined = |s: &serde_json::Value| {
         s["survivors_last"].as_array().unwrap().iter().any(|name| name == "isle")
     };
-    federation.aggregator.wait_until(&job, "with isle again", SHORT_TIMEOUT, back);
+    federation.aggregator.wait_until(&job, "with isle again", SHORT_TIMEOUT, has_rejoined);
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     federation.aggregator.wait_until_over(&job);
     let evidence = federation.evidence(&job);
@@ -130,21 +130,21 @@ fn an_agency_behind_a_proxy_takes_part_and_a_wrong_password_is_named() {
     let job = federation.aggregator.submit(&federation.job(2));
     federation.aggregator.wait_until_done(&job);
     assert_eq!(federation.evidence(&job).rounds_without("isle"), []);
-    let asked = proxy.proxy_requests();
+    let requests = proxy.proxy_requests();
     let wanted = format!("CONNECT {} HTTP/1.1", federation.aggregator.address());
-    assert!(asked.len() >= 2 && asked.iter().all(|line| *line == wanted), "{asked:?}");
+    assert!(requests.len() >= 2 && requests.iter().all(|line| *line == wanted), "{requests:?}");
     assert_eq!(proxy.connections(), 1, "with the right password only");
 }
 
 #[test]
-fn people_and_renewals_take_the_proxy_that_the_environment_names() {
+fn user_commands_and_renewals_honour_proxy_variables() {
     let federation = Federation::enrolled(&["north"]);
     let proxy = LossyRelay::proxy(ProxyRule { authorization: None });
-    let run = |command: &mut Command, variable: &str, spared: &str| {
+    let run = |command: &mut Command, variable: &str, no_proxy: &str| {
         for name in ["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY", "no_proxy"] {
             command.env_remove(name);
         }
-        command.env(variable, format!("http://{}", proxy.address())).env("NO_PROXY", spared);
+        command.env(variable, format!("http://{}", proxy.address())).env("NO_PROXY", no_proxy);
         call(command).ok();
         proxy.proxy_requests().len()
     };

@@ -63,7 +63,7 @@ fn unpack_objects(aggregator: &Aggregator, backup: &str) -> PathBuf {
 }
 
 #[test]
-fn a_state_moves_to_objects_refuses_other_folders_and_outlives_a_lost_object() {
+fn state_is_bound_to_its_object_store_and_survives_a_lost_object() {
     let mut federation = Federation::start(&AGENCIES);
     let [damaged, intact] = [2, 1].map(|rounds| {
         let job = federation.aggregator.submit(&federation.job(rounds));
@@ -109,9 +109,13 @@ fn a_state_moves_to_objects_refuses_other_folders_and_outlives_a_lost_object() {
     assert!(!checked.stderr.contains("job cancel"), "{}", checked.stderr);
     checked.refused(&["1 object is lost", "--allow-incomplete"]);
     run(aggregator, &format!("job export {damaged} --out @/part")).refused(&["store check"]);
-    let made = run(aggregator, "backup create --out @/backup.tar");
-    expect_words("backup", &made.stderr, &["lacks 1 lost object of", &damaged, "Keep the earlier"]);
-    made.ok();
+    let backup_outcome = run(aggregator, "backup create --out @/backup.tar");
+    expect_words(
+        "backup",
+        &backup_outcome.stderr,
+        &["lacks 1 lost object of", &damaged, "Keep the earlier"],
+    );
+    backup_outcome.ok();
     fs::copy(object(&unpack_objects(aggregator, "earlier.tar"), &sum), &lost).unwrap();
     run(aggregator, "store check").ok();
     fs::remove_file(&lost).unwrap();
@@ -128,8 +132,8 @@ fn a_state_moves_to_objects_refuses_other_folders_and_outlives_a_lost_object() {
 
     let archive = format!("job archive {damaged} --out @/archive");
     run(aggregator, &archive).refused(&["is missing", "--allow-incomplete"]);
-    let said = run(aggregator, &format!("{archive} --allow-incomplete")).ok();
-    expect_words("archive", &said, &["INCOMPLETE"]);
+    let output = run(aggregator, &format!("{archive} --allow-incomplete")).ok();
+    expect_words("archive", &output, &["INCOMPLETE"]);
     // The model was intact, and the remaining sums cannot rebuild it.
     let last_state = root.join(format!("archive/{damaged}/last-state"));
     object(aggregator.dir(), &last_state.join("state.bin"));
@@ -167,7 +171,7 @@ fn a_state_moves_to_objects_refuses_other_folders_and_outlives_a_lost_object() {
 }
 
 #[test]
-fn archived_jobs_keep_evidence_and_lineage_and_a_restore_names_what_it_forgot() {
+fn archives_keep_lineage_and_a_restore_reports_dropped_audit_events() {
     let mut federation = Federation::start(&AGENCIES);
     let (aggregator, root) = (&federation.aggregator, federation.root().to_owned());
     let first = aggregator.submit(&federation.job(2));
@@ -188,11 +192,11 @@ fn archived_jobs_keep_evidence_and_lineage_and_a_restore_names_what_it_forgot() 
 
     run(aggregator, &format!("job archive {first} --out @/archive"))
         .refused(&["starting point of", &next]);
-    for (options, said) in
+    for (options, output) in
         [("30", "0 jobs archived"), ("0 --dry-run", "2 jobs would be"), ("0", "2 jobs archived")]
     {
         let line = format!("job archive --out @/archive --older-than {options}");
-        expect_words("archive", &run(aggregator, &line).ok(), &[said]);
+        expect_words("archive", &run(aggregator, &line).ok(), &[output]);
     }
     for job in [&first, &next] {
         let mut verify = Command::new(binaries::path(Program::Simulate));
@@ -202,8 +206,8 @@ fn archived_jobs_keep_evidence_and_lineage_and_a_restore_names_what_it_forgot() 
     assert!(aggregator.status(&next)["archived_at"].is_string());
     run(aggregator, &export).refused(&["was archived", "job unarchive"]);
     run(aggregator, &format!("job submit @/next.toml --from-job {next}")).refused(&["archived"]);
-    let said = run(aggregator, "backup create --out @/backups/2.tar --base @/backups").ok();
-    expect_words("backup", &said, &["incremental", "1.tar"]);
+    let output = run(aggregator, "backup create --out @/backups/2.tar --base @/backups").ok();
+    expect_words("backup", &output, &["incremental", "1.tar"]);
 
     // A copy without its base verifies only through the original, and says so.
     fs::create_dir(root.join("copy")).unwrap();

@@ -10,10 +10,10 @@ use tributary_launcher::{Federation, Job, Node, Postgres, table};
 use tributary_tests::{binaries, eventually};
 
 const AGENCIES: [&str; 3] = ["a", "b", "c"];
-const LONG: Duration = Duration::from_secs(120);
+const LONG_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[test]
-fn every_process_gives_the_same_reason_and_status_fails() {
+fn every_cluster_process_reports_an_object_store_outage() {
     let Some(postgres) = Postgres::start().unwrap() else { return };
     let root = tempfile::tempdir().unwrap();
     let [objects, away, logs, records, job] =
@@ -33,20 +33,20 @@ fn every_process_gives_the_same_reason_and_status_fails() {
     federation.serve_nodes().unwrap();
     fs::write(&job, Job::new(AGENCIES, 900).to_toml()).unwrap();
     let jobs = [(); 2].map(|()| federation.aggregator.submit(&job).unwrap());
-    let goes_on = |job: &String| {
+    let wait_for_progress = |job: &String| {
         let before = federation.status(job).unwrap().round;
-        eventually("the job goes on", LONG, || {
+        eventually("the job goes on", LONG_TIMEOUT, || {
             let status = federation.aggregator.status(job).unwrap();
             if status["round"].as_u64() > Some(before.into()) { Ok(()) } else { Err(status) }
         });
     };
-    jobs.iter().for_each(goes_on);
+    jobs.iter().for_each(wait_for_progress);
 
     fs::rename(&objects, &away).unwrap();
     for member in &federation.cluster.as_ref().unwrap().members {
         // This includes the job that is only waiting for its turn.
         for job in &jobs {
-            eventually("the job stands still", LONG, || {
+            eventually("the job stands still", LONG_TIMEOUT, || {
                 let status = member.status(job).unwrap();
                 if status["pause_reason"]["code"] == "store-unavailable" {
                     Ok(())
@@ -55,11 +55,11 @@ fn every_process_gives_the_same_reason_and_status_fails() {
                 }
             });
         }
-        let said = format!("{:#}", member.call(&["status"]).unwrap_err());
-        assert!(said.contains("object store"), "{said}");
+        let message = format!("{:#}", member.call(&["status"]).unwrap_err());
+        assert!(message.contains("object store"), "{message}");
     }
 
     fs::rename(&away, &objects).unwrap();
-    jobs.iter().for_each(goes_on);
-    eventually("status succeeds again", LONG, || federation.aggregator.call(&["status"]));
+    jobs.iter().for_each(wait_for_progress);
+    eventually("status succeeds again", LONG_TIMEOUT, || federation.aggregator.call(&["status"]));
 }

@@ -46,11 +46,14 @@ fn follow_guide(federation: &mut Federation) {
 fn new_data_reach_the_catalogue_and_the_running_job_loses_no_attempt() {
     // Every round needs all three agencies.
     let mut federation = Federation::enrolled(&["north", "east", "isle"]);
-    let mute = TcpListener::bind("127.0.0.1:0").unwrap();
+    let unresponsive = TcpListener::bind("127.0.0.1:0").unwrap();
     // Add latency, so that the job runs long enough.
-    let line = LossyRelay::to(federation.aggregator.address());
-    line.delay(Duration::from_millis(20));
-    point_at(&mut federation, [format!("https://{}", mute.local_addr().unwrap()), line.url()]);
+    let relay = LossyRelay::to(federation.aggregator.address());
+    relay.delay(Duration::from_millis(20));
+    point_at(
+        &mut federation,
+        [format!("https://{}", unresponsive.local_addr().unwrap()), relay.url()],
+    );
     federation.serve_nodes();
     let job = federation.aggregator.submit(&federation.job(400));
     federation.aggregator.wait_for_round(&job, 1);
@@ -82,24 +85,24 @@ fn new_data_reach_the_catalogue_and_the_running_job_loses_no_attempt() {
 }
 
 #[test]
-fn a_job_goes_on_at_the_second_address_when_the_first_falls_silent() {
+fn node_fails_over_to_the_second_address_when_the_first_stalls() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
         eprintln!("skipped: waits 12 s for a silence; set TRIBUTARY_ALL=1");
         return;
     }
     let mut federation = Federation::enrolled(&["north", "east", "isle"]);
-    let lines = [(); 2].map(|()| LossyRelay::to(federation.aggregator.address()));
-    lines.iter().for_each(|line| line.delay(Duration::from_millis(10)));
-    lines[1].silence(true);
-    point_at(&mut federation, [lines[0].url(), lines[1].url()]);
+    let relays = [(); 2].map(|()| LossyRelay::to(federation.aggregator.address()));
+    relays.iter().for_each(|relay| relay.delay(Duration::from_millis(10)));
+    relays[1].silence(true);
+    point_at(&mut federation, [relays[0].url(), relays[1].url()]);
     let proxy = LossyRelay::proxy(ProxyRule { authorization: None });
-    let through = format!("proxy = \"http://{}\"\ndrain_seconds", proxy.address());
-    federation.node("isle").edit("node.toml", |text| text.replace("drain_seconds", &through));
+    let proxy_setting = format!("proxy = \"http://{}\"\ndrain_seconds", proxy.address());
+    federation.node("isle").edit("node.toml", |text| text.replace("drain_seconds", &proxy_setting));
     federation.serve_nodes();
     let job = federation.aggregator.submit(&federation.job(400));
     federation.aggregator.wait_for_round(&job, 1);
-    lines[1].silence(false);
-    lines[0].silence(true);
+    relays[1].silence(false);
+    relays[0].silence(true);
     let since = Instant::now();
     federation.node("isle").process().wait_for_log("no sign of life for 12s", SHORT_TIMEOUT);
     let round = federation.aggregator.status(&job)["round"].as_u64().unwrap();
@@ -107,16 +110,16 @@ fn a_job_goes_on_at_the_second_address_when_the_first_falls_silent() {
     eprintln!("the next round was certified after {:?}", since.elapsed());
     assert_eq!(
         proxy.proxy_requests().last(),
-        Some(&format!("CONNECT {} HTTP/1.1", lines[1].address()))
+        Some(&format!("CONNECT {} HTTP/1.1", relays[1].address()))
     );
 }
 
 #[test]
 fn two_jobs_take_turns_at_a_node_and_both_go_on_after_it_is_killed() {
     let mut federation = Federation::enrolled(&["north", "east", "isle"]);
-    let line = LossyRelay::to(federation.aggregator.address());
-    line.delay(Duration::from_millis(10));
-    point_at(&mut federation, [line.url(), line.url()]);
+    let relay = LossyRelay::to(federation.aggregator.address());
+    relay.delay(Duration::from_millis(10));
+    point_at(&mut federation, [relay.url(), relay.url()]);
     federation.serve_nodes();
     let jobs = ["one", "other"].map(|name| {
         federation.aggregator.submit(&Job { name: name.into(), ..federation.job(400) })

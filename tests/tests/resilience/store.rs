@@ -23,8 +23,8 @@ fn fences(language: &str) -> Vec<String> {
 
 /// Configures the server to listen on loopback and require TLS and a password, with the guide's role and database.
 /// Returns the matching settings.
-fn as_in_the_guide(postgres: &Postgres, dir: &Path) -> String {
-    let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+fn configure_postgres_per_guide(postgres: &Postgres, dir: &Path) -> String {
+    let self_signed = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let port = free_address().unwrap().port();
     for statement in fences("sql")[0].replace("'PASSWORD'", &format!("'{PASSWORD}'")).lines() {
         postgres.sql("postgres", statement).unwrap();
@@ -32,8 +32,8 @@ fn as_in_the_guide(postgres: &Postgres, dir: &Path) -> String {
     postgres.stop().unwrap();
     let listen = format!("listen_addresses = '127.0.0.1'\nport = {port}\nssl = on\n");
     for (file, text) in [
-        ("server.crt", made.cert.pem()),
-        ("server.key", made.signing_key.serialize_pem()),
+        ("server.crt", self_signed.cert.pem()),
+        ("server.key", self_signed.signing_key.serialize_pem()),
         ("pg_hba.conf", "hostssl all tributary 127.0.0.1/32 scram-sha-256\n".to_owned()),
         ("postgresql.auto.conf", listen),
     ] {
@@ -43,7 +43,7 @@ fn as_in_the_guide(postgres: &Postgres, dir: &Path) -> String {
     }
     postgres.resume().unwrap();
     tributary_files::save(&dir.join("postgres-password"), PASSWORD.as_bytes(), true).unwrap();
-    fs::write(dir.join("postgres-ca.pem"), made.cert.pem()).unwrap();
+    fs::write(dir.join("postgres-ca.pem"), self_signed.cert.pem()).unwrap();
     fences("toml")[0].replace("db.example.gov", &format!("127.0.0.1:{port}"))
 }
 
@@ -87,7 +87,7 @@ fn evidence(federation: &Federation, job: &str) -> BTreeMap<PathBuf, Vec<u8>> {
     all
 }
 
-fn put_away(dir: &Path) {
+fn remove_sqlite_files(dir: &Path) {
     fs::remove_file(dir.join("aggregator.db")).unwrap();
     for beside in ["aggregator.db-wal", "aggregator.db-shm"] {
         _ = fs::remove_file(dir.join(beside));
@@ -100,7 +100,7 @@ fn wait_for_progress(aggregator: &Aggregator, job: &str) {
 }
 
 #[test]
-fn a_running_job_moves_to_postgresql_outlives_its_failures_and_comes_back() {
+fn running_job_migrates_to_postgresql_and_back_despite_failures() {
     let Some(postgres) = Postgres::start().unwrap() else { return };
     let mut federation = Federation::start(&["north", "east", "south"]);
     let (dir, root) = (federation.aggregator.dir().to_owned(), federation.root().to_owned());
@@ -110,28 +110,31 @@ fn a_running_job_moves_to_postgresql_outlives_its_failures_and_comes_back() {
     let job = federation.aggregator.submit(&federation.job(900));
     federation.aggregator.wait_for_round(&job, 1);
 
-    let in_file = fs::read_to_string(dir.join("aggregator.toml")).unwrap();
-    let on_server = format!("{in_file}\n{}objects = 'objects'\n", as_in_the_guide(&postgres, &dir));
-    let spoil = |change: fn(&mut Vec<u8>)| {
+    let sqlite_settings = fs::read_to_string(dir.join("aggregator.toml")).unwrap();
+    let postgres_settings = format!(
+        "{sqlite_settings}\n{}objects = 'objects'\n",
+        configure_postgres_per_guide(&postgres, &dir)
+    );
+    let modify_objects = |change: fn(&mut Vec<u8>)| {
         for (name, mut bytes) in files(&dir.join("objects")) {
             change(&mut bytes);
             fs::write(dir.join("objects").join(name), bytes).unwrap();
         }
     };
-    move_state(&mut federation.aggregator, &on_server, |aggregator| {
+    move_state(&mut federation.aggregator, &postgres_settings, |aggregator| {
         let again = ["store", "copy", "--to", &format!("{}/aggregator.toml", dir.display())];
         aggregator.call(&again).refused(&["PostgreSQL database tributary", "not empty"]);
         // Removing `[store]` from the settings does not silently revive the old state.
-        fs::write(dir.join("aggregator.toml"), &in_file).unwrap();
+        fs::write(dir.join("aggregator.toml"), &sqlite_settings).unwrap();
         for command in [&["serve"][..], &["job", "list"]] {
             aggregator.call(command).refused(&["has moved to PostgreSQL", "store reopen"]);
         }
         aggregator.call(&["store", "reopen"]).ok();
         assert!(aggregator.call(&["audit", "export"]).ok().contains("state-reopened"));
         aggregator.call(&["job", "list"]).ok();
-        fs::write(dir.join("aggregator.toml"), &on_server).unwrap();
-        put_away(&dir);
-        spoil(|bytes| bytes.push(0));
+        fs::write(dir.join("aggregator.toml"), &postgres_settings).unwrap();
+        remove_sqlite_files(&dir);
+        modify_objects(|bytes| bytes.push(0));
     });
     // Objects that were changed are not used, and the job waits for them.
     let aggregator = &mut federation.aggregator;
@@ -139,7 +142,7 @@ fn a_running_job_moves_to_postgresql_outlives_its_failures_and_comes_back() {
     let backup = format!("{}/backup.tar", root.display());
     aggregator.call(&["store", "check"]).refused(&["objects are lost", "Restore them"]);
     assert_eq!(aggregator.status(&job)["state"], "training");
-    spoil(|bytes| bytes.truncate(bytes.len() - 1));
+    modify_objects(|bytes| bytes.truncate(bytes.len() - 1));
     wait_for_progress(aggregator, &job);
     let status = aggregator.call(&["status"]).ok();
     assert!(
@@ -156,9 +159,9 @@ fn a_running_job_moves_to_postgresql_outlives_its_failures_and_comes_back() {
     wait_for_progress(aggregator, &job);
     aggregator.call(&["backup", "create", "--out", &backup]).ok();
     assert!(evidence(&federation, &first) == before);
-    refuses_strangers(&federation, &on_server);
+    check_wrong_credentials_are_refused(&federation, &postgres_settings);
 
-    move_state(&mut federation.aggregator, &in_file, |_| {});
+    move_state(&mut federation.aggregator, &sqlite_settings, |_| {});
     federation.aggregator.cancel_after_progress(&job);
     federation.evidence(&job);
     assert!(evidence(&federation, &first) == before);
@@ -167,11 +170,12 @@ fn a_running_job_moves_to_postgresql_outlives_its_failures_and_comes_back() {
     assert!(!fs::read_to_string(root.join("aggregator.log")).unwrap().contains(PASSWORD));
 
     // A backup is restored into the configured store, but never over existing state.
-    put_away(&dir);
-    fs::write(dir.join("aggregator.toml"), &on_server).unwrap();
+    remove_sqlite_files(&dir);
+    fs::write(dir.join("aggregator.toml"), &postgres_settings).unwrap();
     federation.aggregator.call(&["backup", "restore", &backup]).refused(&["not empty"]);
     let Some(other) = Postgres::shared().unwrap() else { return };
-    let empty = format!("{in_file}\n[store]\ndatabase = '{}'\n", other.new_database().unwrap());
+    let empty =
+        format!("{sqlite_settings}\n[store]\ndatabase = '{}'\n", other.new_database().unwrap());
     fs::write(dir.join("aggregator.toml"), empty).unwrap();
     federation.aggregator.call(&["serve"]).refused(&["holds no state"]);
     federation.aggregator.call(&["backup", "restore", &backup]).ok();
@@ -179,8 +183,8 @@ fn a_running_job_moves_to_postgresql_outlives_its_failures_and_comes_back() {
 }
 
 /// Checks that access fails with a wrong or missing key, a wrong password, or a different CA.
-fn refuses_strangers(federation: &Federation, settings: &str) {
-    let (own, below) = (federation.aggregator.dir(), federation.root().join("stranger"));
+fn check_wrong_credentials_are_refused(federation: &Federation, settings: &str) {
+    let (original_dir, below) = (federation.aggregator.dir(), federation.root().join("stranger"));
     fs::create_dir(&below).unwrap();
     let stranger = Aggregator::init(&below);
     let (dir, check) = (stranger.dir(), ["check-config"]);
@@ -193,7 +197,7 @@ fn refuses_strangers(federation: &Federation, settings: &str) {
         ("password authentication failed", "postgres-password"),
     ] {
         assert!(!stranger.call(&check).refused(&[words, "under [store]"]).contains("hunter2"));
-        fs::copy(own.join(mended), dir.join(mended)).unwrap();
+        fs::copy(original_dir.join(mended), dir.join(mended)).unwrap();
     }
     for command in ["check-config", "serve"] {
         stranger.call(&[command]).refused(&["the state of another federation"]);
@@ -205,7 +209,7 @@ fn refuses_strangers(federation: &Federation, settings: &str) {
     stranger.call(&["init", "--settings", file.to_str().unwrap()]).refused(&["another federation"]);
     assert!(!dir.join("aggregator.toml").exists());
     fs::rename(&file, dir.join("aggregator.toml")).unwrap();
-    fs::copy(own.join("ca-key.pem"), dir.join("ca-key.pem")).unwrap();
+    fs::copy(original_dir.join("ca-key.pem"), dir.join("ca-key.pem")).unwrap();
     fs::remove_file(dir.join("signing-key.hex")).unwrap();
     stranger.call(&["serve"]).refused(&["signing-key.hex"]);
 }
@@ -244,7 +248,7 @@ fn a_job_trains_with_its_models_in_a_bucket() {
 }
 
 #[test]
-fn a_bucket_without_credentials_is_refused_before_anybody_is_asked() {
+fn bucket_without_credentials_is_refused_before_any_request() {
     let root = tempfile::tempdir().unwrap();
     let aggregator = Aggregator::init(root.path());
     let endpoint = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

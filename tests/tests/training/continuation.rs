@@ -35,7 +35,7 @@ fn verify_release(release: &Path, evidence: &[&Path]) -> Outcome {
 }
 
 #[test]
-fn a_cancelled_job_goes_on_in_a_new_one_where_its_model_was() {
+fn new_job_continues_from_the_model_of_a_cancelled_job() {
     let federation = Federation::start(&["north", "east", "south"]);
     let aggregator = &federation.aggregator;
     let old = aggregator.submit(&federation.job(400));
@@ -61,8 +61,8 @@ fn a_cancelled_job_goes_on_in_a_new_one_where_its_model_was() {
     let run = federation.export(&next);
     let model = run.join("model.safetensors");
     aggregator.call(&["model", "export", &next, "--out", model.to_str().unwrap()]).ok();
-    let said = verify(&run).ok();
-    assert!(said.contains(&format!("certified model of job {}", before.job.hash())), "{said}");
+    let stdout = verify(&run).ok();
+    assert!(stdout.contains(&format!("certified model of job {}", before.job.hash())), "{stdout}");
     let card = fs::read_to_string(run.join("model-card.md")).unwrap();
     assert!(card.contains(&format!("went on from the model of job `{}`", before.job.hash())));
     let mut file = read_model(&model, &after.job.plan().layout).unwrap();
@@ -75,11 +75,11 @@ fn a_cancelled_job_goes_on_in_a_new_one_where_its_model_was() {
     let out = release.to_str().unwrap();
     aggregator.call(&["model", "release", &next, "--out", out]).ok();
     let (newer, older) = (federation.export(&next), federation.export(&old));
-    let said = verify_release(&release, &[&newer]).ok();
-    assert!(said.contains("none given of job toy"), "{said}");
-    let said = verify_release(&release, &[&newer, &older]).ok();
-    assert!(said.contains("the lineage of job toy computed again"), "{said}");
-    assert!(!said.contains("none given"), "{said}");
+    let stdout = verify_release(&release, &[&newer]).ok();
+    assert!(stdout.contains("none given of job toy"), "{stdout}");
+    let stdout = verify_release(&release, &[&newer, &older]).ok();
+    assert!(stdout.contains("the lineage of job toy computed again"), "{stdout}");
+    assert!(!stdout.contains("none given"), "{stdout}");
 
     // The finished second job can be continued too, from a researcher's own machine.
     let ada = person(aggregator, federation.root(), "researcher", "ada");

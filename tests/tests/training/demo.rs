@@ -27,7 +27,7 @@ const AGENCIES: [&str; 5] = ["ua", "b6", "ev", "dl", "aa"];
 const LIMIT: Duration = Duration::from_secs(1200);
 
 #[test]
-fn the_demo_shows_what_it_promises() {
+fn demo_survives_a_killed_node_and_writes_verifiable_results() {
     let root = tributary_tests::root();
     let data = root.join(".cache/data/flights-v1");
     if !data.join("MANIFEST").is_file() {
@@ -40,9 +40,9 @@ fn the_demo_shows_what_it_promises() {
     demo.current_dir(&root).args(["demo", "--trainer", "reference"]);
     demo.arg("--binaries").arg(binaries::folder());
     demo.args(["--rounds", &ROUNDS.to_string(), "--agencies", "5", "--out"]).arg(&out);
-    let said = call_within(&mut demo, LIMIT).ok();
-    assert!(said.contains("rounds went on without it, it is in the last one"), "{said}");
-    assert!(said.contains("the main job's bar does not apply"), "{said}");
+    let stdout = call_within(&mut demo, LIMIT).ok();
+    assert!(stdout.contains("rounds went on without it, it is in the last one"), "{stdout}");
+    assert!(stdout.contains("the main job's bar does not apply"), "{stdout}");
 
     assert_eq!(processes_mentioning(&out), Vec::<String>::new(), "left running");
     assert!(!out.join("nodes").exists(), "keys and databases are removed");
@@ -54,8 +54,15 @@ fn the_demo_shows_what_it_promises() {
     // The exported evidence verifies on its own and agrees with the summary.
     let evidence = Evidence::read(&out.join("run"));
     assert_eq!(evidence.rounds.len() as u64, ROUNDS + 1);
-    for (round, told) in evidence.rounds.iter().zip(summary["survivors"].as_array().unwrap()) {
-        assert_eq!(serde_json::to_value(&round.survivors).unwrap(), *told, "round {}", round.round);
+    for (round, summary_survivors) in
+        evidence.rounds.iter().zip(summary["survivors"].as_array().unwrap())
+    {
+        assert_eq!(
+            serde_json::to_value(&round.survivors).unwrap(),
+            *summary_survivors,
+            "round {}",
+            round.round
+        );
     }
     let lost: BTreeSet<_> =
         AGENCIES.iter().filter(|a| !evidence.rounds_without(a).is_empty()).collect();
@@ -79,7 +86,7 @@ fn the_demo_shows_what_it_promises() {
 
 /// The federation of `--open` runs until it is told to stop, and then leaves nothing behind.
 #[test]
-fn the_quick_demo_ends_in_a_federation_to_click_through() {
+fn demo_open_serves_a_federation_until_interrupted() {
     if std::env::var_os("TRIBUTARY_ALL").is_none() {
         println!("skipped: long; `cargo xtask test --all` runs it");
         return;

@@ -24,7 +24,7 @@ pub(super) fn publish(node: &Node, file: &PathBuf, card: &str) {
 }
 
 #[test]
-fn a_job_made_of_cards_runs_at_the_agencies_that_have_them() {
+fn job_drafted_from_cards_runs_at_agencies_with_complete_cards() {
     let mut federation = Federation::start(&["north", "east", "south", "west"]);
     // One of them will have no part in the job.
     federation.nodes.iter().for_each(|node| node.write_policy(&["toy"], 3));
@@ -36,13 +36,14 @@ fn a_job_made_of_cards_runs_at_the_agencies_that_have_them() {
     new(&["toy", "--target", "y"]).refused(&["a job needs 3", "north: it publishes no card"]);
     new(&["tyo", "--target", "y"]).refused(&["no agency offers a dataset \"tyo\"", "mean \"toy\""]);
 
-    let whole = format!("{CARD}{TARGET}");
-    federation.nodes.iter().take(3).for_each(|node| publish(node, &card, &whole));
+    let card_with_target = format!("{CARD}{TARGET}");
+    federation.nodes.iter().take(3).for_each(|node| publish(node, &card, &card_with_target));
     publish(federation.node("west"), &card, CARD);
     let text = eventually("a job of three agencies", SHORT_TIMEOUT, || {
-        let made = new(&["toy", "--target", "Y", "--epsilon", "1"]);
-        let is_whole = made.code == Some(0) && made.stderr.contains("without west: its card does");
-        if is_whole { Ok(made.stdout) } else { Err(made.stderr) }
+        let drafted = new(&["toy", "--target", "Y", "--epsilon", "1"]);
+        let has_all_cards =
+            drafted.code == Some(0) && drafted.stderr.contains("without west: its card does");
+        if has_all_cards { Ok(drafted.stdout) } else { Err(drafted.stderr) }
     });
     assert!(text.contains("agencies = [\"east\", \"north\", \"south\"]"), "{text}");
     new(&["toy", "--target", "kin"]).refused(&["does not describe \"kin\", but \"kind\""]);
@@ -57,7 +58,7 @@ fn a_job_made_of_cards_runs_at_the_agencies_that_have_them() {
 }
 
 #[test]
-fn bounds_from_a_table_are_named_to_the_author_the_steward_and_on_the_card() {
+fn table_derived_bounds_warn_researcher_steward_and_model_card() {
     let mut federation = Federation::enrolled(&["north", "east", "south"]);
     let key = federation.node("south").require_approval();
     federation.serve_nodes();

@@ -18,13 +18,13 @@ const MEASUREMENT_TIME: Duration = Duration::from_secs(5);
 fn measure(round_trip: Option<Duration>) -> (f64, u64) {
     let mut federation = Federation::enrolled(&AGENCIES);
     let (url, to) = (federation.aggregator.url(), federation.aggregator.address());
-    let _line = round_trip.map(|round_trip| {
-        let line = LossyRelay::to(to);
-        line.delay(round_trip / 2);
+    let _relay = round_trip.map(|round_trip| {
+        let relay = LossyRelay::to(to);
+        relay.delay(round_trip / 2);
         for node in &federation.nodes {
-            node.edit("node.toml", |text| text.replace(&url, &line.url()));
+            node.edit("node.toml", |text| text.replace(&url, &relay.url()));
         }
-        line
+        relay
     });
     federation.serve_nodes();
     let mut job = federation.job(900);
@@ -32,10 +32,11 @@ fn measure(round_trip: Option<Duration>) -> (f64, u64) {
     job.hidden = "[42]".into();
     let job = federation.aggregator.submit(&job);
     federation.aggregator.wait_for_round(&job, 2);
-    let look = || (federation.aggregator.status(&job)["round"].as_f64().unwrap(), Instant::now());
-    let (first, begun) = look();
+    let sample_progress =
+        || (federation.aggregator.status(&job)["round"].as_f64().unwrap(), Instant::now());
+    let (first, begun) = sample_progress();
     std::thread::sleep(MEASUREMENT_TIME);
-    let (last, ended) = look();
+    let (last, ended) = sample_progress();
     federation.aggregator.call(&["job", "cancel", &job]).ok();
     federation.aggregator.wait_until_over(&job);
     let rounds = federation.evidence(&job).rounds;

@@ -28,7 +28,7 @@ const STUDY: &str =
     "title = 'Toys'\npurpose = 'Find out.'\ndataset = 'toy'\nepsilon = 1.0\nuntil = '2999-01-01'\n";
 
 #[test]
-fn a_drafted_job_is_accepted_and_another_hears_all_refusals_at_once() {
+fn drafted_job_fits_published_limits_and_all_violations_are_listed() {
     let federation = Federation::start(&["north", "east", "south"]);
     let ada = person(&federation.aggregator, federation.root(), "researcher", "ada");
     let run = |line: &str| call_with_identity(&ada, &line.split(' ').collect::<Vec<_>>());
@@ -39,8 +39,8 @@ fn a_drafted_job_is_accepted_and_another_hears_all_refusals_at_once() {
     };
     let wait_for = |line: &str, check: &dyn Fn(&str) -> bool| {
         eventually(line, SHORT_TIMEOUT, || {
-            let said = run(line).stdout;
-            if check(&said) { Ok(()) } else { Err(said) }
+            let stdout = run(line).stdout;
+            if check(&stdout) { Ok(()) } else { Err(stdout) }
         });
     };
     let set_policy = |first_lines: &str| {
@@ -59,8 +59,8 @@ fn a_drafted_job_is_accepted_and_another_hears_all_refusals_at_once() {
     let study = with_file("study request", STUDY).last_line();
     wait_for("notifications list --json", &|json| json.matches("study-approved").count() == 3);
     let draft = run(&format!("job new toy --target y --study {study}")).ok();
-    let greedy = draft.replace("epsilon = 0.9", "epsilon = 2.0").replace("1e-7", "1e-6");
-    with_file("job submit --rounds 9", &greedy).refused(&[
+    let over_limits = draft.replace("epsilon = 0.9", "epsilon = 2.0").replace("1e-7", "1e-6");
+    with_file("job submit --rounds 9", &over_limits).refused(&[
         "max_rounds",
         "max_delta",
         "max_epsilon_per_job",

@@ -11,14 +11,14 @@ use tributary_tests::call::expect_words;
 use tributary_tests::{Aggregator, Federation, Job, SHORT_TIMEOUT};
 
 #[test]
-fn another_program_on_the_port_is_no_service_and_who_runs_is_said() {
+fn status_distinguishes_the_service_from_another_program_on_its_port() {
     let root = tempfile::tempdir().unwrap();
     let mut aggregator = Aggregator::init(root.path());
     let other = TcpListener::bind(aggregator.address()).unwrap();
-    let said = aggregator.call(&["status"]);
-    assert_eq!(said.code, Some(1));
-    expect_words("status", &said.stdout, &["not running"]);
-    expect_words("status", &said.stderr, &["another program uses", "aggregator serve"]);
+    let status_output = aggregator.call(&["status"]);
+    assert_eq!(status_output.code, Some(1));
+    expect_words("status", &status_output.stdout, &["not running"]);
+    expect_words("status", &status_output.stderr, &["another program uses", "aggregator serve"]);
     let json = aggregator.call(&["status", "--json"]);
     assert_eq!(json.code, Some(1));
     assert_eq!(serde_json::from_str::<Value>(&json.stdout).unwrap()["serving"], false);
@@ -29,10 +29,10 @@ fn another_program_on_the_port_is_no_service_and_who_runs_is_said() {
 
     aggregator.serve();
     let process = format!("as process {}", aggregator.process().id());
-    let said = aggregator.call(&["status"]).ok();
+    let status_output = aggregator.call(&["status"]).ok();
     expect_words(
         "status",
-        &said,
+        &status_output,
         &["serving", &process, "0 agencies connected", "no job is running"],
     );
     // `check-config` accepts that the service holds its own port. A second service on the same directory is rejected.
@@ -46,15 +46,15 @@ fn another_program_on_the_port_is_no_service_and_who_runs_is_said() {
 }
 
 /// Names of the jobs in the order in which they began.
-fn begun(aggregator: &Aggregator) -> Vec<String> {
-    let record = aggregator.call(&["audit", "export"]).ok();
-    let entries = record.lines().map(|line| serde_json::from_str::<Entry>(line).unwrap());
+fn started_jobs(aggregator: &Aggregator) -> Vec<String> {
+    let audit_log = aggregator.call(&["audit", "export"]).ok();
+    let entries = audit_log.lines().map(|line| serde_json::from_str::<Entry>(line).unwrap());
     let started = entries.filter(|entry| entry.kind == "job-started");
     started.map(|entry| entry.body["job"].as_str().unwrap().to_owned()).collect()
 }
 
 #[test]
-fn jobs_wait_with_a_reason_in_the_order_that_people_give_them() {
+fn queued_jobs_show_a_reason_and_follow_hold_and_first() {
     let agencies = ["north", "east", "south"];
     let mut federation = Federation::enrolled(&agencies);
     let submit = |aggregator: &Aggregator, name: &str| {
@@ -63,8 +63,8 @@ fn jobs_wait_with_a_reason_in_the_order_that_people_give_them() {
     let aggregator = &mut federation.aggregator;
     let [held, second, urgent] = ["held", "second", "urgent"].map(|name| submit(aggregator, name));
     let missing = "not connected: north, east, south";
-    let says = |status: &Value| status["reason"].as_str().unwrap().contains(missing);
-    let status = aggregator.wait_until(&second, "waiting with a reason", SHORT_TIMEOUT, says);
+    let has_reason = |status: &Value| status["reason"].as_str().unwrap().contains(missing);
+    let status = aggregator.wait_until(&second, "waiting with a reason", SHORT_TIMEOUT, has_reason);
     assert_eq!(status["before"], serde_json::json!([held]));
     aggregator.call(&["job", "hold", &held]).ok();
     aggregator.call(&["job", "first", &urgent]).ok();
@@ -79,7 +79,7 @@ fn jobs_wait_with_a_reason_in_the_order_that_people_give_them() {
     federation.serve_nodes();
     let aggregator = &federation.aggregator;
     aggregator.wait_until_done(&second);
-    assert_eq!(begun(aggregator), [urgent.as_str(), &second]);
+    assert_eq!(started_jobs(aggregator), [urgent.as_str(), &second]);
     assert_eq!(aggregator.status(&held)["state"], "waiting");
     let deadline = Instant::now() + SHORT_TIMEOUT;
     while !aggregator.call(&["status"]).ok().contains("3 agencies connected") {

@@ -25,13 +25,13 @@ fn many_jobs() {
     let folder = tempfile::tempdir().unwrap();
     let (root, programs) = (folder.path(), binaries::folder());
     let mut federation = Federation::launch(&programs, root, root, "reference", &[]).unwrap();
-    let (url, line) =
+    let (url, relay) =
         (federation.aggregator.url(), LossyRelay::to(federation.aggregator.address()));
-    line.delay(ROUND_TRIP / 2);
+    relay.delay(ROUND_TRIP / 2);
     let file = root.join("toy.csv");
     fs::write(&file, table::table(1, 300)).unwrap();
     let set_up = |node: &Node| {
-        edit_config(&node.dir().join("node.toml"), &[(&url, &line.url())])?;
+        edit_config(&node.dir().join("node.toml"), &[(&url, &relay.url())])?;
         node.write_permissive_policy(&["toy"], 3)?;
         node.add_dataset("toy", &file, &[])
     };
@@ -41,7 +41,7 @@ fn many_jobs() {
     (0..names.len()).for_each(|node| federation.start(Participant::Node(node)).unwrap());
 
     let process = federation.id(Participant::Aggregator).unwrap().to_string();
-    let look = |running: bool| {
+    let sample_progress = |running: bool| {
         let status = federation.aggregator.json(&["status"]).unwrap();
         let rounds =
             status["jobs"].as_array().unwrap().iter().map(|job| job["round"].as_u64().unwrap());
@@ -61,10 +61,10 @@ fn many_jobs() {
         }
         let first = eventually("all jobs train", Duration::from_secs(300), || {
             std::thread::sleep(Duration::from_secs(1));
-            look(false)
+            sample_progress(false)
         });
         std::thread::sleep(MEASUREMENT_TIME);
-        let last = look(true).unwrap();
+        let last = sample_progress(true).unwrap();
         let (rounds, megabytes) =
             (last.0 - first.0, memory(&process, "VmRSS:").unwrap() / 1_000_000);
         let (rate, millis) =

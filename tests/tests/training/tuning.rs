@@ -143,10 +143,10 @@ fn nodes_tune_a_decoder_to_write() {
     let mut federation = Federation::enrolled(&AGENCIES);
     let base = "distilbert/distilgpt2";
     let text = "prompt = \"Changed: {y}. Remark: \"\nanswer = \"text\"\n";
-    let named = job(&federation, 1, text, base);
-    let (before, rest) = named.split_once("[data.label]").unwrap();
-    let named = format!("{before}{}", &rest[rest.find("[data.text]").unwrap()..]);
-    let Some((text, folder)) = resolved(federation.root(), &named, base) else { return };
+    let unresolved_job = job(&federation, 1, text, base);
+    let (before, rest) = unresolved_job.split_once("[data.label]").unwrap();
+    let unresolved_job = format!("{before}{}", &rest[rest.find("[data.text]").unwrap()..]);
+    let Some((text, folder)) = resolved(federation.root(), &unresolved_job, base) else { return };
     let job = train(&mut federation, &text, &folder, "distilgpt2 (353 MB, licence apache-2.0");
     let model = federation.root().join("model.safetensors");
     federation.aggregator.call(&["model", "export", &job, "--out", model.to_str().unwrap()]).ok();
@@ -157,12 +157,12 @@ fn nodes_tune_a_decoder_to_write() {
 }
 
 #[test]
-fn nodes_train_a_head_on_an_encoder_that_their_stewards_have_brought() {
+fn nodes_train_a_head_on_an_encoder_fetched_by_their_stewards() {
     let mut federation = Federation::enrolled(&AGENCIES);
     let root = federation.root().to_owned();
     let base = "sentence-transformers/all-MiniLM-L6-v2";
-    let named = job(&federation, 12, "column = \"text\"\n", base);
-    let Some((text, folder)) = resolved(&root, &named, base) else { return };
+    let unresolved_job = job(&federation, 12, "column = \"text\"\n", base);
+    let Some((text, folder)) = resolved(&root, &unresolved_job, base) else { return };
     let job = train(&mut federation, &text, &folder, "all-MiniLM-L6-v2 (91 MB, licence apache-2.0");
     let [model, table, out] =
         ["model.safetensors", "new.csv", "said.csv"].map(|name| root.join(name));
@@ -174,7 +174,9 @@ fn nodes_train_a_head_on_an_encoder_that_their_stewards_have_brought() {
     call(&mut predict).ok();
     let said = fs::read_to_string(out).unwrap();
     let said = said.lines().skip(1).map(|line| line.rsplit(',').next().unwrap().parse::<f64>());
-    let right = said.enumerate().filter(|(i, yes)| (*yes.as_ref().unwrap() > 0.5) == (i % 2 == 1));
+    let right = said
+        .enumerate()
+        .filter(|(i, probability)| (*probability.as_ref().unwrap() > 0.5) == (i % 2 == 1));
     assert!(right.count() > 180, "of 200 texts");
 }
 
@@ -206,20 +208,22 @@ fn nodes_with_both_trainers_tune_smollm2_on_conversations_with_privacy() {
     });
     let settings = ["", "", "precision = \"mixed\"\ntrainer_processes = 2\n"];
     for (node, settings) in federation.nodes.iter().zip(settings).skip(1) {
-        let own =
+        let trainer_settings =
             format!("trainer = \"transformers\"\ntransformers_program = {trainer:?}\n{settings}");
-        let kept = |line: &&str| !line.starts_with("trainer =") && !line.starts_with("precision =");
+        let is_other_setting =
+            |line: &&str| !line.starts_with("trainer =") && !line.starts_with("precision =");
         node.edit("node.toml", |text| {
-            own.clone() + &text.lines().filter(kept).collect::<Vec<_>>().join("\n")
+            trainer_settings.clone()
+                + &text.lines().filter(is_other_setting).collect::<Vec<_>>().join("\n")
         });
     }
     let base = "HuggingFaceTB/SmolLM2-135M-Instruct";
-    let named = format!(
+    let unresolved_job = format!(
         "name = \"chats\"\ndescription = \"Chats.\"\nagencies = {AGENCIES:?}\ndataset = \"texts\"\n\
          [data.text]\nmessages = \"messages\"\ncontext = 64\n[model]\nbase = \"{base}\"\n[training]\nrounds = 2\n\
          [privacy]\nmode = \"record\"\nepsilon = 2.0\ndelta = 1e-6\nsampling_rate = 0.02\n"
     );
-    let Some((text, folder)) = resolved(federation.root(), &named, base) else { return };
+    let Some((text, folder)) = resolved(federation.root(), &unresolved_job, base) else { return };
     let (job, hash) =
         train_on(&mut federation, (&text, conversations), &folder, "SmolLM2-135M-Instruct");
     assert_eq!(federation.evidence(&job).rounds.len(), 2);

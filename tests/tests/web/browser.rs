@@ -13,7 +13,7 @@ const OPENER: &str = "#!/bin/sh\n\
                       mv \"$HOME/part\" \"$HOME/seen\"\n";
 
 #[test]
-fn a_link_that_signs_in_is_no_argument_of_the_browser() {
+fn sign_in_link_is_not_passed_on_the_browser_command_line() {
     let federation = Federation::enrolled(&["north"]);
     let config = federation.aggregator.dir().join("aggregator.toml");
     let text = fs::read_to_string(&config).unwrap();

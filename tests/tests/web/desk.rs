@@ -40,7 +40,7 @@ fn federation() -> (Federation, [String; 2]) {
 }
 
 #[test]
-fn a_steward_sees_who_asks_and_only_the_message_reaches_the_researcher() {
+fn steward_sees_the_requester_and_the_denial_reason_stays_internal() {
     let (mut federation, [_, study]) = federation();
     federation.aggregator.call(&["access", "request", &study]).ok();
     let hash = federation.node("south").wait_for_request();
@@ -94,10 +94,10 @@ fn a_steward_signs_in_and_approves_by_passkey_in_a_browser() {
     let Some(provider) = super::sign_in::provider() else { return };
     let (federation, [job, study]) = federation();
     let names = ["localhost", "127.0.0.1"].map(str::to_owned);
-    let own = rcgen::generate_simple_self_signed(names).unwrap();
+    let self_signed = rcgen::generate_simple_self_signed(names).unwrap();
     let (certificate, key) = (federation.root().join("own.pem"), federation.root().join("own.key"));
-    tributary_files::save(&certificate, own.cert.pem().as_bytes(), false).unwrap();
-    tributary_files::save(&key, own.signing_key.serialize_pem().as_bytes(), true).unwrap();
+    tributary_files::save(&certificate, self_signed.cert.pem().as_bytes(), false).unwrap();
+    tributary_files::save(&key, self_signed.signing_key.serialize_pem().as_bytes(), true).unwrap();
     let south = &federation.nodes[2];
     let description = json!({
         "aggregator": [binaries::path(Program::Aggregator), federation.aggregator.dir()],

@@ -11,7 +11,7 @@ use tributary_tests::binaries::{self, Program};
 use super::walk;
 
 #[test]
-fn people_find_their_way_in_a_browser() {
+fn every_role_can_use_portal_and_desk_in_a_browser() {
     walk_through_showcase("portal.py");
 }
 

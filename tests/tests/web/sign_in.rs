@@ -38,10 +38,10 @@ fn walk(python: &Path, options: &[&OsStr]) {
     let Some(provider) = provider() else { return };
     let folder = tempfile::tempdir().unwrap();
     let names = ["localhost", "127.0.0.1"].map(str::to_owned);
-    let own = rcgen::generate_simple_self_signed(names).unwrap();
+    let self_signed = rcgen::generate_simple_self_signed(names).unwrap();
     let (certificate, key) = (folder.path().join("own.pem"), folder.path().join("own.key"));
-    tributary_files::save(&certificate, own.cert.pem().as_bytes(), false).unwrap();
-    tributary_files::save(&key, own.signing_key.serialize_pem().as_bytes(), true).unwrap();
+    tributary_files::save(&certificate, self_signed.cert.pem().as_bytes(), false).unwrap();
+    tributary_files::save(&key, self_signed.signing_key.serialize_pem().as_bytes(), true).unwrap();
     let mut walk = Command::new(python);
     walk.arg(python::folder().join("sign_in.py")).arg(binaries::path(Program::Aggregator));
     walk.args([provider, certificate, key]);
@@ -62,8 +62,8 @@ pub fn provider() -> Option<PathBuf> {
     let home = Path::new(env!("CARGO_TARGET_TMPDIR")).join("provider");
     fs::create_dir_all(&home).unwrap();
     // Both tests may run this concurrently.
-    let turn = File::create(home.join("turn")).unwrap();
-    turn.lock().unwrap();
+    let lock_file = File::create(home.join("turn")).unwrap();
+    lock_file.lock().unwrap();
     for name in ["package.json", LOCK, "provider.mjs"] {
         tributary_files::save(&home.join(name), &fs::read(source.join(name)).unwrap(), false)
             .unwrap();

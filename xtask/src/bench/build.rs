@@ -36,7 +36,7 @@ pub enum Program {
 impl Program {
     /// Builds or installs the program and returns its executable. `out` is the results folder.
     pub fn prepare(self, repo: &Repo, out: &Path) -> Result<PathBuf> {
-        let (name, what) = match self {
+        let (name, cargo_arguments) = match self {
             Self::Secagg => ("secagg-bench", "-p simulate -p tributary-benchmarks --bin"),
             Self::Load => (
                 "load-bench",
@@ -53,7 +53,7 @@ impl Program {
             }
             Self::Script(peer, _) => return peer.install(repo, out),
         };
-        executable(&command::build(&mut release_build(repo, what, name))?, name)
+        executable(&command::build(&mut release_build(repo, cargo_arguments, name))?, name)
     }
 
     /// Returns the command that runs the program. `path` is the result of [`Self::prepare`].
@@ -73,9 +73,9 @@ impl Program {
 }
 
 /// Including the package `simulate` selects the same features as `pip install .`, so its build artefacts are reused.
-fn release_build(repo: &Repo, what: &str, name: &str) -> Command {
+fn release_build(repo: &Repo, cargo_arguments: &str, name: &str) -> Command {
     let args = ["build", "--locked", "--release", "--message-format=json-render-diagnostics"];
-    cargo(repo, args.into_iter().chain(what.split(' ')).chain([name]))
+    cargo(repo, args.into_iter().chain(cargo_arguments.split(' ')).chain([name]))
 }
 
 #[cfg(test)]

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_hangs_is_stopped_with_its_children() {
+    fn hung_program_is_killed_with_its_children() {
         let dir = tempfile::tempdir().unwrap();
         let script = "sleep 600 & echo $!; wait";
         let error = shell(dir.path(), script, Duration::from_millis(300)).unwrap_err().to_string();
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_program_leaves_behind_is_ended() {
+    fn orphaned_child_processes_are_killed() {
         let dir = tempfile::tempdir().unwrap();
         let start = Instant::now();
         let pid = shell(dir.path(), "sleep 600 & echo $!", LONG).unwrap();

@@ -144,15 +144,18 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_an_error() {
-        let [alone, beside] = [false, true].map(|peers| cells(&DpArgs { peers, quick: false }));
-        assert!(figures(&alone[0].read(OUTPUT).unwrap(), false)["opacus_ghost_ms"].is_null());
-        assert!(beside[0].read(OUTPUT).unwrap_err().to_string().contains("measurement"));
+    fn missing_measurement_is_an_error() {
+        let [without_peers, with_peers] =
+            [false, true].map(|peers| cells(&DpArgs { peers, quick: false }));
+        assert!(
+            figures(&without_peers[0].read(OUTPUT).unwrap(), false)["opacus_ghost_ms"].is_null()
+        );
+        assert!(with_peers[0].read(OUTPUT).unwrap_err().to_string().contains("measurement"));
         for missing in ["\"opendp\"", "\"1000\""] {
-            let error = alone[0].read(&OUTPUT.replace(missing, "\"x\"")).unwrap_err();
+            let error = without_peers[0].read(&OUTPUT.replace(missing, "\"x\"")).unwrap_err();
             assert!(error.to_string().contains(missing), "{error}");
         }
         let steps = networks("dp_step", r#""private_ms":1,"plain_ms":1"#).replace("mlp", "x");
-        assert!(alone[1].read(&steps).unwrap_err().to_string().contains("mlp"));
+        assert!(without_peers[1].read(&steps).unwrap_err().to_string().contains("mlp"));
     }
 }

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn flower_tells_nobody_that_it_runs() {
+    fn flower_telemetry_is_disabled() {
         let repo = Repo::at("/r".as_ref(), "/c".as_ref());
         let command = FLOWER.command("python".as_ref(), "a.py", &repo, "/out".as_ref());
         assert_eq!(command.get_args().collect::<Vec<_>>(), ["/r/benchmarks/secagg/a.py"]);

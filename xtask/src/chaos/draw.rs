@@ -57,16 +57,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_gives_the_same_kills_and_hits_everybody() {
+    fn victims_are_deterministic_and_cover_every_process() {
         let draw = |seed| {
             let mut draw = ChaosRng::new(seed);
             (0..400).map(|_| draw.victim(5)).collect::<Vec<_>>()
         };
         assert_eq!(draw(7), draw(7));
         assert_ne!(draw(7), draw(8));
-        let of = |victim| draw(7).iter().filter(|v| **v == victim).count();
-        assert!((20..70).contains(&of(Victim::All)), "{}", of(Victim::All));
-        assert!((80..160).contains(&of(Victim::Aggregator)), "{}", of(Victim::Aggregator));
-        assert!((0..5).all(|i| of(Victim::Node(i)) > 20));
+        let count_of = |victim| draw(7).iter().filter(|v| **v == victim).count();
+        assert!((20..70).contains(&count_of(Victim::All)), "{}", count_of(Victim::All));
+        assert!(
+            (80..160).contains(&count_of(Victim::Aggregator)),
+            "{}",
+            count_of(Victim::Aggregator)
+        );
+        assert!((0..5).all(|i| count_of(Victim::Node(i)) > 20));
     }
 }

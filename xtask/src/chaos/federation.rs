@@ -36,18 +36,25 @@ pub struct Federation {
 impl Federation {
     /// Sets everything up below `work` and starts it.
     pub fn start(programs: &Path, work: &Path, logs: &Path, aggregators: usize) -> Result<Self> {
-        let short = [
+        let short_timeouts = [
             ("step_seconds = 30", "step_seconds = 2"),
             ("train_seconds = 900", "train_seconds = 20"),
         ];
         let mut objects = None;
         let mut processes = if aggregators == 1 {
-            tributary_launcher::Federation::launch(programs, work, logs, "reference", &short)?
+            tributary_launcher::Federation::launch(
+                programs,
+                work,
+                logs,
+                "reference",
+                &short_timeouts,
+            )?
         } else {
             let postgres = Postgres::start()?.context("several aggregators need PostgreSQL")?;
             let (store, settings) = ObjectStore::start(work)?;
             objects = Some(store);
-            let settings = format!("{settings}[timeouts]\n{}\n{}\n", short[0].1, short[1].1);
+            let settings =
+                format!("{settings}[timeouts]\n{}\n{}\n", short_timeouts[0].1, short_timeouts[1].1);
             let how = (aggregators, settings.as_str());
             tributary_launcher::Federation::cluster(programs, (work, logs), postgres, how)?
         };
@@ -99,23 +106,23 @@ impl Federation {
 
     /// Kills `victim` and schedules its restart after `pause`. Returns the number of processes killed.
     pub fn kill(&mut self, victim: Victim, pause: Duration) -> Result<u32> {
-        let back = Instant::now() + pause;
+        let restart_at = Instant::now() + pause;
         let nodes = (0..self.processes.nodes.len()).map(Participant::Node);
         let members = self.processes.cluster.as_ref().map(|cluster| cluster.members.len());
-        let centre = members
+        let aggregator_processes = members
             .map_or(vec![Participant::Aggregator], |n| (0..n).map(Participant::Member).collect());
-        let hit: Vec<Participant> = match victim {
+        let targets: Vec<Participant> = match victim {
             Victim::Aggregator => {
                 self.turn += 1;
-                vec![centre[self.turn % centre.len()]]
+                vec![aggregator_processes[self.turn % aggregator_processes.len()]]
             }
             Victim::Node(i) => vec![Participant::Node(i)],
-            Victim::All => centre.into_iter().chain(nodes).collect(),
+            Victim::All => aggregator_processes.into_iter().chain(nodes).collect(),
         };
         let mut killed = 0;
-        for who in hit {
+        for who in targets {
             if self.processes.kill(who)? {
-                self.due.push((back, who));
+                self.due.push((restart_at, who));
                 killed += 1;
             }
         }

@@ -19,9 +19,9 @@ pub struct Round {
 }
 
 /// Parses the certified rounds of a job log, in order.
-pub fn rounds(record: &str) -> Result<Vec<Round>> {
+pub fn rounds(job_log: &str) -> Result<Vec<Round>> {
     let mut out = Vec::new();
-    for line in record.lines() {
+    for line in job_log.lines() {
         let entry: Value =
             serde_json::from_str(line).context("a line of the job log is not JSON")?;
         if entry["kind"] == "round" {
@@ -93,8 +93,8 @@ impl BudgetLedger {
                 over.push(text);
             }
         }
-        let mine = rounds.iter().filter(|r| r.survivors.iter().any(|s| s == agency));
-        for r in mine.filter(|r| !count.contains_key(&(r.round, r.attempt))) {
+        let survived_rounds = rounds.iter().filter(|r| r.survivors.iter().any(|s| s == agency));
+        for r in survived_rounds.filter(|r| !count.contains_key(&(r.round, r.attempt))) {
             let (round, attempt) = (r.round, r.attempt);
             under.push(format!(
                 "{agency}: round {round}, attempt {attempt}: in the sum, not charged"
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_book_must_fit_the_record() {
+    fn ledger_check_finds_overcharges_and_undercharges() {
         let sent = r#"{"kind":"budget-sent","body":{"job":"j","round":1,"attempt":0}}"#.to_owned();
         // One failed attempt, the two certified ones, and one that may still be running.
         let good = vec![charge(0, 0), charge(0, 1), charge(1, 0), sent, charge(2, 0)];
@@ -147,11 +147,11 @@ mod tests {
     }
 
     #[test]
-    fn rounds_are_read_from_a_record() {
-        let record = concat!(
+    fn rounds_are_parsed_from_a_job_log() {
+        let job_log = concat!(
             "{\"kind\":\"manifest\",\"body\":{}}\n",
             "{\"kind\":\"round\",\"body\":{\"round\":0,\"attempt\":1,\"survivors\":[\"isle\"],\"more\":1}}\n"
         );
-        assert_eq!(rounds(record).unwrap(), [round(0, 1)]);
+        assert_eq!(rounds(job_log).unwrap(), [round(0, 1)]);
     }
 }

@@ -87,8 +87,8 @@ pub fn run(repo: &Repo, args: &ChaosArgs) -> Result<()> {
         "  a first job runs undisturbed: the models of the others are checked against its model"
     );
     let reference = run::run_undisturbed(&mut federation, args.rounds)?;
-    let mut draw = ChaosRng::new(args.seed);
-    run::run_disturbed(&mut federation, args, &mut draw, &mut summary, &reference)?;
+    let mut rng = ChaosRng::new(args.seed);
+    run::run_disturbed(&mut federation, args, &mut rng, &mut summary, &reference)?;
     federation.processes.stop()?;
     files::write(&out.join("summary.json"), serde_json::to_string_pretty(&summary)? + "\n")?;
     println!("\n  {}: {}", out.join("summary.json").display(), summary.format_line());

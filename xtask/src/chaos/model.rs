@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_come_out_as_they_went_in() {
+    fn parameters_are_parsed_and_truncated_files_are_rejected() {
         let header =
             r#"{"__metadata__":{"k":"v"},"w":{"dtype":"F32","shape":[2],"data_offsets":[0,8]}}"#;
         let mut file = (header.len() as u64).to_le_bytes().to_vec();

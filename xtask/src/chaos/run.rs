@@ -71,19 +71,19 @@ struct OpenJob {
 pub fn run_disturbed(
     federation: &mut Federation,
     args: &ChaosArgs,
-    draw: &mut ChaosRng,
+    rng: &mut ChaosRng,
     summary: &mut Summary,
     reference: &[f32],
 ) -> Result<()> {
     let (begun, mut submitted) = (Instant::now(), 0);
     let mut open: Vec<OpenJob> = Vec::new();
-    let mut next = Instant::now() + draw.millis(MAX_KILL_INTERVAL_MS);
+    let mut next = Instant::now() + rng.millis(MAX_KILL_INTERVAL_MS);
     while summary.kills < args.kills || !open.is_empty() {
-        let is_calm = summary.kills >= args.kills;
-        federation.revive(is_calm)?;
+        let are_kills_done = summary.kills >= args.kills;
+        federation.revive(are_kills_done)?;
         // The next job is offered in the middle of another's rounds.
         let has_room = open.len() < CONCURRENT_JOBS && open.iter().all(|job| job.round > 0);
-        if has_room && (!is_calm || submitted < CONCURRENT_JOBS) {
+        if has_room && (!are_kills_done || submitted < CONCURRENT_JOBS) {
             submitted += 1;
             let id = federation.submit(&job::text(u32::try_from(submitted)?, args.rounds))?;
             let watch = Watch::new(&id, STALL_TIMEOUT);
@@ -110,13 +110,13 @@ pub fn run_disturbed(
                 open.push(job);
             }
         }
-        let is_due = !is_calm
+        let is_due = !are_kills_done
             && Instant::now() >= next
             && open.iter().all(|job| job.disturbances < MAX_DISTURBANCES_PER_ROUND);
         if let Some(job) = open.first().filter(|_| is_due) {
-            disturb(federation, &job.id, draw, summary)?;
+            disturb(federation, &job.id, rng, summary)?;
             open.iter_mut().for_each(|job| job.disturbances += 1);
-            next = Instant::now() + draw.millis(MAX_KILL_INTERVAL_MS);
+            next = Instant::now() + rng.millis(MAX_KILL_INTERVAL_MS);
         }
         interrupt::sleep(POLL)?;
     }
@@ -131,14 +131,14 @@ pub fn run_disturbed(
 fn disturb(
     federation: &mut Federation,
     job: &str,
-    draw: &mut ChaosRng,
+    rng: &mut ChaosRng,
     summary: &mut Summary,
 ) -> Result<()> {
     if summary.kills >= KILLS_PER_OUTAGE * summary.outages + KILLS_PER_OUTAGE / 2 {
         let outage =
             if summary.outages.is_multiple_of(2) { Outage::Refuses } else { Outage::Stalls };
         if federation
-            .begin_outage(outage, Duration::from_secs(1) + draw.millis(MAX_EXTRA_OUTAGE_MS))?
+            .begin_outage(outage, Duration::from_secs(1) + rng.millis(MAX_EXTRA_OUTAGE_MS))?
         {
             summary.outages += 1;
             if outage == Outage::Refuses
@@ -151,7 +151,7 @@ fn disturb(
             return Ok(());
         }
     }
-    let victim = draw.victim(federation.processes.nodes.len());
+    let victim = rng.victim(federation.processes.nodes.len());
     // Force one takeover per four aggregator kills, because each takes about 15 seconds.
     let is_due = 4 * summary.takeover_seconds.len() <= summary.kills_of_the_aggregator as usize;
     let is_cluster = federation.processes.cluster.is_some();
@@ -161,7 +161,7 @@ fn disturb(
         summary.takeover_seconds.extend(takeover::force(&mut federation.processes, job, freeze)?);
         return Ok(());
     }
-    let killed = federation.kill(victim, draw.millis(MAX_RESTART_DELAY_MS))?;
+    let killed = federation.kill(victim, rng.millis(MAX_RESTART_DELAY_MS))?;
     summary.kills += killed;
     match victim {
         Victim::Aggregator => summary.kills_of_the_aggregator += killed,
@@ -221,9 +221,9 @@ fn check(
             .findings
             .push(format!("{id}: the model is {distance} away from the undisturbed one"));
     }
-    let record =
+    let job_log =
         fs::read_to_string(folder.join("rounds.jsonl")).context("cannot read the job log")?;
-    let rounds = rounds(&record)?;
+    let rounds = rounds(&job_log)?;
     if rounds.len() as u64 != u64::from(round) {
         summary.lost_rounds += u64::from(round).abs_diff(rounds.len() as u64);
         summary.findings.push(format!("{id}: {} of {round} rounds in the job log", rounds.len()));

@@ -49,7 +49,8 @@ impl Summary {
     pub fn format_line(&self) -> String {
         let (count, longest) =
             (self.takeover_seconds.len(), self.takeover_seconds.iter().copied().reduce(f64::max));
-        let takeovers = longest.map(|most| format!("; {count} takeovers, the longest {most:.1} s"));
+        let takeovers = longest
+            .map(|max_seconds| format!("; {count} takeovers, the longest {max_seconds:.1} s"));
         let outages = (self.outages > 0)
             .then(|| format!("; {} outages of the {}", self.outages, self.object_store));
         format!(

@@ -19,10 +19,10 @@ use crate::support::ui;
 const MAX_BATCH_SIZE: usize = 12;
 
 /// The package whose tests start whole federations: they come first, a few at a time.
-pub(super) const FEDERATIONS: &str = "tributary-tests";
+pub(super) const END_TO_END_PACKAGE: &str = "tributary-tests";
 
 /// Packages with long, compute-bound tests. They run next, so that none runs alone at the end.
-const COMPUTING: [&str; 3] = ["simulate", "tributary-simulator", "tributary-torch"];
+const COMPUTE_BOUND_PACKAGES: [&str; 3] = ["simulate", "tributary-simulator", "tributary-torch"];
 
 /// Number of slowest tests that are listed at the end.
 const SLOWEST_TESTS_SHOWN: usize = 15;
@@ -73,13 +73,13 @@ pub fn run(
 ) -> Result<usize> {
     let mut batches = Vec::new();
     for program in programs {
-        let batch_size = if program.package == FEDERATIONS { 1 } else { MAX_BATCH_SIZE };
+        let batch_size = if program.package == END_TO_END_PACKAGE { 1 } else { MAX_BATCH_SIZE };
         let mut tests = program.tests()?;
         tests.retain(|test| includes(&program.package, test));
         batches
             .extend(tests.chunks(batch_size).map(|tests| Batch { program, tests: tests.to_vec() }));
     }
-    batches.sort_by_key(|batch| (!batch.is_federation(), !batch.computes()));
+    batches.sort_by_key(|batch| (!batch.is_federation(), !batch.is_compute_bound()));
     // Use one worker more than there are cores, because federation tests often wait. An additional worker runs
     // compute-bound tests beside them.
     let workers = 1 + std::thread::available_parallelism().map_or(1, usize::from);
@@ -94,7 +94,7 @@ pub fn run(
                     let next = take(&mut queue.lock().unwrap_or_else(PoisonError::into_inner));
                     let Some(batch) = next.filter(|_| interrupt::check().is_ok()) else { return };
                     let ran = batch.run(variables);
-                    outcome.lock().unwrap_or_else(PoisonError::into_inner).take(ran);
+                    outcome.lock().unwrap_or_else(PoisonError::into_inner).add_batch(ran);
                 }
             });
         }
@@ -122,7 +122,7 @@ type Take<'a> = fn(&mut VecDeque<Batch<'a>>) -> Option<Batch<'a>>;
 /// Takes a compute-bound batch, as long as federation tests are still queued.
 fn beside_federations<'a>(queue: &mut VecDeque<Batch<'a>>) -> Option<Batch<'a>> {
     queue.front().filter(|batch| batch.is_federation())?;
-    queue.remove(queue.iter().position(Batch::computes)?)
+    queue.remove(queue.iter().position(Batch::is_compute_bound)?)
 }
 
 impl Outcome {
@@ -138,7 +138,7 @@ impl Outcome {
         )
     }
 
-    fn take(&mut self, ran: Result<BatchResult>) {
+    fn add_batch(&mut self, ran: Result<BatchResult>) {
         match ran {
             Ok(ran) => {
                 self.timed.extend(ran.timed);
@@ -152,11 +152,11 @@ impl Outcome {
 
 impl Batch<'_> {
     fn is_federation(&self) -> bool {
-        self.program.package == FEDERATIONS
+        self.program.package == END_TO_END_PACKAGE
     }
 
-    fn computes(&self) -> bool {
-        COMPUTING.contains(&self.program.package.as_str())
+    fn is_compute_bound(&self) -> bool {
+        COMPUTE_BOUND_PACKAGES.contains(&self.program.package.as_str())
     }
 
     fn run(&self, variables: &[(&str, &str)]) -> Result<BatchResult> {
@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn results_are_told_from_what_tests_write() {
+    fn result_lines_are_distinguished_from_other_output() {
         assert_eq!(parse_result_line("test a::b ... ok"), Some(("a::b", "ok")));
         assert_eq!(parse_result_line("test a::b - should panic ... ok").unwrap().1, "ok");
         assert_eq!(parse_result_line("test a ... FAILED"), Some(("a", "FAILED")));
@@ -219,12 +219,10 @@ mod tests {
     }
 
     #[test]
-    fn only_what_computes_is_run_beside_federations() {
+    fn only_compute_bound_batches_run_beside_federation_tests() {
         let programs =
-            [FEDERATIONS, "simulate", "simulate", "tributary-transport"].map(|package| Program {
-                package: package.into(),
-                path: "p".into(),
-                folder: "f".into(),
+            [END_TO_END_PACKAGE, "simulate", "simulate", "tributary-transport"].map(|package| {
+                Program { package: package.into(), path: "p".into(), folder: "f".into() }
             });
         let batches = || programs.iter().map(|program| Batch { program, tests: Vec::new() });
         let taken =
@@ -243,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_and_a_crash_are_told_with_what_was_written() {
+    fn failures_and_crashes_are_reported_with_their_output() {
         let list = "if [ \"$1\" = --list ]; then echo 'a: test'; exit; fi";
         let (_folder, good) = program(&format!("{list}\necho 'test a ... ok'"));
         let good = [good];

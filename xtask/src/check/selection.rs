@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use serde::Deserialize;
 
-use super::runner::FEDERATIONS;
+use super::runner::END_TO_END_PACKAGE;
 
 /// Files that can change how every crate is built.
 const BUILD_FILES: [&str; 4] = ["Cargo.toml", "Cargo.lock", ".cargo", "rust-toolchain.toml"];
@@ -55,7 +55,7 @@ impl Selection {
         let is_in =
             |module: &String| test.strip_prefix(module).is_some_and(|rest| rest.starts_with("::"));
         self.crates.contains(package)
-            || (package == FEDERATIONS && self.end_to_end.iter().any(is_in))
+            || (package == END_TO_END_PACKAGE && self.end_to_end.iter().any(is_in))
     }
 }
 
@@ -91,7 +91,7 @@ impl Workspace {
         // A dev-dependency affects a crate's own tests, but not the crate's dependants.
         let affected = self.packages.iter().filter(|package| package.uses(&rebuilt, true));
         touched.extend(affected.map(|package| package.name.as_str()));
-        touched.remove(FEDERATIONS);
+        touched.remove(END_TO_END_PACKAGE);
         let modules = changed.iter().filter_map(|file| end_to_end_module(file));
         Selection {
             crates: touched.into_iter().map(str::to_owned).collect(),
@@ -149,7 +149,7 @@ mod tests {
             package("dp", "dp", "serde", None),
             package("store", "store", "job", Some("dev")),
             package("server", "server", "store", None),
-            package(FEDERATIONS, "tests", "sim", None),
+            package(END_TO_END_PACKAGE, "tests", "sim", None),
         ];
         let metadata = json!({ "workspace_root": "/r", "packages": packages }).to_string();
         let paths = |files: &[&str]| files.iter().map(PathBuf::from).collect::<Vec<_>>();
@@ -192,7 +192,7 @@ mod tests {
             &["dp/src/lib.rs", "tests/tests/training/queue.rs", "tests/tests/portal/mod.rs"],
             &[],
         );
-        let runs = |test| selection.includes(FEDERATIONS, test);
+        let runs = |test| selection.includes(END_TO_END_PACKAGE, test);
         assert!(
             runs("training::queue::waits")
                 && runs("portal::a::page")

@@ -9,14 +9,15 @@ use super::DemoContext;
 const APPROVAL: (&str, &str) = ("required = true", "required = false");
 
 /// Sets up the aggregator, enrols every agency and starts everything.
-pub fn run(scene: &DemoContext<'_>) -> Result<Federation> {
-    let (out, job, trainer) = (scene.out, scene.job, scene.args.trainer.name());
-    let mut federation = Federation::launch(scene.programs, out.root(), &out.logs(), trainer, &[])?;
+pub fn run(context: &DemoContext<'_>) -> Result<Federation> {
+    let (out, job, trainer) = (context.out, context.job, context.args.trainer.name());
+    let mut federation =
+        Federation::launch(context.programs, out.root(), &out.logs(), trainer, &[])?;
     println!("  the aggregator listens on {}", federation.aggregator.url());
     // Lower the example policy's minimum number of survivors if the job has a lower one.
     let floor = format!("min_survivors = {}", job.survivor_floor.min(5));
     for agency in &job.agencies {
-        let table = scene.data.join(agency).join("train.csv");
+        let table = context.data.join(agency).join("train.csv");
         if !table.is_file() {
             bail!("no data for agency {agency}: {} is missing", table.display());
         }

@@ -12,16 +12,16 @@ const RESULTS: [&str; 5] =
     ["model.safetensors", "summary.json", "privacy-statement.json", "rounds.jsonl", "report.html"];
 
 /// Runs `simulate finish` and checks that everything is there.
-pub fn simulate(scene: &DemoContext<'_>) -> Result<()> {
-    let out = scene.out;
-    let mut command = Command::new(scene.programs.join("simulate"));
+pub fn simulate(context: &DemoContext<'_>) -> Result<()> {
+    let out = context.out;
+    let mut command = Command::new(context.programs.join("simulate"));
     command.arg("finish");
     command.arg("--run").arg(out.path("run"));
     command.arg("--job").arg(out.path("job.toml"));
-    command.arg("--data").arg(scene.data);
+    command.arg("--data").arg(context.data);
     command.arg("--out").arg(out.root());
     command.arg("--timings").arg(out.path("timings.json"));
-    command.args(["--trainer", scene.args.trainer.name()]);
+    command.args(["--trainer", context.args.trainer.name()]);
     println!("  evaluating on the held-out days, and training the comparisons without privacy");
     call(&mut command, &out.logs().join("finish.log"))?;
     let missing: Vec<_> = RESULTS.iter().filter(|file| !out.path(file).is_file()).collect();

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn unchanged_wishes_leave_the_file_as_it_is() {
+    fn job_file_is_unchanged_without_overrides() {
         let job = DemoJob::new(TEMPLATE, None, Some(10)).unwrap();
         assert_eq!(job.text, TEMPLATE);
         assert!(!job.is_shortened);
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn five_agencies_may_lose_one() {
+    fn min_survivors_allows_a_dropout_from_five_agencies() {
         let floors: Vec<i64> = (3..=10).map(lowest_floor).collect();
         assert_eq!(floors, [3, 4, 4, 5, 5, 5, 5, 5]);
     }

@@ -62,26 +62,26 @@ mod tests {
 
     #[test]
     fn kills_once_and_restarts_once() {
-        let mut mishap = CrashPlan::plan(&agencies(10), 200).unwrap();
-        assert_eq!(mishap.victim, "a8");
+        let mut crash_plan = CrashPlan::plan(&agencies(10), 200).unwrap();
+        assert_eq!(crash_plan.victim, "a8");
         let actions: Vec<_> =
-            (0..=200).filter_map(|round| Some((round, mishap.due(round)?))).collect();
+            (0..=200).filter_map(|round| Some((round, crash_plan.due(round)?))).collect();
         assert_eq!(actions, [(80, Action::Kill), (110, Action::Restart)]);
-        assert_eq!(mishap.done, Some(Action::Restart));
+        assert_eq!(crash_plan.done, Some(Action::Restart));
     }
 
     #[test]
     fn skipped_rounds_do_not_skip_actions() {
-        let mut mishap = CrashPlan::plan(&agencies(5), 20).unwrap();
-        assert_eq!(mishap.due(1), None);
-        assert_eq!(mishap.due(19), Some(Action::Kill));
-        assert_eq!((mishap.done, mishap.kill_at), (Some(Action::Kill), 19));
-        assert_eq!(mishap.due(19), Some(Action::Restart));
-        assert_eq!(mishap.due(20), None);
+        let mut crash_plan = CrashPlan::plan(&agencies(5), 20).unwrap();
+        assert_eq!(crash_plan.due(1), None);
+        assert_eq!(crash_plan.due(19), Some(Action::Kill));
+        assert_eq!((crash_plan.done, crash_plan.kill_at), (Some(Action::Kill), 19));
+        assert_eq!(crash_plan.due(19), Some(Action::Restart));
+        assert_eq!(crash_plan.due(20), None);
     }
 
     #[test]
-    fn too_few_agencies_or_rounds_mean_no_mishap() {
+    fn no_crash_is_planned_with_too_few_agencies_or_rounds() {
         assert_eq!(CrashPlan::plan(&agencies(4), 200), None);
         assert_eq!(CrashPlan::plan(&agencies(10), 7), None);
         let plan = CrashPlan::plan(&agencies(10), 8).unwrap();

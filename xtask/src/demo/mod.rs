@@ -103,8 +103,8 @@ pub fn run(repo: &Repo, args: &DemoArgs) -> Result<()> {
     let template = files::read_text(&repo.demo_job())?;
     let job = DemoJob::new(&template, args.rounds, args.agencies)?;
     let data = repo.flights();
-    let scene = DemoContext { out: &out, data: &data, programs: &programs, job: &job, args };
-    scene.run(&mut phases)?;
+    let context = DemoContext { out: &out, data: &data, programs: &programs, job: &job, args };
+    context.run(&mut phases)?;
     if args.open {
         showcase::visit(&programs, &data, &out.path("portal"))?;
     }

@@ -33,13 +33,17 @@ struct Summary {
 }
 
 /// Prints the summary of a run.
-pub fn print(scene: &DemoContext<'_>, phases: &Phases, mishap: Option<&CrashPlan>) -> Result<()> {
-    let path = scene.out.path("summary.json");
+pub fn print(
+    context: &DemoContext<'_>,
+    phases: &Phases,
+    crash_plan: Option<&CrashPlan>,
+) -> Result<()> {
+    let path = context.out.path("summary.json");
     let text = files::read_text(&path)?;
     let summary: Summary = serde_json::from_str(&text)
         .with_context(|| format!("{} is not as expected", path.display()))?;
-    println!("{}", summary.describe(scene.job.agencies.len(), mishap));
-    if scene.job.is_shortened {
+    println!("{}", summary.describe(context.job.agencies.len(), crash_plan));
+    if context.job.is_shortened {
         println!("  The run was shortened, so the main job's bar does not apply.");
     } else {
         println!("{}", summary.verdict());
@@ -56,7 +60,7 @@ pub fn print(scene: &DemoContext<'_>, phases: &Phases, mishap: Option<&CrashPlan
         "\n  Results: {}\n    \
          report.html is the story, summary.json the figures, model.safetensors the model,\n    \
          rounds.jsonl the signed record, privacy-statement.json what is promised to whom.",
-        scene.out.root().display()
+        context.out.root().display()
     );
     Ok(())
 }
@@ -67,7 +71,7 @@ impl Summary {
         silos.max_by(|(_, a), (_, b)| a.total_cmp(b))
     }
 
-    fn describe(&self, agencies: usize, mishap: Option<&CrashPlan>) -> String {
+    fn describe(&self, agencies: usize, crash_plan: Option<&CrashPlan>) -> String {
         let mut lines = vec![format!(
             "  {agencies} agencies trained one model in {} secure rounds; no row left its agency.",
             self.survivors.len()
@@ -93,14 +97,14 @@ impl Summary {
             None => format!("\n  Privacy: none promised (mode {})", self.mode),
         });
         lines.extend(self.remarks.iter().map(|remark| format!("  Note: {remark}")));
-        lines.extend(mishap.map(|mishap| self.describe_crash(mishap)));
+        lines.extend(crash_plan.map(|crash_plan| self.describe_crash(crash_plan)));
         lines.join("\n")
     }
 
-    fn describe_crash(&self, mishap: &CrashPlan) -> String {
+    fn describe_crash(&self, crash_plan: &CrashPlan) -> String {
         let CrashPlan {
             victim: agency, kill_at: killed_after, restart_at: restarted_after, ..
-        } = mishap;
+        } = crash_plan;
         let absent = self.survivors.iter().filter(|round| !round.contains(agency));
         let is_back = self.survivors.last().is_some_and(|round| round.contains(agency));
         let back = if is_back { "it is in the last one" } else { "it is NOT in the last one" };
@@ -113,15 +117,15 @@ impl Summary {
 
     fn verdict(&self) -> String {
         let private = self.epsilon.is_some_and(|epsilon| epsilon <= MAX_EPSILON);
-        let near = self.pooled_test_auc - self.test_auc;
+        let auc_gap = self.pooled_test_auc - self.test_auc;
         let above = self.best_silo().is_some_and(|(_, best)| self.test_auc > best);
         let word = |met: bool| if met { "met   " } else { "MISSED" };
         format!(
             "\n  The bar of the main job\n    {} epsilon at most {MAX_EPSILON}\n    \
-             {} within {MAX_AUC_GAP} of the pooled model (distance {near:.4})\n    \
+             {} within {MAX_AUC_GAP} of the pooled model (distance {auc_gap:.4})\n    \
              {} above the best single agency",
             word(private),
-            word(near <= MAX_AUC_GAP),
+            word(auc_gap <= MAX_AUC_GAP),
             word(above)
         )
     }
@@ -144,22 +148,22 @@ mod tests {
     }
 
     #[test]
-    fn tells_the_mishap_from_the_record() {
-        let mishap = CrashPlan { victim: "wn".into(), kill_at: 1, restart_at: 2, done: None };
-        let text = summary(0.74).describe(2, Some(&mishap));
+    fn report_describes_the_crash_from_the_survivor_lists() {
+        let crash_plan = CrashPlan { victim: "wn".into(), kill_at: 1, restart_at: 2, done: None };
+        let text = summary(0.74).describe(2, Some(&crash_plan));
         assert!(text.contains("1 rounds went on without it, it is in the last one"), "{text}");
         assert!(text.contains("best single agency (ua)") && text.contains("1.900"), "{text}");
         assert!(text.contains("Note: it is miscalibrated"), "{text}");
     }
 
     #[test]
-    fn the_verdict_is_honest() {
+    fn verdict_marks_every_missed_target() {
         assert!(!summary(0.74).verdict().contains("MISSED"));
         // 0.731 beats the single-agency baselines and is 0.019 from the pooled one; 0.729 fails both checks.
         assert_eq!(summary(0.731).verdict().matches("MISSED").count(), 0);
         assert_eq!(summary(0.729).verdict().matches("MISSED").count(), 2);
-        let open = Summary { epsilon: None, ..summary(0.74) };
-        assert_eq!(open.verdict().matches("MISSED").count(), 1);
-        assert!(open.describe(2, None).contains("none promised"));
+        let non_private = Summary { epsilon: None, ..summary(0.74) };
+        assert_eq!(non_private.verdict().matches("MISSED").count(), 1);
+        assert!(non_private.describe(2, None).contains("none promised"));
     }
 }

@@ -31,14 +31,14 @@ rounds = 20
 "#;
 
 /// A demo environment in a temporary folder.
-struct Stage {
+struct DemoFixture {
     dir: TempDir,
     out: Output,
     job: DemoJob,
     args: DemoArgs,
 }
 
-impl Stage {
+impl DemoFixture {
     /// `fault` is a word that makes a stand-in misbehave; empty for none.
     fn new(fault: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
@@ -74,20 +74,20 @@ impl Stage {
         Self { dir, out, job, args }
     }
 
-    fn play(&self) -> Result<()> {
+    fn run_demo(&self) -> Result<()> {
         let data = self.dir.path().join("data");
-        let scene = DemoContext {
+        let context = DemoContext {
             out: &self.out,
             data: &data,
             programs: self.dir.path(),
             job: &self.job,
             args: &self.args,
         };
-        scene.run(&mut Phases::start())
+        context.run(&mut Phases::start())
     }
 
     fn failure(&self) -> String {
-        format!("{:#}", self.play().unwrap_err())
+        format!("{:#}", self.run_demo().unwrap_err())
     }
 
     /// Returns the stand-ins' log, in order.
@@ -102,9 +102,9 @@ fn is_node(line: &str, what: &str) -> bool {
 
 #[test]
 fn a_whole_run_enrols_trains_kills_restarts_and_reports() {
-    let stage = Stage::new("");
-    stage.play().unwrap();
-    let notes = stage.notes();
+    let fixture = DemoFixture::new("");
+    fixture.run_demo().unwrap();
+    let notes = fixture.notes();
     let count = |what: &str| notes.lines().filter(|line| line.starts_with(what)).count();
     assert_eq!(count("token"), 5, "{notes}");
     assert_eq!(count("enrolled"), 5, "{notes}");
@@ -115,55 +115,55 @@ fn a_whole_run_enrols_trains_kills_restarts_and_reports() {
     assert_eq!(count("node dl up"), 2, "{notes}");
     assert_eq!(notes.lines().filter(|line| is_node(line, "down")).count(), 5, "{notes}");
     assert_eq!(count("aggregator down"), 1, "{notes}");
-    let timings = fs::read_to_string(stage.out.path("timings.json")).unwrap();
+    let timings = fs::read_to_string(fixture.out.path("timings.json")).unwrap();
     let timings: BTreeMap<String, f64> = serde_json::from_str(&timings).unwrap();
     assert!(timings.contains_key("enrol") && timings.contains_key("train"));
     for secret in ["aggregator", "nodes"] {
-        assert!(!stage.out.path(secret).exists(), "{secret} is left behind");
+        assert!(!fixture.out.path(secret).exists(), "{secret} is left behind");
     }
-    assert!(stage.out.path("run/record").is_file());
-    assert!(processes_mentioning(stage.dir.path()).is_empty(), "left running");
+    assert!(fixture.out.path("run/record").is_file());
+    assert!(processes_mentioning(fixture.dir.path()).is_empty(), "left running");
 }
 
 #[test]
 fn data_directories_are_kept_on_request_but_no_token() {
-    let mut stage = Stage::new("");
-    stage.args.keep = true;
-    stage.args.no_kill = true;
-    stage.play().unwrap();
-    assert!(stage.out.path("nodes/ua/key").is_file());
-    assert!(!stage.out.path("nodes/ua.token").exists());
-    assert_eq!(stage.notes().lines().filter(|line| is_node(line, "up")).count(), 5);
+    let mut fixture = DemoFixture::new("");
+    fixture.args.keep = true;
+    fixture.args.no_kill = true;
+    fixture.run_demo().unwrap();
+    assert!(fixture.out.path("nodes/ua/key").is_file());
+    assert!(!fixture.out.path("nodes/ua.token").exists());
+    assert_eq!(fixture.notes().lines().filter(|line| is_node(line, "up")).count(), 5);
 }
 
 #[test]
 fn a_node_that_dies_is_named_with_its_log() {
-    let stage = Stage::new("node dies");
-    let error = stage.failure();
+    let fixture = DemoFixture::new("node dies");
+    let error = fixture.failure();
     assert!(error.contains("the node of ev") && error.contains("budget exhausted"), "{error}");
-    assert!(processes_mentioning(stage.dir.path()).is_empty(), "left running");
+    assert!(processes_mentioning(fixture.dir.path()).is_empty(), "left running");
 }
 
 #[test]
 fn a_failed_job_gives_its_reason() {
-    let error = Stage::new("job fails").failure();
+    let error = DemoFixture::new("job fails").failure();
     assert!(error.contains("quorum lost"), "{error}");
 }
 
 #[test]
 fn a_refused_token_is_reported() {
-    let error = Stage::new("token refused").failure();
+    let error = DemoFixture::new("token refused").failure();
     assert!(error.contains("could not be set up") && error.contains("token expired"), "{error}");
 }
 
 #[test]
 fn an_unclean_end_is_a_failure() {
-    let error = Stage::new("unclean end").failure();
+    let error = DemoFixture::new("unclean end").failure();
     assert!(error.contains("did not do so cleanly"), "{error}");
 }
 
 #[test]
 fn missing_results_are_a_failure() {
-    let error = Stage::new("no report").failure();
+    let error = DemoFixture::new("no report").failure();
     assert!(error.contains("report.html"), "{error}");
 }

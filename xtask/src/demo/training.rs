@@ -21,10 +21,10 @@ const STALL: Duration = Duration::from_secs(180);
 pub fn watch(
     federation: &mut Federation,
     job: &str,
-    scene: &DemoContext<'_>,
+    context: &DemoContext<'_>,
 ) -> Result<Option<CrashPlan>> {
-    let (rounds, agencies) = (scene.job.rounds, &scene.job.agencies);
-    let mut mishap = CrashPlan::plan(agencies, rounds).filter(|_| !scene.args.no_kill);
+    let (rounds, agencies) = (context.job.rounds, &context.job.agencies);
+    let mut crash_plan = CrashPlan::plan(agencies, rounds).filter(|_| !context.args.no_kill);
     println!("  job {job}: {rounds} rounds, {} agencies", agencies.len());
     let (bar, mut watch) = (ui::steps_bar("rounds", rounds.into()), Watch::new(job, STALL));
     loop {
@@ -38,10 +38,10 @@ pub fn watch(
             State::Done => break,
             State::Waiting | State::Training => {}
         }
-        if let Some(mishap) = &mut mishap
-            && let Some(action) = mishap.due(status.round)
+        if let Some(crash_plan) = &mut crash_plan
+            && let Some(action) = crash_plan.due(status.round)
         {
-            let (agency, node) = (&mishap.victim, federation.node(&mishap.victim)?);
+            let (agency, node) = (&crash_plan.victim, federation.node(&crash_plan.victim)?);
             let what = match action {
                 Action::Kill => {
                     federation.kill(node).map(|_| format!("killed the node of {agency} (SIGKILL)"))
@@ -57,7 +57,9 @@ pub fn watch(
     }
     bar.finish_and_clear();
     println!("  all {rounds} rounds are done");
-    if let Some(unfinished) = mishap.take_if(|mishap| mishap.done != Some(Action::Restart)) {
+    if let Some(unfinished) =
+        crash_plan.take_if(|crash_plan| crash_plan.done != Some(Action::Restart))
+    {
         println!(
             "  note: the rounds were over before a node could be killed and brought back; more \
              --rounds show that too"
@@ -66,7 +68,7 @@ pub fn watch(
             federation.start(federation.node(&unfinished.victim)?)?;
         }
     }
-    Ok(mishap)
+    Ok(crash_plan)
 }
 
 fn show(bar: &ProgressBar, status: &JobStatus, agencies: usize) {

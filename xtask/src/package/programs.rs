@@ -104,7 +104,7 @@ mod tests {
     use crate::support::command::describe;
 
     #[test]
-    fn only_release_builds_leave_the_path_out() {
+    fn only_release_builds_omit_the_libtorch_rpath() {
         let repo = Repo::at("/r".as_ref(), "/c".as_ref());
         let line = |profile, trainer| describe(&command(&repo, profile, trainer));
         let release = line(Profile::Release, true);

@@ -30,11 +30,11 @@ pub fn make(repo: &Repo, profile: Profile, out: &Path) -> Result<PathBuf> {
     let advice = "pip made no wheel; it needs a package index that has maturin (PIP_INDEX_URL names another one)";
     show(&mut pip).context(advice)?;
     let is_wheel = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "whl");
-    let made = files::list_recursively(&work)?.into_iter().find(is_wheel);
-    let made =
-        made.with_context(|| format!("pip succeeded but left no wheel in {}", work.display()))?;
-    let kept = out.join(made.file_name().unwrap_or_default());
-    files::rename(&made, &kept)?;
+    let built_wheel = files::list_recursively(&work)?.into_iter().find(is_wheel);
+    let built_wheel = built_wheel
+        .with_context(|| format!("pip succeeded but left no wheel in {}", work.display()))?;
+    let destination = out.join(built_wheel.file_name().unwrap_or_default());
+    files::rename(&built_wheel, &destination)?;
     files::remove_folder(&work)?;
-    Ok(kept)
+    Ok(destination)
 }

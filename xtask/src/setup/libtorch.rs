@@ -27,11 +27,11 @@ pub enum Installation {
 /// Looks for libtorch and changes nothing. Fails if `LIBTORCH` names something unusable, or if
 /// there is none and this platform has no automatic one.
 pub fn find(repo: &Repo) -> Result<Installation> {
-    if let Some(own) = own_libtorch(env::var_os("LIBTORCH").map(PathBuf::from), repo)? {
-        return Ok(Installation::Own(own));
+    if let Some(user_path) = user_libtorch(env::var_os("LIBTORCH").map(PathBuf::from), repo)? {
+        return Ok(Installation::Own(user_path));
     }
-    if let Some(own) = linked_earlier(repo) {
-        return Ok(Installation::Own(own));
+    if let Some(user_path) = linked_earlier(repo) {
+        return Ok(Installation::Own(user_path));
     }
     let home = home(repo);
     if fs::read_to_string(home.join(STAMP)).is_ok_and(|text| text == stamp()) {
@@ -82,7 +82,7 @@ fn home(repo: &Repo) -> PathBuf {
 
 /// The user's libtorch, if `LIBTORCH` names one. Cargo sets `LIBTORCH` to the repository's own
 /// link where the user has not set it; that is not the user's choice.
-fn own_libtorch(variable: Option<PathBuf>, repo: &Repo) -> Result<Option<PathBuf>> {
+fn user_libtorch(variable: Option<PathBuf>, repo: &Repo) -> Result<Option<PathBuf>> {
     let Some(path) = variable.filter(|p| !p.as_os_str().is_empty() && !is_link(p, repo)) else {
         return Ok(None);
     };
@@ -153,44 +153,45 @@ mod tests {
     }
 
     #[test]
-    fn cargos_own_setting_is_not_the_persons() {
+    fn libtorch_variable_set_by_cargo_is_not_a_user_installation() {
         let dir = tempfile::tempdir().unwrap();
         let repo = repo(dir.path());
-        assert_eq!(own_libtorch(None, &repo).unwrap(), None);
-        assert_eq!(own_libtorch(Some(PathBuf::new()), &repo).unwrap(), None);
-        assert_eq!(own_libtorch(Some(repo.libtorch_link()), &repo).unwrap(), None);
+        assert_eq!(user_libtorch(None, &repo).unwrap(), None);
+        assert_eq!(user_libtorch(Some(PathBuf::new()), &repo).unwrap(), None);
+        assert_eq!(user_libtorch(Some(repo.libtorch_link()), &repo).unwrap(), None);
     }
 
     #[test]
-    fn an_own_libtorch_must_look_like_one() {
+    fn user_libtorch_needs_headers_and_the_library() {
         let dir = tempfile::tempdir().unwrap();
-        let own = dir.path().join("own");
-        fs::create_dir_all(own.join("include")).unwrap();
-        fs::create_dir_all(own.join("lib")).unwrap();
-        let error = own_libtorch(Some(own.clone()), &repo(dir.path())).unwrap_err().to_string();
+        let user_path = dir.path().join("own");
+        fs::create_dir_all(user_path.join("include")).unwrap();
+        fs::create_dir_all(user_path.join("lib")).unwrap();
+        let error =
+            user_libtorch(Some(user_path.clone()), &repo(dir.path())).unwrap_err().to_string();
         assert!(error.contains("unset LIBTORCH"), "{error}");
-        fs::write(own.join("lib/libtorch.so"), "").unwrap();
-        let found = own_libtorch(Some(own.clone()), &repo(dir.path())).unwrap();
-        assert_eq!(found, Some(own.canonicalize().unwrap()));
+        fs::write(user_path.join("lib/libtorch.so"), "").unwrap();
+        let found = user_libtorch(Some(user_path.clone()), &repo(dir.path())).unwrap();
+        assert_eq!(found, Some(user_path.canonicalize().unwrap()));
     }
 
     #[test]
-    fn an_own_libtorch_is_remembered_and_a_made_one_is_not_own() {
+    fn linked_user_libtorch_is_distinguished_from_an_assembled_one() {
         let dir = tempfile::tempdir().unwrap();
         let repo = repo(dir.path());
         assert_eq!(linked_earlier(&repo), None);
-        let own = dir.path().join("own");
-        fs::create_dir_all(own.join("include")).unwrap();
-        fs::create_dir_all(own.join("lib")).unwrap();
-        fs::write(own.join("lib/libtorch.so"), "").unwrap();
-        link(&repo.libtorch_link(), &own).unwrap();
-        assert_eq!(linked_earlier(&repo), Some(own.clone()));
+        let user_path = dir.path().join("own");
+        fs::create_dir_all(user_path.join("include")).unwrap();
+        fs::create_dir_all(user_path.join("lib")).unwrap();
+        fs::write(user_path.join("lib/libtorch.so"), "").unwrap();
+        link(&repo.libtorch_link(), &user_path).unwrap();
+        assert_eq!(linked_earlier(&repo), Some(user_path.clone()));
         // The same place under another name is still the link.
         let spelled = repo.root().join(".cache/../.cache/libtorch");
-        assert_eq!(own_libtorch(Some(spelled), &repo).unwrap(), None);
-        fs::write(own.join(STAMP), stamp()).unwrap();
+        assert_eq!(user_libtorch(Some(spelled), &repo).unwrap(), None);
+        fs::write(user_path.join(STAMP), stamp()).unwrap();
         assert_eq!(linked_earlier(&repo), None);
-        fs::remove_dir_all(&own).unwrap();
+        fs::remove_dir_all(&user_path).unwrap();
         assert_eq!(linked_earlier(&repo), None);
     }
 

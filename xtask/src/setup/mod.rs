@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flags_choose_what_is_brought() {
+    fn flags_select_the_components_to_fetch() {
         let args = |trainer, data_only, libtorch_only| {
             SetupArgs { trainer, data_only, libtorch_only }.plan()
         };

@@ -8,15 +8,15 @@ use tributary_launcher::{Federation, JobStatus, State};
 /// Detects that no round has finished for too long.
 pub struct Watch {
     job: String,
-    patience: Duration,
+    stall_timeout: Duration,
     round: u32,
     since: Instant,
 }
 
 impl Watch {
     /// Starts watching a job.
-    pub fn new(job: &str, patience: Duration) -> Self {
-        Self { job: job.to_owned(), patience, round: 0, since: Instant::now() }
+    pub fn new(job: &str, stall_timeout: Duration) -> Self {
+        Self { job: job.to_owned(), stall_timeout, round: 0, since: Instant::now() }
     }
 
     /// Returns the job's status. Fails if the job is stuck or a process has exited unexpectedly.
@@ -28,7 +28,7 @@ impl Watch {
             return Ok(status);
         }
         let JobStatus { round, waiting_for, missing, reason, .. } = status;
-        let (job, seconds) = (&self.job, self.patience.as_secs());
+        let (job, seconds) = (&self.job, self.stall_timeout.as_secs());
         let (waiting_for, missing) = (waiting_for.join(" "), missing.join(" "));
         Err(federation.failure(&format!(
             "has finished no round of {job} for {seconds} s after round {round} (waiting for: {waiting_for}; not connected: \
@@ -40,7 +40,7 @@ impl Watch {
         if round != self.round {
             (self.round, self.since) = (round, now);
         }
-        now.duration_since(self.since) >= self.patience
+        now.duration_since(self.since) >= self.stall_timeout
     }
 }
 

@@ -44,8 +44,9 @@ impl Builder {
         if spec.text.is_some() {
             features.push(Feature::Plain(spec.input_width()));
         }
-        let count = |of: fn(&Feature) -> usize| features.iter().map(of).sum();
-        let widest = |of: fn(&Feature) -> usize| features.iter().map(of).max().unwrap_or(0);
+        let count = |measure: fn(&Feature) -> usize| features.iter().map(measure).sum();
+        let widest =
+            |measure: fn(&Feature) -> usize| features.iter().map(measure).max().unwrap_or(0);
         let codes = widest(|f| if let Feature::Category(width) = f { *width } else { 0 });
         let plain = count(|f| if let Feature::Plain(width) = f { *width } else { 0 });
         let category_count = count(|f| usize::from(matches!(f, Feature::Category(_))));
@@ -101,10 +102,10 @@ impl Builder {
         data.numerics.push(cells.numerics.iter().map(|cell| cell.unwrap_or(f32::NAN)));
         cells.categories.iter().for_each(|code| data.categories.push(*code));
         let found = data.category_coverage.iter_mut().zip(&cells.categories);
-        found.for_each(|(list, code)| list.listed += u64::from(code.is_some()));
+        found.for_each(|(coverage, code)| coverage.listed += u64::from(code.is_some()));
         for number in &cells.unlisted {
-            if let Some(list) = data.category_coverage.get_mut(*number as usize) {
-                list.unlisted += 1;
+            if let Some(coverage) = data.category_coverage.get_mut(*number as usize) {
+                coverage.unlisted += 1;
             }
         }
         for number in &cells.clamped {
@@ -119,7 +120,7 @@ impl Builder {
 
     /// Completes the dataset after the last row.
     pub(super) fn finish(self) -> Dataset {
-        let Self { mut dataset, grouping, texts, split_keys: mut places } = self;
+        let Self { mut dataset, grouping, texts, split_keys: mut person_split_keys } = self;
         dataset.labels.shrink();
         dataset.durations.shrink();
         dataset.numerics.shrink();
@@ -127,8 +128,8 @@ impl Builder {
         dataset.plain.finish();
         dataset.groups.shrink();
         if grouping.is_some() {
-            places.shrink();
-            dataset.split_keys = OnceLock::from(places);
+            person_split_keys.shrink();
+            dataset.split_keys = OnceLock::from(person_split_keys);
         }
         dataset.persons = grouping.map(Grouping::finish);
         dataset.texts = texts.map(WindowGrouping::finish);

@@ -89,21 +89,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_come_back_over_the_borders_of_pieces() {
+    fn rows_round_trip_across_chunk_boundaries() {
         for width in [1, 3, 784, VALUES_PER_CHUNK + 1] {
             let rows = (2 * VALUES_PER_CHUNK / width).max(2) + 3;
-            let mut pieces = ChunkedRows::new(width);
+            let mut storage = ChunkedRows::new(width);
             for row in 0..rows {
-                pieces.push((0..width).map(|i| (row * 31 + i) as u32));
+                storage.push((0..width).map(|i| (row * 31 + i) as u32));
             }
-            assert!(pieces.chunks.len() > 2, "{width}");
-            assert_eq!(pieces.count(), rows * width);
-            pieces.shrink();
+            assert!(storage.chunks.len() > 2, "{width}");
+            assert_eq!(storage.count(), rows * width);
+            storage.shrink();
             for row in (0..rows).step_by(7).chain([rows - 1]) {
-                let own = pieces.row(row);
-                assert_eq!(own.len(), width);
+                let stored_row = storage.row(row);
+                assert_eq!(stored_row.len(), width);
                 assert_eq!(
-                    (own[0], own[width - 1]),
+                    (stored_row[0], stored_row[width - 1]),
                     (row as u32 * 31, (row * 31 + width - 1) as u32)
                 );
             }
@@ -111,7 +111,7 @@ mod tests {
         let mut none = ChunkedRows::<f32>::new(0);
         none.push([]);
         assert!(none.row(5).is_empty() && none.count() == 0);
-        let there = ChunkedRows::from_values(vec![4, 5, 6]);
-        assert_eq!((there.row(2), there.values().sum::<i32>()), (&[6][..], 15));
+        let wrapped = ChunkedRows::from_values(vec![4, 5, 6]);
+        assert_eq!((wrapped.row(2), wrapped.values().sum::<i32>()), (&[6][..], 15));
     }
 }

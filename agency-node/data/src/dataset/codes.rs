@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_come_back_whatever_the_width() {
+    fn codes_round_trip_at_every_width() {
         for (limit, bytes) in [(2, 1), (255, 1), (256, 2), (65_535, 2), (65_536, 4)] {
             let mut codes = Codes::new(limit);
             let last = limit as u32 - 1;
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn codes_come_back_over_the_borders_of_pieces() {
+    fn codes_round_trip_across_chunk_boundaries() {
         const CODES: usize = 1 << 18;
         let mut codes = Codes::new(200);
         let code = |at: usize| (!at.is_multiple_of(3)).then_some((at % 199) as u32);

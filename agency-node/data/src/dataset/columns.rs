@@ -42,19 +42,19 @@ impl Dataset {
     /// Returns a column-wise view.
     pub fn columns(&self) -> Columns<'_> {
         let (mut numbers, mut plain, mut categories) = (0.., 0.., 0..);
-        let mut places = Vec::new();
+        let mut positions = Vec::new();
         for feature in &self.features {
             match feature {
-                Feature::Numeric => places.extend(numbers.next().map(ColumnLocation::Number)),
+                Feature::Numeric => positions.extend(numbers.next().map(ColumnLocation::Number)),
                 Feature::Plain(width) => {
-                    places.extend(plain.by_ref().take(*width).map(ColumnLocation::Plain));
+                    positions.extend(plain.by_ref().take(*width).map(ColumnLocation::Plain));
                 }
                 Feature::Category(_) => {
-                    places.extend(categories.next().map(ColumnLocation::Category))
+                    positions.extend(categories.next().map(ColumnLocation::Category))
                 }
             }
         }
-        Columns { data: self, locations: places }
+        Columns { data: self, locations: positions }
     }
 }
 
@@ -93,8 +93,8 @@ impl Row<'_> {
     fn at(self, index: usize) -> f32 {
         match self {
             Self::Dense(all) => all[index],
-            Self::Sparse((places, values)) => {
-                places.binary_search(&(index as u32)).map_or(0.0, |at| values[at])
+            Self::Sparse((positions, values)) => {
+                positions.binary_search(&(index as u32)).map_or(0.0, |at| values[at])
             }
         }
     }

@@ -26,20 +26,20 @@ impl Dataset {
         columns: &[String],
         mut on_record: impl FnMut(&Row),
     ) -> Result<(Self, Skipped), DataError> {
-        let others = RefCell::new(Row::default());
-        let mut both = SplitTable {
+        let extra_cells = RefCell::new(Row::default());
+        let mut split_table = SplitTable {
             table,
             columns,
             job_column_count: 0,
-            whole: Row::default(),
-            others: &others,
+            full_row: Row::default(),
+            extra_cells: &extra_cells,
         };
         let mut builder = Builder::new(spec);
-        let how = (ReadMode::Tolerant, MAX_RECORDS_PER_NODE as usize);
-        let skipped = table::read_table(&mut both, spec, how, |cells| {
+        let mode_and_limit = (ReadMode::Tolerant, MAX_RECORDS_PER_NODE as usize);
+        let skipped = table::read_table(&mut split_table, spec, mode_and_limit, |cells| {
             let is_kept = builder.push(cells);
             if is_kept {
-                on_record(&others.borrow());
+                on_record(&extra_cells.borrow());
             }
             is_kept
         })?;
@@ -53,8 +53,8 @@ struct SplitTable<'a> {
     columns: &'a [String],
     /// Number of the job's columns.
     job_column_count: usize,
-    whole: Row,
-    others: &'a RefCell<Row>,
+    full_row: Row,
+    extra_cells: &'a RefCell<Row>,
 }
 
 impl Table for SplitTable<'_> {
@@ -68,18 +68,18 @@ impl Table for SplitTable<'_> {
     }
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
-        if !self.table.next(&mut self.whole)? {
+        if !self.table.next(&mut self.full_row)? {
             return Ok(false);
         }
-        let (whole, mut others) = (&self.whole, self.others.borrow_mut());
-        row.start(whole.line(), self.job_column_count);
-        others.start(whole.line(), self.columns.len());
-        match whole.defect() {
+        let (full_row, mut extra_cells) = (&self.full_row, self.extra_cells.borrow_mut());
+        row.start(full_row.line(), self.job_column_count);
+        extra_cells.start(full_row.line(), self.columns.len());
+        match full_row.defect() {
             Some(defect) => row.set_defect(defect),
             None => {
-                (0..self.job_column_count).for_each(|at| row.copy(at, whole, at));
+                (0..self.job_column_count).for_each(|at| row.copy(at, full_row, at));
                 (0..self.columns.len())
-                    .for_each(|at| others.copy(at, whole, self.job_column_count + at));
+                    .for_each(|at| extra_cells.copy(at, full_row, self.job_column_count + at));
             }
         }
         Ok(true)

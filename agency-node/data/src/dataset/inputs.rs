@@ -131,7 +131,7 @@ mod tests {
 
     /// Covers wide sparse, wide dense and narrow rows, across chunk boundaries.
     #[test]
-    fn rows_come_back_whether_zeros_are_left_out_or_not() {
+    fn rows_round_trip_in_dense_and_sparse_storage() {
         for (width, step, is_sparse) in [(100, 4, true), (100, 1, false), (5, 4, false)] {
             let value = |row: usize, i: usize| match (row + i) % step {
                 0 => (row * 31 + i) as f32 + 1.0,
@@ -156,12 +156,12 @@ mod tests {
                 found.write(2..width, &mut all);
                 found.write_sparse(2..width, 3, &mut sparse);
                 sparse.finish_row();
-                let mut spread = vec![0.0; width + 1];
+                let mut densified = vec![0.0; width + 1];
                 let (indices, values) = sparse.row(0);
-                indices.iter().zip(values).for_each(|(at, value)| spread[*at as usize] = *value);
+                indices.iter().zip(values).for_each(|(at, value)| densified[*at as usize] = *value);
                 for i in 2..width {
                     let wanted = value(row, i).to_bits();
-                    assert_eq!([all[i - 1], spread[i + 1]].map(f32::to_bits), [wanted; 2]);
+                    assert_eq!([all[i - 1], densified[i + 1]].map(f32::to_bits), [wanted; 2]);
                 }
             }
         }

@@ -204,11 +204,11 @@ impl Dataset {
     #[must_use]
     pub fn exposures(&self, rows: &[u32]) -> Option<Vec<f64>> {
         let range = self.label_range.filter(|range| range.cells() > 1)?;
-        let of = |row: &u32| {
+        let exposure_of = |row: &u32| {
             let cell = self.scaled_label(*row as usize, range).get(1).copied();
             cell.map_or(f64::NAN, LabelRange::exposure)
         };
-        Some(rows.iter().map(of).collect())
+        Some(rows.iter().map(exposure_of).collect())
     }
 
     /// Returns the cells of a numeric or count label, scaled by the public bounds. The slice is empty for other labels.

@@ -104,16 +104,16 @@ impl Dataset {
         table: &mut dyn Table,
         spec: &DataSpec,
         assets: &Assets,
-        reading: ReadMode,
+        mode: ReadMode,
     ) -> Result<(Self, Skipped), DataError> {
         let mut builder = Builder::new(spec);
         let push = |cells: &TypedRow| builder.push(cells);
         let skipped = match &spec.text {
             Some(text) => {
-                let how = (reading, MAX_WINDOWS_PER_NODE as usize);
-                text::read_table(table, spec, text, how, assets, push)?
+                let mode_and_limit = (mode, MAX_WINDOWS_PER_NODE as usize);
+                text::read_table(table, spec, text, mode_and_limit, assets, push)?
             }
-            None => table::read_table(table, spec, (reading, MAX_RECORDS_PER_NODE as usize), push)?,
+            None => table::read_table(table, spec, (mode, MAX_RECORDS_PER_NODE as usize), push)?,
         };
         Ok((builder.finish(), skipped))
     }

@@ -157,15 +157,15 @@ mod tests {
     /// The split must stay stable for nodes that have already trained, so the hashed bytes must match those of earlier
     /// versions.
     #[test]
-    fn a_records_place_follows_from_its_label_its_cells_and_its_number_among_equals() {
+    fn split_key_derives_from_label_cells_and_duplicate_index() {
         let data = table(false);
-        let mut draw = SplitKeyGenerator::default();
+        let mut generator = SplitKeyGenerator::default();
         for i in 0..200_u32 {
             let u = if i % 5 == 0 { u32::MAX } else { ((i % 3) as f32 - 1.0).to_bits() };
             let mut content = (i % 2).to_le_bytes().to_vec();
             content.extend(u.to_le_bytes());
             content.extend([0, 1, u32::MAX][i as usize % 3].to_le_bytes());
-            let (numbered, alone) = (draw.next_key(&content), ContentHash::digest(&content));
+            let (numbered, alone) = (generator.next_key(&content), ContentHash::digest(&content));
             for share in [0.1, 0.3, 0.7] {
                 assert_eq!(data.is_held_out(i, share), is_held_out(numbered, share), "{i}");
                 let first = Version::new(1).unwrap();
@@ -176,7 +176,7 @@ mod tests {
 
     /// A group counts as content like a feature, and adding a record must not move any other.
     #[test]
-    fn a_woman_more_leaves_men_who_are_like_her_where_they_are() {
+    fn added_record_does_not_change_the_split_of_another_group() {
         let numeric = FeatureSpec::numeric("a", 0.0, 8.0, Transform::Identity);
         let values = vec!["f".into(), "m".into()];
         let groups = vec![GroupSpec { column: "sex".into(), values, edges: Vec::new() }];
@@ -193,7 +193,7 @@ mod tests {
 
     /// An added duplicate goes to one side of the split. The other side keeps the same records in the same order.
     #[test]
-    fn a_record_more_leaves_the_other_part_as_it_was() {
+    fn added_record_changes_only_one_side_of_the_split() {
         let spec = DataSpec::new(
             LabelSpec::binary("y", "1", "0"),
             vec![FeatureSpec::numeric("a", 0.0, 9.0, Transform::Identity)],
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_persons_records_go_together_in_every_version() {
+    fn split_keeps_a_persons_records_together_in_every_version() {
         let data = table(true);
         let held = |version, row| data.is_held_out_in(Version::new(version).unwrap(), row, 0.4);
         for row in 0..200 {

@@ -49,7 +49,7 @@ fn statistics_count_only_present_cells() {
 }
 
 #[test]
-fn missing_cells_are_told_apart_over_many_records() {
+fn missing_cells_become_zero_inputs_in_every_record() {
     let mut text = String::from("a,b,c,y\n");
     let is_missing = |row: u32, column: u32| (row * 7 + column * 3) % 5 < 2;
     for row in 0..200 {
@@ -105,17 +105,17 @@ proptest! {
     }
 }
 
-fn persons_spec(most: u32) -> DataSpec {
+fn persons_spec(max_records: u32) -> DataSpec {
     let spec = spec();
     DataSpec {
         person_column: Some("who".into()),
-        max_records_per_person: Some(most),
+        max_records_per_person: Some(max_records),
         ..DataSpec::new(spec.label, spec.features)
     }
 }
 
 #[test]
-fn rows_need_no_label_where_numbers_are_learned() {
+fn unsupervised_table_needs_no_label_column() {
     let spec = DataSpec { label: LabelSpec::next_token(), ..persons_spec(2) };
     let text = "who,a,b,c\neve,10,,g\nbob,-10,5,r\neve,1,1,b\neve,2,2,r\n";
     let data = Dataset::read_csv(text.as_bytes(), &spec).unwrap();
@@ -126,7 +126,7 @@ fn rows_need_no_label_where_numbers_are_learned() {
         (&[0, 2][..], vec![0.0; 2])
     );
     let (again, skipped) = Dataset::read_tolerant(text.as_bytes(), &spec).unwrap();
-    assert_eq!((again.len(), skipped.unknown_labels, skipped.beyond_person), (3, 0, 1));
+    assert_eq!((again.len(), skipped.unknown_labels, skipped.over_person_limit), (3, 0, 1));
     assert!(dataset("a,b,c,y\n10,,g,1\n").has_labels());
 }
 

@@ -73,7 +73,7 @@ mod tests {
     use tributary_job::spec::{TextSpec, TokenizerSpec};
 
     #[test]
-    fn what_comes_often_becomes_one_token_and_any_text_can_be_read() {
+    fn bpe_merges_frequent_sequences_and_round_trips_unseen_text() {
         let texts: Vec<String> =
             (0..40).map(|i| format!("the river of the north {}", i % 7)).collect();
         let learned = train_tokenizer(&texts, 300).unwrap();

@@ -105,30 +105,32 @@ impl ConversationEncoder {
         let prompt_length =
             |tokens: &[MarkedToken]| tokens.iter().take_while(|token| !token.1).count();
         let prompt_tokens = prompt_length(&tokens);
-        let room = max_prompt_tokens(
+        let prompt_limit = max_prompt_tokens(
             self.context,
             tokens.iter().skip(prompt_tokens).take_while(|token| token.1).count(),
         );
-        let cuts_prompt = prompt_tokens > room;
+        let cuts_prompt = prompt_tokens > prompt_limit;
         if cuts_prompt {
             let shortened = |bytes: usize, count: usize| {
                 let mut messages: Vec<_> = messages.iter().copied().take(count).collect();
                 messages.iter_mut().take(first).for_each(|(_, text)| *text = prefix(text, bytes));
                 self.tokenize(&messages, tokenizer)
             };
-            let fits = |bytes| shortened(bytes, first + 1).is_ok_and(|t| prompt_length(&t) <= room);
+            let fits = |bytes| {
+                shortened(bytes, first + 1).is_ok_and(|t| prompt_length(&t) <= prompt_limit)
+            };
             let longest = messages.iter().take(first).map(|(_, text)| text.len()).max();
             // If the template's own text leaves no room for the messages, keep the end of the prompt instead.
             let bytes = longest_fitting(longest.unwrap_or(0), fits);
             if bytes > 0 {
                 tokens = shortened(bytes, messages.len())?;
             }
-            tokens.drain(..prompt_length(&tokens).saturating_sub(room));
+            tokens.drain(..prompt_length(&tokens).saturating_sub(prompt_limit));
         }
         let cuts_answer =
             tokens.len() > self.context + 1 || all.iter().skip(messages.len()).any(is_answer);
-        let value = |(token, is_learned): &MarkedToken| {
-            if *is_learned { *token as f32 } else { input_only_token(*token) }
+        let value = |(token, is_target): &MarkedToken| {
+            if *is_target { *token as f32 } else { input_only_token(*token) }
         };
         out.clear();
         out.extend(tokens.iter().take(self.context + 1).map(value));
@@ -167,7 +169,7 @@ impl ConversationEncoder {
         let given = messages.iter().map(|(role, content)| (*role, content.as_str()));
         let messages: Vec<_> = given.chain([(ChatRole::Assistant, "")]).collect();
         let mut parts = self.format.parts(&messages, &self.end).ok_or(ConversationError::Order)?;
-        // The empty answer and its end marker.
+        // Drop the empty answer and its end marker.
         parts.truncate(parts.len().saturating_sub(2));
         Ok(self.tokenize_parts(&parts, tokenizer).into_iter().map(|(token, _)| token).collect())
     }
@@ -191,8 +193,8 @@ impl ConversationEncoder {
                     Some(fixed) => tokens.extend(fixed),
                     None => _ = tokenizer.encode(part.text, &mut tokens),
                 }
-                let is_learned = part.is_learned;
-                tokens.into_iter().map(move |token| (token, is_learned))
+                let is_target = part.is_learned;
+                tokens.into_iter().map(move |token| (token, is_target))
             };
             parts.iter().flat_map(tokenize).collect()
         })
@@ -226,7 +228,7 @@ mod tests {
     use tributary_job::spec::NextMessage;
 
     use super::*;
-    use crate::language::prompts::tests::letters;
+    use crate::language::prompts::tests::render_tokens;
 
     fn encode(
         context: usize,
@@ -248,8 +250,8 @@ mod tests {
         let (json, mut out) = (json!(messages).to_string(), Vec::new());
         let conversations =
             ConversationEncoder::new(format, ".".to_owned(), context, &Tokenizer::Bytes);
-        let fit = conversations.encode(json.as_bytes(), &Tokenizer::Bytes, &mut out)?;
-        Ok((letters(&out), fit))
+        let truncation = conversations.encode(json.as_bytes(), &Tokenizer::Bytes, &mut out)?;
+        Ok((render_tokens(&out), truncation))
     }
 
     #[test]
@@ -262,22 +264,25 @@ mod tests {
             ("assistant", "no"),
             ("user", "bye"),
         ];
-        let (row, fit) = encode(28, &messages).unwrap();
-        assert_eq!((row.as_str(), fit), ("S:X|U:HI|A:yes.|U:AND|A:no.__", Truncation::default()));
+        let (row, truncation) = encode(28, &messages).unwrap();
+        assert_eq!(
+            (row.as_str(), truncation),
+            ("S:X|U:HI|A:yes.|U:AND|A:no.__", Truncation::default())
+        );
     }
 
     #[test]
     fn a_long_conversation_keeps_its_template_and_a_part_of_its_first_answer() {
-        let (row, fit) =
+        let (row, truncation) =
             encode(15, &[("user", "hi"), ("assistant", "a very long answer")]).unwrap();
         assert_eq!(
-            (row.as_str(), fit.cuts_prompt, fit.cuts_answer),
+            (row.as_str(), truncation.cuts_prompt, truncation.cuts_answer),
             ("U:HI|A:a very lo", false, true)
         );
-        let (row, fit) =
+        let (row, truncation) =
             encode(15, &[("user", "a very long question"), ("assistant", "no")]).unwrap();
         assert_eq!(
-            (row.as_str(), fit.cuts_prompt, fit.cuts_answer),
+            (row.as_str(), truncation.cuts_prompt, truncation.cuts_answer),
             ("U:A VERY L|A:no.", true, false)
         );
     }
@@ -286,9 +291,9 @@ mod tests {
     fn later_turns_do_not_shorten_a_first_exchange_that_fits() {
         let mut messages = vec![("user", "a question"), ("assistant", "no")];
         messages.extend([("user", "and"), ("assistant", "yes")].repeat(10_000));
-        let (row, fit) = encode(19, &messages).unwrap();
+        let (row, truncation) = encode(19, &messages).unwrap();
         assert_eq!(
-            (row.as_str(), fit.cuts_prompt, fit.cuts_answer),
+            (row.as_str(), truncation.cuts_prompt, truncation.cuts_answer),
             ("U:A QUESTION|A:no.|U", false, true)
         );
     }
@@ -324,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn malformed_conversations_are_named() {
+    fn malformed_conversations_give_specific_errors() {
         let error = |messages: &[(&str, &str)]| encode(16, messages).unwrap_err();
         assert_eq!(error(&[]), ConversationError::NoAnswer);
         assert_eq!(error(&[("tool", "x"), ("assistant", "y")]), ConversationError::UnknownRole);

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_and_characters_are_text_again() {
+    fn byte_and_character_tokens_decode_to_text() {
         let open = |tokenizer| {
             let text = TextSpec {
                 column: "t".into(),

@@ -155,71 +155,85 @@ mod tests {
     }
 
     #[test]
-    fn a_share_is_told_of_which_most_are_masked_some_changed_and_some_left() {
-        let (mut masked, mut changed, mut left) = (0, 0, 0);
+    fn targets_are_masked_replaced_or_unchanged_at_80_10_10() {
+        let (mut masked, mut changed, mut unchanged) = (0, 0, 0);
         for i in 0..2000 {
             let row = row(i);
             let MaskedWindow { tokens, targets } =
                 mask(&row, 51, 0.15, &Salt::from_parameters(&[i as f32])).unwrap();
             assert_eq!((tokens.len(), targets.len()), (20, 3), "0.15 of the 18 that may be hidden");
-            let places: std::collections::BTreeSet<_> = targets.iter().map(|(at, _)| *at).collect();
-            assert!(places.len() == 3 && !places.contains(&0) && !places.contains(&19));
+            let target_positions: std::collections::BTreeSet<_> =
+                targets.iter().map(|(at, _)| *at).collect();
+            assert!(
+                target_positions.len() == 3
+                    && !target_positions.contains(&0)
+                    && !target_positions.contains(&19)
+            );
             for (position, token) in targets {
                 assert_eq!(token as f32, row[position]);
                 match tokens[position] {
                     MASK => masked += 1,
-                    found if found == token => left += 1,
+                    found if found == token => unchanged += 1,
                     _ => changed += 1,
                 }
             }
-            let mut kept = (0..20).filter(|at| !places.contains(at));
+            let mut kept = (0..20).filter(|at| !target_positions.contains(at));
             assert!(kept.all(|at| read_token(row[at], 51).unwrap().0 == tokens[at]));
         }
-        assert_eq!(masked + changed + left, 6000);
+        assert_eq!(masked + changed + unchanged, 6000);
         assert!((4650..4950).contains(&masked), "{masked}");
-        assert!((500..700).contains(&changed) && (500..700).contains(&left), "{changed} {left}");
+        assert!(
+            (500..700).contains(&changed) && (500..700).contains(&unchanged),
+            "{changed} {unchanged}"
+        );
     }
 
     #[test]
-    fn the_choice_follows_from_the_window_and_the_parameters() {
+    fn masking_is_determined_by_window_and_parameters() {
         let parameters: Vec<f32> = (0..3000).map(|i| i as f32 / 7.0).collect();
-        let of = |row: &[f32], salt: &Salt| mask(row, 51, 0.3, salt).unwrap();
+        let mask_row = |row: &[f32], salt: &Salt| mask(row, 51, 0.3, salt).unwrap();
         let (one, salt) = (row(1), Salt::from_parameters(&parameters));
-        assert_eq!(of(&one, &salt), of(&one, &Salt::from_parameters(&parameters)));
-        let mut moved = parameters.clone();
-        moved[2999] = -moved[2999];
-        assert_ne!(salt, Salt::from_parameters(&moved));
+        assert_eq!(mask_row(&one, &salt), mask_row(&one, &Salt::from_parameters(&parameters)));
+        let mut changed_parameters = parameters.clone();
+        changed_parameters[2999] = -changed_parameters[2999];
+        assert_ne!(salt, Salt::from_parameters(&changed_parameters));
         // The masked positions nearly always change with the parameters and with the window.
-        let places = |row: &[f32], salt: &Salt| -> Vec<usize> {
-            of(row, salt).targets.iter().map(|(at, _)| *at).collect()
+        let target_positions = |row: &[f32], salt: &Salt| -> Vec<usize> {
+            mask_row(row, salt).targets.iter().map(|(at, _)| *at).collect()
         };
         let rows: Vec<_> = (0..40).map(row).collect();
         let by_parameters = rows
             .iter()
-            .filter(|row| places(row, &salt) == places(row, &Salt::from_parameters(&moved)))
+            .filter(|row| {
+                target_positions(row, &salt)
+                    == target_positions(row, &Salt::from_parameters(&changed_parameters))
+            })
             .count();
-        let by_window =
-            rows.windows(2).filter(|two| places(&two[0], &salt) == places(&two[1], &salt)).count();
+        let by_window = rows
+            .windows(2)
+            .filter(|two| target_positions(&two[0], &salt) == target_positions(&two[1], &salt))
+            .count();
         assert!(by_parameters < 3 && by_window < 3, "{by_parameters} {by_window}");
-        assert_eq!(of(&one, &Salt::fixed()), of(&one, &Salt::fixed()));
+        assert_eq!(mask_row(&one, &Salt::fixed()), mask_row(&one, &Salt::fixed()));
     }
 
     #[test]
-    fn what_is_no_window_is_refused_and_one_of_separators_has_nothing_to_tell() {
+    fn invalid_window_is_rejected_and_separators_are_never_targets() {
         let salt = Salt::fixed();
-        let of = |row: &[f32]| mask(row, 51, 0.15, &salt);
+        let mask_row = |row: &[f32]| mask(row, 51, 0.15, &salt);
         for bad in [f32::NAN, f32::INFINITY, f32::NEG_INFINITY, 51.0, 0.5, -2.5, -53.0, PADDING] {
             let mut row = row(1);
             row[4] = bad;
-            assert_eq!(of(&row), None, "{bad}");
+            assert_eq!(mask_row(&row), None, "{bad}");
             row[4] = 1.0;
             row[24] = bad;
-            assert_eq!(of(&row), None, "{bad} as the mask");
+            assert_eq!(mask_row(&row), None, "{bad} as the mask");
         }
-        assert_eq!(of(&[]), None);
-        let empty = of(&[PADDING, PADDING, 50.0]).unwrap();
+        assert_eq!(mask_row(&[]), None);
+        let empty = mask_row(&[PADDING, PADDING, 50.0]).unwrap();
         assert_eq!(empty, MaskedWindow::default());
-        let separators = of(&[input_only_token(3), input_only_token(4), PADDING, 50.0]).unwrap();
+        let separators =
+            mask_row(&[input_only_token(3), input_only_token(4), PADDING, 50.0]).unwrap();
         assert_eq!((separators.tokens, separators.targets), (vec![3, 4], vec![]));
         // In the smallest possible vocabulary, only the mask token can replace a token.
         for i in 0..50 {

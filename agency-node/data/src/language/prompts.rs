@@ -31,14 +31,14 @@ pub(crate) struct AnswerEncoder {
     /// The space between prompt and answer: tokenizers keep it with the word that follows.
     space: &'static str,
     end: Vec<u32>,
-    /// As [`TextSpec::prefers_answer`].
+    /// Whether the prompt is truncated before the answer. See [`TextSpec::prefers_answer`].
     prefers_answer: bool,
 }
 
 impl AnswerEncoder {
     /// Creates the encoder for a job whose rows have these columns.
     pub(crate) fn new(text: &TextSpec, tokenizer: &Tokenizer, columns: &[String]) -> Self {
-        let of = |part| match part {
+        let to_segments = |part| match part {
             PromptPart::Text(text) => tokenizer.split_template(text),
             PromptPart::Column(name) => columns
                 .iter()
@@ -47,7 +47,8 @@ impl AnswerEncoder {
                 .into_iter()
                 .collect(),
         };
-        let mut prompt: Vec<PromptSegment> = text.prompt_parts().into_iter().flat_map(of).collect();
+        let mut prompt: Vec<PromptSegment> =
+            text.prompt_parts().into_iter().flat_map(to_segments).collect();
         // Add the tokenizer's leading special tokens, because they will also be present at inference time.
         if !matches!(prompt.first(), Some(PromptSegment::Token(_))) {
             let before =
@@ -142,22 +143,25 @@ impl AnswerEncoder {
         tokenizer: &Tokenizer,
         out: &mut Vec<f32>,
     ) -> Result<Option<Truncation>, RowProblem> {
-        let (mut prompt, mut learned) = (self.prompt_tokens(row, tokenizer)?, Vec::new());
+        let (mut prompt, mut answer_tokens) = (self.prompt_tokens(row, tokenizer)?, Vec::new());
         let answer = prefix(answer, self.max_cell_bytes());
         let whole = format!("{}{answer}", self.space);
-        if answer.is_empty() || !tokenizer.encode(&whole, &mut learned) || learned.is_empty() {
+        if answer.is_empty()
+            || !tokenizer.encode(&whole, &mut answer_tokens)
+            || answer_tokens.is_empty()
+        {
             return Ok(None);
         }
-        learned.extend(&self.end);
-        let room = if self.prefers_answer {
-            self.context + 1 - learned.len().min(self.context)
+        answer_tokens.extend(&self.end);
+        let prompt_limit = if self.prefers_answer {
+            self.context + 1 - answer_tokens.len().min(self.context)
         } else {
-            max_prompt_tokens(self.context, learned.len())
+            max_prompt_tokens(self.context, answer_tokens.len())
         };
-        let cuts_prompt = prompt.len() > room;
+        let cuts_prompt = prompt.len() > prompt_limit;
         if cuts_prompt && !self.prefers_answer {
             let shortened = |bytes| self.encode_prompt(row, bytes, tokenizer);
-            let fits = |bytes| shortened(bytes).is_ok_and(|prompt| prompt.len() <= room);
+            let fits = |bytes| shortened(bytes).is_ok_and(|prompt| prompt.len() <= prompt_limit);
             // If the template leaves no room for the cells, keep the end of the prompt instead.
             let bytes = longest_fitting(self.max_cell_bytes(), fits);
             if bytes > 0 {
@@ -168,10 +172,10 @@ impl AnswerEncoder {
         out.extend(
             prompt
                 .iter()
-                .skip(prompt.len().saturating_sub(room))
+                .skip(prompt.len().saturating_sub(prompt_limit))
                 .map(|token| input_only_token(*token)),
         );
-        out.extend(learned.iter().map(|token| *token as f32));
+        out.extend(answer_tokens.iter().map(|token| *token as f32));
         let cuts_answer = out.len() > self.context + 1;
         out.resize(self.context + 1, PADDING);
         Ok(Some(Truncation { cuts_prompt, cuts_answer }))
@@ -200,7 +204,7 @@ pub(super) mod tests {
     use crate::Dataset;
 
     /// Renders a row of byte tokens as text, with input-only tokens in upper case.
-    pub(in crate::language) fn letters(row: &[f32]) -> String {
+    pub(in crate::language) fn render_tokens(row: &[f32]) -> String {
         let letter = |v: &f32| match *v {
             PADDING => '_',
             v if v < 0.0 => char::from((-2.0 - v) as u8).to_ascii_uppercase(),
@@ -236,11 +240,11 @@ pub(super) mod tests {
         let (data, skipped) = Dataset::read_tolerant(table.as_bytes(), &spec).unwrap();
         let (all, mut out): (Vec<u32>, _) = ((0..data.len() as u32).collect(), Vec::new());
         data.features(&all, &Normalisation::identity(0), &mut out);
-        (out.chunks(data.input_width()).map(letters).collect(), skipped)
+        (out.chunks(data.input_width()).map(render_tokens).collect(), skipped)
     }
 
     #[test]
-    fn answers_are_learned_and_prompts_only_read() {
+    fn answer_tokens_are_targets_and_prompt_tokens_are_input_only() {
         let table = "ask,answer,who\nhow,so,me\n1.50,x,you\n,alone,\nwhy,,us\n";
         let (rows, skipped) = read("{who}: {ask}? ", 14, table);
         assert_eq!(rows, ["ME: HOW? so\n___", "YOU: 1.50? x\n__", ": ? alone\n_____"]);

@@ -46,7 +46,7 @@ impl Tokenizer {
     /// As [`TokenizerFile::open`].
     pub(crate) fn new(
         text: &TextSpec,
-        form: TextLayout,
+        layout: TextLayout,
         assets: &Assets,
     ) -> Result<Self, DataError> {
         Ok(match &text.tokenizer {
@@ -55,7 +55,7 @@ impl Tokenizer {
                 Self::Characters(characters.chars().zip(0..).collect())
             }
             TokenizerSpec::File { sha256, vocabulary } => {
-                let file = TokenizerFile::open((sha256, *vocabulary), text, form, assets)?;
+                let file = TokenizerFile::open((sha256, *vocabulary), text, layout, assets)?;
                 Self::File(Box::new(file))
             }
         })
@@ -64,8 +64,8 @@ impl Tokenizer {
     /// Returns the token before, between and after texts: a line feed or the end-of-text token.
     pub(crate) fn separator(&self) -> u32 {
         match self {
-            Self::Characters(numbers) => {
-                numbers.get(&'\n').copied().unwrap_or(numbers.len() as u32)
+            Self::Characters(token_ids) => {
+                token_ids.get(&'\n').copied().unwrap_or(token_ids.len() as u32)
             }
             Self::Bytes => u32::from(b'\n'),
             Self::File(file) => file.separator(),
@@ -112,7 +112,7 @@ impl Tokenizer {
         match self {
             Self::Bytes => 256,
             // The ID follows those of the listed characters and the unknown-character token.
-            Self::Characters(numbers) => numbers.len() as u32 + 1,
+            Self::Characters(token_ids) => token_ids.len() as u32 + 1,
             Self::File(file) => file.mask(),
         }
     }
@@ -121,9 +121,9 @@ impl Tokenizer {
     pub(crate) fn encode(&self, text: &str, out: &mut Vec<u32>) -> bool {
         match self {
             Self::Bytes => out.extend(text.bytes().map(u32::from)),
-            Self::Characters(numbers) => {
-                let other = numbers.len() as u32;
-                out.extend(text.chars().map(|c| numbers.get(&c).copied().unwrap_or(other)));
+            Self::Characters(token_ids) => {
+                let other = token_ids.len() as u32;
+                out.extend(text.chars().map(|c| token_ids.get(&c).copied().unwrap_or(other)));
             }
             Self::File(file) => return file.encode(text, out),
         }
@@ -166,13 +166,13 @@ impl MaskedWindows {
     /// [`DataError::Tokenizer`] if the context has no room for a text's own tokens.
     pub(crate) fn new(text: &TextSpec, tokenizer: &Tokenizer) -> Result<Self, DataError> {
         let context = text.context as usize;
-        let around = match tokenizer {
+        let frame_values = match tokenizer {
             Tokenizer::File(file) => file
                 .frame_tokens()
                 .map(|tokens| tokens.iter().map(|token| input_only_token(*token)).collect()),
             _ => [Vec::new(), Vec::new()],
         };
-        let special = around.iter().map(Vec::len).sum::<usize>();
+        let special = frame_values.iter().map(Vec::len).sum::<usize>();
         if special >= context {
             let problem = format!(
                 "adds {special} special tokens to each text, but the context length is {context}"
@@ -180,15 +180,15 @@ impl MaskedWindows {
             return Err(DataError::Tokenizer { problem });
         }
         let (separator, mask) = (tokenizer.separator(), tokenizer.mask() as f32);
-        Ok(Self { context, separator, mask, frame: around })
+        Ok(Self { context, separator, mask, frame: frame_values })
     }
 
     /// Splits tokens into windows. The input has a separator before, between and after its texts.
     pub(crate) fn cut(&self, tokens: &[u32], mut window: impl FnMut(&[f32])) {
         let [before, after] = &self.frame;
-        let own = tokens.get(1..tokens.len().saturating_sub(1)).unwrap_or_default();
+        let text_tokens = tokens.get(1..tokens.len().saturating_sub(1)).unwrap_or_default();
         let mut row = Vec::with_capacity(self.context + 1);
-        for part in own.chunks(self.context - before.len() - after.len()) {
+        for part in text_tokens.chunks(self.context - before.len() - after.len()) {
             row.clear();
             row.extend_from_slice(before);
             row.extend(part.iter().map(|token| {
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_take_any_text_and_characters_have_one_token_for_the_rest() {
+    fn bytes_encode_any_text_and_unlisted_characters_share_a_token() {
         let encode = |spec: &TokenizerSpec, words: &str| {
             let text = text(4, spec, false);
             let tokenizer = Tokenizer::new(&text, TextLayout::Windows, &Assets::none()).unwrap();
@@ -246,8 +246,11 @@ mod tests {
             let cutter = MaskedWindows::new(&text, &tokenizer).unwrap();
             let (mut rows, s) = (Vec::new(), separator);
             cutter.cut(&[s, 1, 0, s, 1, 1, s], |row| rows.push(row.to_vec()));
-            let read = -2.0 - separator as f32;
-            assert_eq!(rows, [vec![1.0, 0.0, read, mask], vec![1.0, 1.0, PADDING, mask]]);
+            let input_only_separator = -2.0 - separator as f32;
+            assert_eq!(
+                rows,
+                [vec![1.0, 0.0, input_only_separator, mask], vec![1.0, 1.0, PADDING, mask]]
+            );
             // An empty text has no window.
             cutter.cut(&[s, s], |_| panic!("a window of nothing"));
             cutter.cut(&[], |_| panic!("a window of nothing"));

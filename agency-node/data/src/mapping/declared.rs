@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Mapping, Others};
+use super::{Mapping, Unmapped};
 use crate::source::column_format::ColumnFormat;
 use crate::source::{ColumnType, ColumnTypes, column_key};
 
@@ -10,10 +10,10 @@ impl Mapping {
     /// The name and format of each column of the file that has one, by [`column_key`]. A `[written]` section comes first, then
     /// rules and expressions. Where these disagree the format is empty, and each of them applies its own.
     pub(crate) fn declared_formats(&self) -> BTreeMap<String, (String, ColumnFormat)> {
-        let of_rules = self.columns.values().flat_map(|rule| rule.declared_formats());
-        let of_filter = self.row_filter.iter().flat_map(|rows| rows.declared_formats());
+        let rule_formats = self.columns.values().flat_map(|rule| rule.declared_formats());
+        let filter_formats = self.row_filter.iter().flat_map(|rows| rows.declared_formats());
         let mut formats = BTreeMap::new();
-        for (name, format) in of_rules.chain(of_filter) {
+        for (name, format) in rule_formats.chain(filter_formats) {
             let entry = formats.entry(column_key(name));
             let (_, known) = entry.or_insert_with(|| (name.to_owned(), format.clone()));
             if *known != format {
@@ -21,7 +21,9 @@ impl Mapping {
             }
         }
         let sections = self.column_formats.iter();
-        formats.extend(sections.map(|(name, own)| (column_key(name), (name.clone(), own.clone()))));
+        formats.extend(sections.map(|(name, section_format)| {
+            (column_key(name), (name.clone(), section_format.clone()))
+        }));
         formats
     }
 
@@ -45,7 +47,7 @@ impl Mapping {
         let key = column_key(column);
         let mut inputs =
             self.columns.values().flat_map(|rule| rule.inputs()).chain(self.filter_columns());
-        self.unmapped == Others::Keep || inputs.any(|input| column_key(input) == key)
+        self.unmapped == Unmapped::Keep || inputs.any(|input| column_key(input) == key)
     }
 
     /// Whether a registration may infer the formats of columns.

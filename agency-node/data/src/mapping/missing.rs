@@ -18,12 +18,8 @@ impl MissingCodes {
     pub(super) fn new(texts: Vec<String>) -> Self {
         let texts: Vec<String> = texts.iter().map(|text| text.trim().to_owned()).collect();
         let numbers = texts.iter().map(String::as_bytes).filter(|text| is_number(text));
-        let are_whole = numbers.clone().all(|text| first_non_digit(text).is_none());
-        Self {
-            numbers: numbers.filter_map(number::parse).collect(),
-            all_integers: are_whole,
-            texts,
-        }
+        let all_integers = numbers.clone().all(|text| first_non_digit(text).is_none());
+        Self { numbers: numbers.filter_map(number::parse).collect(), all_integers, texts }
     }
 
     /// Returns whether there are no codes.
@@ -43,7 +39,7 @@ impl MissingCodes {
 
     /// Returns whether a cell equals a code numerically, as `-99.0` equals `-99`.
     pub(super) fn matches_number(&self, row: &Row, at: usize) -> bool {
-        let may_be = || match row.cell(at) {
+        let may_match = || match row.cell(at) {
             Cell::Text(text) if self.all_integers && row.number_override(at).is_none() => {
                 is_number(text) && may_be_integer(text)
             }
@@ -51,7 +47,7 @@ impl MissingCodes {
             _ => true,
         };
         !self.numbers.is_empty()
-            && may_be()
+            && may_match()
             && matches!(row.number(at), Number::Finite(number) if self.numbers.contains(&number))
     }
 
@@ -111,7 +107,7 @@ mod tests {
     use crate::source::{CsvTable, Table as _};
 
     #[test]
-    fn whole_codes_are_found_however_they_are_written() {
+    fn numeric_missing_codes_match_in_any_notation() {
         let found = |codes: &[&str], text: &str| {
             let mut row = Row::default();
             row.start(1, 1);
@@ -129,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn a_code_is_found_as_text_and_as_number() {
+    fn missing_code_matches_by_text_and_by_value() {
         let mapping = "missing = [\"-99\", \"99\", \"7\"]\n[written.b]\ndecimal = \",\"\n\
                        [columns.twice]\nfrom = \"a\"\nscale = 2.0\n\
                        [columns.or_one]\nexpr = \"coalesce(a, 1)\"\n\

@@ -24,7 +24,7 @@ use encoding_rs::Encoding;
 use tributary_job::spec::DataSpec;
 
 use self::expression::Expression;
-pub use self::fields::Unmapped as Others;
+pub use self::fields::Unmapped;
 use self::fields::{DetectedFormat, DetectedPart, Fields};
 use self::missing::MissingCodes;
 use self::rule::Rule;
@@ -56,7 +56,7 @@ pub struct Mapping {
     zone: Option<Zone>,
     picture: Option<Shape>,
     column_formats: BTreeMap<String, ColumnFormat>,
-    unmapped: Others,
+    unmapped: Unmapped,
     missing: MissingCodes,
     row_filter: Option<Expression>,
     columns: BTreeMap<String, Rule>,
@@ -102,9 +102,9 @@ impl Mapping {
         let encoding = fields.file.encoding.as_deref().map(encoding).transpose()?;
         let zone = fields.file.timezone.as_deref().map(Zone::new).transpose();
         let zone = zone.map_err(|problem| MappingError::new("file.timezone", problem))?;
-        for (name, written) in &fields.written {
+        for (name, column_format) in &fields.written {
             let error = |problem| MappingError::new(format!("written.{name}"), problem);
-            written.check().map_err(error)?;
+            column_format.check().map_err(error)?;
         }
         // For datasets registered before column types were stored, text functions receive dates as the file writes
         // them.
@@ -113,8 +113,10 @@ impl Mapping {
         if let Ok(Some(rows)) = &mut rows {
             rows.set_date_normalisation(normalises_dates);
         }
-        let dated = fields.written.iter().filter(|(_, written)| written.date.is_some());
-        let dated: BTreeSet<String> = dated.map(|(column, _)| column_key(column)).collect();
+        let date_columns =
+            fields.written.iter().filter(|(_, column_format)| column_format.date.is_some());
+        let date_columns: BTreeSet<String> =
+            date_columns.map(|(column, _)| column_key(column)).collect();
         let mut columns = BTreeMap::new();
         for (name, rule) in fields.columns {
             let error = |problem| MappingError::new(format!("columns.{name}"), problem);
@@ -124,7 +126,8 @@ impl Mapping {
             let mut rule = Rule::from_fields(&name, rule).map_err(error)?;
             rule.zone = zone.clone().unwrap_or_default();
             rule.set_date_normalisation(normalises_dates);
-            rule.has_dates = rule.inputs().iter().any(|column| dated.contains(&column_key(column)));
+            rule.has_dates =
+                rule.inputs().iter().any(|column| date_columns.contains(&column_key(column)));
             columns.insert(name.clone(), rule);
         }
         let mut mapping = Self {
@@ -152,11 +155,11 @@ impl Mapping {
 
     /// Returns the options for reading a file. Settings that the mapping omits are inferred from the file name.
     pub fn read_options(&self, path: &Path) -> ReadOptions {
-        let of_name = ReadOptions::from_path(path);
+        let from_file_name = ReadOptions::from_path(path);
         let by_layout = self.part.layout.as_ref().map(|_| Format::Fixed);
         let DetectedPart { sheet, member } = self.detected.part.clone();
         ReadOptions {
-            format: self.format.or(by_layout).unwrap_or(of_name.format),
+            format: self.format.or(by_layout).unwrap_or(from_file_name.format),
             part: self.part.clone().or(Part { sheet, member, ..Part::default() }),
             csv: CsvDialect {
                 delimiter: self.delimiter,
@@ -174,7 +177,7 @@ impl Mapping {
             types: self.types.clone(),
             stored_encoding: self.stored_encoding,
             folder_columns: self.folder_columns.clone().or_else(|| self.detected.columns.clone()),
-            ..of_name
+            ..from_file_name
         }
     }
 
@@ -225,8 +228,8 @@ impl Mapping {
 
     /// Returns all missing-value codes, both global and per column.
     pub fn missing(&self) -> Vec<String> {
-        let of_rules = self.columns.values().flat_map(Rule::missing);
-        self.missing.texts().iter().chain(of_rules).cloned().collect()
+        let from_rules = self.columns.values().flat_map(Rule::missing);
+        self.missing.texts().iter().chain(from_rules).cloned().collect()
     }
 
     /// Returns whether the mapping declares a time zone.
@@ -242,9 +245,9 @@ impl Mapping {
     pub fn lacks_time_zone(&self, column: &str) -> bool {
         let key = fold(column);
         let reads = |inputs: &[String]| inputs.iter().any(|input| fold(input) == key);
-        let of_rules = || self.columns.values().any(|rule| reads(rule.inputs()));
-        let of_rows = || self.row_filter.as_ref().is_some_and(|rows| reads(rows.columns()));
-        self.zone.is_none() && (of_rules() || of_rows())
+        let from_rules = || self.columns.values().any(|rule| reads(rule.inputs()));
+        let from_filter = || self.row_filter.as_ref().is_some_and(|rows| reads(rows.columns()));
+        self.zone.is_none() && (from_rules() || from_filter())
     }
 
     /// Returns whether the mapping has a row filter.
@@ -256,8 +259,8 @@ impl Mapping {
     pub fn has_detected_format(&self) -> bool {
         let DetectedFormat { lines_above, multiline, quoting, encoding, columns, .. } =
             &self.detected;
-        let knows_csv = lines_above.is_some() || multiline.is_some() || quoting.is_some();
-        knows_csv || encoding.is_some() || columns.is_some()
+        let has_csv_dialect = lines_above.is_some() || multiline.is_some() || quoting.is_some();
+        has_csv_dialect || encoding.is_some() || columns.is_some()
     }
 
     /// Returns whether the column types were stored at registration.
@@ -268,11 +271,11 @@ impl Mapping {
     /// Finds a column's rule with the same name folding as for columns, so that a job cannot bypass the rule for `zip`
     /// by writing `ZIP`.
     fn rule(&self, column: &str) -> Option<(&String, &Rule)> {
-        let alike = || {
+        let by_folded_name = || {
             let key = fold(column);
             self.columns.iter().find(|(name, _)| fold(name) == key)
         };
-        self.columns.get_key_value(column.trim()).or_else(alike)
+        self.columns.get_key_value(column.trim()).or_else(by_folded_name)
     }
 
     /// Returns the name of the mapped column that `column` refers to, if a rule matches.

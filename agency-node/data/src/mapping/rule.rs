@@ -154,7 +154,7 @@ impl Rule {
         }
     }
 
-    fn has_comma(&self) -> bool {
+    fn has_decimal_comma(&self) -> bool {
         self.decimal == Some(',')
     }
 
@@ -165,7 +165,7 @@ impl Rule {
             Origin::Expression(expression) => expression.is_column(),
         };
         let changed = self.codes.is_some() || self.linear.is_some() || self.date.is_some();
-        !renamed || changed || self.has_comma()
+        !renamed || changed || self.has_decimal_comma()
     }
 
     /// Returns whether the rule leaves non-missing cells unchanged.
@@ -173,25 +173,25 @@ impl Rule {
         matches!(self.origin, Origin::Column(_)) && !self.may_merge_values()
     }
 
-    /// Whether it has a code table.
+    /// Returns whether the rule has a code table.
     pub(super) fn has_codes(&self) -> bool {
         self.codes.is_some()
     }
 
-    /// Applies the rule to the cells of `row` at `positions` and writes the result to `out`. Calls `unlisted` with a
+    /// Applies the rule to the cells of `row` at `positions` and writes the result to `out`. Calls `on_unlisted` with a
     /// code that is not in the code table.
     pub(super) fn apply(
         &self,
         row: &Row,
         positions: &[usize],
         out: (&mut Row, usize),
-        unlisted: impl FnOnce(&str),
+        on_unlisted: impl FnOnce(&str),
     ) {
         let (out, at) = out;
         match &self.origin {
             Origin::Column(_) => {
                 let cell = positions.first().map_or(Cell::Missing, |position| row.cell(*position));
-                let meaning = positions.first().and_then(|position| {
+                let number_override = positions.first().and_then(|position| {
                     if self.missing.matches_number(row, *position) {
                         Some(Number::Missing)
                     } else {
@@ -199,15 +199,17 @@ impl Rule {
                     }
                 });
                 let is_number = self.codes.is_none() && self.date.is_none();
-                let converts = self.linear.is_some() || self.has_comma();
-                match meaning.filter(|_| is_number) {
+                let converts = self.linear.is_some() || self.has_decimal_comma();
+                match number_override.filter(|_| is_number) {
                     Some(Number::Missing) if converts => {}
                     Some(Number::Finite(number)) if converts && !self.is_missing(cell) => {
                         self.convert(Cell::Real(number), out, at);
                     }
-                    meaning => {
-                        self.transform(cell, out, at, unlisted);
-                        meaning.into_iter().for_each(|number| out.override_number(at, number));
+                    number_override => {
+                        self.transform(cell, out, at, on_unlisted);
+                        number_override
+                            .into_iter()
+                            .for_each(|number| out.override_number(at, number));
                         // A code table or a format restricts what a job may see, and cannot apply to a list.
                         let list = positions
                             .first()
@@ -224,13 +226,15 @@ impl Rule {
                 }
                 Value::Invalid => out.set_real(at, f64::NAN),
                 // Adding 0 turns -0 into 0.
-                Value::Number(value) => self.transform(Cell::Real(value + 0.0), out, at, unlisted),
+                Value::Number(value) => {
+                    self.transform(Cell::Real(value + 0.0), out, at, on_unlisted)
+                }
                 Value::Boolean(truth) => {
-                    self.transform(Cell::Integer(i64::from(truth)), out, at, unlisted);
+                    self.transform(Cell::Integer(i64::from(truth)), out, at, on_unlisted);
                 }
                 Value::Text(text) => match text.trim() {
                     "" => {}
-                    text => self.transform(Cell::Text(text.as_bytes()), out, at, unlisted),
+                    text => self.transform(Cell::Text(text.as_bytes()), out, at, on_unlisted),
                 },
             },
         }
@@ -241,9 +245,9 @@ impl Rule {
         self.missing.matches_text(cell.text(&mut scratch))
     }
 
-    fn transform(&self, cell: Cell<'_>, out: &mut Row, at: usize, unlisted: impl FnOnce(&str)) {
+    fn transform(&self, cell: Cell<'_>, out: &mut Row, at: usize, on_unlisted: impl FnOnce(&str)) {
         let is_plain = self.missing.is_empty() && self.codes.is_none() && self.date.is_none();
-        if is_plain && self.linear.is_none() && !self.has_comma() {
+        if is_plain && self.linear.is_none() && !self.has_decimal_comma() {
             return out.set_cell(at, cell);
         }
         let mut scratch = Vec::new();
@@ -259,8 +263,8 @@ impl Rule {
                 // The cell is already in ISO 8601 form if a `[written]` pattern or a time zone conversion was applied
                 // to it.
                 let is_standard = self.has_dates || text.as_bytes().get(10) == Some(&b'T');
-                let found = || read("YYYY-MM-DD", None).filter(|_| is_standard);
-                let moment = read(date, *first_year).or_else(found);
+                let parse_iso = || read("YYYY-MM-DD", None).filter(|_| is_standard);
+                let moment = read(date, *first_year).or_else(parse_iso);
                 let moment =
                     moment.map(|(moment, offset)| self.zone.to_local(moment, offset).to_string());
                 return match (&moment, &self.codes) {
@@ -269,13 +273,13 @@ impl Rule {
                     (Some(date), Some(codes)) => {
                         out.set_text(
                             at,
-                            codes.translate(date, unlisted).unwrap_or_default().as_bytes(),
+                            codes.translate(date, on_unlisted).unwrap_or_default().as_bytes(),
                         );
                     }
                 };
             }
             if let Some(codes) = &self.codes {
-                return match codes.translate(text, unlisted) {
+                return match codes.translate(text, on_unlisted) {
                     None => {}
                     Some(value) => self.convert(Cell::Text(value.as_bytes()), out, at),
                 };
@@ -286,7 +290,7 @@ impl Rule {
 
     fn convert(&self, cell: Cell<'_>, out: &mut Row, at: usize) {
         let number = match cell {
-            Cell::Text(text) if self.has_comma() => parse_decimal_comma(text),
+            Cell::Text(text) if self.has_decimal_comma() => parse_decimal_comma(text),
             cell => cell.number(),
         };
         match (number, self.linear) {
@@ -296,14 +300,14 @@ impl Rule {
             (Number::Finite(value), Some((scale, offset))) => {
                 out.set_real(at, value * scale + offset);
             }
-            (Number::Finite(value), None) if self.has_comma() => out.set_real(at, value),
+            (Number::Finite(value), None) if self.has_decimal_comma() => out.set_real(at, value),
             (_, None) => out.set_cell(at, cell),
         }
     }
 }
 
 impl CodeTable {
-    fn translate<'a>(&'a self, code: &'a str, unlisted: impl FnOnce(&str)) -> Option<&'a str> {
+    fn translate<'a>(&'a self, code: &'a str, on_unlisted: impl FnOnce(&str)) -> Option<&'a str> {
         if let Some(value) = self.values.get(code) {
             return Some(value);
         }
@@ -313,7 +317,7 @@ impl CodeTable {
         if matches!(self.others, Unlisted::Missing) && is_missing(code.as_bytes()) {
             return None;
         }
-        unlisted(code);
+        on_unlisted(code);
         match &self.others {
             Unlisted::Missing => None,
             Unlisted::Kept => Some(code),

@@ -27,7 +27,7 @@ fn mapped(mapping: &str, table: &str, columns: &[&str]) -> Result<Vec<String>, D
 }
 
 #[test]
-fn every_kind_of_rule() {
+fn every_kind_of_rule_transforms_its_column() {
     let mapping = r#"
         missing = ["NA", "-99"]
         rows = "status != 'draft'"
@@ -134,14 +134,14 @@ fn two_agencies_that_name_things_differently_have_the_same_table() {
         let mut table = MappedTable::new(inner, mapping);
         Dataset::read_table(&mut table, &spec(), &Assets::none()).unwrap()
     });
-    let seen = |data: &Dataset| {
+    let inputs_and_labels = |data: &Dataset| {
         let norm = tributary_job::Normalisation::identity(2);
         let (rows, mut inputs) = ([0, 1, 2], Vec::new());
         data.features(&rows, &norm, &mut inputs);
         (inputs, data.labels(&rows))
     };
     assert_eq!((read[0].len(), read[1].len()), (3, 3));
-    let (north, south) = (seen(&read[0]), seen(&read[1]));
+    let (north, south) = (inputs_and_labels(&read[0]), inputs_and_labels(&read[1]));
     assert_eq!(north.1, [1.0, 0.0, 1.0]);
     assert_eq!(north.1, south.1);
     for (a, b) in north.0.iter().zip(&south.0) {
@@ -153,8 +153,8 @@ fn two_agencies_that_name_things_differently_have_the_same_table() {
 }
 
 #[test]
-fn a_rule_that_cannot_be_is_named() {
-    for (text, words) in [
+fn invalid_rule_error_names_the_rule() {
+    for (text, expected_message) in [
         ("colums = 1", "unknown field `colums`"),
         ("[columns.age]\nfrm = \"x\"", "unknown field `frm`"),
         ("[columns.age]\nfrom = \"x\"\nexpr = \"y\"", "columns.age: set either from or expr"),
@@ -179,35 +179,35 @@ fn a_rule_that_cannot_be_is_named() {
         ("[file]\nformat = \"parquet\"\ndelimiter = \";\"", "requires format"),
     ] {
         let error = Mapping::parse(text).unwrap_err().to_string();
-        assert!(error.contains(words), "{text}: {error}");
+        assert!(error.contains(expected_message), "{text}: {error}");
     }
 }
 
 #[test]
-fn a_column_that_the_file_lacks_is_blamed_on_its_rule() {
+fn missing_source_column_error_names_the_rule() {
     let table = "born,x\n1,2\n";
     let error =
         |mapping: &str, column: &str| mapped(mapping, table, &[column]).unwrap_err().to_string();
-    let of_rule = error("[columns.age]\nexpr = \"year(bornn)\"", "age");
-    assert!(of_rule.starts_with("mapping: columns.age: "), "{of_rule}");
-    assert!(of_rule.contains("did you mean \"born\"?"), "{of_rule}");
-    let of_rows = error("rows = \"y > 1\"", "x");
-    assert!(of_rows.starts_with("mapping: rows: "), "{of_rows}");
+    let rule_error = error("[columns.age]\nexpr = \"year(bornn)\"", "age");
+    assert!(rule_error.starts_with("mapping: columns.age: "), "{rule_error}");
+    assert!(rule_error.contains("did you mean \"born\"?"), "{rule_error}");
+    let filter_error = error("rows = \"y > 1\"", "x");
+    assert!(filter_error.starts_with("mapping: rows: "), "{filter_error}");
     assert!(error("", "y").starts_with("the header has no column \"y\""));
     let hidden = error("unmapped = \"hide\"\n[columns.age]\nfrom = \"born\"", "x");
     assert!(hidden.starts_with("the header has no column \"x\""), "{hidden}");
 }
 
 #[test]
-fn a_column_is_not_taken_for_another_one_of_the_same_letters() {
+fn columns_that_differ_only_in_case_are_not_confused() {
     let both = ["y", "Y"];
     let scaled = "[columns.Y]\nscale = 2.0\n";
     for (mapping, table) in
         [(scaled, "y,Y\n0,5\n"), ("[columns.Y]\nfrom = \"raw\"\n", "y,raw\n0,10\n")]
     {
         let refused = mapped(mapping, table, &both).unwrap_err().to_string();
-        let words = "mapping: columns.Y: the file already has a column \"y\"";
-        assert!(refused.starts_with(words), "{refused}");
+        let expected_message = "mapping: columns.Y: the file already has a column \"y\"";
+        assert!(refused.starts_with(expected_message), "{refused}");
         let named = format!("[columns]\n\"y\" = {{}}\n{mapping}");
         assert_eq!(mapped(&named, table, &both).unwrap(), ["0 10"]);
     }
@@ -252,7 +252,7 @@ fn a_filter_depends_on_a_row_alone() {
 }
 
 #[test]
-fn a_clock_is_missed_where_a_rule_works_with_moments() {
+fn missing_time_zone_is_detected_when_a_rule_reads_timestamps() {
     let lacks = |mapping: &str| Mapping::parse(mapping).unwrap().lacks_time_zone("Seen At");
     assert!(!lacks(""), "nobody asks for the hour");
     assert!(lacks("[columns.hour]\nexpr = \"hour(`seen at`)\""));

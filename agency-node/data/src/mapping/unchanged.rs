@@ -11,12 +11,13 @@ impl Mapping {
     pub(crate) fn codes_if_unchanged(&self, column: &str) -> Option<Vec<String>> {
         let rule = self.rule(column).map(|(_, rule)| rule);
         let inputs: Vec<String> = self.inputs(column).iter().map(|input| fold(input)).collect();
-        let is_written = self.column_formats.keys().any(|name| inputs.contains(&fold(name)));
-        if is_written || rule.is_some_and(|rule| !rule.only_renames()) {
+        let has_declared_format =
+            self.column_formats.keys().any(|name| inputs.contains(&fold(name)));
+        if has_declared_format || rule.is_some_and(|rule| !rule.only_renames()) {
             return None;
         }
-        let of_rule = rule.into_iter().flat_map(|rule| rule.missing());
-        Some(self.missing.texts().iter().chain(of_rule).cloned().collect())
+        let rule_codes = rule.into_iter().flat_map(|rule| rule.missing());
+        Some(self.missing.texts().iter().chain(rule_codes).cloned().collect())
     }
 
     /// Returns a copy of the mapping whose row filter accepts every row.

@@ -107,24 +107,24 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_conversion_is_named() {
-        for (text, words) in [
+    fn invalid_conversion_error_gives_the_cause() {
+        for (text, expected_message) in [
             ("lb", "F -> C"),
             ("lb -> cm", "a mass and cm a length"),
             ("lb -> st", "no unit \"st\""),
         ] {
             let error = conversion(text).unwrap_err();
-            assert!(error.contains(words), "{error}");
+            assert!(error.contains(expected_message), "{error}");
         }
     }
 
     #[test]
-    fn there_and_back_is_where_one_was() {
+    fn conversions_round_trip() {
         for from in UNITS {
             for to in UNITS.iter().filter(|to| to.1 == from.1) {
-                let there = conversion(&format!("{} -> {}", from.0, to.0)).unwrap();
+                let forward = conversion(&format!("{} -> {}", from.0, to.0)).unwrap();
                 let back = conversion(&format!("{} -> {}", to.0, from.0)).unwrap();
-                let value = (37.5 * there.0 + there.1) * back.0 + back.1;
+                let value = (37.5 * forward.0 + forward.1) * back.0 + back.1;
                 assert!((value - 37.5).abs() < 1e-9, "{} {}", from.0, to.0);
             }
         }

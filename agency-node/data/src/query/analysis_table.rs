@@ -31,20 +31,20 @@ pub fn read_analysis_table(
     let variables: Vec<(usize, &Column)> = names
         .filter_map(|name| Some((column_index(&name, spec), spec.columns.get(&name)?)))
         .collect();
-    let person_place = super::select_columns(table, spec)?;
+    let person_position = super::select_columns(table, spec)?;
     let (mut cells, filter) =
         (CellDecoder::new(spec, table.zone()), Condition::from_filter(spec.filter.as_ref(), spec));
     let mut units = analyses::Table::new(0, variables.len());
     let mut persons =
         spec.person.as_ref().map(|person| PersonRows::new(person.records, rng.next_u64()));
     let (mut row, mut scratch, mut values) = (Row::default(), Vec::new(), Vec::new());
-    let (mut rows, mut unread) = (0, 0);
+    let (mut rows, mut skipped_rows) = (0, 0);
     while table.next(&mut row)? {
         rows += 1;
         // The plan's allowance for rounding errors covers no more rows.
         let is_usable = row.defect().is_none() && row.is_utf8() && rows <= MAX_RECORDS_PER_NODE;
-        if !is_usable || (persons.is_some() && !row.is_valid_identifier(person_place)) {
-            unread += 1;
+        if !is_usable || (persons.is_some() && !row.is_valid_identifier(person_position)) {
+            skipped_rows += 1;
             continue;
         }
         let read = cells.read(&row);
@@ -53,7 +53,7 @@ pub fn read_analysis_table(
         values.extend(variables.iter().map(|(at, column)| encode(value_at(read, *at), column)));
         match &mut persons {
             Some(persons) => persons.add(
-                PersonKey::new(row.cell(person_place).text(&mut scratch)),
+                PersonKey::new(row.cell(person_position).text(&mut scratch)),
                 matches,
                 &values,
             ),
@@ -64,17 +64,8 @@ pub fn read_analysis_table(
     if let Some(persons) = persons {
         persons.move_into(&mut units, variables.len());
     }
-    let (bad_numbers, beyond) = (cells.bad_numbers, cells.clamped_columns(spec));
-    Ok((
-        units,
-        QuerySums {
-            sums: Vec::new(),
-            rows,
-            skipped_rows: unread,
-            bad_numbers,
-            clamped_columns: beyond,
-        },
-    ))
+    let (bad_numbers, clamped_columns) = (cells.bad_numbers, cells.clamped_columns(spec));
+    Ok((units, QuerySums { sums: Vec::new(), rows, skipped_rows, bad_numbers, clamped_columns }))
 }
 
 /// Encodes a cell as [`analyses::VariableKind`] describes.
@@ -140,9 +131,9 @@ impl PersonRows {
     fn move_into(mut self, units: &mut analyses::Table, width: usize) {
         self.rows.sort_unstable();
         let mut unit = Vec::new();
-        for own in self.rows.chunk_by(|a, b| a.person == b.person) {
-            let drawn = own.get(..self.limit).unwrap_or(own);
-            for rows in drawn.chunk_by(|a, b| a.fails_filter == b.fails_filter) {
+        for person_rows in self.rows.chunk_by(|a, b| a.person == b.person) {
+            let sampled = person_rows.get(..self.limit).unwrap_or(person_rows);
+            for rows in sampled.chunk_by(|a, b| a.fails_filter == b.fails_filter) {
                 unit.clear();
                 for row in rows {
                     unit.extend(self.cells.iter().skip(row.index as usize * width).take(width));

@@ -8,7 +8,7 @@ use tributary_job::query::QuerySpec;
 use super::read_analysis_table;
 use crate::source::{CsvDialect, CsvTable};
 
-/// Sums a unit, its rows, and their first cells that are present.
+/// A round program that counts units and rows, and sums the first cell of each row unless it is missing.
 struct Totals;
 
 impl RoundProgram for Totals {
@@ -49,7 +49,7 @@ fn numbers_are_clamped_and_rows_that_fail_the_filter_add_nothing() {
 }
 
 #[test]
-fn a_person_counts_with_matching_rows_first_and_moves_no_other_person() {
+fn sampling_prefers_matching_rows_and_is_independent_across_persons() {
     let rows: String =
         (0..300).map(|row| format!("p{},{row},{}\n", row % 30, u8::from(row >= 150))).collect();
     let before = totals(&rows, Some(2));

@@ -36,24 +36,24 @@ pub(super) fn scan_batches(
 ) -> Result<(u64, u64), DataError> {
     let values = vec![Vec::new(); cells.len()];
     let mut decoded = DecodedColumns { values, counts: Vec::new(), person_keys: Vec::new() };
-    let (mut batch, mut vectors) = (Batch::default(), BatchAccumulator::new(sums));
-    let (mut rows, mut read) = (0, 0);
+    let (mut batch, mut accumulator) = (Batch::default(), BatchAccumulator::new(sums));
+    let (mut rows, mut used_rows) = (0, 0);
     while table.next_batch(&mut batch)? {
         rows += batch.rows as u64 + batch.defective;
         decoded.decode(&mut batch, cells);
         let columns = Columns { batch: &batch, values: &decoded.values };
-        read += match &mut persons {
+        used_rows += match &mut persons {
             Some(persons) => {
-                let matches = vectors.match_batch(&columns, sums);
+                let matches = accumulator.match_batch(&columns, sums);
                 decoded.add_by_person((&batch, matches.as_slice()), (sums, persons), rng)
             }
             None => {
-                vectors.add(&columns, sums, rng);
+                accumulator.add(&columns, sums, rng);
                 batch.rows as u64
             }
         };
     }
-    Ok((rows, rows - read))
+    Ok((rows, rows - used_rows))
 }
 
 impl DecodedColumns {
@@ -63,12 +63,12 @@ impl DecodedColumns {
     fn decode(&mut self, batch: &mut Batch, cells: &mut CellDecoder) {
         self.counts.resize_with(batch.columns.len(), Vec::new);
         for (at, (column, counts)) in batch.columns.iter().zip(&mut self.counts).enumerate() {
-            let fresh = &column.new_cells;
+            let new_cells = &column.new_cells;
             match self.values.get_mut(at) {
                 Some(values) => {
                     values.truncate(column.known_codes);
-                    column.update(counts, |place| {
-                        let (value, counts) = cells.cell(at, fresh, place);
+                    column.update(counts, |entry_index| {
+                        let (value, counts) = cells.cell(at, new_cells, entry_index);
                         values.push(value);
                         counts
                     });
@@ -76,16 +76,17 @@ impl DecodedColumns {
                 None => {
                     let mut scratch = Vec::new();
                     column.update(&mut self.person_keys, |at| {
-                        let name = || PersonKey::new(fresh.cell(at).text(&mut scratch));
-                        (fresh.is_valid_identifier(at).then(name), None)
+                        let name = || PersonKey::new(new_cells.cell(at).text(&mut scratch));
+                        (new_cells.is_valid_identifier(at).then(name), None)
                     });
                     column.update(counts, |_| Counts::NONE);
                 }
             }
-            if !fresh.is_utf8() {
+            if !new_cells.is_utf8() {
                 let counts = counts.iter_mut().skip(column.known_codes).enumerate();
-                let foreign = counts.filter(|(place, _)| !fresh.is_utf8_at(*place));
-                foreign.for_each(|(_, counts)| *counts = Counts::NOT_UTF8);
+                let non_utf8 =
+                    counts.filter(|(entry_index, _)| !new_cells.is_utf8_at(*entry_index));
+                non_utf8.for_each(|(_, counts)| *counts = Counts::NOT_UTF8);
             }
         }
         let mut totals = self.totals(batch);

@@ -55,8 +55,8 @@ struct Numbers {
     min: f64,
     max: f64,
     /// Count of numbers read so far.
-    read: u64,
-    /// Count of those that are out of bounds.
+    count: u64,
+    /// Count of out-of-bounds numbers read so far.
     out_of_bounds: u64,
 }
 
@@ -77,12 +77,12 @@ impl CellDecoder {
     /// Creates the decoder for a query. Timestamps with a UTC offset are converted to `zone`.
     pub(super) fn new(spec: &QuerySpec, zone: Zone) -> Self {
         let numbers =
-            |min: &f64, max: &f64| Numbers { min: *min, max: *max, read: 0, out_of_bounds: 0 };
+            |min: &f64, max: &f64| Numbers { min: *min, max: *max, count: 0, out_of_bounds: 0 };
         let cast = |column: &Column| match column {
             Column::Number { min, max } => Cast::Numbers(numbers(min, max)),
             Column::Time { part, min, max, .. } => {
-                let (part, numbers, known) = (*part, numbers(min, max), HashMap::new());
-                Cast::Times(Times { part, numbers, cache: known })
+                let (part, numbers, cache) = (*part, numbers(min, max), HashMap::new());
+                Cast::Times(Times { part, numbers, cache })
             }
             Column::Text { values } => {
                 let listed = ValueIndex::new((0..).zip(values.iter().map(String::as_str)));
@@ -150,7 +150,7 @@ impl CellDecoder {
         if let Some(Cast::Numbers(numbers) | Cast::Times(Times { numbers, .. })) =
             self.columns.get_mut(column)
         {
-            numbers.read += counts.extract(Counts::NUMBER);
+            numbers.count += counts.extract(Counts::NUMBER);
             numbers.out_of_bounds += counts.extract(Counts::OUT_OF_BOUNDS);
         }
     }
@@ -158,11 +158,11 @@ impl CellDecoder {
     /// Returns the columns in which a notable fraction of values was clamped, with that fraction in percent.
     pub(super) fn clamped_columns(&self, spec: &QuerySpec) -> Vec<(String, u64)> {
         let share = |(name, column): (&String, &Cast)| match column {
-            Cast::Numbers(Numbers { read, out_of_bounds: beyond, .. })
-            | Cast::Times(Times { numbers: Numbers { read, out_of_bounds: beyond, .. }, .. })
+            Cast::Numbers(Numbers { count: read, out_of_bounds, .. })
+            | Cast::Times(Times { numbers: Numbers { count: read, out_of_bounds, .. }, .. })
                 if is_clamped(spec, name) =>
             {
-                let share = *beyond as f64 / (*read).max(1) as f64;
+                let share = *out_of_bounds as f64 / (*read).max(1) as f64;
                 (share >= NOTABLE_FRACTION).then(|| (name.clone(), (100.0 * share).round() as u64))
             }
             _ => None,
@@ -206,9 +206,9 @@ impl Numbers {
     fn classify(&self, number: Number) -> (CellValue, Counts) {
         match number {
             Number::Finite(number) => {
-                let is_beyond = !(self.min..=self.max).contains(&number);
-                let beyond = Counts(Counts::OUT_OF_BOUNDS.0 * u64::from(is_beyond));
-                (CellValue::Number(number), Counts::NUMBER.plus(beyond))
+                let is_out_of_bounds = !(self.min..=self.max).contains(&number);
+                let out_of_bounds = Counts(Counts::OUT_OF_BOUNDS.0 * u64::from(is_out_of_bounds));
+                (CellValue::Number(number), Counts::NUMBER.plus(out_of_bounds))
             }
             Number::Missing => (CellValue::Missing, Counts::NONE),
             Number::Invalid => (CellValue::Missing, Counts::BAD),

@@ -69,7 +69,7 @@ pub(crate) fn is_clamped(spec: &QuerySpec, column: &str) -> bool {
         powers.any(|(name, power)| name == column && *power > 0)
     };
     let in_bands = |key: &Key| matches!(key, Key::Bands { .. }) && key.column() == column;
-    let of_table = |table: &Tally| {
+    let in_table = |table: &Tally| {
         table.moments.iter().any(in_sums) || table.bands.as_ref().is_some_and(in_bands)
     };
     let in_analysis = spec
@@ -77,7 +77,7 @@ pub(crate) fn is_clamped(spec: &QuerySpec, column: &str) -> bool {
         .iter()
         .flat_map(|analysis| analysis.method().columns())
         .any(|name| name == column);
-    in_analysis || spec.groups.iter().any(in_bands) || spec.tables.iter().any(of_table)
+    in_analysis || spec.groups.iter().any(in_bands) || spec.tables.iter().any(in_table)
 }
 
 /// Scans the whole table and computes the query's sums. `grid` is the fixed-point grid of the release, and `rng` drives
@@ -118,7 +118,7 @@ fn scan(
     let mut persons = persons.map(|person| Persons::new(person, spec, &sums, rng));
     let (mut rows, mut skipped_rows) =
         batches::scan_batches(table, &mut cells, (&mut sums, persons.as_mut()), rng)?;
-    let (mut row, mut scratch, mut matchings) = (Row::default(), Vec::new(), Vec::new());
+    let (mut row, mut scratch, mut row_matches) = (Row::default(), Vec::new(), Vec::new());
     while table.next(&mut row)? {
         rows += 1;
         if row.defect().is_some() || !row.is_utf8() {
@@ -132,12 +132,12 @@ fn scan(
         };
         let is_identified = row.is_valid_identifier(person_column);
         skipped_rows += u64::from(!is_identified);
-        let who = persons.find(
+        let person_ref = persons.find(
             is_identified.then(|| PersonKey::new(row.cell(person_column).text(&mut scratch))),
         );
-        matchings.clear();
-        sums.for_each_match(values, |matching| matchings.push(matching));
-        persons.add(who, (values, matchings.iter().copied()), &mut sums, rng);
+        row_matches.clear();
+        sums.for_each_match(values, |row_match| row_matches.push(row_match));
+        persons.add(person_ref, (values, row_matches.iter().copied()), &mut sums, rng);
     }
     if let Some(persons) = persons {
         persons.finish(&mut sums, rng);

@@ -54,11 +54,12 @@ impl Persons {
     /// Looks up or registers a person. Rows without an identifier get a placeholder, which contributes nothing but
     /// takes the same time.
     #[inline]
-    pub(super) fn find(&mut self, name: Option<PersonKey>) -> PersonRef {
-        let (is_identified, name) = (name.is_some(), name.unwrap_or_else(|| PersonKey::new(b"")));
+    pub(super) fn find(&mut self, person_key: Option<PersonKey>) -> PersonRef {
+        let (is_identified, person_key) =
+            (person_key.is_some(), person_key.unwrap_or_else(|| PersonKey::new(b"")));
         let next = self.indices.len() as u32;
-        let number = *self.indices.entry(name).or_insert(next);
-        PersonRef { number, is_identified, seed: name.words().fold(self.key, splitmix) }
+        let number = *self.indices.entry(person_key).or_insert(next);
+        PersonRef { number, is_identified, seed: person_key.words().fold(self.key, splitmix) }
     }
 
     /// Prefetches the state of the persons whose rows come next.
@@ -77,28 +78,29 @@ impl Persons {
         sums: &mut Sums<'_>,
         rng: &mut dyn CryptoRng,
     ) {
-        let require_identifier = |matching: RowMatch| RowMatch {
-            holds: matching.holds & person.is_identified,
-            ..matching
+        let require_identifier = |row_match: RowMatch| RowMatch {
+            holds: row_match.holds & person.is_identified,
+            ..row_match
         };
-        let matchings = tables.map(require_identifier);
+        let row_matches = tables.map(require_identifier);
         match &mut self.limit {
             RowLimit::All { tables, cells } => {
-                for RowMatch { table, cell, once, holds } in matchings {
+                for RowMatch { table, cell, once_per_person: once, holds } in row_matches {
                     // Packed into one word to save memory with millions of persons.
-                    let place = (((person.number as usize * *tables + table) as u64) << CELL_BITS)
+                    let packed_key = (((person.number as usize * *tables + table) as u64)
+                        << CELL_BITS)
                         | cell as u64;
                     sums.add_to_cell(
                         (table, cell),
                         row,
-                        holds && (!once || cells.insert(place)),
+                        holds && (!once || cells.insert(packed_key)),
                         rng,
                     );
                 }
             }
             RowLimit::Sampled(sampler) => {
                 let person_row = sampler.register_row(person);
-                matchings.for_each(|matching| sampler.offer(&person_row, matching, row));
+                row_matches.for_each(|row_match| sampler.offer(&person_row, row_match, row));
             }
         }
     }

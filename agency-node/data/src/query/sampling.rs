@@ -95,8 +95,8 @@ impl RowSampler {
                 persons.iter().filter_map(|person| self.persons.get(person.number as usize))
             {
                 let first = usize::from_ne_bytes(state.first);
-                let kept = (ranked.get(first), numbers.get(first * columns.len()));
-                std::hint::black_box((kept.0.copied(), kept.1.copied()));
+                let stored = (ranked.get(first), numbers.get(first * columns.len()));
+                std::hint::black_box((stored.0.copied(), stored.1.copied()));
             }
         }
     }
@@ -113,29 +113,30 @@ impl RowSampler {
         let Some(state) = self.persons.get_mut(number as usize) else {
             return PersonRow { slots: 0..0, seed, row: 0 };
         };
-        let before = capacity(state.rows);
+        let old_capacity = capacity(state.rows);
         state.rows = state.rows.saturating_add(1);
-        let (mut first, now) = (usize::from_ne_bytes(state.first), capacity(state.rows));
-        if now > before {
-            let old = first..first + before;
+        let (mut first, new_capacity) = (usize::from_ne_bytes(state.first), capacity(state.rows));
+        if new_capacity > old_capacity {
+            let old = first..first + old_capacity;
             // If the table is sorted by person, the slots grow in place.
             if old.end != self.slot_count {
                 first = self.slot_count;
             }
-            self.slot_count = first + now;
+            self.slot_count = first + new_capacity;
             state.first = first.to_ne_bytes();
             self.tables
                 .iter_mut()
                 .for_each(|table| table.grow(old.clone(), first, self.slot_count));
         }
-        PersonRow { slots: first..first + now, seed, row: u64::from(state.rows) }
+        PersonRow { slots: first..first + new_capacity, seed, row: u64::from(state.rows) }
     }
 
     /// Offers one of a person's rows to a table's sample.
-    pub(super) fn offer(&mut self, person_row: &PersonRow, matching: RowMatch, row: &[CellValue]) {
-        let RowMatch { table, cell, once, holds } = matching;
-        let drawn = splitmix(person_row.seed, if once { cell as u64 } else { person_row.row }) >> 1;
-        let rank = if holds { drawn & !CELL_MASK } else { UNMATCHED_RANK };
+    pub(super) fn offer(&mut self, person_row: &PersonRow, row_match: RowMatch, row: &[CellValue]) {
+        let RowMatch { table, cell, once_per_person: once, holds } = row_match;
+        let random_bits =
+            splitmix(person_row.seed, if once { cell as u64 } else { person_row.row }) >> 1;
+        let rank = if holds { random_bits & !CELL_MASK } else { UNMATCHED_RANK };
         if let Some(table) = self.tables.get_mut(table) {
             table.offer(person_row.slots.clone(), rank | cell as u64, row);
         }
@@ -178,26 +179,26 @@ impl TableSample {
     /// Replaces the highest-ranked row in these slots if the new row ranks lower and is not already present.
     fn offer(&mut self, slots: Range<usize>, ranked: u64, row: &[CellValue]) {
         let first = slots.start;
-        let Some(kept) = self.ranked.get_mut(slots) else { return };
-        let is_there = kept.iter().fold(false, |any, kept| any | (*kept == ranked));
-        let highest = |(at, highest): (usize, u64), (other, kept): (usize, &u64)| {
-            if *kept >= highest { (other, *kept) } else { (at, highest) }
+        let Some(stored) = self.ranked.get_mut(slots) else { return };
+        let is_present = stored.iter().fold(false, |any, stored| any | (*stored == ranked));
+        let highest = |(at, highest): (usize, u64), (other, stored): (usize, &u64)| {
+            if *stored >= highest { (other, *stored) } else { (at, highest) }
         };
-        let (at, highest) = kept.iter().enumerate().fold((0, 0), highest);
-        let replaces = !is_there & (ranked < highest);
+        let (at, highest) = stored.iter().enumerate().fold((0, 0), highest);
+        let replaces = !is_present & (ranked < highest);
         // Write unconditionally, so that timing does not depend on the outcome.
-        if let Some(kept) = kept.get_mut(at) {
-            *kept = if replaces { ranked } else { highest };
+        if let Some(stored) = stored.get_mut(at) {
+            *stored = if replaces { ranked } else { highest };
         }
         let numbers = self.numbers.iter_mut().skip((first + at) * self.columns.len());
-        for (kept, column) in numbers.zip(&self.columns) {
+        for (stored, column) in numbers.zip(&self.columns) {
             let number = match row.get(*column) {
                 None | Some(CellValue::Missing) => f64::NAN,
                 Some(CellValue::Number(number)) => *number,
                 // For texts, only presence is counted.
                 Some(CellValue::Listed(_) | CellValue::Other) => 0.0,
             };
-            *kept = if replaces { number } else { *kept };
+            *stored = if replaces { number } else { *stored };
         }
     }
 }

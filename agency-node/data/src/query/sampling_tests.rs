@@ -4,24 +4,26 @@ use proptest::prelude::*;
 use tributary_job::Version;
 use tributary_job::query::{Comparison, Filter, Key, Person, QuerySpec, Tally};
 
-use super::tests::{everything, moments, norm_squared, question, rows, sums_with_key};
+use super::tests::{
+    moments, norm_squared, query_with_all_measures, query_with_tables, rows, sums_with_key,
+};
 
 /// A query grouped by port, with at most `records` rows per person.
-fn of_persons(records: u32, tables: Vec<Tally>) -> QuerySpec {
+fn person_level_query(records: u32, tables: Vec<Tally>) -> QuerySpec {
     let groups = vec![Key::Values { column: "port".into() }];
     let person = Some(Person { column: "who".into(), records });
-    QuerySpec { groups, person, ..question(tables) }
+    QuerySpec { groups, person, ..query_with_tables(tables) }
 }
 
 #[test]
-fn of_each_person_so_many_rows_of_each_table_count() {
+fn rows_per_person_are_bounded_in_each_table() {
     let late = Filter::Compare { column: "x".into(), is: Comparison::Greater, to: 3.0 };
     let persons = Tally { persons: true, ..rows() };
     let tables = vec![rows(), Tally { filter: Some(late), ..rows() }, persons];
     let table =
         ["p,a,1,0", "p,b,1,0", "p,a,5,0", "q,a,5,0", "q,a,5,0", "q,a,5,0", ",a,5,0", "p,c,5,0"];
     for (records, expected) in [(1, [2, 2, 2]), (2, [4, 4, 3]), (3, [6, 5, 4]), (9, [7, 5, 4])] {
-        let spec = of_persons(records, tables.clone());
+        let spec = person_level_query(records, tables.clone());
         for key in 0..50 {
             let found = sums_with_key(&spec, &table, key);
             let total = [0, 1, 2].map(|at| found.iter().skip(at).step_by(3).sum::<i64>() / 4);
@@ -30,23 +32,23 @@ fn of_each_person_so_many_rows_of_each_table_count() {
     }
     // Without a per-person bound, as in noise-free queries, all rows count: ports a, b, other and missing.
     let all = [5, 4, 2, 1, 0, 1, 1, 1, 1, 0, 0, 0].map(|rows| 4 * rows);
-    assert_eq!(sums_with_key(&of_persons(u32::MAX, tables), &table, 1), all);
+    assert_eq!(sums_with_key(&person_level_query(u32::MAX, tables), &table, 1), all);
 }
 
 /// Sampling favours neither early rows nor cells with many rows.
 #[test]
-fn every_row_and_where_persons_are_counted_every_cell_is_as_likely() {
+fn sampling_is_uniform_over_rows_or_distinct_cells() {
     const KEYS: u64 = 4000;
     let persons = Tally { persons: true, ..rows() };
     let mean = Tally { moments: vec![moments(&["x"], &[[1, 0]])], ..rows() };
-    let of_others = ["q,a,0,0", "q,b,0,0"];
+    let other_persons_rows = ["q,a,0,0", "q,b,0,0"];
     for (tally, visits, expected) in [
         // Of six rows of p one is in a, two in b, and three elsewhere.
         (rows(), ["a", "b", "b", "c", "c", "c"], [1.0 / 6.0, 2.0 / 6.0, 3.0 / 6.0]),
         (persons, ["a", "b", "b", "c", "c", "c"], [1.0 / 3.0; 3]),
     ] {
         for records in [1, 2] {
-            let spec = of_persons(records, vec![tally.clone()]);
+            let spec = person_level_query(records, vec![tally.clone()]);
             let table = visits.map(|port| format!("p,{port},0,0"));
             let table: Vec<&str> = table.iter().map(String::as_str).collect();
             let mut found = [0; 3];
@@ -62,8 +64,9 @@ fn every_row_and_where_persons_are_counted_every_cell_is_as_likely() {
         }
     }
     // The value is sampled with its row. The bounds scale 0, 4 and 8 to -1, 0 and 1.
-    let spec = QuerySpec { groups: Vec::new(), ..of_persons(1, vec![mean]) };
-    let table = ["p,a,0,0", of_others[0], "p,a,4,0", "p,a,8,0", "p,a,,0", of_others[1]];
+    let spec = QuerySpec { groups: Vec::new(), ..person_level_query(1, vec![mean]) };
+    let table =
+        ["p,a,0,0", other_persons_rows[0], "p,a,4,0", "p,a,8,0", "p,a,,0", other_persons_rows[1]];
     let mut found = [0; 4];
     for key in 0..KEYS {
         let sums = sums_with_key(&spec, &table, key);
@@ -88,7 +91,7 @@ proptest! {
         records in 1..7_u32, key in any::<u64>(),
         table in prop::collection::vec((0..3_usize, 0..4_usize, 0..5_usize, 0..4_usize), 0..40),
     ) {
-        let mut spec = everything();
+        let mut spec = query_with_all_measures();
         let port = |port: &str| Filter::In { column: "port".into(), values: vec![port.into()] };
         spec.tables.extend(["a", "b"].map(|name| Tally { filter: Some(port(name)), ..rows() }));
         spec.tables.push(Tally { persons: true, ..rows() });
@@ -113,14 +116,14 @@ proptest! {
 
 /// One person can contribute to each of several mutually exclusive tables, and to as many cells as exist.
 #[test]
-fn the_norm_of_persons_is_reached() {
+fn person_level_sensitivity_bound_is_tight() {
     let port = |port: &str| Filter::In { column: "port".into(), values: vec![port.into()] };
     let tables = ["a", "b"].map(|name| Tally { filter: Some(port(name)), ..rows() });
     let persons = Tally { persons: true, ..rows() };
     for (tables, groups, expected) in
         [(tables.to_vec(), 0, 18), (vec![persons.clone()], 0, 1), (vec![persons], 1, 3)]
     {
-        let mut spec = of_persons(3, tables);
+        let mut spec = person_level_query(3, tables);
         spec.groups.truncate(groups);
         let table = ["p,a,1,0", "p,b,1,0"].repeat(3);
         let found = sums_with_key(&spec, &[table, vec!["p,c,1,0", "p,,1,0"]].concat(), 1);
@@ -131,9 +134,9 @@ fn the_norm_of_persons_is_reached() {
 
 /// When the noise must also hide many rows, a person is counted with a weight above 1, which the answer divides out.
 #[test]
-fn persons_beside_rows_are_counted_in_larger_steps() {
+fn distinct_person_count_is_weighted_when_rows_are_also_counted() {
     let tables = vec![rows(), Tally { persons: true, ..rows() }];
-    let spec = QuerySpec { groups: Vec::new(), ..of_persons(16, tables) }
+    let spec = QuerySpec { groups: Vec::new(), ..person_level_query(16, tables) }
         .with_person_weights(Version::NEWEST);
     let found = sums_with_key(&spec, &["p,a,1,0"].repeat(20), 1);
     assert_eq!(found, [4 * 16, 4 * 8]);

@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_are_what_all_of_their_cells_are() {
+    fn column_type_is_inferred_from_all_cells() {
         let text = "n,t,s,m,e,long\n1,true,b,1,,1\n-2.5,FALSE,a,x,,2\nNA,,,,,3\n1.0,true,b,2,,4\n";
         let found = profiles(text, &["n", "t", "s", "m", "e", "long"]);
         let found: Vec<Kind> = found.iter().map(Profile::kind).collect();
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_are_joined_as_if_they_were_one() {
+    fn merged_profiles_cover_all_tables() {
         let (first, second) = ("x,y\n1,5\n2,6\n", "x,y\nb,7\n2,8\n");
         let mut all = profiles(first, &["x", "y"]);
         for (profile, other) in all.iter_mut().zip(profiles(second, &["x", "y"])) {
@@ -92,7 +92,7 @@ mod tests {
     }
 
     /// Returns the type that is inferred for one column across several tables.
-    fn joined(tables: &[&str]) -> Kind {
+    fn merged_kind(tables: &[&str]) -> Kind {
         let mut all = tables.iter().map(|text| profiles(text, &["x"]).remove(0));
         let first = all.next().unwrap();
         let profile = all.fold(first, |mut all, other| {
@@ -103,56 +103,56 @@ mod tests {
     }
 
     #[test]
-    fn one_value_has_one_spelling_in_all_tables() {
+    fn spelling_variants_are_merged_across_tables() {
         let values = |kind: Kind| match kind {
             Kind::Texts { values, .. } => values.unwrap(),
             other => panic!("{other:?}"),
         };
         let tables = ["x\nmale\n", "x\nMale\nfemale\n", "x\nMALE\nmale\n"];
-        assert_eq!(values(joined(&tables)), ["female", "male"]);
+        assert_eq!(values(merged_kind(&tables)), ["female", "male"]);
         // 01001 is a code rather than a number, and is distinct from 1001.
-        assert_eq!(values(joined(&["x\n01001\n1001\n", "x\n1001\n"])), ["01001", "1001"]);
-        assert_eq!(values(joined(&["x\nNA\nEU\n", "x\nEU\nAS\n"])), ["AS", "EU", "NA"]);
-        assert_eq!(joined(&["x\nyes\nno\n", "x\nTRUE\nFALSE\n"]), Kind::Boolean);
+        assert_eq!(values(merged_kind(&["x\n01001\n1001\n", "x\n1001\n"])), ["01001", "1001"]);
+        assert_eq!(values(merged_kind(&["x\nNA\nEU\n", "x\nEU\nAS\n"])), ["AS", "EU", "NA"]);
+        assert_eq!(merged_kind(&["x\nyes\nno\n", "x\nTRUE\nFALSE\n"]), Kind::Boolean);
     }
 
     #[test]
-    fn days_are_days_however_they_are_written() {
+    fn dates_are_recognised_in_different_formats() {
         let day = |text: &str| Moment::parse(text).unwrap();
         let tables = ["x\n2013-02-10\n", "x\n2013-02-12T00:00:00\nNA\n", "x\n11.2.2013\n"];
         let values = ["2013-02-10", "2013-02-11", "2013-02-12"].map(day).to_vec();
         let span = Span { first: values[0], last: values[2], times: false, values: Some(values) };
-        assert_eq!(joined(&tables), Kind::Dates(span));
-        let Kind::Dates(span) = joined(&["x\n2013-02-10\n", "x\n2013-02-10 08:30\n"]) else {
+        assert_eq!(merged_kind(&tables), Kind::Dates(span));
+        let Kind::Dates(span) = merged_kind(&["x\n2013-02-10\n", "x\n2013-02-10 08:30\n"]) else {
             panic!()
         };
         assert!(span.times && span.last == day("2013-02-10 08:30"));
         // Most cells are dates, so the column can be queried as dates.
-        let mixed = joined(&["x\n2013-02-10\n2013-02-11\n", "x\nunknown\n"]);
+        let mixed = merged_kind(&["x\n2013-02-10\n2013-02-11\n", "x\nunknown\n"]);
         assert!(matches!(mixed, Kind::Texts { days: Some(_), numbers: None, .. }), "{mixed:?}");
     }
 
     /// Exports that are sorted by date have their missing values first.
     #[test]
-    fn what_a_column_holds_does_not_depend_on_the_order_of_its_rows() {
+    fn inferred_type_is_independent_of_row_order() {
         let (gaps, days) = ("unknown\n".repeat(1200), "2013-02-10\n".repeat(1300));
         let [first, last] =
-            [[&gaps, &days], [&days, &gaps]].map(|[a, b]| joined(&[&format!("x\n{a}{b}")]));
+            [[&gaps, &days], [&days, &gaps]].map(|[a, b]| merged_kind(&[&format!("x\n{a}{b}")]));
         assert_eq!(first, last);
         assert!(matches!(first, Kind::Texts { days: Some(_), .. }), "{first:?}");
     }
 
     #[test]
-    fn what_one_table_writes_otherwise_takes_no_days_from_another() {
-        let digits = joined(&["x\n20130210\n20130211\n20130212\n", "x\n2013-02-10\n"]);
+    fn numeric_dates_in_one_table_do_not_hide_dates_in_another() {
+        let digits = merged_kind(&["x\n20130210\n20130211\n20130212\n", "x\n2013-02-10\n"]);
         assert!(matches!(&digits, Kind::Dates(span) if span.values.as_ref().unwrap().len() == 3));
-        let serial = joined(&["x\n41315\n41316\n41317\n", "x\n2013-02-10\n"]);
+        let serial = merged_kind(&["x\n41315\n41316\n41317\n", "x\n2013-02-10\n"]);
         assert!(matches!(serial, Kind::Texts { days: Some(_), .. }), "{serial:?}");
-        assert!(matches!(joined(&["x\n20130210\n5\n"]), Kind::Numbers { .. }));
+        assert!(matches!(merged_kind(&["x\n20130210\n5\n"]), Kind::Numbers { .. }));
     }
 
     #[test]
-    fn texts_of_a_writer_who_knows_numbers_are_codes() {
+    fn non_canonical_numbers_in_typed_text_are_codes() {
         for (cells, is_code) in [
             (["\"01001\"", "\"1001\""], true),
             (["\"1E2\"", "\"100\""], true),
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_of_other_formats_are_numbers() {
+    fn json_numbers_and_booleans_keep_their_types() {
         let mut table = JsonLines::new(&b"{\"x\": 3, \"b\": true}\n{\"x\": 0.5}\n"[..]);
         let found = survey(&mut table, &["x".to_owned(), "b".to_owned()], LIMITS).unwrap();
         let numbers = Kind::Numbers { min: 0.5, max: 3.0, values: Some(vec![0.5, 3.0]) };

@@ -27,7 +27,7 @@ pub(super) fn rows() -> Tally {
     Tally { rows: true, ..Tally::default() }
 }
 
-pub(super) fn question(tables: Vec<Tally>) -> QuerySpec {
+pub(super) fn query_with_tables(tables: Vec<Tally>) -> QuerySpec {
     let columns = BTreeMap::from([
         ("port".to_owned(), text(&["a", "b"])),
         ("x".to_owned(), Column::Number { min: 0.0, max: 8.0 }),
@@ -63,7 +63,7 @@ pub(super) fn sums_with_key(spec: &QuerySpec, rows: &[&str], key: u64) -> Vec<i6
     let lines = rows.iter().map(|row| format!("{row},.\n"));
     let text = format!("who,port,x,y,end\n{}", lines.collect::<String>());
     let mut table = CsvTable::with_dialect(text.as_bytes(), CsvDialect::default(), None).unwrap();
-    // 2^62 over 2^60 values.
+    // The range of 2^62, divided among 2^60 values, gives 4 grid steps per unit.
     let grid = Grid::finest(1 << 60);
     let counted =
         compute_sums(&mut table, spec, grid, &mut ChaCha20Rng::seed_from_u64(key)).unwrap();
@@ -77,8 +77,9 @@ pub(super) fn norm_squared(sums: &[i64], without: &[i64]) -> u64 {
 }
 
 #[test]
-fn a_row_adds_to_its_cell_what_is_asked() {
-    let mut spec = question(vec![Tally { moments: vec![moments(&["x"], &[[1, 0]])], ..rows() }]);
+fn row_adds_the_requested_measures_to_its_group() {
+    let mut spec =
+        query_with_tables(vec![Tally { moments: vec![moments(&["x"], &[[1, 0]])], ..rows() }]);
     spec.groups = vec![Key::Values { column: "port".into() }];
     let found = sums(&spec, &["p,a,8,0", "p,a,2,0", "p,b,,1", "p,zz,4,1", "p,,99,1", "p,B,-9,1"]);
     // Row count, count of missing x, and sum of x scaled from [0, 8] to [-1, 1], each in quarters.
@@ -87,8 +88,8 @@ fn a_row_adds_to_its_cell_what_is_asked() {
 
 /// An invalid result of a mapping expression is formatted like a literal text, but must not be confused with it.
 #[test]
-fn what_a_cell_is_does_not_depend_on_the_rows_before_it() {
-    let spec = question(vec![rows()]);
+fn cell_decoding_is_independent_of_earlier_rows() {
+    let spec = query_with_tables(vec![rows()]);
     let (mut bad, mut text) = (Row::default(), Row::default());
     bad.start(1, 3);
     bad.set_real(0, f64::NAN);
@@ -107,7 +108,7 @@ fn what_a_cell_is_does_not_depend_on_the_rows_before_it() {
 fn a_quantile_has_bands_within_its_group() {
     let column = "x".to_owned();
     let bands = Key::Bands { column, width: 4.0, first: 0, count: 2, times: 1.0 };
-    let mut spec = question(vec![rows(), Tally { bands: Some(bands), ..rows() }]);
+    let mut spec = query_with_tables(vec![rows(), Tally { bands: Some(bands), ..rows() }]);
     spec.groups = vec![Key::Numbers { column: "y".into(), values: vec![0.0, 1.0] }];
     let found = sums(&spec, &["p,a,1,0", "p,a,7,0", "p,a,7,1", "p,a,,1", "p,a,8,0.5", "p,a,1,"]);
     let quarters = [2, 1, 1, 0, 2, 0, 1, 1, 1, 0, 1, 0, 1, 1, 0, 0].map(|rows| 4 * rows);
@@ -115,7 +116,7 @@ fn a_quantile_has_bands_within_its_group() {
 }
 
 #[test]
-fn conditions_treat_what_is_missing_as_sql_does() {
+fn conditions_follow_sql_null_semantics() {
     use Filter::{All, Any, Missing, Not};
     let above = |to| Filter::Compare { column: "x".into(), is: Comparison::Greater, to };
     let port = || Filter::In { column: "port".into(), values: vec!["a".into()] };
@@ -134,7 +135,8 @@ fn conditions_treat_what_is_missing_as_sql_does() {
         (All(Vec::new()), 6),
         (Any(Vec::new()), 0),
     ] {
-        let mut spec = question(vec![rows(), Tally { filter: Some(filter.clone()), ..rows() }]);
+        let mut spec =
+            query_with_tables(vec![rows(), Tally { filter: Some(filter.clone()), ..rows() }]);
         assert_eq!(sums(&spec, &table), [24, 4 * expected], "{filter:?}");
         (spec.filter, spec.tables) = (Some(filter), vec![rows()]);
         assert_eq!(sums(&spec, &table), [4 * expected]);
@@ -143,29 +145,31 @@ fn conditions_treat_what_is_missing_as_sql_does() {
 
 /// Three mutually exclusive counts by port need only the noise of a single count.
 #[test]
-fn counts_that_exclude_each_other_are_reached_by_one_row() {
+fn mutually_exclusive_counts_have_sensitivity_one() {
     let port = |values: &[&str]| Filter::In {
         column: "port".into(),
         values: values.iter().map(|value| (*value).to_owned()).collect(),
     };
     let filters = [port(&["a"]), port(&["b"]), Filter::Not(Box::new(port(&["a", "b"])))];
-    let spec = question(filters.map(|filter| Tally { filter: Some(filter), ..rows() }).to_vec());
+    let spec =
+        query_with_tables(filters.map(|filter| Tally { filter: Some(filter), ..rows() }).to_vec());
     let found = ["a", "b", "c", ""].map(|port| sums(&spec, &[&format!("p,{port},1,0")]));
     assert_eq!(found, [[4, 0, 0], [0, 4, 0], [0, 0, 4], [0; 3]]);
     assert_eq!(spec.norm_squared(Version::NEWEST), 1);
 }
 
 /// A query that uses every kind of measure.
-pub(super) fn everything() -> QuerySpec {
+pub(super) fn query_with_all_measures() -> QuerySpec {
     let column = "x".to_owned();
     let bands = Key::Bands { column, width: 2.0, first: 0, count: 4, times: 1.0 };
     let late = Filter::Compare { column: "x".into(), is: Comparison::GreaterOrEqual, to: 4.0 };
     let all = [[1, 0], [0, 1], [2, 0], [0, 2], [1, 1]];
-    let (of_x, of_both) = (moments(&["x"], &[[1, 0], [2, 0]]), moments(&["x", "y"], &all));
-    let of_port = moments(&["port"], &[]);
-    let mut spec = question(vec![
-        Tally { moments: vec![of_x.clone(), of_both, of_port], ..rows() },
-        Tally { filter: Some(late), moments: vec![of_x], ..rows() },
+    let (x_moments, joint_moments) =
+        (moments(&["x"], &[[1, 0], [2, 0]]), moments(&["x", "y"], &all));
+    let port_moments = moments(&["port"], &[]);
+    let mut spec = query_with_tables(vec![
+        Tally { moments: vec![x_moments.clone(), joint_moments, port_moments], ..rows() },
+        Tally { filter: Some(late), moments: vec![x_moments], ..rows() },
         Tally { bands: Some(bands), ..rows() },
         Tally { moments: vec![moments(&["y"], &[[0, 0]])], ..Tally::default() },
     ]);
@@ -186,8 +190,8 @@ fn kinds() -> Vec<String> {
 
 /// In every two-row table, no row changes the sums by more than the norm, and some row reaches it.
 #[test]
-fn the_norm_holds_for_every_row_beside_every_other() {
-    let mut spec = everything();
+fn row_level_sensitivity_bound_holds_and_is_tight() {
+    let mut spec = query_with_all_measures();
     let above = |column: &str| {
         let (column, is) = (column.to_owned(), Comparison::Greater);
         Filter::Compare { column, is, to: 0.25 }
@@ -213,8 +217,8 @@ fn the_norm_holds_for_every_row_beside_every_other() {
 
 /// The norm also bounds all rows of one person, however they are interleaved with another's.
 #[test]
-fn the_norm_holds_for_a_person_with_any_rows() {
-    let mut spec = everything();
+fn person_level_sensitivity_bound_holds_for_any_rows() {
+    let mut spec = query_with_all_measures();
     spec.tables.push(Tally { persons: true, ..rows() });
     spec.person = Some(Person { column: "who".into(), records: 2 });
     let spec = spec.with_person_weights(Version::NEWEST);
@@ -241,14 +245,14 @@ fn the_norm_holds_for_a_person_with_any_rows() {
 }
 
 #[test]
-fn rows_that_cannot_be_read_count_nowhere_and_columns_have_to_be_there() {
-    let spec = question(vec![rows()]);
+fn unreadable_rows_are_skipped_and_missing_columns_are_errors() {
+    let spec = query_with_tables(vec![rows()]);
     let read = |text: &[u8]| {
         let mut table = CsvTable::with_dialect(text, CsvDialect::default(), None).unwrap();
         compute_sums(&mut table, &spec, Grid::finest(1 << 60), &mut ChaCha20Rng::from_seed([1; 32]))
     };
     let found = read(b"port,x,y\na,1,1\na,1\n\xff,1,1\nb,many,1\n").unwrap();
-    let beyond = Vec::new();
+    let clamped = Vec::new();
     assert_eq!(
         found,
         QuerySums {
@@ -256,15 +260,15 @@ fn rows_that_cannot_be_read_count_nowhere_and_columns_have_to_be_there() {
             rows: 4,
             skipped_rows: 2,
             bad_numbers: 1,
-            clamped_columns: beyond
+            clamped_columns: clamped
         }
     );
     assert!(matches!(read(b"port,x\na,1\n"), Err(DataError::MissingColumn { .. })));
 }
 
 #[test]
-fn columns_that_are_mostly_beyond_their_bounds_are_named_where_that_changes_the_answer() {
-    let beyond = |spec: &QuerySpec| {
+fn clamped_columns_are_reported_only_if_they_affect_the_answer() {
+    let clamped = |spec: &QuerySpec| {
         let text = "port,x,y\na,99,0\na,-1,0\na,4,0\na,,0\na,many,9\n";
         let mut table =
             CsvTable::with_dialect(text.as_bytes(), CsvDialect::default(), None).unwrap();
@@ -273,16 +277,19 @@ fn columns_that_are_mostly_beyond_their_bounds_are_named_where_that_changes_the_
     };
     let x = vec![("x".to_owned(), 67)];
     let mean = Tally { moments: vec![moments(&["x"], &[[1, 0]])], ..rows() };
-    assert_eq!(beyond(&question(vec![mean])), x);
+    assert_eq!(clamped(&query_with_tables(vec![mean])), x);
     let column = "x".to_owned();
     let bands = Key::Bands { column, width: 4.0, first: 0, count: 2, times: 1.0 };
-    assert_eq!(beyond(&question(vec![Tally { bands: Some(bands.clone()), ..rows() }])), x);
-    let mut spec = question(vec![rows()]);
+    assert_eq!(
+        clamped(&query_with_tables(vec![Tally { bands: Some(bands.clone()), ..rows() }])),
+        x
+    );
+    let mut spec = query_with_tables(vec![rows()]);
     spec.groups = vec![bands];
-    assert_eq!(beyond(&spec), x);
+    assert_eq!(clamped(&spec), x);
     // Conditions use unclamped numbers, and counting numbers needs no bounds.
     let present = Tally { moments: vec![moments(&["x"], &[[0, 0]])], ..rows() };
-    let mut spec = question(vec![present]);
+    let mut spec = query_with_tables(vec![present]);
     spec.filter = Some(Filter::Compare { column: "x".into(), is: Comparison::Greater, to: 3.0 });
-    assert!(beyond(&spec).is_empty());
+    assert!(clamped(&spec).is_empty());
 }

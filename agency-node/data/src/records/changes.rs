@@ -60,8 +60,8 @@ impl Records {
         if !self.has_inferred_formats() {
             return FormatChanges::default();
         }
-        let reading = ReadOptions { types: ColumnTypes::default(), ..self.read_options() };
-        let Ok(table) = source::open(&self.path, reading.clone()) else {
+        let options = ReadOptions { types: ColumnTypes::default(), ..self.read_options() };
+        let Ok(table) = source::open(&self.path, options.clone()) else {
             return FormatChanges::default();
         };
         let width = table.names().map_or(1, |names| names.len().max(1)) as u64;
@@ -72,9 +72,10 @@ impl Records {
         let mut table = ReadableRows { table, limit, rows: 0, unreadable: 0 };
         let found = survey(&mut table, &self.mapping.missing()).unwrap_or_default();
         let mut changed = self.changed_columns(&found, |name| self.mapping.exposes(name));
-        changed.extend(self.changed_folder(reading));
+        changed.extend(self.changed_folder(options));
         let outliers = found.outliers.iter().filter(|(name, _)| self.mapping.exposes(name));
-        let mut outliers: Vec<_> = outliers.map(|(name, what)| format!("{name}: {what}")).collect();
+        let mut outliers: Vec<_> =
+            outliers.map(|(name, problem)| format!("{name}: {problem}")).collect();
         outliers.extend(found.structure.quotes.row_like_text.map(|line| {
             format!(
                 "line {line}: all lines of a quoted text look like rows. They count as one row; if they are rows, correct \
@@ -91,12 +92,12 @@ impl Records {
     }
 
     /// Reports files of a Parquet folder that are skipped, and stored columns that most rows no longer have.
-    fn changed_folder(&self, reading: ReadOptions) -> Option<String> {
+    fn changed_folder(&self, options: ReadOptions) -> Option<String> {
         if !self.path.is_dir() {
             return None;
         }
-        let stored = reading.folder_columns.clone().unwrap_or_default();
-        let strict = ReadOptions { is_registered: false, folder_columns: None, ..reading };
+        let stored = options.folder_columns.clone().unwrap_or_default();
+        let strict = ReadOptions { is_registered: false, folder_columns: None, ..options };
         let problem = source::open(&self.path, strict).and_then(|mut table| table.select(&stored));
         // A declared list may name columns that most files lack.
         let is_declared = |error: &DataError| {
@@ -135,30 +136,31 @@ impl Records {
                 changed.push(format!("{name}: the cells were dates, and are now numbers"));
             }
         }
-        for open in found.ambiguous.iter().filter(|open| is_selected(&open.column)) {
+        for ambiguity in found.ambiguous.iter().filter(|ambiguity| is_selected(&ambiguity.column)) {
             // Two-digit years are a change only in a column that had other dates.
-            let is_change = match open.setting {
+            let is_change = match ambiguity.setting {
                 Setting::Decimal | Setting::Date | Setting::Truth => true,
-                Setting::FirstYear => self.mapping.column_type(&open.column).is_some(),
+                Setting::FirstYear => self.mapping.column_type(&ambiguity.column).is_some(),
                 Setting::Type => false,
             };
-            let lost_century = open.setting == Setting::FirstYear && has_full_years(&open.column);
-            if (is_change && is_undeclared(&open.column)) || lost_century {
-                changed.push(format!("{}: {}", open.column, open.problem));
+            let lost_century =
+                ambiguity.setting == Setting::FirstYear && has_full_years(&ambiguity.column);
+            if (is_change && is_undeclared(&ambiguity.column)) || lost_century {
+                changed.push(format!("{}: {}", ambiguity.column, ambiguity.problem));
             }
         }
-        for (name, now) in found.written.iter().filter(|(name, _)| is_selected(name)) {
+        for (name, inferred) in found.column_formats.iter().filter(|(name, _)| is_selected(name)) {
             let is_covered =
                 found.optional.contains(name) && self.mapping.column_type(name).is_some();
             let differs =
-                stored(name).map_or(is_undeclared(name), |stored| contradicts(now, stored));
+                stored(name).map_or(is_undeclared(name), |stored| contradicts(inferred, stored));
             if differs && !is_covered {
-                changed.push(format!("{name}: the cells now show {}", describe(now)));
+                changed.push(format!("{name}: the cells now show {}", describe(inferred)));
             }
         }
         for (name, mark) in found.decimals.iter().filter(|(name, _)| is_selected(name)) {
             let has_comma = stored(name).is_some_and(|stored| stored.decimal == Some(','));
-            if *mark == '.' && has_comma && !found.written.contains_key(name) {
+            if *mark == '.' && has_comma && !found.column_formats.contains_key(name) {
                 changed.push(format!("{name}: the cells now show decimal = \".\""));
             }
         }
@@ -264,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_between_two_stray_marks_are_reported() {
+    fn rows_between_two_stray_quotes_are_reported() {
         let found = changes("t.csv", "x,note\n1,ok\n", "x,note\n1,\"5 mm\n2,ok\n3,6\"\n4,ok\n");
         assert!(found.outliers[0].starts_with("line 2: all lines of a quoted text"), "{found:?}");
         let letter = "x,note\n1,\"Dear all,\nthank you\nJoe\"\n";
@@ -272,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn one_odd_cell_is_an_outlier_and_no_change() {
+    fn single_deviating_cell_is_an_outlier_not_a_format_change() {
         let before = format!("x,y\n{}", "0.912,1\n1.234,1\n".repeat(50));
         let found = changes("t.csv", &before, &format!("{before}\"1,5\",1\n"));
         assert_eq!(found.changed, [""; 0]);

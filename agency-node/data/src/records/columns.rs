@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_column_of_lists_is_there_for_a_card() {
+    fn list_column_counts_as_having_values() {
         let (_dir, records) = records("t.jsonl", "{\"messages\": [{\"role\": \"user\"}]}\n", None);
         let contents = records.column_contents(&names(&["messages", "other"])).unwrap();
         assert_eq!((contents[0].has_values, contents[1].has_values), (true, false));
@@ -102,13 +102,13 @@ mod tests {
     }
 
     #[test]
-    fn columns_are_those_that_jobs_name_and_numbers_have_extremes() {
+    fn columns_have_mapped_names_and_report_their_ranges() {
         let table = "age ,sex\n31,f\n,m\nlots,f\n17,f\n1\n";
         let (_dir, plain) = records("t.csv", table, None);
         assert_eq!(plain.columns().unwrap(), Some(names(&["age", "sex"])));
         let contents = plain.column_contents(&names(&["age", "sex"])).unwrap();
         let expected = [(Some((17.0, 31.0)), 3, 2), (None, 4, 0)];
-        let found = contents.iter().map(|held| (held.range, held.cells, held.numbers));
+        let found = contents.iter().map(|content| (content.range, content.cells, content.numbers));
         assert_eq!(found.collect::<Vec<_>>(), expected);
         assert!(plain.column_contents(&names(&["ages"])).is_err());
         let mapping = "[columns.years]\nfrom = \"age\"\n";

@@ -61,29 +61,29 @@ impl Records {
         numbers: &[String],
         report: impl FnOnce(MappedTable<'_>) -> Result<Report, DataError>,
     ) -> Result<Inspection, DataError> {
-        let of_file = |error: DataError| error.with_file(&self.path);
+        let with_path = |error: DataError| error.with_file(&self.path);
         let missing = self.mapping.missing();
         let surveys = !numbers.is_empty() && self.has_inferred_formats();
-        let mut observations = Observations { surveys, survey: None, broken: None };
-        let watched = ObservedTable {
+        let mut observations = Observations { surveys, survey: None, first_defect: None };
+        let observed = ObservedTable {
             table: table.as_mut(),
             observations: &mut observations,
             missing: &missing,
         };
         let mut report =
-            report(MappedTable::new(Box::new(watched), &self.mapping)).map_err(of_file)?;
-        report.first_problem = report.first_problem.map(of_file);
-        let Observations { survey, broken, .. } = observations;
-        let rows = broken
+            report(MappedTable::new(Box::new(observed), &self.mapping)).map_err(with_path)?;
+        report.first_problem = report.first_problem.map(with_path);
+        let Observations { survey, first_defect, .. } = observations;
+        let rows = first_defect
             .is_none()
             .then(|| self.check_with_filtered_count(Some(report.rows), 0).ok())
             .flatten();
         let inputs = self.input_keys(numbers);
         let is_input = |name: &str| inputs.contains(&column_key(name));
         // An invalid JSON line does not affect the survey of the other lines.
-        let broken = broken.filter(|_| table.names().is_some());
-        let found = survey.map(|survey| match broken {
-            Some(error) => Err(of_file(error)),
+        let first_defect = first_defect.filter(|_| table.names().is_some());
+        let found = survey.map(|survey| match first_defect {
+            Some(error) => Err(with_path(error)),
             None if survey.needs_other_columns(is_input) => self.survey(),
             None => Ok(survey.finish(table.notes())),
         });
@@ -102,7 +102,7 @@ struct Observations {
     surveys: bool,
     survey: Option<ColumnSurvey>,
     /// The error for the first defective row.
-    broken: Option<DataError>,
+    first_defect: Option<DataError>,
 }
 
 /// A table adapter that observes each row as it is read.
@@ -138,10 +138,10 @@ impl Table for ObservedTable<'_> {
         if !self.table.next(row)? {
             return Ok(false);
         }
-        let Observations { survey, broken, .. } = &mut *self.observations;
+        let Observations { survey, first_defect, .. } = &mut *self.observations;
         match (row.defect(), survey) {
             (Some(defect), _) => {
-                _ = broken.get_or_insert_with(|| DataError::from_defect(defect, row.line()))
+                _ = first_defect.get_or_insert_with(|| DataError::from_defect(defect, row.line()))
             }
             (None, Some(survey)) => survey.add(row, self.missing)?,
             (None, None) => {}
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn it_says_what_a_reading_for_each_purpose_and_of_all_columns_says() {
+    fn single_pass_inspection_matches_separate_checks() {
         let dir = tempfile::tempdir().unwrap();
         let cells = ["7", "1.234", "1,234", "2.5", "2,5", "12000", "x"];
         let mut tables = vec!["y;Amount;kg\n1;2;3\n0;1\n".to_owned(), "y;Amount;kg\n".to_owned()];
@@ -197,7 +197,7 @@ mod tests {
                 [';', '\t'].map(|s| format!("y{s}Amount{s}kg\n1{s}{a}{s}{other}\n0{s}{b}{s}3\n")),
             );
         }
-        let mut told = 0;
+        let mut reported_changes = 0;
         for table in &tables {
             for mapping in ["", "rows = \"y != 0\""] {
                 let records = records(dir.path().join("t.csv"), table, mapping);
@@ -207,9 +207,9 @@ mod tests {
                 assert_eq!(found.changed_columns, changed, "{table}");
                 assert_eq!(found.rows, records.check().ok(), "{table}");
                 assert_eq!(found.report.remarks(), records.report(&spec()).unwrap().remarks());
-                told += found.changed_columns.len();
+                reported_changes += found.changed_columns.len();
             }
         }
-        assert!(told > 100, "{told}");
+        assert!(reported_changes > 100, "{reported_changes}");
     }
 }

@@ -258,10 +258,10 @@ impl Records {
     /// # Errors
     /// If it cannot be read, or no file of a folder can be used.
     pub fn survey(&self) -> Result<Findings, DataError> {
-        let mut reading = self.read_options();
-        let of_files = matches!(reading.format, Format::Texts | Format::Images);
-        if self.path.is_dir() && of_files && !self.is_external() {
-            let files = bad_files(source::open(&self.path, reading)?.as_mut());
+        let mut options = self.read_options();
+        let has_file_per_record = matches!(options.format, Format::Texts | Format::Images);
+        if self.path.is_dir() && has_file_per_record && !self.is_external() {
+            let files = bad_files(source::open(&self.path, options)?.as_mut());
             let files = files.map_err(|e| e.with_file(&self.path))?;
             return Ok(Findings { bad_files: files, ..Findings::default() });
         }
@@ -270,11 +270,11 @@ impl Records {
         }
         if !self.mapping.has_detected_format() {
             // Detect the header and multi-line cells, unless they are declared.
-            let CsvDialect { delimiter, quoting, .. } = reading.csv;
-            reading.csv = CsvDialect { delimiter, quoting, ..CsvDialect::default() };
+            let CsvDialect { delimiter, quoting, .. } = options.csv;
+            options.csv = CsvDialect { delimiter, quoting, ..CsvDialect::default() };
         }
-        (reading.types, reading.is_registered) = (ColumnTypes::default(), false);
-        let mut table = source::open(&self.path, reading)?;
+        (options.types, options.is_registered) = (ColumnTypes::default(), false);
+        let mut table = source::open(&self.path, options)?;
         survey(table.as_mut(), &self.mapping.missing()).map_err(|e| e.with_file(&self.path))
     }
 
@@ -295,12 +295,12 @@ impl Records {
     }
 
     fn read_options(&self) -> ReadOptions {
-        let mut reading =
+        let mut options =
             ReadOptions { is_registered: true, ..self.mapping.read_options(&self.path) };
         if let Source::Format(format) = self.source {
-            reading.format = format;
+            options.format = format;
         }
-        reading
+        options
     }
 
     /// Returns whether the records are in an external source that the file only describes.

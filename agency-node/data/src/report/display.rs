@@ -18,13 +18,13 @@ const MISSING_TARGET_WARNING: &str = "missing, and the model learns the imputed 
 /// A report to be printed.
 pub struct ReportDisplay<'a> {
     report: &'a Report,
-    codes: bool,
+    shows_codes: bool,
 }
 
 impl Report {
     /// Returns a displayable report. `codes` includes the unlisted values, which only the data's owner may see.
     pub fn display(&self, codes: bool) -> ReportDisplay<'_> {
-        ReportDisplay { report: self, codes }
+        ReportDisplay { report: self, shows_codes: codes }
     }
 }
 
@@ -42,44 +42,37 @@ impl Report {
             ),
             (self.skipped.unreadable(), "of the rows cannot be read"),
         ];
-        for (count, what) in rows {
+        for (count, description) in rows {
             if share(count, self.rows) >= NOTABLE_FRACTION {
-                remarks.push(format!("{:.0} % {what}", 100.0 * share(count, self.rows)));
+                remarks.push(format!("{:.0} % {description}", 100.0 * share(count, self.rows)));
             }
         }
         // A single label can be legitimate at one agency, but may also mean that the job's value is spelled
         // differently here.
-        remarks.extend(self.same_labels.clone());
+        remarks.extend(self.single_label_warning.clone());
         for column in &self.columns {
-            let ColumnReport {
-                column: name,
-                cells,
-                missing,
-                invalid_dates: no_dates,
-                below,
-                above,
-                ..
-            } = column;
+            let ColumnReport { column: name, cells, missing, invalid_dates, below, above, .. } =
+                column;
             let (bad, unlisted) = column.without_dates();
             if column.is_unmatched() {
                 remarks.push(format!("{name}: none of the job's values is in this column"));
                 continue;
             }
-            if column.is_learned && share(*missing, *cells) >= NOTABLE_FRACTION {
+            if column.is_target && share(*missing, *cells) >= NOTABLE_FRACTION {
                 remarks.push(format!(
                     "{name}: {:.0} % {MISSING_TARGET_WARNING}",
                     100.0 * share(*missing, *cells)
                 ));
             }
-            for (count, what) in [
+            for (count, description) in [
                 (unlisted, "in none of the job's values"),
                 (bad, "not numbers"),
-                (*no_dates, "derived from dates that cannot be read"),
+                (*invalid_dates, "derived from dates that cannot be read"),
                 (below + above, "out of the job's bounds, and clamped to them"),
             ] {
                 if share(count, cells - missing) >= NOTABLE_FRACTION {
                     remarks.push(format!(
-                        "{name}: {:.0} % {what}",
+                        "{name}: {:.0} % {description}",
                         100.0 * share(count, cells - missing)
                     ));
                 }
@@ -94,9 +87,9 @@ impl Display for ReportDisplay<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let report = self.report;
         writeln!(f, "rows")?;
-        let mut line = |count: u64, what: &str| match count {
+        let mut line = |count: u64, description: &str| match count {
             0 => Ok(()),
-            count => writeln!(f, "  {:>12}  {what}", format_thousands(count)),
+            count => writeln!(f, "  {:>12}  {description}", format_thousands(count)),
         };
         line(report.rows + report.filtered, "in the table")?;
         line(report.filtered, "dropped by the mapping's row filter")?;
@@ -111,10 +104,10 @@ impl Display for ReportDisplay<'_> {
         line(report.skipped.no_durations, "skipped: the follow-up time is missing or below 0")?;
         line(report.skipped.no_exposures, "skipped: the exposure is missing or not above 0")?;
         line(
-            report.skipped.beyond_person,
+            report.skipped.over_person_limit,
             "skipped: more records of one person than the job uses",
         )?;
-        line(report.beyond_cap, "skipped: beyond the record limit of a dataset in a job")?;
+        line(report.over_record_limit, "skipped: beyond the record limit of a dataset in a job")?;
         writeln!(f, "  {:>12}  used", format_thousands(report.used))?;
         if let Some(persons) = report.persons {
             writeln!(f, "  {:>12}  persons", format_thousands(persons))?;
@@ -125,7 +118,7 @@ impl Display for ReportDisplay<'_> {
         for (value, count) in &report.labels {
             writeln!(f, "  {:>12}  {value:?}", format_thousands(*count))?;
         }
-        if let Some(same) = &report.same_labels {
+        if let Some(same) = &report.single_label_warning {
             writeln!(f, "    {same}: is a code table missing?")?;
         }
         self.codes(
@@ -147,8 +140,9 @@ impl Display for ReportDisplay<'_> {
             let mut codes: Vec<_> =
                 unmapped.codes.iter().map(|(code, count)| (code.as_str(), *count)).collect();
             codes.sort_by(|a, b| b.1.cmp(&a.1).then(a.0.cmp(b.0)));
-            let what = format!("codes of {} that its code table does not list", unmapped.column);
-            self.codes(f, &what, unmapped.cells, &codes)?;
+            let description =
+                format!("codes of {} that its code table does not list", unmapped.column);
+            self.codes(f, &description, unmapped.cells, &codes)?;
         }
         Ok(())
     }
@@ -156,7 +150,7 @@ impl Display for ReportDisplay<'_> {
 
 impl ReportDisplay<'_> {
     fn column(&self, f: &mut Formatter<'_>, column: &ColumnReport) -> fmt::Result {
-        let ColumnReport { cells, missing, bad, below, above, unlisted, .. } = *column;
+        let ColumnReport { cells, missing, non_numeric: bad, below, above, unlisted, .. } = *column;
         let number =
             |n: u64, applies: bool| if applies { format_thousands(n) } else { "-".to_owned() };
         let numeric = !column.is_category;
@@ -188,7 +182,7 @@ impl ReportDisplay<'_> {
             let amount = percent(below + above);
             writeln!(f, "    {amount} out of the job's bounds: is the unit right?")?;
         }
-        if column.is_learned && missing < cells && share(missing) >= NOTABLE_FRACTION {
+        if column.is_target && missing < cells && share(missing) >= NOTABLE_FRACTION {
             let amount = percent(missing);
             writeln!(
                 f,
@@ -214,22 +208,22 @@ impl ReportDisplay<'_> {
             };
             writeln!(f, "    {amount} not numbers: {hint}")?;
         }
-        let what = format!("cells of {} in none of the job's values", column.column);
-        self.codes(f, &what, unlisted, &column.codes.most_frequent())
+        let description = format!("cells of {} in none of the job's values", column.column);
+        self.codes(f, &description, unlisted, &column.codes.most_frequent())
     }
 
     pub(super) fn codes(
         &self,
         f: &mut Formatter<'_>,
-        what: &str,
+        description: &str,
         cells: u64,
         codes: &[(&str, u64)],
     ) -> fmt::Result {
         if cells == 0 {
             return Ok(());
         }
-        writeln!(f, "    {}  {what}", format_thousands(cells))?;
-        if !self.codes {
+        writeln!(f, "    {}  {description}", format_thousands(cells))?;
+        if !self.shows_codes {
             return Ok(());
         }
         for (code, count) in codes.iter().take(MAX_SHOWN_CODES) {

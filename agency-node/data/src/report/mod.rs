@@ -44,7 +44,7 @@ pub struct Report {
     /// Rows that a job would train on.
     pub used: u64,
     /// Number of usable rows beyond the per-node record limit.
-    pub beyond_cap: u64,
+    pub over_record_limit: u64,
     /// Number of persons, if the job has a person column.
     pub persons: Option<u64>,
     /// Rows of each label value.
@@ -52,7 +52,7 @@ pub struct Report {
     /// Labels that are not among the job's values.
     pub label_codes: Codes,
     /// A warning if all rows have the same label.
-    pub same_labels: Option<String>,
+    pub single_label_warning: Option<String>,
     /// One entry per feature, and one for a label that is a number.
     pub columns: Vec<ColumnReport>,
     /// One entry per sensitive attribute.
@@ -68,16 +68,16 @@ pub struct Report {
 pub struct ColumnReport {
     /// The column, or the first and last of a block.
     pub column: String,
-    /// Whether it is a category.
+    /// Whether the feature is categorical.
     pub is_category: bool,
     /// Whether the column is a training target in place of a label.
-    pub is_learned: bool,
+    pub is_target: bool,
     /// Cells that were read.
     pub cells: u64,
     /// Missing cells.
     pub missing: u64,
     /// Cells that are not finite numbers.
-    pub bad: u64,
+    pub non_numeric: u64,
     /// The non-numeric cells that would be numbers with a decimal comma.
     pub decimal_commas: u64,
     /// The non-numeric or unlisted cells that derive from an invalid date.
@@ -95,15 +95,15 @@ pub struct ColumnReport {
 impl ColumnReport {
     /// Returns the counts of non-numeric and of unlisted cells, excluding invalid dates.
     fn without_dates(&self) -> (u64, u64) {
-        let Self { bad, unlisted, invalid_dates: no_dates, .. } = self;
+        let Self { non_numeric, unlisted, invalid_dates, .. } = self;
         if self.is_category {
-            (*bad, unlisted.saturating_sub(*no_dates))
+            (*non_numeric, unlisted.saturating_sub(*invalid_dates))
         } else {
-            (bad.saturating_sub(*no_dates), *unlisted)
+            (non_numeric.saturating_sub(*invalid_dates), *unlisted)
         }
     }
 
-    /// Whether it has values and the job lists none of them.
+    /// Returns whether the column has values and the job lists none of them.
     pub fn is_unmatched(&self) -> bool {
         self.unlisted > 0 && self.unlisted + self.missing == self.cells
     }
@@ -165,23 +165,25 @@ impl Report {
                 continue;
             }
             if grouping.as_mut().is_some_and(|persons| !persons.admit(&cells.person)) {
-                report.skipped.beyond_person += 1;
+                report.skipped.over_person_limit += 1;
             } else if report.used >= MAX_RECORDS_PER_NODE {
-                report.beyond_cap += 1;
+                report.over_record_limit += 1;
             } else {
                 report.used += 1;
             }
             if let Some((_, count)) = report.labels.get_mut(cells.label as usize) {
                 *count += 1;
             }
-            let of_row = columns.groups().iter().zip(&cells.groups);
-            for (report, (column, group)) in report.groups.iter_mut().zip(of_row) {
+            let row_groups = columns.groups().iter().zip(&cells.groups);
+            for (report, (column, group)) in report.groups.iter_mut().zip(row_groups) {
                 report.add(column, *group, &row);
             }
         }
         let present = (0..).zip(&report.labels).filter(|(_, (_, count))| *count > 0);
-        let lacks = spec.label.describe_missing_class(&present.map(|(class, _)| class).collect());
-        report.same_labels = lacks.map(|lacks| format!("{}: {lacks}", spec.label.column));
+        let missing_class =
+            spec.label.describe_missing_class(&present.map(|(class, _)| class).collect());
+        report.single_label_warning =
+            missing_class.map(|missing_class| format!("{}: {missing_class}", spec.label.column));
         let notes = table.notes();
         (report.filtered, report.unmapped) = (notes.filtered, notes.unmapped);
         report.persons = grouping.map(|persons| persons.finish().len() as u64);
@@ -193,7 +195,7 @@ impl Report {
     #[must_use]
     pub fn with_job_targets(mut self, spec: &JobSpec) -> Self {
         let columns = self.columns.iter_mut().zip(spec.learned_features());
-        columns.for_each(|(column, is_learned)| column.is_learned = is_learned);
+        columns.for_each(|(column, is_target)| column.is_target = is_target);
         self
     }
 
@@ -212,7 +214,7 @@ impl Report {
                 Err(DataError::Unmatched { column: unmatched.unwrap_or_default() })
             }
             None if self.rows == 0 => Err(DataError::Empty),
-            None if self.beyond_cap > 0 => {
+            None if self.over_record_limit > 0 => {
                 let limit = usize::try_from(MAX_RECORDS_PER_NODE).unwrap_or(usize::MAX);
                 Err(DataError::TooManyRows { limit })
             }
@@ -301,7 +303,7 @@ impl FeatureCounter<'_> {
                         Number::Invalid => {
                             let is_comma = detect_format(cell.text(scratch)) == NumberFormat::Comma;
                             report.decimal_commas += u64::from(is_comma);
-                            report.bad += 1;
+                            report.non_numeric += 1;
                         }
                         Number::Finite(value) if value < *min => report.below += 1,
                         Number::Finite(value) if value > *max => report.above += 1,

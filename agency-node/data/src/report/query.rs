@@ -21,9 +21,9 @@ impl Report {
         let mut days = date_columns(spec);
         let names =
             spec.columns.iter().filter(|(_, column)| !is_time(column)).map(|(name, _)| name);
-        let of_days = days.iter().map(|column| &column.column);
+        let date_column_names = days.iter().map(|column| &column.column);
         let person = spec.person.iter().map(|person| &person.column);
-        let wanted: Vec<String> = names.chain(of_days).chain(person).cloned().collect();
+        let wanted: Vec<String> = names.chain(date_column_names).chain(person).cloned().collect();
         table.select(&wanted)?;
         let zone = table.zone();
         let (mut features, mut report) = (features(&columns, 0), Self::default());
@@ -85,7 +85,8 @@ fn count_date_cell(report: &mut ColumnReport, cell: Cell<'_>, zone: &Zone) {
         Number::Finite(_) => {}
         Number::Missing => report.missing += 1,
         Number::Invalid => {
-            (report.bad, report.invalid_dates) = (report.bad + 1, report.invalid_dates + 1)
+            (report.non_numeric, report.invalid_dates) =
+                (report.non_numeric + 1, report.invalid_dates + 1)
         }
     }
 }
@@ -136,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn columns_that_a_question_cannot_read_are_remarked_on() {
+    fn query_report_warns_about_unreadable_columns() {
         let decimal_comma = remarks("weight;port\n3,5;JFK\n4,5;LGA\n;EWR\n");
         assert_eq!(decimal_comma, ["weight: 100 % not numbers"]);
         let other_codes = remarks("weight;port\n3.5;1\n4.5;2\n");
@@ -145,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn days_that_cannot_be_read_are_remarked_on_once() {
+    fn invalid_dates_give_one_warning_per_source_column() {
         let day = |part| Column::Time { column: "day".into(), part, min: 0.0, max: 1e5 };
         let days = day(TimePart::Unit(TimeUnit::Day));
         let mut spec = spec(vec![rows()]);
@@ -161,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_count_as_a_bound_are_remarked_on() {
+    fn query_report_warns_about_clamped_numbers() {
         let moments = vec![Moments { columns: vec!["weight".into()], products: vec![[1, 0]] }];
         let mean = vec![Tally { moments, ..Tally::default() }];
         let found = remarks_on(mean, "weight;port\n3.5;JFK\n-1;LGA\n12;EWR\n;EWR\n");

@@ -22,7 +22,7 @@ const TABLE: &[u8] = b"who,age,sex,p0,p1,ill\n\
     d,1\nd,\xff,f,0,0,1\nd,7,F,0,0,1\n";
 
 #[test]
-fn everything_is_counted_and_the_first_problem_kept() {
+fn report_counts_all_defects_and_keeps_the_first_error() {
     let report = Report::from_table(&mut CsvTable::new(TABLE, b',').unwrap(), &spec()).unwrap();
     assert_eq!((report.rows, report.used, report.persons), (9, 4, Some(3)));
     assert_eq!(
@@ -30,23 +30,26 @@ fn everything_is_counted_and_the_first_problem_kept() {
         (1, 1, 1)
     );
     assert_eq!(
-        (report.skipped.missing_person_ids, report.skipped.beyond_person, report.filtered),
+        (report.skipped.missing_person_ids, report.skipped.over_person_limit, report.filtered),
         (1, 1, 0)
     );
     assert_eq!(report.labels, [("0".to_owned(), 2), ("1".to_owned(), 3)]);
     let age = &report.columns[0];
-    assert_eq!((age.cells, age.missing, age.bad, age.below, age.above), (7, 1, 0, 1, 1));
+    assert_eq!((age.cells, age.missing, age.non_numeric, age.below, age.above), (7, 1, 0, 1, 1));
     let sex = &report.columns[1];
     assert_eq!((sex.missing, sex.unlisted), (1, 1), "F is f");
     assert_eq!(sex.codes.most_frequent(), [("secret", 1)]);
     let block = &report.columns[2];
     assert_eq!((block.column.as_str(), block.cells), ("p0..p1", 14));
-    assert_eq!((block.missing, block.bad, block.above), (1, 1, 1));
-    let quiet = report.display(false).to_string();
-    assert!(!quiet.contains("secret") && !quiet.contains("maybe"), "{quiet}");
-    assert!(quiet.contains("29 % out of the job's bounds"), "{quiet}");
-    let open = report.display(true).to_string();
-    assert!(open.contains("\"secret\"") && open.contains("\"maybe\""), "{open}");
+    assert_eq!((block.missing, block.non_numeric, block.above), (1, 1, 1));
+    let without_codes = report.display(false).to_string();
+    assert!(
+        !without_codes.contains("secret") && !without_codes.contains("maybe"),
+        "{without_codes}"
+    );
+    assert!(without_codes.contains("29 % out of the job's bounds"), "{without_codes}");
+    let with_codes = report.display(true).to_string();
+    assert!(with_codes.contains("\"secret\"") && with_codes.contains("\"maybe\""), "{with_codes}");
     let problem = report.verdict().unwrap_err().to_string();
     assert_eq!(problem, "line 5: column \"p0\" is not a finite number (leave it empty if missing)");
 }
@@ -88,7 +91,7 @@ const REGRESSION: &str = r#"
 "#;
 
 #[test]
-fn missing_cells_are_remarked_on_where_they_are_learned() {
+fn missing_cells_give_a_warning_only_in_target_columns() {
     let spec = JobSpec::from_toml(REGRESSION).unwrap();
     let table = b"x,y\n1,2\n,3\n2,\n3,4\n";
     let report =
@@ -101,7 +104,7 @@ fn missing_cells_are_remarked_on_where_they_are_learned() {
 }
 
 #[test]
-fn what_to_do_about_cells_that_are_no_numbers_depends_on_them() {
+fn advice_on_non_numeric_cells_depends_on_their_content() {
     let age = FeatureSpec::numeric("age", 0.0, 100.0, Transform::Identity);
     let spec = DataSpec::new(LabelSpec::binary("ill", "1", "0"), vec![age]);
     let shown = |table: &str| {
@@ -131,7 +134,7 @@ fn a_good_table_has_no_problem_and_an_empty_column_is_remarked_on() {
 }
 
 #[test]
-fn labels_that_are_all_the_same_are_remarked_on_and_no_mistake() {
+fn single_label_value_is_a_warning_not_an_error() {
     let spec = DataSpec { label: LabelSpec::one_versus_rest("ill", "yes"), ..spec() };
     let table = b"who,age,sex,p0,p1,ill\na,1,f,0,1,no\nb,2,m,0,1,no\n";
     let report = Report::from_table(&mut CsvTable::new(&table[..], b',').unwrap(), &spec).unwrap();
@@ -155,20 +158,27 @@ fn codes_that_a_mapping_does_not_list_are_counted() {
     let [sex] = &report.unmapped[..] else { panic!("one column has codes") };
     assert_eq!((sex.column.as_str(), sex.cells), ("sex", 1));
     assert_eq!(sex.codes, [("secret".to_owned(), 1)]);
-    let quiet = report.display(false).to_string();
-    assert!(quiet.contains("codes of sex") && !quiet.contains("secret"), "{quiet}");
+    let without_codes = report.display(false).to_string();
+    assert!(
+        without_codes.contains("codes of sex") && !without_codes.contains("secret"),
+        "{without_codes}"
+    );
 }
 
 #[test]
-fn dates_that_cannot_be_read_are_named_as_dates() {
+fn invalid_dates_are_reported_as_date_errors() {
     let mapping = "[columns.age]\nexpr = \"years(born, '2020-01-01') + 0\"\n\
                    [columns.sex]\nfrom = \"on\"\ndate = \"DD.MM.YYYY\"";
     let mapping = Mapping::parse(mapping).unwrap();
     let table = b"who,born,on,p0,p1,ill\na,1950-06-15,01.02.2000,0,1,1\nb,soon,tomorrow,0,0,1\n";
     let inner = Box::new(CsvTable::new(&table[..], b',').unwrap());
     let report = Report::from_table(&mut MappedTable::new(inner, &mapping), &spec()).unwrap();
-    let of = |column: &ColumnReport| (column.bad, column.unlisted, column.invalid_dates);
-    assert_eq!((of(&report.columns[0]), of(&report.columns[1])), ((1, 0, 1), (0, 2, 1)));
+    let problem_counts =
+        |column: &ColumnReport| (column.non_numeric, column.unlisted, column.invalid_dates);
+    assert_eq!(
+        (problem_counts(&report.columns[0]), problem_counts(&report.columns[1])),
+        ((1, 0, 1), (0, 2, 1))
+    );
     let text = report.display(false).to_string();
     assert!(text.contains("1 derived from a date that cannot be read"), "{text}");
     assert!(!text.contains("not numbers") && !text.contains("soon"), "{text}");
@@ -179,7 +189,7 @@ fn dates_that_cannot_be_read_are_named_as_dates() {
 }
 
 #[test]
-fn rows_in_no_group_are_counted_and_said() {
+fn rows_in_no_fairness_group_are_counted_and_reported() {
     let groups = |column: &str, values: &[&str], edges: &[f64]| GroupSpec {
         column: column.into(),
         values: values.iter().map(|value| (*value).to_owned()).collect(),
@@ -192,9 +202,13 @@ fn rows_in_no_group_are_counted_and_said() {
     assert_eq!(sex.groups, [("f".to_owned(), 4), ("m".to_owned(), 1)]);
     assert_eq!((sex.other, sex.missing), (1, 0));
     assert_eq!((age.other, age.groups[1].1), (0, 1));
-    let (quiet, open) = (report.display(false).to_string(), report.display(true).to_string());
-    assert!(quiet.contains("groups by sex") && quiet.contains("other"), "{quiet}");
-    assert!(!quiet.contains("secret") && open.contains("\"secret\""), "{open}");
+    let (without_codes, with_codes) =
+        (report.display(false).to_string(), report.display(true).to_string());
+    assert!(
+        without_codes.contains("groups by sex") && without_codes.contains("other"),
+        "{without_codes}"
+    );
+    assert!(!without_codes.contains("secret") && with_codes.contains("\"secret\""), "{with_codes}");
     let remarks = report.remarks().join("\n");
     assert!(remarks.contains("sex: 1 of 6 rows are in none of the groups"), "{remarks}");
     // If the column uses different codes, no row falls into a group.

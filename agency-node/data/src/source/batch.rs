@@ -73,10 +73,9 @@ impl Batch {
 
     /// Applies a cell-wise transformation to each column's new dictionary entries.
     pub(crate) fn transform_new_cells(&mut self, change: impl Fn(&mut Row, CellLayout)) {
-        for (column, EncodedColumn { new_cells: fresh, .. }) in self.columns.iter_mut().enumerate()
-        {
-            let cells = fresh.len();
-            change(fresh, CellLayout::Column { column, cells });
+        for (column, EncodedColumn { new_cells, .. }) in self.columns.iter_mut().enumerate() {
+            let cells = new_cells.len();
+            change(new_cells, CellLayout::Column { column, cells });
         }
     }
 
@@ -88,7 +87,7 @@ impl Batch {
             let mut kept = 0;
             for (at, keep) in keep.iter().enumerate() {
                 let code = codes.get(at).copied().unwrap_or(0);
-                codes.get_mut(kept).into_iter().for_each(|place| *place = code);
+                codes.get_mut(kept).into_iter().for_each(|slot| *slot = code);
                 kept += usize::from(*keep);
             }
             codes.truncate(kept);

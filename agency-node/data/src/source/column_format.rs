@@ -102,27 +102,35 @@ impl ColumnFormat {
 mod tests {
     use super::*;
 
-    fn read(written: &ColumnFormat, text: &str) -> (String, Number) {
+    fn read(column_format: &ColumnFormat, text: &str) -> (String, Number) {
         let mut row = Row::default();
         row.start(1, 1);
         row.set_text(0, text.as_bytes());
-        written.apply_in_zone(&mut row, 0, &Zone::new("-05:00").unwrap());
+        column_format.apply_in_zone(&mut row, 0, &Zone::new("-05:00").unwrap());
         let text = row.cell(0).text(&mut Vec::new()).to_vec();
         (String::from_utf8(text).unwrap(), row.number(0))
     }
 
     #[test]
-    fn a_cell_is_a_number_without_ceasing_to_be_its_text() {
-        let of = |decimal, truth| ColumnFormat { decimal, truth, ..ColumnFormat::default() };
-        for (written, text, number) in [
-            (of(Some(','), false), "1.234", 1234.0),
-            (of(Some(','), false), "12,5", 12.5),
-            (of(Some('.'), false), "1,234", 1234.0),
-            (of(None, true), "t", 1.0),
+    fn format_sets_the_numeric_value_and_keeps_the_text() {
+        let format_with =
+            |decimal, truth| ColumnFormat { decimal, truth, ..ColumnFormat::default() };
+        for (column_format, text, number) in [
+            (format_with(Some(','), false), "1.234", 1234.0),
+            (format_with(Some(','), false), "12,5", 12.5),
+            (format_with(Some('.'), false), "1,234", 1234.0),
+            (format_with(None, true), "t", 1.0),
         ] {
-            assert_eq!(read(&written, text), (text.to_owned(), Number::Finite(number)), "{text}");
+            assert_eq!(
+                read(&column_format, text),
+                (text.to_owned(), Number::Finite(number)),
+                "{text}"
+            );
         }
-        assert_eq!(read(&of(None, true), "unknown"), ("unknown".to_owned(), Number::Invalid));
+        assert_eq!(
+            read(&format_with(None, true), "unknown"),
+            ("unknown".to_owned(), Number::Invalid)
+        );
         let date = ColumnFormat { date: Some("M/D/YYYY".into()), ..ColumnFormat::default() };
         assert_eq!(read(&date, "3/4/2020 9:00").0, "2020-03-04T09:00:00");
         assert_eq!(read(&date, "3/4/2020 9:00 UTC").0, "2020-03-04T04:00:00");

@@ -25,7 +25,7 @@ pub struct Utf8Reader<R> {
     declared: Option<&'static Encoding>,
     /// Whether `declared` applies regardless of the first bytes.
     is_fixed: bool,
-    begun: bool,
+    is_detected: bool,
     /// `None` for a file that is UTF-8.
     transcoder: Option<Transcoder>,
 }
@@ -47,7 +47,7 @@ impl<R: Read> Utf8Reader<R> {
             at: 0,
             declared,
             is_fixed: false,
-            begun: false,
+            is_detected: false,
             transcoder: None,
         }
     }
@@ -68,11 +68,11 @@ impl<R: Read> Utf8Reader<R> {
     /// Detects the encoding from the first bytes.
     fn detect_encoding(&mut self) -> io::Result<()> {
         self.refill()?;
-        self.begun = true;
-        let marked = Encoding::for_bom(&self.input);
-        let marked = marked.filter(|(marked, _)| !self.is_fixed || Some(*marked) == self.declared);
-        self.at = marked.map_or(0, |(_, length)| length);
-        let encoding = marked.map(|(encoding, _)| encoding).or(self.declared);
+        self.is_detected = true;
+        let bom = Encoding::for_bom(&self.input);
+        let bom = bom.filter(|(bom, _)| !self.is_fixed || Some(*bom) == self.declared);
+        self.at = bom.map_or(0, |(_, length)| length);
+        let encoding = bom.map(|(encoding, _)| encoding).or(self.declared);
         let encoding = encoding.or_else(|| detect_utf16(&self.input)).unwrap_or(UTF_8);
         self.transcoder = (encoding != UTF_8).then(|| Transcoder {
             decoder: encoding.new_decoder_without_bom_handling(),
@@ -103,7 +103,7 @@ fn detect_utf16(first: &[u8]) -> Option<&'static Encoding> {
 
 impl<R: Read> Read for Utf8Reader<R> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        if !self.begun {
+        if !self.is_detected {
             self.detect_encoding()?;
         }
         let Some(mut transcoder) = self.transcoder.take() else {
@@ -123,9 +123,9 @@ impl<R: Read> Read for Utf8Reader<R> {
             transcoder.output.truncate(written);
             transcoder.ended = !more && result == CoderResult::InputEmpty;
         }
-        let given = copy_available(&transcoder.output, &mut transcoder.at, out);
+        let copied = copy_available(&transcoder.output, &mut transcoder.at, out);
         self.transcoder = Some(transcoder);
-        Ok(given)
+        Ok(copied)
     }
 }
 
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_marked_reads_alike() {
+    fn detectable_encodings_decode_to_the_same_text() {
         let plain = "größe,Łódź\n1,2\n".repeat(9000);
         let wide = |mark: bool, order: fn(u16) -> [u8; 2]| -> Vec<u8> {
             let mark = mark.then_some(0xfeff);
@@ -204,7 +204,7 @@ mod tests {
 
     /// Uses adjacent characters whose misaligned halves form a line feed.
     #[test]
-    fn no_text_of_utf_16_has_a_line_end_between_its_letters() {
+    fn misaligned_utf_16_bytes_do_not_create_line_breaks() {
         let text = "1,\u{a15}\u{6100}\u{2c00}\u{a00}\u{6200}\n2,b\n";
         let order: [fn(u16) -> [u8; 2]; 2] = [u16::to_le_bytes, u16::to_be_bytes];
         for order in order {
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn letters_of_ms_dos_are_told_from_those_of_windows() {
+    fn dos_code_page_is_distinguished_from_windows_1252() {
         for text in [&b"M\x81ller"[..], b"Stra\xe1e in K\x94ln", b"J\x84ger"] {
             assert!(looks_like_dos(text), "{text:?}");
         }
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_marked_is_as_somebody_says_or_as_it_is() {
+    fn text_without_a_bom_uses_the_declared_encoding_or_passes_through() {
         assert_eq!(read(b"caf\xe9", Some(WINDOWS_1252)), "café".as_bytes());
         assert_eq!(read(b"caf\xe9", None), b"caf\xe9");
         // A byte order mark overrides the declared encoding.

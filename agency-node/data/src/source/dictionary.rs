@@ -127,9 +127,11 @@ impl Dictionary {
         });
         let length = text.len().to_le_bytes();
         let is_same = |key: u128| {
-            let kept =
+            let stored =
                 || self.long.get(..((key & !LONG_TEXT_TAG) >> 64) as usize)?.strip_suffix(&length);
-            is_long(key) && key as u64 == hash && kept().is_some_and(|kept| kept.ends_with(text))
+            is_long(key)
+                && key as u64 == hash
+                && stored().is_some_and(|stored| stored.ends_with(text))
         };
         let key = LONG_TEXT_TAG | u128::from(hash);
         self.find(key, is_same).unwrap_or_else(|slot| {
@@ -260,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn small_and_large_numbers_are_found_again_until_it_begins_anew() {
+    fn numbers_keep_their_codes_until_the_dictionary_is_reset() {
         let (mut dictionary, mut column) = (Dictionary::new(1000), EncodedColumn::default());
         let (mut by_code, mut new_cells) = (Vec::new(), Vec::new());
         for values in [100, 100, MAX_BATCH_ROWS, MAX_BATCH_ROWS, 100, 100] {

@@ -168,24 +168,24 @@ const FOLDER_ADVICE: &str = "it is a folder without Parquet files: use --format 
 /// # Errors
 /// [`DataError::Io`], [`DataError::Empty`] (no header), [`DataError::Malformed`] (no Parquet file) or
 /// [`DataError::Mapping`] (no image size is declared). None of them depends on a cell.
-pub fn open(path: &Path, reading: ReadOptions) -> Result<Box<dyn Table>, DataError> {
-    let (types, zone) = (reading.types.clone(), reading.zone.clone());
-    let table: Result<Box<dyn Table>, DataError> = match (reading.format, reading.shape) {
+pub fn open(path: &Path, options: ReadOptions) -> Result<Box<dyn Table>, DataError> {
+    let (types, zone) = (options.types.clone(), options.zone.clone());
+    let table: Result<Box<dyn Table>, DataError> = match (options.format, options.shape) {
         (Format::Csv | Format::Jsonl | Format::Xlsx | Format::Fixed, _) => {
             if path.is_dir() {
                 Err(DataError::Malformed(FOLDER_ADVICE.to_owned()))
             } else {
-                text_file::open(path, &reading)
+                text_file::open(path, &options)
             }
         }
-        (Format::Parquet, _) if path.is_dir() => match ParquetFolder::new(path, &reading) {
+        (Format::Parquet, _) if path.is_dir() => match ParquetFolder::new(path, &options) {
             Err(DataError::Empty) => Err(DataError::Malformed(FOLDER_ADVICE.to_owned())),
             table => table.map(|t| Box::new(t) as _),
         },
         (Format::Parquet, _) => {
             let file = File::open(path).map_err(format::container::io_error(path))?;
             let table = ParquetTable::new(file).map_err(|e| text_file::misnamed_parquet(path, e));
-            table.map(|t| Box::new(t.in_zone(reading.zone).with_stored_types(reading.types)) as _)
+            table.map(|t| Box::new(t.in_zone(options.zone).with_stored_types(options.types)) as _)
         }
         (Format::Texts, _) => Folder::new(path, Content::Texts).map(|t| Box::new(t) as _),
         (Format::Images, Some(shape)) => {

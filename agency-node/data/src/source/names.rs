@@ -75,15 +75,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_letters_are_the_same_name_unless_two_columns_have_them() {
+    fn lookup_prefers_exact_names_then_ignores_case_and_spacing() {
         let names = ["Age ", "größe", "no\u{a0}of visits", "A", "a", "x", "x"];
         let names = Names::new(names.iter().map(|name| name.as_bytes()));
-        let of = |column: &str| names.find(column);
-        assert_eq!((of("Age").unwrap(), of("AGE").unwrap()), (0, 0));
-        assert_eq!((of("gro\u{308}ße").unwrap(), of("No of  visits").unwrap()), (1, 2));
-        assert_eq!((of("A").unwrap(), of("a").unwrap()), (3, 4));
-        assert!(matches!(of("x"), Err(DataError::AmbiguousColumn { .. })));
-        let missing = of("ages").unwrap_err().to_string();
+        let find = |column: &str| names.find(column);
+        assert_eq!((find("Age").unwrap(), find("AGE").unwrap()), (0, 0));
+        assert_eq!((find("gro\u{308}ße").unwrap(), find("No of  visits").unwrap()), (1, 2));
+        assert_eq!((find("A").unwrap(), find("a").unwrap()), (3, 4));
+        assert!(matches!(find("x"), Err(DataError::AmbiguousColumn { .. })));
+        let missing = find("ages").unwrap_err().to_string();
         assert!(missing.ends_with("did you mean \"Age\"?"), "{missing}");
     }
 }

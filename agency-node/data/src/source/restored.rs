@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_cells_with_one_reading_are_read_in_another_spelling() {
+    fn only_unambiguous_numbers_and_dates_are_reinterpreted() {
         for (text, number) in [
             ("12,5", Some(12.5)),
             ("1.234,5", Some(1234.5)),

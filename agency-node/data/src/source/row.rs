@@ -157,7 +157,7 @@ impl Row {
     /// Overrides the numeric value of a text cell. The text is kept for comparisons.
     pub fn override_number(&mut self, at: usize, number: Number) {
         match self.cells.get_mut(at) {
-            Some(StoredCell::Text { number_override: meaning, .. }) => *meaning = Some(number),
+            Some(StoredCell::Text { number_override, .. }) => *number_override = Some(number),
             // A non-text cell has only its numeric value, so it becomes missing.
             Some(cell) if number == Number::Missing => *cell = StoredCell::Missing,
             _ => {}
@@ -204,11 +204,11 @@ impl Row {
 
     /// Marks a number as 32-bit if it equals the 32-bit source cell from which it was derived.
     pub fn keep_precision(&mut self, at: usize, from: &Self, position: usize) {
-        if let (Some(StoredCell::Real(value)), Some(StoredCell::Single(kept))) =
+        if let (Some(StoredCell::Real(value)), Some(StoredCell::Single(source_value))) =
             (self.cells.get(at), from.cells.get(position))
-            && value == kept
+            && value == source_value
         {
-            self.set(at, StoredCell::Single(*kept));
+            self.set(at, StoredCell::Single(*source_value));
         }
     }
 

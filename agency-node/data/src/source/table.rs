@@ -45,14 +45,14 @@ pub trait Table {
         self.wrapped()?.names()
     }
 
-    /// Reads the next row of a table without fixed columns, and calls `found` with each column name and text. Returns
-    /// whether the whole row was readable, or `None` after the last row and for tables with fixed columns.
+    /// Reads the next row of a table without fixed columns, and calls the callback with each column name and text.
+    /// Returns whether the whole row was readable, or `None` after the last row and for tables with fixed columns.
     ///
     /// # Errors
     /// As [`Table::next`].
     fn next_texts(
         &mut self,
-        _found: &mut dyn FnMut(&str, &[u8]),
+        _on_text: &mut dyn FnMut(&str, &[u8]),
     ) -> Result<Option<bool>, DataError> {
         Ok(None)
     }
@@ -77,14 +77,14 @@ pub trait Table {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Notes {
     /// The dialect of a CSV file, as detected so far.
-    pub form: Option<CsvDialect>,
+    pub dialect: Option<CsvDialect>,
     /// Other detected properties of the file's structure.
     pub structure: Structure,
     /// The count and first line of CSV rows whose multi-line cells the dialect's rule cannot distinguish from other
     /// rows.
     pub lost_texts: Option<(u64, u64)>,
     /// The count and first line of all-empty CSV rows between other rows. They are skipped.
-    pub blank: Option<(u64, u64)>,
+    pub blank_rows: Option<(u64, u64)>,
     /// The selected columns that are typed as UTC timestamps.
     pub instants: Vec<String>,
     /// The types of the selected columns, if the format has a schema.

@@ -78,9 +78,9 @@ pub(crate) fn parquet(path: &Path, records: &[Record]) {
     let mut writer = SerializedFileWriter::new(file, schema, properties).unwrap();
     for group in records.chunks(7) {
         let mut columns = writer.next_row_group().unwrap();
-        let reals = |of: fn(&Record) -> Option<f64>| {
-            let levels: Vec<i16> = group.iter().map(|r| i16::from(of(r).is_some())).collect();
-            (group.iter().filter_map(of).collect::<Vec<f64>>(), levels)
+        let reals = |field: fn(&Record) -> Option<f64>| {
+            let levels: Vec<i16> = group.iter().map(|r| i16::from(field(r).is_some())).collect();
+            (group.iter().filter_map(field).collect::<Vec<f64>>(), levels)
         };
         let mut at = 0;
         while let Some(mut column) = columns.next_column().unwrap() {
@@ -121,7 +121,7 @@ pub(crate) fn parquet(path: &Path, records: &[Record]) {
 }
 
 /// Everything that a job sees of a dataset.
-fn seen(data: &Dataset) -> (Vec<u32>, Vec<f32>, Vec<Vec<u32>>) {
+fn job_view(data: &Dataset) -> (Vec<u32>, Vec<f32>, Vec<Vec<u32>>) {
     let rows: Vec<u32> = (0..data.len() as u32).collect();
     let norm = Normalisation { mean: vec![0.25], inverse_sd: vec![3.0] };
     let mut inputs = Vec::new();
@@ -166,22 +166,22 @@ fn a_table_means_the_same_in_every_format() {
         })
         .collect();
     let all = in_every_format(&records);
-    let first = seen(&all[0]);
+    let first = job_view(&all[0]);
     assert_eq!(all[0].len(), 10, "two of each person");
     assert!(first.1.iter().any(|v| *v != 0.0));
-    assert!(all.iter().all(|data| seen(data).0 == first.0 && seen(data).2 == first.2));
+    assert!(all.iter().all(|data| job_view(data).0 == first.0 && job_view(data).2 == first.2));
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn whatever_the_cells(records in proptest::collection::vec((
+    fn invariants_hold_for_arbitrary_cells(records in proptest::collection::vec((
         any::<i64>(), proptest::option::of(-200.0..200.0f64),
         proptest::option::of("[a-z12]{1,3}"), proptest::option::of(0.0..10.0f64), 0i64..2), 1..40)) {
         let all = in_every_format(&records);
-        let first = seen(&all[0]).0;
-        prop_assert!(all.iter().all(|data| seen(data).0 == first));
+        let first = job_view(&all[0]).0;
+        prop_assert!(all.iter().all(|data| job_view(data).0 == first));
     }
 
     #[test]
@@ -198,7 +198,7 @@ proptest! {
 }
 
 #[test]
-fn objects_within_objects_and_large_numbers_of_json() {
+fn json_reader_handles_nested_objects_and_large_numbers() {
     let text = r#"{"a":{"b":{"c":5}},"n":18446744073709551615,"t":true,"x":1e400}
 {"a":{"b":7},"n":-0.0,"t":"  "}
 "#;
@@ -222,7 +222,7 @@ fn objects_within_objects_and_large_numbers_of_json() {
 }
 
 #[test]
-fn a_bad_line_of_json_costs_itself_and_its_number_is_said() {
+fn invalid_json_line_is_skipped_or_reported_with_its_number() {
     let good = r#"{"ill":1,"who":"p","age":40,"site":"1","dose":1}"#;
     let twice = good.replace("\"age\":40", "\"age\":40,\"age\":41");
     let deep = format!("{}1{}", "{\"a\":".repeat(40), "}".repeat(40));
@@ -243,7 +243,7 @@ fn a_bad_line_of_json_costs_itself_and_its_number_is_said() {
 }
 
 #[test]
-fn who_has_no_name_is_nobody() {
+fn rows_without_a_person_identifier_are_skipped() {
     let line =
         |who: &str| format!("{{\"ill\":1,\"who\":{who},\"age\":1,\"site\":\"1\",\"dose\":1}}\n");
     let text: String =
@@ -256,7 +256,7 @@ fn who_has_no_name_is_nobody() {
 }
 
 #[test]
-fn columns_of_parquet_are_found_by_path_and_named_where_they_are_missing() {
+fn parquet_columns_are_found_by_path_or_reported_as_missing() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("t.parquet");
     parquet(&path, &[(1, None, None, None, 1)]);
@@ -274,18 +274,18 @@ fn columns_of_parquet_are_found_by_path_and_named_where_they_are_missing() {
 }
 
 #[test]
-fn what_is_often_taken_for_a_table_is_named() {
+fn misnamed_json_and_folders_get_a_format_hint() {
     let dir = tempfile::tempdir().unwrap();
     let json = dir.path().join("t.txt");
     std::fs::write(&json, "{\"a\": 1}\n").unwrap();
-    for (path, words) in [(&*json, "--format jsonl"), (dir.path(), "--format texts")] {
+    for (path, expected_message) in [(&*json, "--format jsonl"), (dir.path(), "--format texts")] {
         let error = open(path, ReadOptions::from_path(path)).err().unwrap().to_string();
-        assert!(error.contains(words), "{error}");
+        assert!(error.contains(expected_message), "{error}");
     }
 }
 
 #[test]
-fn lists_are_no_cells() {
+fn unsupported_parquet_column_types_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("t.parquet");
     let schema = "message t { optional group l (LIST) { repeated group list { optional int32 element; } } \
@@ -301,7 +301,7 @@ fn lists_are_no_cells() {
 }
 
 #[test]
-fn what_is_no_parquet_file_is_said_at_once_and_a_cut_one_when_it_ends() {
+fn invalid_or_truncated_parquet_fails_without_panicking() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("t.parquet");
     let check = |bytes: &[u8]| {
@@ -323,7 +323,7 @@ fn what_is_no_parquet_file_is_said_at_once_and_a_cut_one_when_it_ends() {
 }
 
 #[test]
-fn other_separators_and_formats_by_name() {
+fn custom_delimiter_is_used_and_format_follows_the_extension() {
     let mut table = CsvTable::new(&b"a;b\n1,5;x\n"[..], b';').unwrap();
     table.select(&["b".into(), "a".into()]).unwrap();
     let mut row = Row::default();

@@ -10,28 +10,28 @@ use crate::source::format::fixed_width::FixedWidthTable;
 use crate::source::format::workbook::{WorkbookTable, default_sheet};
 
 /// Opens delimited text, JSON lines or fixed-width text, each possibly compressed, or a workbook.
-pub(super) fn open(path: &Path, reading: &ReadOptions) -> Result<Box<dyn Table>, DataError> {
+pub(super) fn open(path: &Path, options: &ReadOptions) -> Result<Box<dyn Table>, DataError> {
     let container = Container::detect(path)?;
     if container == Container::Workbook {
-        return Ok(Box::new(WorkbookTable::open(path, reading)?));
+        return Ok(Box::new(WorkbookTable::open(path, options)?));
     }
-    let Unpacked { start, bytes, member } = open_unpacked(path, &reading.part)?;
+    let Unpacked { start, bytes, member } = open_unpacked(path, &options.part)?;
     // CSV is the default for any name, so in that case the member's name is a better indicator than the archive's.
     let format = match member {
-        Some(member) if reading.format == Format::Csv => Format::from_path(Path::new(&member)),
-        _ => reading.format,
+        Some(member) if options.format == Format::Csv => Format::from_path(Path::new(&member)),
+        _ => options.format,
     };
     let refusal = |problem: &str| Err(DataError::Unsupported(problem.to_owned()));
     let is_packed = container != Container::Plain;
     let has_header = !matches!(format, Format::Jsonl | Format::Fixed);
     // No record may make a registered table unreadable, so only its header is checked for another format.
-    let signature = match (reading.is_registered, has_header) {
+    let signature = match (options.is_registered, has_header) {
         (false, _) => &start[..],
         (true, true) => first_line(&start),
         (true, false) => &[],
     };
     if let Some(format) = StatisticalFormat::from_signature(signature) {
-        return Err(DataError::Unsupported(format.refusal(path, reading.part.member.as_deref())));
+        return Err(DataError::Unsupported(format.refusal(path, options.part.member.as_deref())));
     }
     // Without a header the first bytes are a record, which may happen to start like another format. Binary files have zeros.
     let foreign = foreign_format(signature).filter(|_| has_header || start.contains(&0));
@@ -50,20 +50,20 @@ pub(super) fn open(path: &Path, reading: &ReadOptions) -> Result<Box<dyn Table>,
              HTML or XML, open it in Excel and save it as .xlsx",
         ),
         (Format::Jsonl, _) => Ok(Box::new(
-            JsonLines::with_encoding(bytes, reading.encoding)
-                .fixed_encoding(reading.stored_encoding),
+            JsonLines::with_encoding(bytes, options.encoding)
+                .fixed_encoding(options.stored_encoding),
         )),
-        (Format::Fixed, _) => match reading.part.layout.clone() {
-            Some(layout) => Ok(Box::new(FixedWidthTable::new(bytes, layout, reading))),
+        (Format::Fixed, _) => match options.part.layout.clone() {
+            Some(layout) => Ok(Box::new(FixedWidthTable::new(bytes, layout, options))),
             None => refusal("fixed-width text needs a layout: name its file with --layout"),
         },
         _ => {
-            let form = CsvDialect {
-                lines_above: reading.part.lines_above.or(reading.csv.lines_above),
-                ..reading.csv
+            let dialect = CsvDialect {
+                lines_above: options.part.lines_above.or(options.csv.lines_above),
+                ..options.csv
             };
-            let table = CsvTable::with_dialect(bytes, form, reading.encoding)?;
-            Ok(Box::new(table.keeping_blank_rows(reading.keeps_blank_rows)))
+            let table = CsvTable::with_dialect(bytes, dialect, options.encoding)?;
+            Ok(Box::new(table.keeping_blank_rows(options.keeps_blank_rows)))
         }
     }
 }
@@ -74,14 +74,14 @@ pub(super) fn open(path: &Path, reading: &ReadOptions) -> Result<Box<dyn Table>,
 ///
 /// # Errors
 /// If the file cannot be opened, or has several tables.
-pub fn detected_part(path: &Path, reading: &ReadOptions) -> Result<String, DataError> {
-    if !path.is_file() || reading.format == Format::Parquet {
+pub fn detected_part(path: &Path, options: &ReadOptions) -> Result<String, DataError> {
+    if !path.is_file() || options.format == Format::Parquet {
         return Ok(String::new());
     }
     let (key, name) = match Container::detect(path)? {
-        Container::Workbook if reading.part.sheet.is_none() => ("sheet", default_sheet(path)?),
-        Container::Zip if reading.part.member.is_none() => {
-            ("member", open_unpacked(path, &reading.part)?.member.unwrap_or_default())
+        Container::Workbook if options.part.sheet.is_none() => ("sheet", default_sheet(path)?),
+        Container::Zip if options.part.member.is_none() => {
+            ("member", open_unpacked(path, &options.part)?.member.unwrap_or_default())
         }
         _ => return Ok(String::new()),
     };

@@ -63,9 +63,10 @@ impl Zone {
         probes.sort_unstable();
         let mut offsets = vec![(instants.start, offset(instants.start))];
         for (before, now) in probes.iter().zip(probes.iter().skip(1)) {
-            let ahead = offset(*now);
-            if offsets.last().is_some_and(|(_, last)| *last != ahead) {
-                offsets.push((first_where(*before..*now, |at| offset(at) == ahead), ahead));
+            let new_offset = offset(*now);
+            if offsets.last().is_some_and(|(_, last)| *last != new_offset) {
+                offsets
+                    .push((first_where(*before..*now, |at| offset(at) == new_offset), new_offset));
             }
         }
         offsets
@@ -144,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_instant_is_one_hour_however_it_is_written() {
+    fn all_notations_of_an_instant_give_the_same_local_time() {
         let texts = [
             "2024-07-01T12:00:00Z",
             "2024-07-01 08:00:00-04",
@@ -154,21 +155,21 @@ mod tests {
             "1 Jul 2024 14:00:00 +0200",
             "2024-07-01T14:00:00+02:00[Europe/Berlin]",
         ];
-        let of = |zone: &str| {
+        let localised_in = |zone: &str| {
             let zone = Zone::new(zone).unwrap();
             texts.map(|text| zone.localised(text.as_bytes()).unwrap())
         };
-        assert_eq!(of("UTC"), ["2024-07-01T12:00:00"; 7]);
-        assert_eq!(of("-05:00"), ["2024-07-01T07:00:00"; 7]);
+        assert_eq!(localised_in("UTC"), ["2024-07-01T12:00:00"; 7]);
+        assert_eq!(localised_in("-05:00"), ["2024-07-01T07:00:00"; 7]);
         if std::path::Path::new("/usr/share/zoneinfo/America/New_York").exists() {
-            assert_eq!(of("America/New_York"), ["2024-07-01T08:00:00"; 7]);
+            assert_eq!(localised_in("America/New_York"), ["2024-07-01T08:00:00"; 7]);
             let winter = Zone::new("America/New_York").unwrap().localised(b"2024-01-01T12:00:00Z");
             assert_eq!(winter.as_deref(), Some("2024-01-01T07:00:00"));
         }
     }
 
     #[test]
-    fn what_names_no_offset_stays_and_unknown_zones_are_refused() {
+    fn text_without_an_offset_is_unchanged_and_unknown_zones_fail() {
         let zone = Zone::new("+02:00").unwrap();
         for text in ["2024-07-01T12:00:00", "2024-07-01", "2024-xx-01T12:00:00Z", "a-b", ""] {
             assert_eq!(zone.localised(text.as_bytes()), None, "{text}");

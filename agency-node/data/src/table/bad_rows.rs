@@ -32,7 +32,7 @@ impl ReadMode {
         limit: usize,
         skipped: Skipped,
     ) -> Result<Skipped, DataError> {
-        match (self, kept, skipped.beyond_cap) {
+        match (self, kept, skipped.over_record_limit) {
             (Self::Strict, 0, _) => Err(DataError::Empty),
             (Self::Strict, _, true) => Err(DataError::TooManyRows { limit }),
             _ => Ok(skipped),
@@ -52,7 +52,7 @@ pub(crate) enum RowProblem {
     /// The person identifier is missing.
     MissingPersonId,
     /// The follow-up time is missing or invalid. The flag is set if it derives from an invalid date.
-    NoDuration { is_no_date: bool },
+    NoDuration { is_invalid_date: bool },
     /// The exposure is missing or invalid.
     NoExposure,
     /// The messages are not a usable conversation.
@@ -85,10 +85,10 @@ impl RowProblem {
             Self::MissingPersonId => {
                 DataError::Person { line, column: name_of(&spec.person_column) }
             }
-            Self::NoDuration { is_no_date: true } => {
+            Self::NoDuration { is_invalid_date: true } => {
                 DataError::Date { line, column: name_of(&spec.label.duration) }
             }
-            Self::NoDuration { is_no_date: false } => {
+            Self::NoDuration { is_invalid_date: false } => {
                 DataError::Duration { line, column: name_of(&spec.label.duration) }
             }
             Self::NoExposure => DataError::Exposure { line, column: name_of(&spec.label.exposure) },
@@ -128,11 +128,11 @@ pub struct Skipped {
     /// Rows that hold a conversation, in a job that reads plain texts.
     pub unread_conversations: u64,
     /// Rows (or text windows) left out: beyond the per-person limit.
-    pub beyond_person: u64,
+    pub over_person_limit: u64,
     /// Numeric cells taken as missing: not a finite number.
     pub bad_numbers: u64,
-    /// Whether rows beyond the cap were not read.
-    pub beyond_cap: bool,
+    /// Whether rows beyond the record limit were not read.
+    pub over_record_limit: bool,
 }
 
 impl Skipped {
@@ -181,16 +181,16 @@ impl fmt::Display for Skipped {
             (self.cut_answers, "answers that were cut to fit the job's context"),
             (self.malformed_conversations, &malformed),
             (self.unread_conversations, "conversations in a job without data.text.messages"),
-            (self.beyond_person, "rows beyond the per-person limit"),
+            (self.over_person_limit, "rows beyond the per-person limit"),
             (self.bad_numbers, "cells that are not numbers"),
         ];
         let nonzero = counts.iter().filter(|(count, _)| *count > 0);
-        let mut words: Vec<String> =
+        let mut phrases: Vec<String> =
             nonzero.map(|(count, what)| format!("{count} {what}")).collect();
-        if self.beyond_cap {
-            words.push("all rows beyond the record limit".to_owned());
+        if self.over_record_limit {
+            phrases.push("all rows beyond the record limit".to_owned());
         }
-        f.write_str(&words.join(", "))
+        f.write_str(&phrases.join(", "))
     }
 }
 
@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_log_has_words_for_what_is_left_out_and_nothing_else() {
+    fn skipped_summary_lists_only_nonzero_counts() {
         let skipped = Skipped { unknown_labels: 2, bad_numbers: 3, ..Skipped::default() };
         assert_eq!(
             skipped.to_string(),

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_label_without_a_negative_value_takes_every_other_one() {
+    fn unlisted_labels_are_negative_if_no_negative_value_is_set() {
         let mut label = LabelSpec::binary("y", "ill", "healthy");
         let find = |label: &LabelSpec, text: &str| Classes::from_spec(label).find(text.as_bytes());
         assert_eq!((find(&label, "ILL"), find(&label, "well")), (Some(1), None));

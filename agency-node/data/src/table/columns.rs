@@ -116,7 +116,9 @@ impl<'a> Columns<'a> {
                     // Adding 0 turns -0 into 0, because the sign later encodes censoring: see `Dataset::label`.
                     out.duration = value as f32 + 0.0;
                 }
-                _ => return Err(RowProblem::NoDuration { is_no_date: row.is_invalid_date(at) }),
+                _ => {
+                    return Err(RowProblem::NoDuration { is_invalid_date: row.is_invalid_date(at) });
+                }
             }
         }
         out.person.clear();
@@ -146,8 +148,8 @@ impl<'a> Columns<'a> {
         out.numerics.clear();
         out.numerics
             .extend(self.numerics.iter().map(|numeric| number(numeric, numeric.name.as_str())));
-        if let Some(ScaledLabel { scaled_label: own, exposure, .. }) = numeric_label {
-            out.numerics.extend([Some(own), exposure].into_iter().filter(Option::is_some));
+        if let Some(ScaledLabel { scaled_label, exposure, .. }) = numeric_label {
+            out.numerics.extend([Some(scaled_label), exposure].into_iter().filter(Option::is_some));
         }
         out.plain.clear();
         out.plain.extend(
@@ -184,8 +186,8 @@ impl<'a> Columns<'a> {
         let line = row.line();
         match read {
             Err(problem) => Some(problem.error(line, self.spec)),
-            Ok(bad) => bad.first.map(|(column, is_no_date)| {
-                if is_no_date {
+            Ok(bad) => bad.first.map(|(column, is_invalid_date)| {
+                if is_invalid_date {
                     DataError::Date { line, column: column.to_owned() }
                 } else {
                     DataError::Number { line, column: column.to_owned() }

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn cells_are_read_as_tolerantly_as_those_of_features_and_refuse_no_row() {
+    fn group_cells_are_parsed_leniently_and_never_invalidate_a_row() {
         let text = "y,age,sex\n1,39.9,1\n0,4e1,2.0\n1,\"1,065.0\",02\n0,,x\n1,NA,\n0,65,\u{a0}1\n";
         let (data, skipped) = Dataset::read_tolerant(text.as_bytes(), &spec()).unwrap();
         let found: Vec<&[u8]> = (0..6).map(|row| data.groups(row)).collect();
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_column_that_is_missing_refuses_the_table() {
+    fn missing_group_column_is_an_error() {
         let error = Dataset::read_tolerant(&b"y,age,sexe\n1,2,1\n"[..], &spec()).unwrap_err();
         assert_eq!(error.to_string(), "the header has no column \"sex\"; did you mean \"sexe\"?");
     }

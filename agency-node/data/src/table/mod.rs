@@ -35,16 +35,16 @@ pub(crate) fn open(path: &Path) -> Result<File, DataError> {
 pub(crate) fn read_table(
     table: &mut dyn Table,
     spec: &DataSpec,
-    (reading, limit): (ReadMode, usize),
+    (mode, limit): (ReadMode, usize),
     mut row: impl FnMut(&TypedRow) -> bool,
 ) -> Result<Skipped, DataError> {
     let columns = Columns::resolve(table, spec)?;
     let (mut skipped, mut cells) = (Skipped::default(), TypedRow::default());
-    let (mut found, mut rows) = (Row::default(), 0);
-    while table.next(&mut found)? {
-        let read = columns.fill(&found, &mut cells);
-        if reading == ReadMode::Strict
-            && let Some(error) = columns.error(&found, &read)
+    let (mut source_row, mut rows) = (Row::default(), 0);
+    while table.next(&mut source_row)? {
+        let read = columns.fill(&source_row, &mut cells);
+        if mode == ReadMode::Strict
+            && let Some(error) = columns.error(&source_row, &read)
         {
             return Err(error);
         }
@@ -56,17 +56,17 @@ pub(crate) fn read_table(
             }
         };
         if rows == limit {
-            skipped.beyond_cap = true;
+            skipped.over_record_limit = true;
             break;
         }
         if row(&cells) {
             rows += 1;
             skipped.bad_numbers += bad_numbers;
         } else {
-            skipped.beyond_person += 1;
+            skipped.over_person_limit += 1;
         }
     }
-    reading.finish(rows, limit, skipped)
+    mode.finish(rows, limit, skipped)
 }
 
 #[cfg(test)]

@@ -87,7 +87,7 @@ fn bytes_that_are_not_utf8_are_refused_where_they_are_read_and_ignored_elsewhere
 }
 
 #[test]
-fn bounds_without_room_are_refused() {
+fn bounds_with_zero_or_infinite_range_are_rejected() {
     let mut spec = spec();
     for (min, max) in [(1e16, 1e16 + 2.0), (-f64::MAX, f64::MAX)] {
         let transform = if min > 0.0 { Transform::Log1p } else { Transform::Identity };
@@ -99,7 +99,7 @@ fn bounds_without_room_are_refused() {
 }
 
 #[test]
-fn a_missing_file_is_named() {
+fn missing_file_error_includes_the_path() {
     let path = Path::new("no-such-table.csv");
     let error = open(path).unwrap_err();
     assert!(error.to_string().starts_with("no-such-table.csv: "));

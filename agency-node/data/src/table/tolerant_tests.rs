@@ -32,7 +32,7 @@ fn rows(text: &[u8], limit: usize) -> Result<(Vec<TypedRow>, Skipped), DataError
 }
 
 #[test]
-fn a_bad_row_or_cell_costs_itself_alone() {
+fn invalid_row_or_cell_affects_no_other() {
     let text = b"a,c,y,note\n1,r,1,\nabout 1,g,0,\n0,r,maybe,\n0,r,1\n0,r,1,x,x\n\
                  1e999,b,1,\xff\n0,\xff,1,\nyes,,,\n-1,g,0,\n";
     let (rows, skipped) = rows(text, 100).unwrap();
@@ -48,7 +48,7 @@ fn a_bad_row_or_cell_costs_itself_alone() {
 }
 
 #[test]
-fn no_usable_row_is_an_empty_table_and_only_the_header_is_refused() {
+fn unusable_rows_give_an_empty_table_and_only_header_errors_fail() {
     for text in ["a,c,y\n", "a,c,y\n1,r,2\n", "a,c,y\n,,\n1\n"] {
         assert!(rows(text.as_bytes(), 9).unwrap().0.is_empty(), "{text:?}");
     }
@@ -62,12 +62,12 @@ fn rows_beyond_the_cap_are_not_read() {
     let text = b"a,c,y\n1,r,1\n0,r,2\n0,r,0\n-1,r,1\n";
     let (two, skipped) = rows(text, 2).unwrap();
     assert_eq!(two.iter().map(|c| c.numerics[0]).collect::<Vec<_>>(), [Some(1.0), Some(0.0)]);
-    assert!(skipped.beyond_cap);
-    assert!(!rows(text, 3).unwrap().1.beyond_cap, "exactly the cap is all of it");
+    assert!(skipped.over_record_limit);
+    assert!(!rows(text, 3).unwrap().1.over_record_limit, "exactly the cap is all of it");
 }
 
 #[test]
-fn rows_of_nobody_and_beyond_a_person_are_counted_and_do_not_reach_the_cap() {
+fn rows_skipped_by_person_rules_do_not_count_towards_the_limit() {
     let spec = DataSpec { person_column: Some("c".into()), ..spec() };
     let spec = DataSpec {
         features: vec![spec.features[0].clone()],
@@ -79,15 +79,15 @@ fn rows_of_nobody_and_beyond_a_person_are_counted_and_do_not_reach_the_cap() {
     let persons = data.persons().unwrap();
     assert_eq!((data.len(), persons.rows_of(0), persons.rows_of(1)), (3, &[0, 1][..], &[2][..]));
     let expected =
-        Skipped { missing_person_ids: 1, beyond_person: 2, not_utf8: 1, ..Skipped::default() };
+        Skipped { missing_person_ids: 1, over_person_limit: 2, not_utf8: 1, ..Skipped::default() };
     assert_eq!(skipped, expected);
     let first = |cells: &TypedRow| cells.numerics[0] == Some(1.0);
     let columns = read_table(&mut csv(text), &spec, (ReadMode::Tolerant, 3), first).unwrap();
-    assert!(!columns.beyond_cap, "rows that are not kept do not count");
+    assert!(!columns.over_record_limit, "rows that are not kept do not count");
 }
 
 #[test]
-fn a_duration_is_a_number_from_zero_and_the_label_says_whether_the_event_came() {
+fn durations_are_non_negative_and_the_label_sign_marks_censoring() {
     let label = LabelSpec::time_to_event("y", "1", "0", "t");
     let spec = DataSpec { label, ..spec() };
     let text =
@@ -107,7 +107,7 @@ fn a_duration_is_a_number_from_zero_and_the_label_says_whether_the_event_came() 
 }
 
 #[test]
-fn a_missing_file_is_named() {
+fn missing_file_error_includes_the_path() {
     let path = Path::new("none.csv");
     let error = Dataset::load_tolerant(path, &spec(), &crate::Assets::none()).unwrap_err();
     assert!(error.to_string().starts_with("none.csv: "), "{error}");
@@ -117,14 +117,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn no_bytes_below_the_header_are_an_error(tail in proptest::collection::vec(
+    fn arbitrary_bytes_below_the_header_cause_no_error(tail in proptest::collection::vec(
         prop_oneof![any::<u8>(), Just(b','), Just(b'\n'), Just(b'"'), Just(b'1')], 0..200)) {
         let text = [b"a,c,y\n".as_slice(), &tail].concat();
         prop_assert!(rows(&text, 1000).is_ok());
     }
 
     #[test]
-    fn what_the_strict_reader_takes_reads_the_same(cells in
+    fn valid_input_reads_as_with_the_strict_reader(cells in
         proptest::collection::vec((any::<Option<i8>>(), 0u8..4, any::<bool>()), 1..40)) {
         let mut text = String::from("y,a,c\n");
         for (a, c, y) in cells {

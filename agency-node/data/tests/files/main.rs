@@ -50,7 +50,7 @@ fn sheet(text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn the_content_says_how_a_file_is_packed() {
+fn container_is_detected_from_content_not_name() {
     let two_members = [gzip(b"a,b\n1,"), gzip(b"2\n")].concat();
     for (name, content) in [
         ("t.csv.gz", two_members),
@@ -66,7 +66,7 @@ fn the_content_says_how_a_file_is_packed() {
 }
 
 #[test]
-fn a_member_is_the_only_table_or_is_named() {
+fn zip_member_must_be_named_unless_it_is_the_only_table() {
     let mut members = vec![
         ("__MACOSX/export/._t.csv", "\0\x05"),
         ("export/.DS_Store", "\0"),
@@ -84,7 +84,7 @@ fn a_member_is_the_only_table_or_is_named() {
 }
 
 #[test]
-fn a_later_export_is_read_where_the_registered_one_was() {
+fn later_export_is_read_from_the_registered_sheet_or_member() {
     let (old, new) = (("2024", rows("a|1")), ("2025", rows("a|2")));
     let books = [
         vec![old.clone(), ("Empty", rows("")), ("Read me", rows("Made up"))],
@@ -106,7 +106,7 @@ fn a_later_export_is_read_where_the_registered_one_was() {
 }
 
 #[test]
-fn damage_never_gives_another_table() {
+fn corrupt_archive_never_yields_different_rows() {
     let text: String = (0..60).map(|row| format!("|{row},{}", row * 7919 % 1000)).collect();
     let (expected, csv) = (format!("a,b{text}"), format!("a,b{}\n", text.replace('|', "\n")));
     let files = [
@@ -152,7 +152,7 @@ fn files_that_expand_too_far_are_refused() {
 }
 
 #[test]
-fn files_that_cannot_be_read_are_named() {
+fn unsupported_file_error_names_the_format() {
     let mut encrypted = zip(&[("t.csv", "a\n1\n")]);
     let entry = encrypted.windows(4).rposition(|bytes| bytes == b"PK\x01\x02").unwrap();
     (encrypted[6], encrypted[entry + 8]) = (1, 1);
@@ -177,7 +177,7 @@ fn files_that_cannot_be_read_are_named() {
 }
 
 #[test]
-fn a_header_is_found_below_titles_or_asked_for() {
+fn sheet_header_is_detected_or_lines_above_is_required() {
     for (text, expected) in [
         ("Visits||Exported:,today|Year,2024|a,b,c|1,2,3||4,,'007", "a,b,c|1,2,3|4,,007"),
         ("Visits|a,b|1,2", "a,b|1,2"),

@@ -42,7 +42,7 @@ const DERIVED: [&str; 3] = ["size", "month", "text"];
 /// Steps of the grid in one unit of the sensitivity.
 const STEPS_PER_UNIT: u64 = 4;
 
-fn question() -> QuerySpec {
+fn query() -> QuerySpec {
     let moments = |name: &str| Moments { columns: vec![name.into()], products: vec![[1, 0]] };
     let numbers = DERIVED.map(|name| (name.to_owned(), Column::Number { min: 0.0, max: 8.0 }));
     let port = ("port".to_owned(), Column::Text { values: vec!["a".into(), "b".into()] });
@@ -76,16 +76,16 @@ fn training_data() -> DataSpec {
 }
 
 /// The mapping that `dataset add` stores; `None` if it refuses the table.
-fn register(path: &Path, own: &str) -> Option<String> {
-    let records = Records::new(path.to_owned(), Source::File, Some(own)).unwrap();
-    let mapping = format!("{own}{}", records.register().ok()?.stored);
+fn register(path: &Path, owner_mapping: &str) -> Option<String> {
+    let records = Records::new(path.to_owned(), Source::File, Some(owner_mapping)).unwrap();
+    let mapping = format!("{owner_mapping}{}", records.register().ok()?.stored);
     let records = Records::new(path.to_owned(), Source::File, Some(&mapping)).unwrap();
     records.check().is_ok().then_some(mapping)
 }
 
 /// Everything that a node computes from a table.
 struct Vectors {
-    question: Vec<i64>,
+    query_sums: Vec<i64>,
     statistics: Vec<f64>,
     /// How often each training record occurs, by the bits of its label and cells.
     records: BTreeMap<Vec<u32>, i64>,
@@ -96,8 +96,8 @@ impl Vectors {
     fn read(path: &Path, mapping: &str) -> Result<Self, String> {
         let records = Records::new(path.to_owned(), Source::File, Some(mapping))?;
         let rng = &mut ChaCha20Rng::from_seed([1; 32]);
-        let counted = records.compute_sums(&question(), &[], Grid::finest(1 << 60), rng);
-        let question = counted.map_err(|e| e.to_string())?.sums;
+        let counted = records.compute_sums(&query(), &[], Grid::finest(1 << 60), rng);
+        let query_sums = counted.map_err(|e| e.to_string())?.sums;
         let (data, _) =
             records.load(&training_data(), &Assets::none()).map_err(|e| e.to_string())?;
         let rows: Vec<u32> = (0..data.len() as u32).collect();
@@ -106,27 +106,31 @@ impl Vectors {
             let cells = (0..columns.len()).map(|column| columns.cell(*row, column));
             *records.entry(cells.chain([label]).map(f32::to_bits).collect()).or_default() += 1;
         }
-        Ok(Self { question, statistics: data.statistics_contribution(&rows), records })
+        Ok(Self { query_sums, statistics: data.statistics_contribution(&rows), records })
     }
 
     /// Checks that these vectors, of a table with one row more, are within the sensitivity of those `before`.
     fn check_against(&self, before: &Self) -> Result<(), String> {
-        let sums = self.question.iter().zip(&before.question);
-        let moved: u64 = sums.map(|(a, b)| a.abs_diff(*b).pow(2)).sum();
-        let limit = question().norm_squared(Version::NEWEST) * STEPS_PER_UNIT.pow(2);
-        if moved > limit {
+        let sums = self.query_sums.iter().zip(&before.query_sums);
+        let squared_distance: u64 = sums.map(|(a, b)| a.abs_diff(*b).pow(2)).sum();
+        let limit = query().norm_squared(Version::NEWEST) * STEPS_PER_UNIT.pow(2);
+        if squared_distance > limit {
             return Err(format!(
                 "a question moves by {:.1} sensitivities",
-                (moved as f64 / limit as f64).sqrt()
+                (squared_distance as f64 / limit as f64).sqrt()
             ));
         }
         let sums = self.statistics.iter().zip(&before.statistics);
-        let moved: f64 = sums.map(|(a, b)| (a - b).powi(2)).sum();
+        let squared_distance: f64 = sums.map(|(a, b)| (a - b).powi(2)).sum();
         // The squared sensitivity of the statistics round is the vector's length.
-        if moved > self.statistics.len() as f64 + 1e-6 {
-            return Err(format!("the statistics of training move by {:.1}", moved.sqrt()));
+        if squared_distance > self.statistics.len() as f64 + 1e-6 {
+            return Err(format!(
+                "the statistics of training move by {:.1}",
+                squared_distance.sqrt()
+            ));
         }
-        let count = |of: &Self, record| of.records.get(record).copied().unwrap_or(0);
+        let count =
+            |table_vectors: &Self, record| table_vectors.records.get(record).copied().unwrap_or(0);
         let lost: i64 = before.records.iter().map(|(r, n)| (n - count(self, r)).max(0)).sum();
         let new: i64 = self.records.iter().map(|(r, n)| (n - count(before, r)).max(0)).sum();
         if lost == 0 && new <= 1 {
@@ -166,10 +170,12 @@ impl Outcome {
     /// Grows one table row by row, and compares each state with the one before.
     fn grow(&mut self, format: &FileFormat, kind: &Kind, size: usize, dice: &mut Dice) {
         let folder = tempfile::tempdir().unwrap();
-        let (path, own) = (folder.path().join(format.file), format!("{}{RULES}", format.mapping));
+        let (path, owner_mapping) =
+            (folder.path().join(format.file), format!("{}{RULES}", format.mapping));
         let write = |rows: &[Row]| (format.write)(&path, rows);
-        let registered =
-            || register(&path, &own).map(|mapping| (Vectors::read(&path, &mapping), mapping));
+        let registered = || {
+            register(&path, &owner_mapping).map(|mapping| (Vectors::read(&path, &mapping), mapping))
+        };
         let has_commas = dice.below(3) == 0;
         let mut rows: Vec<Row> = (0..size).map(|_| Row::usual(kind, has_commas, dice)).collect();
         write(&rows);

@@ -84,11 +84,11 @@ impl Dice {
     }
 
     /// Generates a short text, possibly multiline and occasionally with unusual content.
-    fn text(&mut self, breaks: bool) -> String {
+    fn text(&mut self, has_line_breaks: bool) -> String {
         let mut text = String::new();
         for _ in 0..self.below(6) {
             text += match self.below(16) {
-                0..4 if breaks => "\n",
+                0..4 if has_line_breaks => "\n",
                 0 => self.choose(&PIECES),
                 _ => self.choose(&["ok", " well", " 6", " and, so", " said \"no\""]),
             };
@@ -110,12 +110,12 @@ struct Table {
     header: String,
     rows: Vec<String>,
     /// An additional row that is not in the file.
-    other: String,
-    wide: bool,
+    extra_row: String,
+    is_utf16: bool,
 }
 
 impl Table {
-    fn new(writer: Writer, breaks: bool, dice: &mut Dice) -> Self {
+    fn new(writer: Writer, has_line_breaks: bool, dice: &mut Dice) -> Self {
         let width = 3 + dice.below(3);
         // The columns that the query reads; all others are texts.
         let (port, number) = (dice.below(width), dice.below(width));
@@ -133,7 +133,7 @@ impl Table {
                 .map(|at| match at {
                     at if at == port => dice.choose(&["a", "b", "c", ""]).to_owned(),
                     at if at == number => dice.choose(&["0", "4", "8"]).to_owned(),
-                    _ => dice.text(breaks),
+                    _ => dice.text(has_line_breaks),
                 })
                 .collect();
             match writer {
@@ -154,15 +154,15 @@ impl Table {
             Writer::Json => ("t.jsonl", String::new()),
             _ => ("t.csv", names.join(delimiter) + end),
         };
-        Self { name, header, rows, other, wide: dice.below(4) == 0 }
+        Self { name, header, rows, extra_row: other, is_utf16: dice.below(4) == 0 }
     }
 
     /// Writes the file, optionally with an extra line after the given number of rows.
-    fn write(&self, folder: &Path, more: Option<(&str, usize)>) {
-        let (line, at) = more.unwrap_or(("", 0));
+    fn write(&self, folder: &Path, extra: Option<(&str, usize)>) {
+        let (line, at) = extra.unwrap_or(("", 0));
         let (before, behind) = self.rows.split_at(at);
         let text = self.header.clone() + &before.concat() + line + &behind.concat();
-        let bytes = if self.wide {
+        let bytes = if self.is_utf16 {
             text.encode_utf16().flat_map(u16::to_le_bytes).collect()
         } else {
             text.into_bytes()
@@ -187,7 +187,7 @@ fn format_cell(cell: &str, writer: Writer, delimiter: &str) -> String {
 }
 
 /// Counts, and sums of x, by port.
-fn question() -> QuerySpec {
+fn query() -> QuerySpec {
     let x = Moments { columns: vec!["x".into()], products: vec![[1, 0], [2, 0]] };
     let rows = Output { name: "n".into(), formula: Formula::Rows { table: 0 } };
     QuerySpec {
@@ -212,9 +212,9 @@ fn question() -> QuerySpec {
 }
 
 /// The mapping that a registration stores below the owner's; `None` if it is refused.
-fn register(path: &Path, own: &str) -> Option<Mapping> {
+fn register(path: &Path, owner_mapping: &str) -> Option<Mapping> {
     let records = |mapping| Records::new(path.to_owned(), Source::File, Some(mapping)).unwrap();
-    let mapping = own.to_owned() + &records(own).register().ok()?.stored;
+    let mapping = owner_mapping.to_owned() + &records(owner_mapping).register().ok()?.stored;
     records(&mapping).check().ok().map(|_| Mapping::parse(&mapping).unwrap())
 }
 
@@ -243,19 +243,19 @@ fn distance(a: &[i64], b: &[i64]) -> u64 {
 struct Outcome {
     registered: u64,
     /// The largest squared change that an added line caused in the sums.
-    moved: u64,
+    max_squared_distance: u64,
 }
 
-fn outcome(writer: Writer, breaks: bool) -> Outcome {
-    let (folder, spec) = (tempfile::tempdir().unwrap(), question());
+fn outcome(writer: Writer, has_line_breaks: bool) -> Outcome {
+    let (folder, spec) = (tempfile::tempdir().unwrap(), query());
     let mut all = Outcome::default();
     for seed in 0..TABLES {
         let mut dice = Dice(ChaCha20Rng::seed_from_u64(seed));
-        let table = Table::new(writer, breaks, &mut dice);
+        let table = Table::new(writer, has_line_breaks, &mut dice);
         let path = folder.path().join(table.name);
         table.write(folder.path(), None);
         let mapping = match writer {
-            Writer::Careless if breaks => register(&path, ""),
+            Writer::Careless if has_line_breaks => register(&path, ""),
             Writer::Standard | Writer::Quoted | Writer::Json => register(&path, ""),
             _ => register_as_proposed(&path),
         };
@@ -269,24 +269,24 @@ fn outcome(writer: Writer, breaks: bool) -> Outcome {
         all.registered += 1;
         let limit = spec.norm_squared(Version::NEWEST);
         for time in 0..LINES {
-            let line = if time == 0 { table.other.clone() } else { dice.line() };
+            let line = if time == 0 { table.extra_row.clone() } else { dice.line() };
             let at = dice.below(table.rows.len() + 1);
             table.write(folder.path(), Some((&line, at)));
-            let moved = distance(&before, &sums(&path, &mapping, &spec));
+            let squared_distance = distance(&before, &sums(&path, &mapping, &spec));
             assert!(
-                moved <= limit,
-                "{writer:?}, seed {seed}: {line:?} behind row {at} moves {moved}"
+                squared_distance <= limit,
+                "{writer:?}, seed {seed}: {line:?} behind row {at} moves {squared_distance}"
             );
-            all.moved = all.moved.max(moved);
+            all.max_squared_distance = all.max_squared_distance.max(squared_distance);
         }
     }
     all
 }
 
 #[test]
-fn a_line_more_moves_the_sums_by_one_row_at_most() {
-    let norm = question().norm_squared(Version::NEWEST);
-    for (writer, breaks) in [
+fn added_line_changes_the_sums_by_at_most_the_sensitivity() {
+    let norm = query().norm_squared(Version::NEWEST);
+    for (writer, has_line_breaks) in [
         (Writer::Standard, false),
         (Writer::Standard, true),
         (Writer::Quoted, true),
@@ -296,11 +296,11 @@ fn a_line_more_moves_the_sums_by_one_row_at_most() {
         (Writer::Careless, true),
         (Writer::Json, true),
     ] {
-        let found = outcome(writer, breaks);
+        let found = outcome(writer, has_line_breaks);
         // Odd texts are in every table, and a careless writer makes most of those tables invalid.
-        let fewest = if writer == Writer::Careless { 1 } else { TABLES - 2 };
-        let is_usable = found.registered >= fewest && found.moved == norm;
-        assert!(is_usable, "{writer:?}, {breaks}: {found:?}");
+        let min_registered = if writer == Writer::Careless { 1 } else { TABLES - 2 };
+        let is_usable = found.registered >= min_registered && found.max_squared_distance == norm;
+        assert!(is_usable, "{writer:?}, {has_line_breaks}: {found:?}");
     }
 }
 
@@ -317,7 +317,7 @@ fn rows(path: &Path, mapping: &Mapping) -> u64 {
 
 /// The rows are labelled multiline texts. In a two-column table, some of their lines look like complete rows.
 #[test]
-fn two_broken_rows_take_no_others_where_every_text_is_quoted() {
+fn two_stray_quotes_absorb_no_rows_if_every_text_is_quoted() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("t.csv");
     let letter = format!("Dear all,\n{}Regards, Joe\n", "it goes on\n".repeat(20));
@@ -340,11 +340,11 @@ fn two_broken_rows_take_no_others_where_every_text_is_quoted() {
 
 /// An adversary may control a text. None of its characters adds a row, nor do its lines if every text is quoted.
 #[test]
-fn whoever_writes_a_text_adds_one_row() {
+fn adversarial_text_cannot_inject_extra_rows() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("t.csv");
-    let rows = |form: fn(&str) -> Vec<u8>, more: &str| {
-        let all = "\"note\",\"label\"\n".to_owned() + &"\"fine\",\"1\"\n".repeat(40) + more;
+    let rows = |form: fn(&str) -> Vec<u8>, extra: &str| {
+        let all = "\"note\",\"label\"\n".to_owned() + &"\"fine\",\"1\"\n".repeat(40) + extra;
         fs::write(&path, form(&all)).unwrap();
     };
     let plain = |text: &str| text.as_bytes().to_vec();
@@ -354,12 +354,12 @@ fn whoever_writes_a_text_adds_one_row() {
         "\"fine\",\"1\"\n".chars().map(|c| char::from_u32((c as u32) << 8).unwrap()).collect();
     let lines = "\"she wrote:\n".to_owned() + &"fine,1\n".repeat(300) + "bye\",\"1\"\n";
     let hidden = format!("\"\u{a15}{}\",\"1\"\n", halves.repeat(300));
-    for (form, more) in [(plain as fn(&str) -> Vec<u8>, &lines), (wide, &lines), (wide, &hidden)] {
+    for (form, extra) in [(plain as fn(&str) -> Vec<u8>, &lines), (wide, &lines), (wide, &hidden)] {
         rows(form, "");
         let mapping = register(&path, "").unwrap();
         assert_eq!(self::rows(&path, &mapping), 40);
-        rows(form, more);
-        assert_eq!(self::rows(&path, &mapping), 41, "{more:.20?}");
+        rows(form, extra);
+        assert_eq!(self::rows(&path, &mapping), 41, "{extra:.20?}");
         // A registration of the file with this line does not misread it either.
         assert_eq!(self::rows(&path, &register(&path, "").unwrap()), 41);
     }

@@ -1,5 +1,5 @@
-//! The same tests for typed columns, whose type one row can change. Each table is written before and after the change,
-//! as programs such as pandas would write it.
+//! Tests the sensitivity bound for typed columns, whose type one row can change. Each table is written before and after
+//! the change, as programs such as pandas would write it.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -12,7 +12,7 @@ use parquet::schema::parser::parse_message_type;
 use tributary_job::Version;
 use tributary_job::query::{Person, QuerySpec};
 
-use super::{distance, question, register, sums};
+use super::{distance, query, register, sums};
 
 /// Rows of a table.
 const ROWS: i64 = 300;
@@ -93,24 +93,24 @@ fn day(row: i64) -> ([i64; 3], i64) {
 fn a_row_that_changes_the_type_of_a_column_changes_no_other_row() {
     let folder = tempfile::tempdir().unwrap();
     let path = &folder.path().join("t.parquet");
-    let norm = question().norm_squared(Version::NEWEST);
+    let norm = query().norm_squared(Version::NEWEST);
     // A nonexistent date, and one with day and month swapped. Only a declared pattern can read 03/04/2024.
     for (mark, odd) in [("/", "31/02/2024"), ("/", "12/31/2024"), ("-", "unknown")] {
-        let far = distance_moved(path, &months(mark), &question(), |more| {
+        let squared_distance = distance_moved(path, &months(mark), &query(), |is_changed| {
             let texts =
                 (0..ROWS).map(|row| day(row).0.map(|number| format!("{number:02}")).join(mark));
-            let seen = if more {
+            let seen = if is_changed {
                 Cells::Text(texts.chain([odd.to_owned()]).collect())
             } else {
                 Cells::Moment((0..ROWS).map(|row| day(row).1).collect())
             };
-            write(path, &[("port", ports(ROWS + i64::from(more))), ("seen", seen)]);
+            write(path, &[("port", ports(ROWS + i64::from(is_changed))), ("seen", seen)]);
         });
-        assert!(far <= norm, "{odd}: {far}");
+        assert!(squared_distance <= norm, "{odd}: {squared_distance}");
     }
     // A code among numbers, also in a file with decimal commas.
     for comma in [false, true] {
-        let far = distance_moved(path, "", &question(), |more| {
+        let squared_distance = distance_moved(path, "", &query(), |is_changed| {
             let number = |row: i64| (row % 17) as f64 / 2.0;
             let text = |row| {
                 if comma {
@@ -119,22 +119,22 @@ fn a_row_that_changes_the_type_of_a_column_changes_no_other_row() {
                     number(row).to_string()
                 }
             };
-            let x = if more {
+            let x = if is_changed {
                 Cells::Text((0..ROWS).map(text).chain(["V17".to_owned()]).collect())
             } else {
                 Cells::Decimal((0..ROWS).map(number).collect())
             };
-            write(path, &[("port", ports(ROWS + i64::from(more))), ("x", x)]);
+            write(path, &[("port", ports(ROWS + i64::from(is_changed))), ("x", x)]);
         });
-        assert!(far <= norm, "{comma}: {far}");
+        assert!(squared_distance <= norm, "{comma}: {squared_distance}");
     }
 }
 
 /// Covers CSV and JSON lines that a program repeatedly exports from a typed table.
 #[test]
-fn nor_does_it_where_the_file_has_no_types() {
+fn type_change_in_csv_or_json_affects_no_other_row() {
     let folder = tempfile::tempdir().unwrap();
-    let norm = question().norm_squared(Version::NEWEST);
+    let norm = query().norm_squared(Version::NEWEST);
     let iso = |row: i64| {
         let [day, month, year] = day(row).0;
         format!("{year}-{month:02}-{day:02}")
@@ -143,36 +143,37 @@ fn nor_does_it_where_the_file_has_no_types() {
     let port = |row: i64| if row % 3 == 0 { "a" } else { "b" };
     for file in ["t.csv", "t.jsonl"] {
         let path = &folder.path().join(file);
-        let far = distance_moved(path, &months("/"), &question(), |more| {
+        let squared_distance = distance_moved(path, &months("/"), &query(), |is_changed| {
             let line = |seen: &str, port: &str| match file {
                 "t.csv" => format!("{seen},{port}\n"),
                 _ => format!("{{\"seen\": \"{seen}\", \"port\": \"{port}\"}}\n"),
             };
-            let seen = |row| if more { own(row) } else { iso(row) };
+            let seen = |row| if is_changed { own(row) } else { iso(row) };
             let rows: String = (0..ROWS).map(|row| line(&seen(row), port(row))).collect();
             let header = if file == "t.csv" { "seen,port\n" } else { "" };
-            let odd = if more { line("31/02/2024", "a") } else { String::new() };
+            let odd = if is_changed { line("31/02/2024", "a") } else { String::new() };
             fs::write(path, header.to_owned() + &rows + &odd).unwrap();
         });
-        assert!(far <= norm, "{file}: {far}");
+        assert!(squared_distance <= norm, "{file}: {squared_distance}");
     }
     let path = &folder.path().join("n.csv");
-    let far = distance_moved(path, "", &question(), |more| {
+    let squared_distance = distance_moved(path, "", &query(), |is_changed| {
         let number = |row: i64| ((row % 17) as f64 / 2.0).to_string();
-        let x = |row| if more { number(row).replace('.', ",") } else { number(row) };
+        let x = |row| if is_changed { number(row).replace('.', ",") } else { number(row) };
         let rows: String = (0..ROWS).map(|row| format!("{};{}\n", x(row), port(row))).collect();
-        fs::write(path, "x;port\n".to_owned() + &rows + if more { "V17;a\n" } else { "" }).unwrap();
+        fs::write(path, "x;port\n".to_owned() + &rows + if is_changed { "V17;a\n" } else { "" })
+            .unwrap();
     });
-    assert!(far <= norm, "{far}");
+    assert!(squared_distance <= norm, "{squared_distance}");
 }
 
 /// One missing integer turns all others into decimals. This must affect neither sums nor functions that read a number's
 /// digits.
 #[test]
-fn a_missing_number_changes_no_other() {
+fn integers_rewritten_as_decimals_are_read_unchanged() {
     let folder = tempfile::tempdir().unwrap();
     let path = &folder.path().join("t.csv");
-    let norm = question().norm_squared(Version::NEWEST);
+    let norm = query().norm_squared(Version::NEWEST);
     let part = "[columns.x]\nexpr = \"part(x, 9)\"\n";
     // With decimals in the file before, and without any.
     for (mark, dose, zero) in [
@@ -184,8 +185,8 @@ fn a_missing_number_changes_no_other() {
         (";", "12", ".00"),
     ] {
         for own in ["", part] {
-            let write = |more: bool| {
-                let x = |row: i64| match (more, mark) {
+            let write = |is_changed: bool| {
+                let x = |row: i64| match (is_changed, mark) {
                     (false, _) => (row % 17).to_string(),
                     (true, ",") if zero == ",0" => format!("\"{}{zero}\"", row % 17),
                     (true, _) => format!("{}{zero}", row % 17),
@@ -193,13 +194,18 @@ fn a_missing_number_changes_no_other() {
                 let port = |row: i64| if row % 3 == 0 { "a" } else { "b" };
                 let line = |x: &str, port: &str, dose: &str| [x, port, dose].join(mark) + "\n";
                 let rows: String = (0..ROWS).map(|row| line(&x(row), port(row), dose)).collect();
-                let odd = if more { line("", "a", dose) } else { String::new() };
+                let odd = if is_changed { line("", "a", dose) } else { String::new() };
                 fs::write(path, line("x", "port", "dose") + &rows + &odd).unwrap();
             };
             // The row may also be removed, which turns the other values into integers.
-            for goes in [false, true] {
-                let far = distance_moved(path, own, &question(), |more| write(more != goes));
-                assert!(far <= norm, "{mark:?}, {dose}, {zero}, {own}, {goes}: {far}");
+            for is_removal in [false, true] {
+                let squared_distance = distance_moved(path, own, &query(), |is_changed| {
+                    write(is_changed != is_removal)
+                });
+                assert!(
+                    squared_distance <= norm,
+                    "{mark:?}, {dose}, {zero}, {own}, {is_removal}: {squared_distance}"
+                );
             }
         }
     }
@@ -207,9 +213,9 @@ fn a_missing_number_changes_no_other() {
 
 /// Also covers functions that read dates as text.
 #[test]
-fn a_time_or_a_word_among_days_changes_no_other() {
+fn timestamp_or_word_in_a_date_column_affects_no_other_row() {
     let folder = tempfile::tempdir().unwrap();
-    let norm = question().norm_squared(Version::NEWEST);
+    let norm = query().norm_squared(Version::NEWEST);
     let iso = |row: i64| {
         let [day, month, year] = day(row).0;
         format!("{year}-{month:02}-{day:02}")
@@ -219,40 +225,40 @@ fn a_time_or_a_word_among_days_changes_no_other() {
         let own = format!("[columns.x]\nexpr = \"{own}\"\n");
         for odd in ["2024-03-05 10:30:00", "unknown"] {
             let path = &folder.path().join("t.csv");
-            let far = distance_moved(path, &own, &question(), |more| {
-                let time = if more { " 00:00:00" } else { "" };
+            let squared_distance = distance_moved(path, &own, &query(), |is_changed| {
+                let time = if is_changed { " 00:00:00" } else { "" };
                 let line = |row| format!("{}{time},{}\n", iso(row), port(row));
                 let rows: String = (0..ROWS).map(line).collect();
-                let odd = if more { format!("{odd},a\n") } else { String::new() };
+                let odd = if is_changed { format!("{odd},a\n") } else { String::new() };
                 fs::write(path, "seen,port\n".to_owned() + &rows + &odd).unwrap();
             });
-            assert!(far <= norm, "{own}, {odd}: {far}");
+            assert!(squared_distance <= norm, "{own}, {odd}: {squared_distance}");
         }
         let path = &folder.path().join("t.parquet");
-        let far = distance_moved(path, &own, &question(), |more| {
+        let squared_distance = distance_moved(path, &own, &query(), |is_changed| {
             let texts = (0..ROWS).map(|row| iso(row) + " 00:00:00");
-            let seen = if more {
+            let seen = if is_changed {
                 Cells::Text(texts.chain(["unknown".to_owned()]).collect())
             } else {
                 Cells::Moment((0..ROWS).map(|row| day(row).1).collect())
             };
-            write(path, &[("port", ports(ROWS + i64::from(more))), ("seen", seen)]);
+            write(path, &[("port", ports(ROWS + i64::from(is_changed))), ("seen", seen)]);
         });
-        assert!(far <= norm, "{own}: {far}");
+        assert!(squared_distance <= norm, "{own}: {squared_distance}");
     }
 }
 
 /// Also covers JSON lines.
 #[test]
-fn a_row_that_is_nobody_s_takes_no_person_out() {
+fn missing_identifier_does_not_invalidate_other_identifiers() {
     let folder = tempfile::tempdir().unwrap();
     let path = &folder.path().join("t.parquet");
     let person = Person { column: "who".into(), records: 1 };
-    let spec = QuerySpec { person: Some(person), ..question() };
+    let spec = QuerySpec { person: Some(person), ..query() };
     let who = |row: i64| 100_000_000_000_000_000 + row * 1_000_003;
-    let far = distance_moved(path, "", &spec, |more| {
-        let (rows, all) = (0..ROWS, ROWS + i64::from(more));
-        let who = if more {
+    let squared_distance = distance_moved(path, "", &spec, |is_changed| {
+        let (rows, all) = (0..ROWS, ROWS + i64::from(is_changed));
+        let who = if is_changed {
             // As floating-point numbers, which lose their last digits.
             Cells::Decimal(rows.map(|row| who(row) as f64).chain([f64::NAN]).collect())
         } else {
@@ -261,23 +267,24 @@ fn a_row_that_is_nobody_s_takes_no_person_out() {
         let x = Cells::Whole((0..all).map(|row| row % 9).collect());
         write(path, &[("who", who), ("port", ports(all)), ("x", x)]);
     });
-    assert!(far <= spec.norm_squared(Version::NEWEST), "{far}");
+    assert!(squared_distance <= spec.norm_squared(Version::NEWEST), "{squared_distance}");
     let path = &folder.path().join("t.jsonl");
-    let far = distance_moved(path, "", &spec, |more| {
-        let who = |row| if more { format!("{:.1}", who(row) as f64) } else { who(row).to_string() };
+    let squared_distance = distance_moved(path, "", &spec, |is_changed| {
+        let who =
+            |row| if is_changed { format!("{:.1}", who(row) as f64) } else { who(row).to_string() };
         let line = |who: &str, row: i64| {
             format!("{{\"who\": {who}, \"port\": \"a\", \"x\": {}}}\n", row % 9)
         };
         let rows: String = (0..ROWS).map(|row| line(&who(row), row)).collect();
-        fs::write(path, rows + &if more { line("null", 1) } else { String::new() }).unwrap();
+        fs::write(path, rows + &if is_changed { line("null", 1) } else { String::new() }).unwrap();
     });
-    assert!(far <= spec.norm_squared(Version::NEWEST), "{far}");
+    assert!(squared_distance <= spec.norm_squared(Version::NEWEST), "{squared_distance}");
 }
 
 #[test]
-fn a_row_of_one_file_makes_no_folder_unreadable() {
+fn schema_change_in_one_file_leaves_the_folder_readable() {
     let folder = tempfile::tempdir().unwrap();
-    let norm = question().norm_squared(Version::NEWEST);
+    let norm = query().norm_squared(Version::NEWEST);
     let x = |rows: i64| Cells::Whole((0..rows).map(|row| row % 9).collect());
     let codes = |rows: i64| (0..rows).map(|row| format!("{row}"));
     let other = |name: &str| folder.path().join(name);
@@ -296,10 +303,10 @@ fn a_row_of_one_file_makes_no_folder_unreadable() {
         ),
     ] {
         let columns = std::cell::RefCell::new(columns);
-        let far = distance_moved(folder.path(), "", &question(), |more| {
+        let squared_distance = distance_moved(folder.path(), "", &query(), |is_changed| {
             fs::create_dir_all(folder.path()).unwrap();
             write(&other("1.parquet"), &[("port", ports(ROWS)), ("x", x(ROWS)), ("code", x(ROWS))]);
-            if !more {
+            if !is_changed {
                 write(
                     &other("2.parquet"),
                     &[("port", ports(ROWS)), ("x", x(ROWS)), ("code", x(ROWS))],
@@ -310,29 +317,29 @@ fn a_row_of_one_file_makes_no_folder_unreadable() {
             all.push(("port", ports(if what == "index" { ROWS - 1 } else { ROWS + 1 })));
             write(&other("2.parquet"), &all);
         });
-        assert!(far <= norm, "{what}: {far}");
+        assert!(squared_distance <= norm, "{what}: {squared_distance}");
     }
 }
 
 /// Spark and DuckDB omit a column from a day's file if none of its records has a value.
 #[test]
-fn nor_does_a_file_that_lacks_a_column() {
+fn file_without_a_column_leaves_the_folder_readable() {
     let folder = tempfile::tempdir().unwrap();
-    let norm = question().norm_squared(Version::NEWEST);
+    let norm = query().norm_squared(Version::NEWEST);
     // Values at the bounds and their midpoint need no rounding, so the row order does not matter.
     let x = |rows: i64| Cells::Whole((0..rows).map(|row| row % 3 * 4).collect());
     // The new file comes before the others and after them.
     for name in ["0.parquet", "9.parquet"] {
         let other = folder.path().join(name);
-        let far = distance_moved(folder.path(), "", &question(), |more| {
+        let squared_distance = distance_moved(folder.path(), "", &query(), |is_changed| {
             for file in ["1.parquet", "2.parquet"] {
                 write(&folder.path().join(file), &[("port", ports(ROWS)), ("x", x(ROWS))]);
             }
-            if more {
+            if is_changed {
                 write(&other, &[("port", ports(1))]);
             }
         });
-        assert!(far <= norm, "{name}: {far}");
+        assert!(squared_distance <= norm, "{name}: {squared_distance}");
         fs::remove_file(other).unwrap();
     }
 }

@@ -81,17 +81,21 @@ impl Event {
             Self::DatasetAdded { dataset, declared_records, by, .. } => {
                 format!("{by} registered {dataset} with {declared_records} declared records")
             }
-            Self::DatasetChanged { dataset, is, .. } => {
-                format!("the file of {dataset} has changed: it is version {is}")
+            Self::DatasetChanged { dataset, is: new_version, .. } => {
+                format!("the file of {dataset} has changed: it is version {new_version}")
             }
-            Self::DatasetMapped { dataset, is, by, .. } => {
-                format!("{by} changed the mapping of {dataset}: it is version {is}")
+            Self::DatasetMapped { dataset, is: new_version, by, .. } => {
+                format!("{by} changed the mapping of {dataset}: it is version {new_version}")
             }
             Self::DatasetWithdrawn { dataset, reason, by } => {
                 format!("{by} withdrew {dataset}: {reason}")
             }
-            Self::Steward { what, steward, by, .. } => format!("{by}: steward {steward} {what}"),
-            Self::Peer { what, agency, by, .. } => format!("{by}: the key of {agency} {what}"),
+            Self::Steward { what: action, steward, by, .. } => {
+                format!("{by}: steward {steward} {action}")
+            }
+            Self::Peer { what: action, agency, by, .. } => {
+                format!("{by}: the key of {agency} {action}")
+            }
             Self::CertificateEnds { ends } => {
                 format!("this node's certificate expires at {ends} and has not been renewed")
             }

@@ -90,7 +90,7 @@ pub enum Event {
     Release {
         /// The job's hash, hex.
         job: String,
-        /// Secure round.
+        /// The number of the secure aggregation round.
         round: u32,
         /// Attempt.
         attempt: u16,
@@ -107,7 +107,7 @@ pub enum Event {
     RoundCertified {
         /// The job's hash, hex.
         job: String,
-        /// Secure round.
+        /// The number of the secure aggregation round.
         round: u32,
         /// Attempt.
         attempt: u16,
@@ -131,7 +131,7 @@ pub enum Event {
         dataset_version: String,
         /// The steward.
         steward: String,
-        /// Fingerprint of their key.
+        /// Fingerprint of the steward's key.
         steward_key: String,
         /// Expiry time, in RFC 3339 format.
         expires: String,
@@ -182,7 +182,7 @@ pub enum Event {
         own_networks: bool,
         /// The steward.
         steward: String,
-        /// Fingerprint of their key.
+        /// Fingerprint of the steward's key.
         steward_key: String,
         /// Expiry time, in RFC 3339 format.
         expires: String,
@@ -256,7 +256,7 @@ pub enum Event {
         what: String,
         /// The steward's name.
         steward: String,
-        /// Fingerprint of their key.
+        /// Fingerprint of the steward's key.
         steward_key: String,
         /// The user who ran the command.
         by: String,
@@ -301,9 +301,9 @@ pub enum Event {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Job {
-    /// Its hash, hex.
+    /// The job's hash, hex.
     pub hash: String,
-    /// Its name.
+    /// The job's name.
     pub name: String,
     /// The dataset.
     pub dataset: String,
@@ -311,9 +311,9 @@ pub struct Job {
     pub mode: String,
     /// The planned epsilon. Absent in mode `none`.
     pub epsilon: Option<f64>,
-    /// Its delta.
+    /// The job's delta.
     pub delta: f64,
-    /// Secure rounds.
+    /// Number of secure aggregation rounds.
     pub rounds: u32,
     /// The agencies in the job's roster, including this one.
     pub agencies: Vec<String>,
@@ -326,9 +326,9 @@ pub struct Job {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Study {
-    /// Its hash, hex.
+    /// The study's hash, hex.
     pub hash: String,
-    /// Its title.
+    /// The study's title.
     pub title: String,
     /// The requesting researcher, according to the aggregator.
     pub by: String,
@@ -336,7 +336,7 @@ pub struct Study {
     pub dataset: String,
     /// Maximum epsilon that the study's jobs may spend from the dataset's budget.
     pub epsilon: f64,
-    /// Its last day.
+    /// The study's last day.
     pub until: String,
 }
 

@@ -88,11 +88,11 @@ pub fn verify_log_after(
         tributary_ledger::verify_lines_after(before.head, text.as_bytes(), &key.0, |entry| {
             gaps += u64::from(entry.kind == event::GAP);
             let event = Event::from_body(&entry.body).map_err(|error| error.to_string());
-            let is_event = event.and_then(|event| match event.kind() {
+            let validation = event.and_then(|event| match event.kind() {
                 kind if kind == entry.kind => proof::check(&event),
                 kind => Err(format!("an entry of kind {} has content of kind {kind}", entry.kind)),
             });
-            if let (Err(problem), None) = (is_event, &first_error) {
+            if let (Err(problem), None) = (validation, &first_error) {
                 first_error = Some(AuditError::Entry { line: entry.sequence + 1, problem });
             }
             found |= expected_head.is_some_and(|expected_head| is_head(entry, expected_head));
@@ -116,19 +116,19 @@ pub fn verify_log_after(
 /// # Errors
 /// Fails if a line is not a log entry.
 pub fn dataset_versions(lines: &[String]) -> Result<BTreeMap<String, String>, serde_json::Error> {
-    let mut known = BTreeMap::new();
+    let mut versions = BTreeMap::new();
     for line in lines {
         let entry: Entry = serde_json::from_str(line)?;
         match Event::from_body(&entry.body) {
-            Ok(Event::DatasetAdded { dataset, dataset_version: is, .. })
-            | Ok(Event::DatasetChanged { dataset, is, .. })
-            | Ok(Event::DatasetMapped { dataset, is, .. }) => {
-                known.insert(dataset, is);
+            Ok(Event::DatasetAdded { dataset, dataset_version: version, .. })
+            | Ok(Event::DatasetChanged { dataset, is: version, .. })
+            | Ok(Event::DatasetMapped { dataset, is: version, .. }) => {
+                versions.insert(dataset, version);
             }
             _ => {}
         }
     }
-    Ok(known)
+    Ok(versions)
 }
 
 /// Returns whether `head` is the head of a log that ends with `entry`.

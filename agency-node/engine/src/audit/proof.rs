@@ -71,7 +71,7 @@ mod tests {
 
     /// The node's own signature is valid in each case, so only the steward's can fail.
     #[test]
-    fn a_record_is_refused_whose_entry_the_passkey_has_not_signed() {
+    fn log_is_rejected_if_the_passkey_did_not_sign_the_approval() {
         let (node, jane) = (Identity::generate().unwrap(), Authenticator::new(ORIGIN));
         let statement = Approval::new(("a", "j"), ("d", "v1"), "jane", ("now", "later"));
         let verify = |job: &str, signer: &Authenticator, key: &Passkey| {

@@ -5,7 +5,7 @@ use tributary_secagg::Identity;
 
 use super::{AuditError, Event, event, verify_log};
 
-fn record(n: u32, key: &Identity) -> (Vec<String>, Head) {
+fn signed_log(n: u32, key: &Identity) -> (Vec<String>, Head) {
     let mut chain = Chain::new();
     let mut lines = Vec::new();
     for round in 0..n {
@@ -24,9 +24,9 @@ fn record(n: u32, key: &Identity) -> (Vec<String>, Head) {
 }
 
 #[test]
-fn changed_missing_reordered_cut_and_foreign_entries_are_found() {
+fn modified_missing_reordered_and_forged_entries_are_detected() {
     let (key, other) = (Identity::generate().unwrap(), Identity::generate().unwrap());
-    let (lines, head) = record(6, &key);
+    let (lines, head) = signed_log(6, &key);
     let public = key.verifying_key();
     let whole = verify_log(&lines, &public, Some(&head)).unwrap();
     assert_eq!((whole.head.clone(), whole.gaps), (head.clone(), 0));
@@ -45,15 +45,15 @@ fn changed_missing_reordered_cut_and_foreign_entries_are_found() {
         assert!(matches!(error, AuditError::Head { .. }), "{error}");
     }
     // A log that was forged from the start with another key.
-    let (forged, _) = record(6, &other);
+    let (forged, _) = signed_log(6, &other);
     assert!(verify_log(&forged, &public, None).is_err());
     // A longer log still contains the head.
-    let (longer, _) = record(8, &key);
+    let (longer, _) = signed_log(8, &key);
     verify_log(&longer, &public, Some(&head)).unwrap();
 }
 
 #[test]
-fn entries_of_earlier_software_are_read_and_stay_as_they_were() {
+fn events_of_earlier_versions_round_trip_unchanged() {
     let job = serde_json::json!({
         "hash": "ab", "name": "toy", "dataset": "d", "mode": "record", "epsilon": 1.5,
         "delta": 1e-6, "rounds": 3, "agencies": ["a", "b"]
@@ -74,7 +74,7 @@ fn entries_of_earlier_software_are_read_and_stay_as_they_were() {
 }
 
 #[test]
-fn an_entry_that_chains_and_is_no_event_is_refused() {
+fn entry_whose_kind_differs_from_its_body_is_rejected() {
     let key = Identity::generate().unwrap();
     let mut chain = Chain::new();
     let sign = |bytes: &[u8]| key.sign(bytes);
@@ -85,7 +85,7 @@ fn an_entry_that_chains_and_is_no_event_is_refused() {
 }
 
 #[test]
-fn a_gap_is_counted() {
+fn verification_counts_gap_entries() {
     let key = Identity::generate().unwrap();
     let event = Event::RecordGap {
         lost: Head { length: 9, hash: "0".repeat(64) },

@@ -27,13 +27,13 @@ impl BudgetLedger {
         let common = own.iter().zip(other).take_while(|(a, b)| a.hash == b.hash).count();
         let absorbed = |entry: &Entry| self.absorbed.iter().any(|head| head.hash == entry.hash);
         let absorbed = other.iter().rposition(absorbed).map_or(0, |at| at + 1);
-        let known = absorbed.max(common);
-        if known == other.len() {
+        let counted_entries = absorbed.max(common);
+        if counted_entries == other.len() {
             return Ok(Vec::new());
         }
         // Both ledgers may have fully charged a job that was open when they diverged. A job that was open when an
         // earlier part was absorbed is already counted.
-        let later = other.get(known..).unwrap_or_default().iter();
+        let later = other.get(counted_entries..).unwrap_or_default().iter();
         let released: BTreeSet<String> = later
             .filter_map(|entry| match BudgetEntry::from_body(&entry.body) {
                 Ok(BudgetEntry::Charged { charge, .. }) => Some(charge.job),
@@ -49,12 +49,13 @@ impl BudgetLedger {
             }
         };
         let after = Self::replay(other)?;
-        let before = Self::replay(other.get(..known).unwrap_or_default())?.with_merges_from(&after);
+        let before = Self::replay(other.get(..counted_entries).unwrap_or_default())?
+            .with_merges_from(&after);
         let mut entries = Vec::new();
         for (dataset, account) in &after.accounts {
             let earlier = before.accounts.get(dataset);
             let (spent, old) = earlier.map(counted).unwrap_or_default();
-            let (more, terms) = (account.committed().since(spent), account.delta_terms());
+            let (additional, terms) = (account.committed().since(spent), account.delta_terms());
             let delta = DeltaCost {
                 additive: (terms.additive - old.additive).max(0.0),
                 distance: (terms.distance - old.distance).max(0.0),
@@ -63,39 +64,41 @@ impl BudgetLedger {
             let unprotected: Vec<_> = account.unprotected.iter().filter(is_new).cloned().collect();
             // The charges in lost entries are unknown.
             let lost = account.written_off && !earlier.is_some_and(|earlier| earlier.written_off);
-            let spent = more != Spent::default() || lost;
+            let spent = additional != Spent::default() || lost;
             if !spent && delta == DeltaCost::default() && unprotected.is_empty() {
                 continue;
             }
-            let of_studies = account.studies_since(earlier, absorbed > common);
+            let study_spending = account.studies_since(earlier, absorbed > common);
             for name in self.corresponding_accounts(dataset, &after)? {
-                let here = self.account(&name).ok_or_else(|| unknown_dataset(&name))?;
+                let local_account = self.account(&name).ok_or_else(|| unknown_dataset(&name))?;
                 // Renyi divergence grows with the order.
-                if account.limit.order < here.limit.order
-                    || !account.limit.unit.covers(here.limit.unit)
+                if account.limit.order < local_account.limit.order
+                    || !account.limit.unit.covers(local_account.limit.unit)
                 {
                     return Err(BudgetError::IncompatibleTerms(name));
                 }
                 let priced = |gaussian: f64| {
-                    here.limit.gaussian.map(|limit| match &account.limit.gaussian {
-                        Some(there) if limit.bounds(there) => gaussian,
+                    local_account.limit.gaussian.map(|limit| match &account.limit.gaussian {
+                        Some(in_other_ledger) if limit.bounds(in_other_ledger) => gaussian,
                         // The other account's Gaussian costs are absent or give no bound here.
                         _ => UNPRICED,
                     })
                 };
-                let gaussian = priced(more.gaussian).map(|price| if spent { price } else { 0.0 });
-                let of_study = |(study, spent): (&String, &Spent)| {
+                let gaussian =
+                    priced(additional.gaussian).map(|price| if spent { price } else { 0.0 });
+                let study_cost = |(study, spent): (&String, &Spent)| {
                     (study.clone(), StudyCost { rdp: spent.rdp, gaussian: priced(spent.gaussian) })
                 };
-                let all = if lost { here.full_budget() } else { Spent::default() };
+                let minimum_cost =
+                    if lost { local_account.full_budget() } else { Spent::default() };
                 entries.push(BudgetEntry::Absorbed {
                     dataset: name,
-                    rdp: more.rdp.max(all.rdp),
-                    gaussian: gaussian.map(|gaussian| gaussian.max(all.gaussian)),
+                    rdp: additional.rdp.max(minimum_cost.rdp),
+                    gaussian: gaussian.map(|gaussian| gaussian.max(minimum_cost.gaussian)),
                     delta,
                     unprotected: unprotected.clone(),
                     until: after.head().clone(),
-                    studies: of_studies.iter().map(of_study).collect(),
+                    studies: study_spending.iter().map(study_cost).collect(),
                 });
             }
         }
@@ -107,10 +110,10 @@ impl BudgetLedger {
     fn corresponding_accounts(
         &self,
         dataset: &str,
-        there: &Self,
+        in_other_ledger: &Self,
     ) -> Result<BTreeSet<String>, BudgetError> {
         let own = self.account_name(dataset).ok_or_else(|| unknown_dataset(dataset))?;
-        let sharing = there.shared.iter().filter(|(_, account)| *account == dataset);
+        let sharing = in_other_ledger.shared.iter().filter(|(_, account)| *account == dataset);
         let others = sharing.filter_map(|(name, _)| self.account_name(name));
         Ok(others.chain([own]).map(str::to_owned).collect())
     }

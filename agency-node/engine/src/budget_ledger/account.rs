@@ -112,11 +112,11 @@ impl BudgetAccount {
         (job, scope_keys): (&str, Vec<String>),
         g: &Grant,
     ) -> Result<(), BudgetError> {
-        let count = self.check_grant(dataset, job, g)?;
+        let method = self.check_grant(dataset, job, g)?;
         let mut open = Reservation::new(Some(g.clone()));
         open.scope_keys = scope_keys;
         self.open.insert(job.to_owned(), open);
-        if count == AccountingMethod::Renyi {
+        if method == AccountingMethod::Renyi {
             self.exhaust_gaussian_accounting();
         }
         Ok(())
@@ -127,23 +127,25 @@ impl BudgetAccount {
         &self,
         dataset: &str,
         job: &str,
-        g: &Grant,
+        grant: &Grant,
     ) -> Result<AccountingMethod, BudgetError> {
         self.check_new(job)?;
-        if !g.is_valid() {
+        if !grant.is_valid() {
             return Err(BudgetError::BadCost);
         }
-        if !g.unit.covers(self.limit.unit) {
+        if !grant.unit.covers(self.limit.unit) {
             let (dataset, registered) = (dataset.to_owned(), self.limit.unit);
-            return Err(BudgetError::UnitMismatch { dataset, registered, job: g.unit });
+            return Err(BudgetError::UnitMismatch { dataset, registered, job: grant.unit });
         }
-        let room = self.limit.terms().method_with_room(&self.committed(), &g.reserved());
-        let count = room.ok_or_else(|| self.exhausted_error(dataset, g.reserved()))?;
-        if self.limit.delta_share(&self.delta_terms().plus(&g.delta)) > 1.0 {
+        let fitting_method =
+            self.limit.terms().method_with_room(&self.committed(), &grant.reserved());
+        let method =
+            fitting_method.ok_or_else(|| self.exhausted_error(dataset, grant.reserved()))?;
+        if self.limit.delta_share(&self.delta_terms().plus(&grant.delta)) > 1.0 {
             let (dataset, delta) = (dataset.to_owned(), self.limit.delta);
             return Err(BudgetError::DeltaExhausted { dataset, delta, jobs: self.closed.len() });
         }
-        Ok(count)
+        Ok(method)
     }
 
     /// Marks the Gaussian accounting as exhausted, because it is valid only while it covers all spending.
@@ -193,7 +195,8 @@ impl BudgetAccount {
         at: &str,
     ) -> Result<(), BudgetError> {
         let open = self.open.get_mut(&charge.job);
-        open.ok_or_else(|| BudgetError::NotReserved(charge.job.clone()))?.pay(charge, rdp)?;
+        open.ok_or_else(|| BudgetError::NotReserved(charge.job.clone()))?
+            .charge_attempt(charge, rdp)?;
         self.history.push(super::year::Charge::new(at, &charge.job, rdp));
         if rdp > 0.0 && !self.gaussian_accounting_covers(Spent::default()) {
             self.exhaust_gaussian_accounting();
@@ -219,17 +222,17 @@ impl BudgetAccount {
     pub(super) fn mark_sent(
         &mut self,
         job: &str,
-        number: (u32, u16),
+        round_and_attempt: (u32, u16),
         payload: &str,
     ) -> Result<(), BudgetError> {
-        let attempt = self.open.get_mut(job).and_then(|r| r.attempts.get_mut(&number));
+        let attempt = self.open.get_mut(job).and_then(|r| r.attempts.get_mut(&round_and_attempt));
         match attempt {
             Some(attempt) if attempt.payload == payload && !attempt.sent => {
                 attempt.sent = true;
                 Ok(())
             }
             _ => {
-                let (round, attempt) = number;
+                let (round, attempt) = round_and_attempt;
                 Err(BudgetError::NotCharged { job: job.to_owned(), round, attempt })
             }
         }
@@ -257,12 +260,12 @@ impl BudgetAccount {
         unprotected: &[String],
         at: &str,
     ) {
-        const JOB: &str = "another book";
+        const ABSORBED_LABEL: &str = "another book";
         self.settled = self.settled.plus(spent);
         self.settled_delta = self.settled_delta.plus(delta);
         self.unprotected.extend(unprotected.iter().cloned());
-        self.history.push(super::year::Charge::new(at, JOB, spent.rdp));
-        let paid = self.gaussian_by_job.entry(JOB.to_owned()).or_default();
+        self.history.push(super::year::Charge::new(at, ABSORBED_LABEL, spent.rdp));
+        let paid = self.gaussian_by_job.entry(ABSORBED_LABEL.to_owned()).or_default();
         *paid = round_up(*paid + spent.gaussian);
     }
 
@@ -307,7 +310,7 @@ impl BudgetAccount {
         let would_be = self.limit.epsilon_at(&self.committed().plus(additional));
         BudgetError::Exhausted(Box::new(super::BudgetShortfall {
             dataset: dataset.to_owned(),
-            would_be,
+            epsilon_after_job: would_be,
             committed: status.committed,
             reserved: status.committed - status.spent,
             limit: status.limit,

@@ -87,19 +87,19 @@ fn find_noise_multiplier(
     let (mut low, mut high) = (parameters.noise_multiplier, parameters.noise_multiplier);
     loop {
         // There is no solution once the noise overflows the lanes.
-        let taken = budget_fraction(high)?;
-        if taken <= 1.0 {
+        let used_fraction = budget_fraction(high)?;
+        if used_fraction <= 1.0 {
             break;
         }
         // The cost falls roughly with the square of the noise, or faster.
-        (low, high) = (high, thousandths(high * taken.clamp(1.2, 100.0).sqrt()));
+        (low, high) = (high, thousandths(high * used_fraction.clamp(1.2, 100.0).sqrt()));
         if high > MAX_NOISE_MULTIPLIER {
             return None;
         }
     }
     for _ in 0..NOISE_SEARCH_STEPS {
         let middle = thousandths(f64::midpoint(low, high));
-        if budget_fraction(middle).is_some_and(|taken| taken <= 1.0) {
+        if budget_fraction(middle).is_some_and(|used_fraction| used_fraction <= 1.0) {
             high = middle
         } else {
             low = middle

@@ -17,7 +17,7 @@ pub enum BudgetEntry {
     Registered {
         /// The dataset.
         dataset: String,
-        /// Its terms.
+        /// The account's terms.
         limit: BudgetLimit,
     },
     /// An account's limit is lowered. It is never raised.
@@ -71,10 +71,10 @@ pub enum BudgetEntry {
         job: String,
         /// The terms of the reservation.
         grant: Grant,
-        /// The study that it names, by its hash, hex.
+        /// The hex hash of the study that the job names.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         study: Option<String>,
-        /// The project that it names.
+        /// The project that the job names.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         project: Option<String>,
     },
@@ -115,7 +115,7 @@ pub enum BudgetEntry {
         dataset: String,
         /// The job's hash, hex.
         job: String,
-        /// Secure round.
+        /// The number of the secure aggregation round.
         round: u32,
         /// Attempt.
         attempt: u16,
@@ -150,7 +150,7 @@ pub enum BudgetEntry {
 pub struct ChargeEntry {
     /// The job's hash, hex.
     pub job: String,
-    /// Secure round.
+    /// The number of the secure aggregation round.
     pub round: u32,
     /// Attempt.
     pub attempt: u16,

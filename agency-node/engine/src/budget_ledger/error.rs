@@ -26,7 +26,7 @@ pub enum BudgetError {
     DeltaExhausted {
         /// The dataset.
         dataset: String,
-        /// Its delta.
+        /// The account's delta.
         delta: f64,
         /// Number of closed jobs.
         jobs: usize,
@@ -75,7 +75,7 @@ pub enum BudgetError {
     AlreadyCharged {
         /// The job's hash, hex.
         job: String,
-        /// Secure round.
+        /// The number of the secure aggregation round.
         round: u32,
         /// The attempt that is refused.
         attempt: u16,
@@ -85,7 +85,7 @@ pub enum BudgetError {
     NotCharged {
         /// The job's hash, hex.
         job: String,
-        /// Secure round.
+        /// The number of the secure aggregation round.
         round: u32,
         /// The attempt.
         attempt: u16,
@@ -123,10 +123,10 @@ pub struct BudgetShortfall {
     /// The dataset.
     pub dataset: String,
     /// Epsilon after the job.
-    pub would_be: f64,
+    pub epsilon_after_job: f64,
     /// Epsilon spent and reserved now.
     pub committed: f64,
-    /// How much of that is only reserved.
+    /// The part of `committed` that is reserved but not yet charged.
     pub reserved: f64,
     /// The limit.
     pub limit: f64,
@@ -138,7 +138,15 @@ pub struct BudgetShortfall {
 
 impl std::fmt::Display for BudgetShortfall {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { dataset, would_be, committed, reserved, limit, delta, advice } = self;
+        let Self {
+            dataset,
+            epsilon_after_job: would_be,
+            committed,
+            reserved,
+            limit,
+            delta,
+            advice,
+        } = self;
         let (left, needs) = ((limit - committed).max(0.0), would_be - committed);
         write!(
             f,

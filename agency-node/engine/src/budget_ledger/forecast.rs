@@ -57,13 +57,13 @@ impl BudgetLedger {
         let account = self.account(dataset)?;
         let committed = account.committed_since(now);
         // A job that is open is in the sum already.
-        let more = match cost.filter(|_| !account.open.contains_key(job)) {
+        let additional = match cost.filter(|_| !account.open.contains_key(job)) {
             Some(cost) => cost.grant(&account.limit)?.reserved(),
             None => Spent::default(),
         };
         Some(YearlySpending {
             committed: account.limit.epsilon_at(&committed),
-            would_be: account.limit.epsilon_at(&committed.plus(more)),
+            committed_with_job: account.limit.epsilon_at(&committed.plus(additional)),
             min_epsilon: account.limit.terms().min_epsilon(),
             delta: account.limit.delta,
         })
@@ -80,7 +80,7 @@ impl BudgetLedger {
         let account = self.account(dataset)?;
         let is_new = !account.open.contains_key(job) && !account.closed.contains(job);
         let year = self.yearly_spending(dataset, job, Some(cost), now).filter(|_| is_new)?;
-        Some(year.would_be)
+        Some(year.committed_with_job)
     }
 
     /// Returns the epsilon that an account would have committed with one more job, which is unchanged if the job is
@@ -118,8 +118,8 @@ impl BudgetAccount {
 
     /// Returns the epsilon that would be committed with one more job, or `None` if the cost is invalid.
     pub fn epsilon_with(&self, cost: &JobCost) -> Option<f64> {
-        let more = cost.grant(&self.limit)?.reserved();
-        Some(self.limit.epsilon_at(&self.committed().plus(more)))
+        let additional = cost.grant(&self.limit)?.reserved();
+        Some(self.limit.epsilon_at(&self.committed().plus(additional)))
     }
 
     /// Returns the fraction of the remaining budget that a job would use. It exceeds 1 if the job does not fit.
@@ -135,8 +135,8 @@ impl BudgetAccount {
     /// Returns zero spending, except that exhausted Gaussian accounting stays exhausted.
     pub(super) fn baseline_spending(&self) -> Spent {
         let limit = self.limit.gaussian;
-        let ended = limit.is_some_and(|limit| self.settled.gaussian > limit.mu_squared);
-        Spent { rdp: 0.0, gaussian: if ended { UNPRICED } else { 0.0 } }
+        let is_exhausted = limit.is_some_and(|limit| self.settled.gaussian > limit.mu_squared);
+        Spent { rdp: 0.0, gaussian: if is_exhausted { UNPRICED } else { 0.0 } }
     }
 
     /// Returns how many consecutive runs of a job fit the remaining budget.
@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn largest_finds_the_edge() {
+    fn largest_fitting_finds_the_exact_boundary() {
         for edge in [0, 1, 2, 1000, u32::MAX] {
             assert_eq!(largest_fitting(u32::MAX, |n| n <= edge), edge);
         }

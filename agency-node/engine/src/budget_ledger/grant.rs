@@ -50,7 +50,7 @@ pub struct PlannedReleases {
     pub noise: Option<SampledNoise>,
     /// Maximum number of releases, including all repeated attempts.
     pub count: u32,
-    /// How many of them are spare attempts.
+    /// The number of spare attempts included in `count`.
     pub spare: u32,
     /// The parameters of the curve, used to suggest a noise multiplier that would fit.
     pub parameters: Option<ReleaseParameters>,
@@ -108,7 +108,7 @@ pub struct GrantLine {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Grant {
-    /// How its releases are priced.
+    /// How the job's releases are priced.
     pub plan: PlanKind,
     /// The privacy unit that the job protects.
     pub unit: ProtectedUnit,
@@ -157,14 +157,14 @@ impl JobCost {
         };
         let mut releases = BTreeMap::new();
         for ReleaseSeries { kind, release, count, part } in privacy.releases() {
-            let known = Operation::from_name(kind).ok_or_else(|| DpError::Mismatch {
+            let operation = Operation::from_name(kind).ok_or_else(|| DpError::Mismatch {
                 field: "release kind".to_owned(),
                 stated: kind.clone(),
                 derived: "none that the budget ledger supports".to_owned(),
             })?;
             // The number of spare attempts is only used for the main releases.
             let spare = if *kind == privacy.main.kind { spare } else { count.saturating_sub(1) };
-            releases.insert(known, planned(release, *count, spare, *part)?);
+            releases.insert(operation, planned(release, *count, spare, *part)?);
         }
         let guarantee = privacy.guarantee(Adversary::Colluders)?;
         let terms = guarantee.delta_terms;
@@ -173,14 +173,14 @@ impl JobCost {
         // In the complete graph every node has enough neighbours, so masking cannot fail by chance.
         let complete = privacy.main.release.parameters.cohort <= MAX_COMPLETE_GRAPH;
         let additive = terms.rounding + if complete { 0.0 } else { terms.masking };
-        let up = |v: f64| v * (1.0 + 1e-9);
+        let add_margin = |v: f64| v * (1.0 + 1e-9);
         let e = guarantee.epsilon;
         let stated = StatedGuarantee { epsilon: e.epsilon, delta: e.delta, order: e.order };
         Ok(Self {
             adaptive: None,
             unit,
             releases,
-            delta: DeltaCost { additive: up(additive), distance: up(distance) },
+            delta: DeltaCost { additive: add_margin(additive), distance: add_margin(distance) },
             stated: Some(stated),
         })
     }
@@ -256,12 +256,12 @@ impl Grant {
     pub(super) fn is_valid(&self) -> bool {
         let valid = |v: f64| v.is_finite() && v > 0.0;
         let lines = self.lines.values();
-        let holds = self.plan == PlanKind::Adaptive
+        let covers_releases = self.plan == PlanKind::Adaptive
             || self.rdp >= total_rdp(lines.clone().map(|line| (line, line.releases)));
         let priced = |line: &GrantLine| line.gaussian.is_none_or(|price| price.is_valid());
         valid(self.rdp)
             && self.delta.is_valid()
-            && holds
+            && covers_releases
             && lines.clone().all(|line| valid(line.each) && priced(line))
     }
 }

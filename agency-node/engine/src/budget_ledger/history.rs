@@ -55,10 +55,14 @@ impl BudgetLedger {
                 if amounts.insert(name.clone(), now) == Some(now) {
                     continue;
                 }
-                let (status, known) = (account.status(), days.entry(name.clone()).or_default());
+                let (status, balances) = (account.status(), days.entry(name.clone()).or_default());
                 // A clock may have been set back.
-                let date = known.last().map_or(date, |last| date.max(last.date));
-                known.push(DailyBalance { date, spent: status.spent, committed: status.committed });
+                let date = balances.last().map_or(date, |last| date.max(last.date));
+                balances.push(DailyBalance {
+                    date,
+                    spent: status.spent,
+                    committed: status.committed,
+                });
             }
         }
         days.retain(|name, _| ledger.accounts.contains_key(name));
@@ -110,7 +114,7 @@ mod tests {
     use crate::fixtures::{charge, cost};
 
     #[test]
-    fn days_and_jobs_add_up_to_what_an_account_has_spent() {
+    fn daily_and_per_job_history_match_the_account_status() {
         let identity = Identity::generate().unwrap();
         let at = |day: u32| format!("2026-01-{day:02}T12:00:00Z");
         let mut ledger = BudgetLedger::replay(&[]).unwrap();

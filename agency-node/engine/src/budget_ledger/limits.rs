@@ -73,15 +73,21 @@ impl BudgetLimit {
 
     /// Combines accounting terms with a privacy unit.
     pub(super) fn from_terms(terms: AccountTerms, unit: ProtectedUnit) -> Self {
-        let AccountTerms { epsilon, delta, order, rdp, gaussian, reserved_delta_share: kept } =
-            terms;
-        Self { epsilon, delta, order, rdp, gaussian, unit, kept }
+        let AccountTerms {
+            epsilon,
+            delta,
+            order,
+            rdp,
+            gaussian,
+            reserved_delta_share: reserved_share,
+        } = terms;
+        Self { epsilon, delta, order, rdp, gaussian, unit, kept: reserved_share }
     }
 
     /// Returns the accounting terms.
     pub fn terms(&self) -> AccountTerms {
-        let Self { epsilon, delta, order, rdp, gaussian, unit: _, kept } = *self;
-        AccountTerms { epsilon, delta, order, rdp, gaussian, reserved_delta_share: kept }
+        let Self { epsilon, delta, order, rdp, gaussian, unit: _, kept: reserved_share } = *self;
+        AccountTerms { epsilon, delta, order, rdp, gaussian, reserved_delta_share: reserved_share }
     }
 
     /// Returns these terms with a lower limit, or `None` if [`AccountTerms::tightened`] does.
@@ -99,7 +105,8 @@ impl BudgetLimit {
     /// Returns whether a job fits an unused account with these terms.
     pub fn fits_job(&self, cost: &JobCost) -> bool {
         let grant = cost.grant(self);
-        let room = |more: Spent| self.terms().method_with_room(&Spent::default(), &more);
+        let room =
+            |additional: Spent| self.terms().method_with_room(&Spent::default(), &additional);
         grant.is_some_and(|grant| room(grant.reserved()).is_some())
     }
 
@@ -139,7 +146,7 @@ mod tests {
 
     /// The ledger stores the terms, because later software might derive different ones from the same epsilon.
     #[test]
-    fn terms_are_written_down_as_they_are_counted_by() {
+    fn stored_terms_round_trip_and_older_ones_get_defaults() {
         let limit = BudgetLimit::new(4.0, 1e-6).unwrap().for_unit(ProtectedUnit::Person);
         assert_eq!(BudgetLimit::from_terms(limit.terms(), limit.unit), limit);
         let text = serde_json::to_string(&limit).unwrap();

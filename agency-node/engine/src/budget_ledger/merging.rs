@@ -115,14 +115,14 @@ impl BudgetLedger {
 fn merged_limit(one: &BudgetAccount, two: &BudgetAccount) -> BudgetLimit {
     let [a, b] = [one, two].map(|account| account.limit.terms());
     // An account without charges is compatible with any accounting method.
-    let as_in = |old: AccountTerms, new: &AccountTerms| {
-        let AccountTerms { epsilon, delta, reserved_delta_share: kept, .. } = *new;
-        AccountTerms { epsilon, delta, reserved_delta_share: kept, ..old }
+    let with_limits_of = |old: AccountTerms, new: &AccountTerms| {
+        let AccountTerms { epsilon, delta, reserved_delta_share: reserved_share, .. } = *new;
+        AccountTerms { epsilon, delta, reserved_delta_share: reserved_share, ..old }
     };
     let joint = match (one.has_spent(), two.has_spent()) {
         (true, true) => a.joined(&b),
-        (true, false) => a.joined(&as_in(a, &b)),
-        (false, true) => b.joined(&as_in(b, &a)),
+        (true, false) => a.joined(&with_limits_of(a, &b)),
+        (false, true) => b.joined(&with_limits_of(b, &a)),
         (false, false) => {
             let new = AccountTerms::new(a.epsilon.min(b.epsilon), a.delta.min(b.delta));
             new.unwrap_or_else(|| a.joined(&b))

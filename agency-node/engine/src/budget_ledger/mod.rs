@@ -268,13 +268,14 @@ impl BudgetLedger {
         identity: &Identity,
     ) -> Result<Entry, BudgetError> {
         let account = self.account(dataset).ok_or_else(|| unknown_dataset(dataset))?;
-        let own = match curve {
+        let release_rdp = match curve {
             Some(curve) => Some(curve.at(account.limit.order).ok_or(BudgetError::BadCost)?),
             None => None,
         };
         let open = account.open.get(&charge.job);
         let open = open.ok_or_else(|| BudgetError::NotReserved(charge.job.clone()))?;
-        let rdp = if charge.empty { 0.0 } else { open.price(&charge.job, charge.kind, own)? };
+        let rdp =
+            if charge.empty { 0.0 } else { open.price(&charge.job, charge.kind, release_rdp)? };
         account.check_charge(dataset, &charge, rdp)?;
         let dataset = dataset.to_owned();
         self.write(BudgetEntry::Charged { dataset, rdp, charge }, at, identity)
@@ -294,8 +295,13 @@ impl BudgetLedger {
     ) -> Result<Option<Entry>, BudgetError> {
         let open = self.accounts.iter().find_map(|(name, d)| Some((name, d.open.get(job)?)));
         let found = open.and_then(|(name, r)| Some((name, r.attempts.get(&(round, attempt))?)));
-        let Some((dataset, paid)) = found.filter(|(_, paid)| !paid.sent) else { return Ok(None) };
-        let (dataset, payload, job) = (dataset.clone(), paid.payload.clone(), job.to_owned());
+        let Some((dataset, charged_attempt)) =
+            found.filter(|(_, charged_attempt)| !charged_attempt.sent)
+        else {
+            return Ok(None);
+        };
+        let (dataset, payload, job) =
+            (dataset.clone(), charged_attempt.payload.clone(), job.to_owned());
         let sent = BudgetEntry::Sent { dataset, job, round, attempt, payload };
         self.write(sent, at, identity).map(Some)
     }
@@ -385,11 +391,11 @@ impl BudgetLedger {
                     Ok::<_, BudgetError>(Spent { rdp: cost(rdp)?, gaussian })
                 };
                 let all = spent(*rdp, *gaussian)?;
-                let of_study = |(study, cost): (&String, &StudyCost)| {
+                let study_spending = |(study, cost): (&String, &StudyCost)| {
                     Ok::<_, BudgetError>((study.clone(), spent(cost.rdp, cost.gaussian)?))
                 };
                 let studies =
-                    studies.iter().map(of_study).collect::<Result<Vec<_>, BudgetError>>()?;
+                    studies.iter().map(study_spending).collect::<Result<Vec<_>, BudgetError>>()?;
                 let account = self.account_mut(dataset)?;
                 account.absorb(all, delta, unprotected, at);
                 for (study, spent) in studies {
@@ -407,8 +413,8 @@ impl BudgetLedger {
                 self.apply_merge(dataset, with, limit)?
             }
             BudgetEntry::Granted { dataset, job, grant, study, project } => {
-                let under = study.iter().cloned().chain(project.as_deref().map(project_key));
-                self.account_mut(dataset)?.grant(dataset, (job, under.collect()), grant)?;
+                let scope_keys = study.iter().cloned().chain(project.as_deref().map(project_key));
+                self.account_mut(dataset)?.grant(dataset, (job, scope_keys.collect()), grant)?;
             }
             BudgetEntry::Reserved { dataset, job, rdp, statistics, training } => {
                 let lines = [("statistics", *statistics), ("training", *training)].into_iter();

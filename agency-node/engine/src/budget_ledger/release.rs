@@ -42,17 +42,17 @@ impl BudgetLedger {
     /// Leaves these jobs' reservations out until [`BudgetLedger::restore_reservations`]. Nothing may be written in
     /// between.
     pub(crate) fn suspend_reservations(&mut self, jobs: &[String]) -> SuspendedReservations {
-        let mut aside = Vec::new();
+        let mut suspended = Vec::new();
         for (name, account) in &mut self.accounts {
             let removed = jobs.iter().filter_map(|job| account.open.remove_entry(job));
-            aside.extend(removed.map(|(job, reservation)| (name.clone(), job, reservation)));
+            suspended.extend(removed.map(|(job, reservation)| (name.clone(), job, reservation)));
         }
-        SuspendedReservations(aside)
+        SuspendedReservations(suspended)
     }
 
     /// Undoes [`BudgetLedger::suspend_reservations`].
-    pub(crate) fn restore_reservations(&mut self, aside: SuspendedReservations) {
-        for (name, job, reservation) in aside.0 {
+    pub(crate) fn restore_reservations(&mut self, suspended: SuspendedReservations) {
+        for (name, job, reservation) in suspended.0 {
             if let Some(account) = self.accounts.get_mut(&name) {
                 account.open.insert(job, reservation);
             }

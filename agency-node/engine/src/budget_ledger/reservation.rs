@@ -93,17 +93,17 @@ impl Reservation {
         &self,
         job: &str,
         kind: Operation,
-        own: Option<f64>,
+        release_rdp: Option<f64>,
     ) -> Result<f64, BudgetError> {
-        match (&self.grant, own) {
+        match (&self.grant, release_rdp) {
             (None, None) => Ok(0.0),
-            (Some(grant), Some(own)) => {
+            (Some(grant), Some(release_rdp)) => {
                 let line = grant.lines.get(&kind);
                 let line = line.ok_or_else(|| BudgetError::NotReserved(job.to_owned()))?;
                 match grant.plan {
-                    _ if own > line.each => Err(BudgetError::NotReserved(job.to_owned())),
+                    _ if release_rdp > line.each => Err(BudgetError::NotReserved(job.to_owned())),
                     PlanKind::Static => Ok(line.each),
-                    PlanKind::Adaptive => Ok(own),
+                    PlanKind::Adaptive => Ok(release_rdp),
                 }
             }
             // A release has a cost if and only if it has noise. A mismatch means that the caller did not compute it.
@@ -112,7 +112,11 @@ impl Reservation {
     }
 
     /// Charges an attempt. A rejected charge changes nothing.
-    pub(super) fn pay(&mut self, charge: &ChargeEntry, rdp: f64) -> Result<(), BudgetError> {
+    pub(super) fn charge_attempt(
+        &mut self,
+        charge: &ChargeEntry,
+        rdp: f64,
+    ) -> Result<(), BudgetError> {
         let not_reserved = || BudgetError::NotReserved(charge.job.clone());
         let (round, attempt) = (charge.round, charge.attempt);
         let uploaded = match self.grant {

@@ -59,8 +59,8 @@ impl BudgetLedger {
     ) -> Option<f64> {
         let account = self.account(dataset)?;
         let is_new = !account.open.contains_key(job) && !account.closed.contains(job);
-        let more = cost.grant(&account.limit).filter(|_| is_new)?.reserved();
-        Some(account.limit.epsilon_at(&account.committed_by(study).plus(more)))
+        let additional = cost.grant(&account.limit).filter(|_| is_new)?.reserved();
+        Some(account.limit.epsilon_at(&account.committed_by(study).plus(additional)))
     }
 }
 
@@ -86,8 +86,13 @@ impl BudgetAccount {
         };
         let open = self.open.values().flat_map(|open| &open.scope_keys);
         let studies: BTreeSet<&String> = self.studies.keys().chain(open).collect();
-        let more = |study: &String| (study.clone(), self.study_total(study).since(before(study)));
-        studies.into_iter().map(more).filter(|(_, more)| *more != Spent::default()).collect()
+        let additional =
+            |study: &String| (study.clone(), self.study_total(study).since(before(study)));
+        studies
+            .into_iter()
+            .map(additional)
+            .filter(|(_, additional)| *additional != Spent::default())
+            .collect()
     }
 
     fn committed_by(&self, study: &str) -> Spent {

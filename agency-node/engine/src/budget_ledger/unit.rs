@@ -61,7 +61,7 @@ mod tests {
     use tributary_job::spec::PrivacyMode;
 
     #[test]
-    fn a_unit_covers_itself_alone() {
+    fn privacy_unit_covers_only_itself() {
         use ProtectedUnit::{Person, Record, Silo, Window};
         for (job, registered, covered) in [
             (Record, Record, true),
@@ -100,7 +100,7 @@ mod tests {
         assert_eq!(ProtectedUnit::from_job(&job, Version::NEWEST), Some(ProtectedUnit::Person));
     }
     #[test]
-    fn an_older_job_over_texts_protects_windows() {
+    fn text_job_of_manifest_version_1_protects_windows() {
         let text = include_str!("../../../../simulations/scenarios/public/shakespeare-job.toml");
         let mut job = JobSpec::from_toml(text).unwrap();
         job.data.person_column = None;

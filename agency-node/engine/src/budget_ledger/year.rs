@@ -21,7 +21,7 @@ pub struct YearlySpending {
     /// Epsilon of the charges in that period plus all open reservations.
     pub committed: f64,
     /// The committed epsilon with one more job.
-    pub would_be: f64,
+    pub committed_with_job: f64,
     /// Epsilon of the smallest possible release.
     pub min_epsilon: f64,
     /// Delta of these epsilons.
@@ -64,12 +64,12 @@ impl BudgetAccount {
             None if per_year >= terms.epsilon => 1.0,
             None => 0.0,
         };
-        let left = |all: Spent, in_year: Spent| {
+        let remaining_share = |all: Spent, in_year: Spent| {
             let share = (1.0 - used(all)).min(yearly - used(in_year));
             ((share * 1000.0).ceil() / 1000.0).clamp(0.0, 1.0).abs()
         };
-        let finished = left(self.settled, self.spent_since(now, false));
-        (finished, left(self.committed(), self.committed_since(now)))
+        let finished = remaining_share(self.settled, self.spent_since(now, false));
+        (finished, remaining_share(self.committed(), self.committed_since(now)))
     }
 
     fn spent_since(&self, now: Option<OffsetDateTime>, with_open: bool) -> Spent {

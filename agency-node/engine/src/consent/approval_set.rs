@@ -52,12 +52,12 @@ impl ApprovalSubject<'_> {
         consent: &Consent,
         with_networks: bool,
     ) -> Result<ApprovalSet, ApprovalLapse> {
-        let (mut valid, mut void, mut unreadable) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut valid, mut problems, mut unreadable) = (Vec::new(), Vec::new(), Vec::new());
         for signed in consent.approvals_of(self.hash) {
             match self.validate_approval(policy, consent, signed).map_err(ApprovalLapse::from) {
                 Ok(approval) if approval.own_networks || !with_networks => valid.push(approval),
                 Ok(_) => {}
-                Err(ApprovalLapse::Void(why)) => void.push(why),
+                Err(ApprovalLapse::Void(why)) => problems.push(why),
                 Err(ApprovalLapse::Unreadable { why, expires }) => unreadable.push((why, expires)),
             }
         }
@@ -71,17 +71,17 @@ impl ApprovalSubject<'_> {
             let key = signed.and_then(|signed| consent.steward_key(&approval.steward, signed));
             key.is_some_and(|key| keys.insert(key))
         });
-        if let Some(together) = valid.get(..required)
-            && let Some(first_to_end) = together.last()
+        if let Some(counted) = valid.get(..required)
+            && let Some(first_to_end) = counted.last()
         {
-            let names: Vec<&str> = together.iter().map(|one| one.steward.as_str()).collect();
-            let mut versions = together.iter().map(|one| &one.dataset_version);
+            let names: Vec<&str> = counted.iter().map(|one| one.steward.as_str()).collect();
+            let mut versions = counted.iter().map(|one| &one.dataset_version);
             let version = versions.find(|version| *version != ANY_VERSION);
             return Ok(ApprovalSet {
                 names: names.join(" and "),
                 expires: first_to_end.expires.clone(),
                 dataset_version: version.map_or_else(|| ANY_VERSION.to_owned(), Clone::clone),
-                own_networks: together.iter().all(|one| one.own_networks),
+                own_networks: counted.iter().all(|one| one.own_networks),
             });
         }
         if valid.len() + unreadable.len() >= required
@@ -91,12 +91,12 @@ impl ApprovalSubject<'_> {
         }
         let names: Vec<&str> = valid.iter().map(|one| one.steward.as_str()).collect();
         if !names.is_empty() {
-            void.insert(0, self.describe_missing(policy, &names, required));
+            problems.insert(0, self.describe_missing(policy, &names, required));
         }
-        Err(ApprovalLapse::Void(if void.is_empty() {
+        Err(ApprovalLapse::Void(if problems.is_empty() {
             self.describe_awaited_stewards(policy, consent)
         } else {
-            void.join("; ")
+            problems.join("; ")
         }))
     }
 
@@ -109,12 +109,12 @@ impl ApprovalSubject<'_> {
     ) -> String {
         let others: Vec<&str> =
             policy.stewards_of(self.dataset).filter(|name| !names.contains(name)).collect();
-        let short = self.hash.get(..12).unwrap_or(self.hash);
+        let short_hash = self.hash.get(..12).unwrap_or(self.hash);
         let (names, others) = (names.join(" and "), others.join(" or "));
         let others =
             if others.is_empty() { "nobody, as the policy names no other" } else { &others };
         format!(
-            "approved by {names}, and the policy requires {required} people: waits for {others}{SHOW_HINT}{short}`"
+            "approved by {names}, and the policy requires {required} people: waits for {others}{SHOW_HINT}{short_hash}`"
         )
     }
 
@@ -124,8 +124,8 @@ impl ApprovalSubject<'_> {
         policy: &policy::Approval,
         consent: &Consent,
     ) -> Vec<ApprovalSummary> {
-        let given = |signed: &SignedApproval| {
-            let named = signed.read().ok()?;
+        let summarise = |signed: &SignedApproval| {
+            let statement = signed.read().ok()?;
             let problem = match self
                 .validate_approval(policy, consent, signed)
                 .map_err(ApprovalLapse::from)
@@ -133,9 +133,9 @@ impl ApprovalSubject<'_> {
                 Ok(_) => None,
                 Err(ApprovalLapse::Void(why) | ApprovalLapse::Unreadable { why, .. }) => Some(why),
             };
-            let Approval { steward, issued, expires, dataset_version, .. } = named;
+            let Approval { steward, issued, expires, dataset_version, .. } = statement;
             Some(ApprovalSummary { steward, issued, expires, dataset_version, problem })
         };
-        consent.approvals_of(self.hash).filter_map(given).collect()
+        consent.approvals_of(self.hash).filter_map(summarise).collect()
     }
 }

@@ -1,6 +1,6 @@
 //! The agency's consent: data stewards, their approvals and other decisions, and the pinned keys of other agencies.
 //!
-//! [`judge`](judge::judge_job) checks a job against this state and the policy at the offer, before every round and
+//! [`judge_job`](judge::judge_job) checks a job against this state and the policy at the offer, before every round and
 //! before every charge. The caller supplies the decisions and the time, so this module uses no database or clock. An
 //! approval is trusted because a registered steward signed it, not because it is stored.
 
@@ -193,7 +193,7 @@ impl Consent {
 
     /// Prefixes the reason why a study is waiting with its latest refusal, if any.
     fn with_refusal(&self, hash: &str, why: String) -> String {
-        self.refusal(hash).map(|no| format!("{no}; {why}")).unwrap_or(why)
+        self.refusal(hash).map(|refusal| format!("{refusal}; {why}")).unwrap_or(why)
     }
 
     /// Returns the approvals of a job or study that have not been revoked, including those that are no longer valid.
@@ -241,7 +241,7 @@ pub struct StewardRow {
     pub name: String,
     /// The steward's public key.
     pub key: VerifyingKey,
-    /// When they were registered, RFC 3339.
+    /// Time of registration, in RFC 3339 format.
     pub added: String,
 }
 
@@ -252,9 +252,9 @@ pub struct RequestRow {
     pub job: String,
     /// Canonical manifest.
     pub manifest: String,
-    /// When it was first offered, RFC 3339.
+    /// Time of the first offer, in RFC 3339 format.
     pub first_seen: String,
-    /// How it ended; `None` while it waits or runs.
+    /// The job's outcome, or `None` while it waits or runs.
     pub outcome: Option<String>,
 }
 

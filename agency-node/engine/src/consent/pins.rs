@@ -15,11 +15,11 @@ use crate::policy::RosterTrust;
 pub enum PinStatus {
     /// The member is this agency.
     Own,
-    /// Its key is the pinned one.
+    /// The member's key matches the pinned one.
     Pinned,
-    /// Nothing is pinned for it.
+    /// No key is pinned for the member.
     Unknown,
-    /// Another key is pinned for it.
+    /// A different key is pinned for the member.
     Mismatch {
         /// The pinned fingerprint.
         pinned: String,
@@ -52,8 +52,8 @@ pub fn fingerprint_of(entry: &RosterEntry) -> String {
 }
 
 /// Returns the pin status of a roster member.
-pub fn pin_status(consent: &Consent, own: &str, entry: &RosterEntry) -> PinStatus {
-    if entry.agency == own {
+pub fn pin_status(consent: &Consent, own_agency: &str, entry: &RosterEntry) -> PinStatus {
+    if entry.agency == own_agency {
         return PinStatus::Own;
     }
     match consent.peers.get(&entry.agency) {
@@ -70,13 +70,13 @@ pub fn pin_status(consent: &Consent, own: &str, entry: &RosterEntry) -> PinStatu
 pub fn check_roster(
     trust: RosterTrust,
     consent: &Consent,
-    own: &str,
+    own_agency: &str,
     manifest: &Manifest,
 ) -> Result<Vec<NewPin>, RosterProblem> {
     let (mut problems, mut new) = (Vec::new(), Vec::new());
     for entry in &manifest.roster {
         let (agency, fingerprint) = (entry.agency.clone(), fingerprint_of(entry));
-        match (pin_status(consent, own, entry), trust) {
+        match (pin_status(consent, own_agency, entry), trust) {
             (PinStatus::Own | PinStatus::Pinned, _)
             | (PinStatus::Unknown, RosterTrust::Aggregator) => {}
             (PinStatus::Unknown, RosterTrust::FirstUse) => new.push(NewPin { agency, fingerprint }),

@@ -51,7 +51,7 @@ pub(super) fn check_job(
     let Some((charter, status)) = membership(policy, consent, project, &context) else {
         return outside(format!("is not known here with the dataset {dataset}, or ended long ago"));
     };
-    let waits = match status {
+    let waiting_verdict = match status {
         StudyStatus::Approved { .. } => None,
         StudyStatus::Pending(why) => Some(Verdict::Pending(format!("project {project}: {why}"))),
         StudyStatus::Unreadable { why, .. } => Some(Verdict::Unreadable(why)),
@@ -60,8 +60,9 @@ pub(super) fn check_job(
         }
         StudyStatus::Expired(why) => return outside(format!("is over: {why}")),
     };
-    let is_out = |agency: &&String| !charter.agencies.contains(agency);
-    if let Some(other) = spec.agencies.iter().find(is_out).filter(|_| !charter.agencies.is_empty())
+    let is_outside_project = |agency: &&String| !charter.agencies.contains(agency);
+    if let Some(other) =
+        spec.agencies.iter().find(is_outside_project).filter(|_| !charter.agencies.is_empty())
     {
         return outside(format!("does not include {other}, which the job names"));
     }
@@ -76,7 +77,7 @@ pub(super) fn check_job(
             charter.epsilon
         ));
     }
-    waits.map_or(Ok(()), Err)
+    waiting_verdict.map_or(Ok(()), Err)
 }
 
 /// Returns the status that a study's project, or its lack of one, imposes on it, or `None` if there is no restriction.

@@ -90,16 +90,16 @@ pub(super) fn find_review_reason(spec: &JobSpec, knows_network: bool) -> Option<
         // Not part of a manifest.
         open: _,
     } = spec;
-    let (mut names, mut speaks) =
+    let (mut names_agencies, mut has_agency_text) =
         (false, agencies.iter().any(|agency| has_word(description, agency)));
     if let Some(CardSpec { intended_use, limits, name_agencies }) = card {
         // Recipients of the model read these texts as statements by its makers, which are the agencies.
-        speaks |= intended_use.is_some() || limits.is_some();
-        names = *name_agencies;
+        has_agency_text |= intended_use.is_some() || limits.is_some();
+        names_agencies = *name_agencies;
     }
-    let is_new = !knows_network && model.family().custom_network().is_some();
+    let has_unreviewed_network = !knows_network && model.family().custom_network().is_some();
     let objections = [
-        (is_new, ReviewReason::Network),
+        (has_unreviewed_network, ReviewReason::Network),
         (spec.may_reveal_targets(), ReviewReason::ExactTargets),
         (spec.may_reveal_labels(), ReviewReason::ExactLabels),
         (
@@ -111,8 +111,8 @@ pub(super) fn find_review_reason(spec: &JobSpec, knows_network: bool) -> Option<
             ReviewReason::AgencyEffects,
         ),
         (spec.data.bounds_from == BoundsFrom::Table, ReviewReason::TableBounds),
-        (names, ReviewReason::AgencyNames),
-        (speaks, ReviewReason::FreeText),
+        (names_agencies, ReviewReason::AgencyNames),
+        (has_agency_text, ReviewReason::FreeText),
     ];
     objections.into_iter().find_map(|(applies, objection)| applies.then_some(objection))
 }
@@ -141,7 +141,7 @@ mod tests {
     const GUIDE: &str = include_str!("../../../../docs/agency/approve.md");
 
     #[test]
-    fn words_in_the_name_of_an_agency_are_read_by_somebody() {
+    fn description_that_mentions_an_agency_requires_review() {
         for (text, expected) in [
             ("Endorsed by NIH, va and doe.", true),
             ("Private data.", false),
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn bounds_from_a_table_are_read_by_a_steward() {
+    fn bounds_from_a_table_require_review() {
         let mut spec = JobSpec::from_toml(&groups::job("")).unwrap();
         spec.data.bounds_from = BoundsFrom::Table;
         assert_eq!(find_review_reason(&spec, true), Some(ReviewReason::TableBounds));
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn an_analysis_without_noise_needs_a_reader() {
+    fn analysis_without_noise_requires_review() {
         let mut spec = JobSpec::from_toml(QUESTION).unwrap();
         let summary = r#"{"summary": {"characteristics": [{"number": {"column": "x", "min": 0.0, "max": 10.0}}]}}"#;
         spec.query.as_mut().unwrap().analysis = Some(serde_json::from_str(summary).unwrap());

@@ -169,12 +169,12 @@ impl SignedApproval {
     /// If it is not an approval, or another key signed it.
     pub fn verify(&self, key: &VerifyingKey) -> Result<Approval, StatementError> {
         let approval = self.read()?;
-        let wrong = || StatementError::Signature { steward: approval.steward.clone() };
+        let signature_error = || StatementError::Signature { steward: approval.steward.clone() };
         if self.passkey.is_some() {
-            return Err(wrong());
+            return Err(signature_error());
         }
-        let signature = hex::decode(&self.signature).map_err(|_| wrong())?;
-        key.verify(&digest(&self.statement).0, &signature).map_err(|_| wrong())?;
+        let signature = hex::decode(&self.signature).map_err(|_| signature_error())?;
+        key.verify(&digest(&self.statement).0, &signature).map_err(|_| signature_error())?;
         Ok(approval)
     }
 

@@ -49,9 +49,9 @@ pub(super) struct ApprovalSubject<'a> {
     pub(super) agency: &'a str,
     /// The kind of subject.
     pub(super) kind: SubjectKind,
-    /// Its hash, hex.
+    /// The subject's hash, hex.
     pub(super) hash: &'a str,
-    /// The dataset that it is about.
+    /// The subject's dataset.
     pub(super) dataset: &'a str,
     /// As [`JobCase::now`](super::JobCase::now).
     pub(super) now: Option<OffsetDateTime>,
@@ -95,7 +95,7 @@ impl ApprovalSubject<'_> {
     ) -> String {
         let entitled: Vec<_> = policy.stewards_of(self.dataset).collect();
         let registered = self.has_stewards(policy, consent);
-        let short = self.hash.get(..12).unwrap_or(self.hash);
+        let short_hash = self.hash.get(..12).unwrap_or(self.hash);
         match (entitled.is_empty(), registered) {
             (true, _) => format!(
                 "no data steward may approve jobs on {}: name one in the policy under approval.stewards",
@@ -112,7 +112,7 @@ impl ApprovalSubject<'_> {
                     1 => entitled.join(" or "),
                     people => format!("{people} of {}", entitled.join(", ")),
                 };
-                format!("waits for {who}{SHOW_HINT}{short}`")
+                format!("waits for {who}{SHOW_HINT}{short_hash}`")
             }
         }
     }
@@ -171,25 +171,25 @@ impl ApprovalSubject<'_> {
     }
 
     fn check_subject(&self, approval: &Approval) -> Result<(), ApprovalError> {
-        let points = [
+        let fields = [
             (self.kind.name(), approval.job.as_str(), self.hash),
             ("agency", approval.agency.as_str(), self.agency),
             ("dataset", approval.dataset.as_str(), self.dataset),
         ];
-        match points.into_iter().find(|(_, approved, here)| approved != here) {
-            Some((what, approved, here)) => Err(ApprovalError::SubjectMismatch {
+        match fields.into_iter().find(|(_, approved, expected)| approved != expected) {
+            Some((what, approved, expected)) => Err(ApprovalError::SubjectMismatch {
                 what,
                 approved: approved.to_owned(),
-                expected: here.to_owned(),
+                expected: expected.to_owned(),
             }),
             None => Ok(()),
         }
     }
 
     fn check_hidden_columns(&self, approval: &Approval) -> Result<(), ApprovalError> {
-        let Some(seen) = &approval.hidden else { return Ok(()) };
+        let Some(hidden_at_signing) = &approval.hidden else { return Ok(()) };
         let new: Vec<String> =
-            self.hidden.iter().filter(|name| !seen.contains(name)).cloned().collect();
+            self.hidden.iter().filter(|name| !hidden_at_signing.contains(name)).cloned().collect();
         if new.is_empty() {
             Ok(())
         } else {

@@ -23,8 +23,8 @@ pub(crate) fn analysis_vector(
     if operation.release().is_some() && noise.is_none() {
         return Err(ContributionError::MissingNoise);
     }
-    let asked = spec.query.as_ref().and_then(|query| query.analysis_at(&spec.agencies));
-    let (analysis, context) = asked.ok_or(ContributionError::QueryAsRound)?;
+    let requested = spec.query.as_ref().and_then(|query| query.analysis_at(&spec.agencies));
+    let (analysis, context) = requested.ok_or(ContributionError::QueryAsRound)?;
     let program = analysis.method().round(&context, &plan.published_sums(state));
     let (sensitivity, length) = operation.analysis_vector();
     let sum = Zeroizing::new(sum_units(program.as_ref(), table, length, sensitivity));

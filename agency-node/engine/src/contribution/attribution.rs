@@ -55,7 +55,7 @@ pub struct RecordInfluence {
     /// Its [`Scores::score`].
     pub score: f64,
     /// The record's weight: the probability that training keeps it, divided by the number of records of its person.
-    pub share: f64,
+    pub weight: f64,
 }
 
 /// Scores each training record of a table. The result is only for the table's owner.
@@ -76,25 +76,27 @@ pub fn score_records(
     let (model, repair) = (attribution_model(spec), Repair::from_spec(spec));
     let is_trained_on = |row: &u32| !data.is_held_out_in(version, *row, holdout);
     let trained: Vec<u32> = (0..data.len() as u32).filter(is_trained_on).collect();
-    let mut parts = vec![1.0; data.len()];
+    let mut unit_weights = vec![1.0; data.len()];
     if let Some(units) = unit_grouping(planned, data)? {
         for rows in (0..units.len() as u32).map(|unit| units.rows_of(unit)) {
             for row in rows {
-                parts[*row as usize] = 1.0 / rows.len() as f64;
+                unit_weights[*row as usize] = 1.0 / rows.len() as f64;
             }
         }
     }
-    let (mut found, mut features) = (Vec::with_capacity(trained.len()), Vec::new());
+    let (mut influences, mut features) = (Vec::with_capacity(trained.len()), Vec::new());
     for rows in trained.chunks(SUM_GROUP_ROWS) {
         data.features(rows, &state.normalisation, &mut features);
         let features = Rows::new(&features, data.input_width())?;
-        let seen = model.compute_last_layer(state.released(), features)?;
-        for (i, (row, p)) in rows.iter().zip(&seen.probabilities).enumerate() {
-            let score = scores.score(seen.inputs_of(i), f64::from(*p), is_positive(data, *row));
-            let part = parts.get(*row as usize).copied().unwrap_or(1.0);
-            let share = part * repair.map_or(1.0, |repair| repair.keep_probability(data, *row));
-            found.push(RecordInfluence { row: *row, score, share });
+        let last_layer = model.compute_last_layer(state.released(), features)?;
+        for (i, (row, p)) in rows.iter().zip(&last_layer.probabilities).enumerate() {
+            let score =
+                scores.score(last_layer.inputs_of(i), f64::from(*p), is_positive(data, *row));
+            let unit_weight = unit_weights.get(*row as usize).copied().unwrap_or(1.0);
+            let weight =
+                unit_weight * repair.map_or(1.0, |repair| repair.keep_probability(data, *row));
+            influences.push(RecordInfluence { row: *row, score, weight });
         }
     }
-    Ok(found)
+    Ok(influences)
 }

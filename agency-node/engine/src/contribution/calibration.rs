@@ -16,7 +16,7 @@ use super::{ContributionError, LocalSum, RoundInput};
 pub(super) fn sum(
     input: &mut RoundInput<'_>,
     (job, calibration, statistic): (&Job, &Calibration, Statistic),
-    (groups, drawn): (&[UnitChunk], ComputedRows),
+    (chunks, sampled_rows): (&[UnitChunk], ComputedRows),
 ) -> Result<LocalSum, ContributionError> {
     let RoundInput { operation, data, state, round, .. } = *input;
     let (spec, response) = (job.spec(), calibration.response());
@@ -26,13 +26,13 @@ pub(super) fn sum(
         let table = (data, &state.normalisation);
         round.sum(input.trainer, &state.parameters, table, units)
     };
-    let units: Vec<&[u32]> = groups.iter().flat_map(UnitChunk::unit_rows).collect();
+    let units: Vec<&[u32]> = chunks.iter().flat_map(UnitChunk::unit_rows).collect();
     let clip_norm = operation.clip_norm();
     let mut values: Vec<f64> = sum(&units)?.into_iter().map(|value| value * clip_norm).collect();
     values.resize(operation.vector_len as usize, 0.0);
     // The round's duration must not show the size of the sample. Predictions are faster than the gradients that pad other
     // rounds, so this one is padded with predictions.
-    let missing = missing_rows((spec, operation), (data.len(), input.cached_rows), drawn);
+    let missing = missing_rows((spec, operation), (data.len(), input.cached_rows), sampled_rows);
     let [cached, uncached] = [&missing[0], &missing[1]].map(|(_, count)| *count);
     // Random rows take as long as sampled ones of the same stratum.
     let mut padding = Vec::new();
@@ -42,6 +42,9 @@ pub(super) fn sum(
     }
     padding.sort_unstable();
     std::hint::black_box(sum(&padding.chunks(1).collect::<Vec<_>>())?);
-    let rows = ComputedRows { cached: drawn.cached + cached, uncached: drawn.uncached + uncached };
+    let rows = ComputedRows {
+        cached: sampled_rows.cached + cached,
+        uncached: sampled_rows.uncached + uncached,
+    };
     Ok(LocalSum { values, rows, ..LocalSum::default() })
 }

@@ -13,12 +13,12 @@ impl Contribution for Evaluation {
     /// If the privacy unit is the agency, the contribution is the mean over its records.
     fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
         let held_out = input.sample()?;
-        let RoundInput { operation, data, persons, full_parameters: whole, state, .. } = *input;
+        let RoundInput { operation, data, persons, full_parameters, state, .. } = *input;
         let units: Vec<&[u32]> = match persons {
             None => held_out.chunks(1).collect(),
             Some(persons) => held_out.iter().map(|person| persons.rows_of(*person)).collect(),
         };
-        let count = (operation.vector_len as usize).saturating_sub(1) / 2;
+        let bin_count = (operation.vector_len as usize).saturating_sub(1) / 2;
         let bins = match input.trainer.outputs() {
             1 if operation.version.counts_by_log_odds() => Bins::LogOdds,
             1 => Bins::Probability,
@@ -27,11 +27,11 @@ impl Contribution for Evaluation {
         let norm = &state.normalisation;
         let sum = quality::contribution(
             input.trainer,
-            whole,
+            full_parameters,
             data,
             &units,
             norm,
-            (bins, count),
+            (bins, bin_count),
             operation.counts_once,
         )?;
         let values = if operation.unit == Unit::Silo { mean(sum, held_out.len()) } else { sum };
@@ -39,14 +39,14 @@ impl Contribution for Evaluation {
     }
 
     fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String {
-        let ends = if plan.rules.is_some_and(|rules| rules.patience.is_some()) {
+        let early_stopping_note = if plan.rules.is_some_and(|rules| rules.patience.is_some()) {
             "; the job ends early once they stop improving"
         } else {
             ""
         };
         format!(
             "one masked vector of {} numbers for each of {} evaluations on held-out records (up to {} \
-             attempts in all){ends}",
+             attempts in all){early_stopping_note}",
             operation.vector_len, plan.schedule.evaluations, operation.attempts
         )
     }

@@ -57,18 +57,23 @@ pub(super) fn sum_chunks(
     chunks: Vec<UnitChunk>,
 ) -> Result<LocalSum, ContributionError> {
     let clip = operation.clip_norm_at(state);
-    let mut chosen = SelectedUnits::default();
+    let mut selected = SelectedUnits::default();
     // Trainers that cannot sum a whole table receive the rows chunk by chunk below.
-    let whole = chunks.iter().filter(|_| trainer.supports_table_sums());
-    whole.for_each(|chunk| chosen.append(&chunk.rows, chunk.lengths.as_deref()));
+    let table_sum_chunks = chunks.iter().filter(|_| trainer.supports_table_sums());
+    table_sum_chunks.for_each(|chunk| selected.append(&chunk.rows, chunk.lengths.as_deref()));
     let table_sum =
-        trainer.table_sum(&state.parameters, (data, &state.normalisation), &chosen, clip);
-    if let Some(ClippedSum { sum, non_finite, unclipped: within }) = table_sum? {
-        let count = centred_count(within, chosen.len());
-        return Ok(LocalSum { values: sum, count, non_finite, ..LocalSum::default() });
+        trainer.table_sum(&state.parameters, (data, &state.normalisation), &selected, clip);
+    if let Some(ClippedSum { sum, non_finite, unclipped }) = table_sum? {
+        let count = centred_count(unclipped, selected.len());
+        return Ok(LocalSum {
+            values: sum,
+            centred_unclipped_count: count,
+            non_finite,
+            ..LocalSum::default()
+        });
     }
     let mut values = vec![0.0; trainer.sum_len()];
-    let (mut non_finite, mut within, mut units) = (0, 0, 0);
+    let (mut non_finite, mut unclipped, mut units) = (0, 0, 0);
     let mut features = Vec::new();
     for chunk in chunks {
         data.features(&chunk.rows, &state.normalisation, &mut features);
@@ -84,11 +89,11 @@ pub(super) fn sum_chunks(
         }
         values.iter_mut().zip(&clipped.sum).for_each(|(t, s)| *t += s);
         non_finite += clipped.non_finite;
-        within += clipped.unclipped;
+        unclipped += clipped.unclipped;
         units += chunk.units();
     }
-    let count = centred_count(within, units);
-    Ok(LocalSum { values, count, non_finite, ..LocalSum::default() })
+    let count = centred_count(unclipped, units);
+    Ok(LocalSum { values, centred_unclipped_count: count, non_finite, ..LocalSum::default() })
 }
 
 /// A chunk of complete privacy units that are held in memory together.
@@ -146,7 +151,8 @@ pub(super) fn chunk_units(persons: Option<&Persons>, sample: &[u32]) -> Vec<Unit
     out.into_iter().map(chunk).collect()
 }
 
-/// Returns half of `within` minus half of the other units. The result is exact.
-pub(super) fn centred_count(within: usize, units: usize) -> f64 {
-    within as f64 - units as f64 / 2.0
+/// Returns the centred count for adaptive clipping: +1/2 for each unclipped unit and -1/2 for each clipped one. The
+/// result is exact.
+pub(super) fn centred_count(unclipped: usize, units: usize) -> f64 {
+    unclipped as f64 - units as f64 / 2.0
 }

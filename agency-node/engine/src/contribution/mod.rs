@@ -47,7 +47,7 @@ pub(crate) trait Contribution {
 
     /// Returns the number of rows to which each attempt is padded for a table of the given size, or 0 if the duration
     /// reveals nothing about a sample.
-    fn constant_time_rows(&self, _: &JobSpec, _: &OperationPlan, _table: u64) -> usize {
+    fn constant_time_rows(&self, _: &JobSpec, _: &OperationPlan, _table_rows: u64) -> usize {
         0
     }
 }
@@ -74,7 +74,8 @@ pub(crate) struct AttemptContext<'a> {
     pub(crate) training_rounds_before: u32,
     /// The job and this agency's roster index. Rounds that compare groups need both.
     pub(crate) job: Option<(&'a Job, usize)>,
-    /// How many of the table's first rows the trainer has cached; at least all of them if every row costs it the same.
+    /// Number of leading table rows that the trainer has cached. It is at least the table's length if all rows take the
+    /// trainer equally long.
     pub(crate) cached_rows: usize,
 }
 
@@ -113,7 +114,7 @@ pub(crate) struct LocalSum {
     /// Clipped contributions.
     values: Vec<f64>,
     /// The sum of +1/2 for each unit within the clip norm and -1/2 for each other unit.
-    count: f64,
+    centred_unclipped_count: f64,
     /// Units that count as zero because they are not finite.
     non_finite: usize,
     /// As [`NoisyVector::rows`].
@@ -230,7 +231,7 @@ pub(crate) fn compute_vector(
         round,
         rng: &mut *rng,
     };
-    let LocalSum { mut values, count, non_finite, rows, client_state } =
+    let LocalSum { mut values, centred_unclipped_count: count, non_finite, rows, client_state } =
         for_operation(operation.operation).sum(&mut input)?;
     if let Some(rotation) = operation.rotation(state.completed) {
         rotation.forward(&mut values);
@@ -261,8 +262,8 @@ impl<'a> RoundInput<'a> {
     /// Draws a Poisson sample of the privacy units for this attempt.
     fn sample(&mut self) -> Result<Vec<u32>, ContributionError> {
         let rate = self.operation.sampling_rate();
-        let drawn = tributary_dp::poisson_sample(self.units, rate, self.rng);
-        Ok(self.retain_release_subset(drawn?))
+        let sampled = tributary_dp::poisson_sample(self.units, rate, self.rng);
+        Ok(self.retain_release_subset(sampled?))
     }
 
     /// Keeps the units of the subset (training or held-out) that the release uses. Membership depends only on the unit
@@ -277,8 +278,9 @@ impl<'a> RoundInput<'a> {
             Part::HeldOut => units.retain(|unit| self.is_held_out(*unit)),
         }
         let OperationPlan { mechanism, unit, version, holdout, .. } = self.operation;
-        let counts = mechanism.release().is_some() && version.isolates_holdout() && *holdout > 0.0;
-        if counts && *unit == Unit::Record {
+        let needs_canonical_order =
+            mechanism.release().is_some() && version.isolates_holdout() && *holdout > 0.0;
+        if needs_canonical_order && *unit == Unit::Record {
             self.data.sort_by_content(&mut units);
         }
         units
@@ -301,12 +303,12 @@ pub fn computed_rows_per_round(job: &Job, records: u64) -> u64 {
     let (spec, operation) = (job.spec(), job.plan().main());
     let padded =
         for_operation(operation.operation).constant_time_rows(spec, operation, records) as u64;
-    let drawn = match (spec.training.local, operation.local_steps) {
+    let sampled = match (spec.training.local, operation.local_steps) {
         (Some(local), Some(steps)) => u64::from(steps) * u64::from(local.batch_size),
         (Some(local), None) => u64::from(local.epochs).saturating_mul(records),
         (None, _) => (operation.sampling_rate() * records as f64).ceil() as u64,
     };
-    padded.max(drawn)
+    padded.max(sampled)
 }
 
 /// Returns the grouping of records into privacy units (a person's records or a text's windows), or `None` if no

@@ -11,12 +11,12 @@ use tributary_job::spec::{MAX_RECORDS_PER_PERSON, TextSpec};
 use tributary_job::{JobSpec, OperationPlan};
 
 /// The padding bound, in standard deviations above the mean sample size. One round in three million exceeds it.
-const DEVIATIONS: f64 = 5.0;
+const PADDING_STANDARD_DEVIATIONS: f64 = 5.0;
 
 /// Rows that a round has computed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct ComputedRows {
-    /// Those among the table's cached first rows; all of them if the trainer has no cache.
+    /// Rows in the cached prefix of the table, or all rows if the trainer has no cache.
     pub(crate) cached: usize,
     /// Rows outside the cache.
     pub(crate) uncached: usize,
@@ -49,7 +49,7 @@ pub(super) fn max_sampled_rows(spec: &JobSpec, operation: &OperationPlan, rows: 
         Unit::Record | Unit::Silo => 1,
     };
     let mean = operation.sampling_rate() * rows as f64;
-    let bound = mean + DEVIATIONS * (mean * f64::from(rows_per_unit)).sqrt();
+    let bound = mean + PADDING_STANDARD_DEVIATIONS * (mean * f64::from(rows_per_unit)).sqrt();
     (bound as usize).min(rows)
 }
 
@@ -57,19 +57,22 @@ pub(super) fn max_sampled_rows(spec: &JobSpec, operation: &OperationPlan, rows: 
 /// The counts are 0 for a round whose duration shows no sample.
 pub(crate) fn missing_rows(
     (spec, operation): (&JobSpec, &OperationPlan),
-    (table, cached_rows): (usize, usize),
+    (table_rows, cached_rows): (usize, usize),
     computed: ComputedRows,
 ) -> [(Range<usize>, usize); 2] {
-    let total =
-        super::for_operation(operation.operation).constant_time_rows(spec, operation, table as u64);
-    let split = cached_rows.min(table);
+    let total = super::for_operation(operation.operation).constant_time_rows(
+        spec,
+        operation,
+        table_rows as u64,
+    );
+    let split = cached_rows.min(table_rows);
     let bound = |rows| max_sampled_rows(spec, operation, rows).min(total);
     // The total is rounded up to whole microbatches, which the cheaper stratum makes up for.
-    let uncached = if split == 0 { total } else { bound(table - split) };
+    let uncached = if split == 0 { total } else { bound(table_rows - split) };
     let cached = bound(split).max(total - uncached);
     [
         (0..split, cached.saturating_sub(computed.cached)),
-        (split..table, uncached.saturating_sub(computed.uncached)),
+        (split..table_rows, uncached.saturating_sub(computed.uncached)),
     ]
 }
 

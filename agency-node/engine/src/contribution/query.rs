@@ -60,7 +60,7 @@ mod tests {
     use crate::fixtures::questions;
 
     #[test]
-    fn what_leaves_is_clamped_and_has_noise_that_is_drawn_each_time() {
+    fn query_vector_is_clamped_and_gets_fresh_noise() {
         let job = questions::job();
         let operation = job.plan().main();
         let release = operation.release().unwrap();
@@ -73,8 +73,11 @@ mod tests {
         let mut vector = || operation.from_lanes(&query_vector(operation, &sums, draw()).unwrap());
         let (first, second) = (vector(), vector());
         assert_ne!(first, second);
-        let most = release.clamp as f64 + 8.0 * release.sigma_local;
-        assert!(first.iter().chain(&second).all(|sum| (*sum as f64).abs() < most), "{first:?}");
+        let max_magnitude = release.clamp as f64 + 8.0 * release.sigma_local;
+        assert!(
+            first.iter().chain(&second).all(|sum| (*sum as f64).abs() < max_magnitude),
+            "{first:?}"
+        );
         assert!(query_vector(operation, &sums, None).is_err());
         assert!(query_vector(operation, &sums[1..], draw()).is_err());
     }

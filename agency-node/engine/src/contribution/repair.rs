@@ -37,9 +37,9 @@ impl<'a> Repair<'a> {
 
     /// Randomly decides whether to keep a record.
     pub(super) fn keeps(&self, data: &Dataset, row: u32, rng: &mut SecretRng) -> bool {
-        let share = self.keep_probability(data, row);
+        let probability = self.keep_probability(data, row);
         // Multiplying by a power of two is exact; the conversion truncates.
-        share >= 1.0 || rng.next_u64() < (share * 18_446_744_073_709_551_616.0) as u64
+        probability >= 1.0 || rng.next_u64() < (probability * 18_446_744_073_709_551_616.0) as u64
     }
 }
 
@@ -74,20 +74,24 @@ mod tests {
                 || compute_lanes(attempt, &data, &mut trainer, &state, None, None, &mut rng);
             (0..100).map(|_| rows().unwrap().rows.cached).sum::<usize>() as f64 / 100.0
         };
-        let (repaired, whole) = (mean(Some((job, 0))), mean(None));
+        let (repaired, unrepaired) = (mean(Some((job, 0))), mean(None));
         let repair = Repair::from_spec(job.spec()).unwrap();
         let trained = (0..data.len() as u32).filter(|row| !data.is_held_out(*row, 0.5));
-        let (shares, records) = trained.fold((0.0, 0.0), |(shares, records), row| {
-            (shares + repair.keep_probability(&data, row), records + 1.0)
+        let (expected_kept, records) = trained.fold((0.0, 0.0), |(expected_kept, records), row| {
+            (expected_kept + repair.keep_probability(&data, row), records + 1.0)
         });
         // The tolerance is five standard errors of the mean.
-        assert!((repaired - 0.5 * shares).abs() < 3.5, "{repaired} of {}", 0.5 * shares);
-        assert!((whole - 0.5 * records).abs() < 3.5, "{whole} of {}", 0.5 * records);
+        assert!(
+            (repaired - 0.5 * expected_kept).abs() < 3.5,
+            "{repaired} of {}",
+            0.5 * expected_kept
+        );
+        assert!((unrepaired - 0.5 * records).abs() < 3.5, "{unrepaired} of {}", 0.5 * records);
         assert!((5.0 * repaired / job.plan().batch - 1.0).abs() < 0.12, "{repaired}");
     }
 
     #[test]
-    fn a_person_without_any_record_left_is_nobody() {
+    fn retain_drops_units_that_lose_all_records() {
         let mut persons = UnitChunk { rows: vec![0, 1, 2, 3, 4], lengths: Some(vec![2, 1, 2]) };
         persons.retain(|row| row % 2 == 1);
         assert_eq!((persons.rows, persons.lengths), (vec![1, 3], Some(vec![1, 1])));

@@ -11,24 +11,26 @@ pub(super) struct Statistics;
 
 impl Contribution for Statistics {
     fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
-        let mut all = input.sample()?;
-        all.retain(|unit| !input.is_held_out(*unit));
+        let mut sampled = input.sample()?;
+        sampled.retain(|unit| !input.is_held_out(*unit));
         let RoundInput { operation, data, persons, units, .. } = *input;
-        let mut chosen = SelectedUnits::default();
-        let whole = if input.trainer.supports_table_sums() {
-            chunk_units(persons, &all)
+        let mut selected = SelectedUnits::default();
+        let chunks = if input.trainer.supports_table_sums() {
+            chunk_units(persons, &sampled)
         } else {
             Vec::new()
         };
-        whole.iter().for_each(|group| chosen.append(&group.rows, group.lengths.as_deref()));
-        let counts = input.trainer.table_counts(data, &chosen, operation.clip_norm());
+        chunks.iter().for_each(|group| selected.append(&group.rows, group.lengths.as_deref()));
+        let counts = input.trainer.table_counts(data, &selected, operation.clip_norm());
         if let Some(values) = counts? {
             return Ok(LocalSum { values, ..LocalSum::default() });
         }
         let values = match persons {
-            None if operation.unit == Unit::Silo => mean(data.statistics_contribution(&all), units),
-            None => data.statistics_contribution(&all),
-            Some(_) => data.statistics_contribution_of_persons(&all, operation.clip_norm())?,
+            None if operation.unit == Unit::Silo => {
+                mean(data.statistics_contribution(&sampled), units)
+            }
+            None => data.statistics_contribution(&sampled),
+            Some(_) => data.statistics_contribution_of_persons(&sampled, operation.clip_norm())?,
         };
         Ok(LocalSum { values, ..LocalSum::default() })
     }

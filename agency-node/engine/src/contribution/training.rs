@@ -26,22 +26,22 @@ impl Contribution for Training {
         match &operation.local {
             Some(local) => local_update(input, local, &sample),
             None => {
-                let mut groups = chunk_units(persons, &sample);
+                let mut chunks = chunk_units(persons, &sample);
                 if let Some(repair) = job.and_then(|(job, _)| Repair::from_spec(job.spec())) {
                     let mut keeps = |row| repair.keeps(data, row, input.rng);
-                    groups.iter_mut().for_each(|group| group.retain(&mut keeps));
+                    chunks.iter_mut().for_each(|chunk| chunk.retain(&mut keeps));
                 }
-                let calibrates = job.and_then(|(job, _)| {
+                let calibration_round = job.and_then(|(job, _)| {
                     let calibration = job.plan().calibration()?;
                     Some((job, calibration, calibration.statistic(input.round, input.state)?))
                 });
-                let drawn = groups.iter().flat_map(|group| &group.rows);
+                let drawn = chunks.iter().flat_map(|chunk| &chunk.rows);
                 let rows = ComputedRows::count(drawn, input.cached_rows);
-                match calibrates {
-                    Some(round) => calibration::sum(input, round, (&groups, rows)),
+                match calibration_round {
+                    Some(round) => calibration::sum(input, round, (&chunks, rows)),
                     None => Ok(LocalSum {
                         rows,
-                        ..sum_chunks(operation, data, input.trainer, state, groups)?
+                        ..sum_chunks(operation, data, input.trainer, state, chunks)?
                     }),
                 }
             }
@@ -62,16 +62,21 @@ impl Contribution for Training {
         )
     }
 
-    fn constant_time_rows(&self, spec: &JobSpec, operation: &OperationPlan, table: u64) -> usize {
+    fn constant_time_rows(
+        &self,
+        spec: &JobSpec,
+        operation: &OperationPlan,
+        table_rows: u64,
+    ) -> usize {
         let rate = operation.sampling_rate();
         // `[repair]` takes a sample even at a sampling rate of 1.
-        let is_whole = rate >= 1.0 && spec.repair.is_none();
-        if operation.release().is_none() || operation.local.is_some() || is_whole {
+        let uses_all_records = rate >= 1.0 && spec.repair.is_none();
+        if operation.release().is_none() || operation.local.is_some() || uses_all_records {
             return 0;
         }
         // A pretrained language model computes record by record, and each takes long.
         let step = if spec.model.tunes_language_model() { 1 } else { MICROBATCH };
-        max_sampled_rows(spec, operation, table as usize).next_multiple_of(step)
+        max_sampled_rows(spec, operation, table_rows as usize).next_multiple_of(step)
     }
 }
 
@@ -82,7 +87,7 @@ fn local_update(
     local: &LocalSpec,
     rows: &[u32],
 ) -> Result<LocalSum, ContributionError> {
-    let RoundInput { operation, data, state, full_parameters: whole, variates, round, .. } = *input;
+    let RoundInput { operation, data, state, full_parameters, variates, round, .. } = *input;
     let learning_rate = local.learning_rate_at(round);
     let optimiser = match local.optimiser {
         OptimiserKind::Sgd => Optimiser::Sgd { learning_rate, momentum: local.momentum },
@@ -99,14 +104,21 @@ fn local_update(
     let shift = variates.map(scaffold::ControlVariates::shift);
     let correction = variates.zip(shift.as_deref());
     let correction = correction.map(|(v, shift)| Correction { shift, steps: v.steps });
-    let (norm, whole) = (&state.normalisation, whole.to_vec());
-    let after = match train_corrected(input.trainer, &sources, norm, whole, &settings, correction) {
+    let (norm, full_parameters) = (&state.normalisation, full_parameters.to_vec());
+    let after = match train_corrected(
+        input.trainer,
+        &sources,
+        norm,
+        full_parameters,
+        &settings,
+        correction,
+    ) {
         Ok(after) => after,
         Err(TrainerError::NonFinite) => {
             let values = vec![0.0; state.parameters.len()];
             return Ok(LocalSum {
                 values,
-                count: centred_count(0, 1),
+                centred_unclipped_count: centred_count(0, 1),
                 non_finite: 1,
                 ..LocalSum::default()
             });
@@ -121,12 +133,12 @@ fn local_update(
     };
     let clip = operation.clip_norm_at(state);
     let norm = tributary_dp::clip_in_place(&mut values, clip);
-    let (finite, within) = (norm.is_finite(), usize::from(norm <= clip));
+    let (finite, unclipped) = (norm.is_finite(), usize::from(norm <= clip));
     let client_state =
         client_state.filter(|client_state| finite && client_state.iter().all(|v| v.is_finite()));
     Ok(LocalSum {
         values,
-        count: centred_count(within, 1),
+        centred_unclipped_count: centred_count(unclipped, 1),
         non_finite: usize::from(!finite),
         rows: ComputedRows::default(),
         client_state,
@@ -141,7 +153,7 @@ mod tests {
     use crate::fixtures::{Federation, JOB, job_without_noise};
 
     #[test]
-    fn hardly_any_sample_is_larger_than_what_every_round_computes() {
+    fn padding_bound_covers_nearly_every_sample() {
         let federation = Federation::new(JOB);
         let (spec, training) = (federation.job.spec(), federation.job.plan().main());
         assert!(training.sampling_rate() < 1.0);

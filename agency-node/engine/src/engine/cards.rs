@@ -68,29 +68,29 @@ mod tests {
     use crate::fixtures::{Federation, JOB};
 
     #[test]
-    fn a_card_is_named_to_all_and_sent_signed_to_who_asks() {
+    fn card_hash_is_in_hello_and_signed_card_is_sent_on_request() {
         let mut federation = Federation::new(JOB);
-        let named = |federation: &mut Federation| {
+        let advertised_hash = |federation: &mut Federation| {
             let FromNode::Hello(hello) = federation.engines[0].hello("test") else { panic!() };
             hello.datasets[0].card
         };
-        let ask = |federation: &mut Federation, name: &str| {
+        let request_card = |federation: &mut Federation, name: &str| {
             let dataset = DatasetName::new(name).unwrap();
             federation.give(0, ToNode::CardRequest { dataset })
         };
-        assert_eq!(named(&mut federation), None);
-        assert_eq!(ask(&mut federation, "d"), []);
+        assert_eq!(advertised_hash(&mut federation), None);
+        assert_eq!(request_card(&mut federation, "d"), []);
         let cards =
             || BTreeMap::from(["d", "retired"].map(|name| (name.to_owned(), "{}".to_owned())));
         assert!(federation.engines[0].set_cards(cards()));
         assert!(!federation.engines[0].set_cards(cards()), "nothing is new");
         let digest = card_digest(b"{}").0;
-        assert_eq!(named(&mut federation), Some(digest));
-        let sent = ask(&mut federation, "d");
+        assert_eq!(advertised_hash(&mut federation), Some(digest));
+        let sent = request_card(&mut federation, "d");
         let [FromNode::Card(card)] = sent.as_slice() else { panic!("{sent:?}") };
         assert_eq!((card.dataset.as_str(), card.card.as_slice()), ("d", b"{}".as_slice()));
         let key = federation.setup(0).identity.verifying_key();
         key.verify(&digest, &card.signature).unwrap();
-        assert_eq!(ask(&mut federation, "retired"), [], "it is not on offer");
+        assert_eq!(request_card(&mut federation, "retired"), [], "it is not on offer");
     }
 }

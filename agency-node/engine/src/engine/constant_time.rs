@@ -35,12 +35,13 @@ pub(super) fn compute_padding(
     let persons = unit_grouping(operation, data)?;
     let candidates = persons.filter(|_| rows > 0).map(|persons| units_in(persons, &stratum));
     let units = candidates.as_ref().map_or(stratum.len(), Vec::len) as u64;
-    let (mut padding_units, mut left) = (Vec::new(), if units == 0 { 0 } else { rows });
-    while left > 0 {
-        let place = (rng.next_u64() % units) as usize;
-        let unit = candidates.as_ref().map_or((stratum.start + place) as u32, |all| all[place]);
+    let (mut padding_units, mut remaining_rows) = (Vec::new(), if units == 0 { 0 } else { rows });
+    while remaining_rows > 0 {
+        let index = (rng.next_u64() % units) as usize;
+        let unit = candidates.as_ref().map_or((stratum.start + index) as u32, |all| all[index]);
         padding_units.push(unit);
-        left = left.saturating_sub(persons.map_or(1, |persons| rows_in(persons, unit, &stratum)));
+        remaining_rows = remaining_rows
+            .saturating_sub(persons.map_or(1, |persons| rows_in(persons, unit, &stratum)));
     }
     padding_units.sort_unstable();
     let sum = clipped_gradients_within(

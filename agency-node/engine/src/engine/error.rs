@@ -1,4 +1,4 @@
-//! Errors of the engine's own steps: taking over a state, reading a study, making a trainer or a model file.
+//! Errors in receiving a state, resuming a job, parsing a study, and creating a trainer or a model file.
 
 use std::str::Utf8Error;
 
@@ -42,22 +42,22 @@ pub(super) enum TransferError {
 /// Why a stored job cannot be resumed after a restart.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RestoreError {
-    /// Its manifest is invalid.
+    /// The job's manifest is invalid.
     #[error(transparent)]
     Manifest(#[from] PlanError),
     /// The job is a query.
     #[error("a query is not resumed after a restart")]
     Query,
-    /// Its dataset or its trainer is not available.
+    /// The job's dataset or trainer is unavailable.
     #[error("{0}")]
     Unavailable(Deferral),
-    /// Its certified state is refused.
+    /// The stored certified state is invalid.
     #[error(transparent)]
     CertifiedState(#[from] TransferError),
-    /// Its first state is malformed.
+    /// The stored initial state is malformed.
     #[error(transparent)]
     FirstState(#[from] StateError),
-    /// Its first state has applied rounds.
+    /// The stored initial state already has completed rounds.
     #[error("its stored initial state already has completed rounds")]
     FirstStateHasRounds,
     /// The agency's client state is missing or damaged.
@@ -65,7 +65,7 @@ pub(super) enum RestoreError {
         "this agency's client state in the job (its control variate or its own tensors) is missing or damaged"
     )]
     ClientState,
-    /// The keys of its epoch are malformed.
+    /// The stored keys of the key epoch are malformed.
     #[error(transparent)]
     Keys(#[from] Fault),
 }
@@ -76,19 +76,19 @@ pub(super) enum StudyOfferError {
     /// The aggregator's signature does not verify.
     #[error("it is not signed by the pinned aggregator key")]
     Signature,
-    /// It is not UTF-8.
+    /// The study's text is not UTF-8.
     #[error(transparent)]
     Encoding(#[from] Utf8Error),
-    /// It is not a valid study.
+    /// The text is not a valid study.
     #[error(transparent)]
     Form(#[from] CardError),
-    /// It does not name this agency.
+    /// The study does not include this agency.
     #[error("it is for other agencies")]
     OtherAgencies,
     /// The study's request date is later than tomorrow.
     #[error("it is from the future ({0}); check the clocks")]
     FromFuture(String),
-    /// It ended on this day.
+    /// The study ended on the given day.
     #[error("its last day was {0}")]
     Expired(String),
 }

@@ -109,9 +109,9 @@ impl JobInput {
         }
         let trainer = trainer.unwrap_or_else(|| TrainerHandle::for_job(setup, spec)).wait();
         if let Err(MakeTrainerError::MissingFile(problem)) = &trainer {
-            let short: String = job.hash().to_string().chars().take(12).collect();
+            let short_hash: String = job.hash().to_string().chars().take(12).collect();
             return Err(Deferral::model_missing(format!(
-                "{problem}, or run `agency-node model fetch {short}`"
+                "{problem}, or run `agency-node model fetch {short_hash}`"
             )));
         }
         let (data, version) = load(source, job)?;
@@ -162,7 +162,7 @@ fn compute_query_sums(
         let grid = release.and_then(Release::grid);
         let grid = grid.ok_or_else(|| "the query's release has no grid".to_owned())?;
         let mut rng = (setup.randomness)().map_err(|error| error.to_string())?;
-        (source.count)(query, hidden, grid, &mut rng).map(Zeroizing::new)
+        (source.compute_sums)(query, hidden, grid, &mut rng).map(Zeroizing::new)
     })
 }
 
@@ -179,7 +179,7 @@ fn read_consistently<T>(
         // Only the file, header or specification can cause a failure, so an offer cannot be used to probe a record.
         // The details of a mismatch still stay at the agency.
         let found = match read() {
-            Err(gone @ DatasetProblem::Unreadable(_)) => return Err(gone),
+            Err(unreadable @ DatasetProblem::Unreadable(_)) => return Err(unreadable),
             // A half-written file may have no columns, which is not a mismatch with the job.
             found => found,
         };

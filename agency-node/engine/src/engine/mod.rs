@@ -91,7 +91,7 @@ pub struct DatasetSource {
     /// failure ([`Dataset::load_tolerant`]). The error text stays at the agency.
     pub load: DatasetLoader,
     /// Computes a query's sums over the whole table. As with `load`, no cell value may cause a failure.
-    pub count: QueryCounter,
+    pub compute_sums: QueryCounter,
     /// Reads the rows that a statistical analysis uses. No cell may make it fail, as above.
     pub read_analysis: AnalysisReader,
     /// Returns the version of the source's current contents. Equal bytes give equal versions, and no other party can
@@ -168,12 +168,12 @@ impl StuckJob {
     }
 }
 
-/// Time as the driver sees it, RFC 3339 in UTC.
+/// The driver's current time, in RFC 3339 format and UTC.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Now(pub String);
 
 impl Now {
-    /// The time; `None` if the driver has none that can be read.
+    /// Parses the time. Returns `None` if it is not a valid timestamp.
     pub fn time(&self) -> Option<time::OffsetDateTime> {
         crate::consent::statement::parse_time(&self.0)
     }
@@ -228,11 +228,11 @@ pub enum StateChange {
         /// The keys.
         secret: Secret,
     },
-    /// An epoch's start that this node is about to answer.
+    /// The key epoch whose start message this node is about to answer.
     EpochAnswered {
         /// The job's hash, hex.
         job: String,
-        /// Epoch and restart.
+        /// The key epoch's number and its restart count.
         number: (u32, u8),
     },
     /// A certified state with the resulting client state, to be stored atomically.
@@ -348,7 +348,7 @@ pub struct StoredJob {
     pub epoch: Option<Vec<u8>>,
     /// The initial state, if it came from another job and no round is certified yet.
     pub start: Option<Vec<u8>>,
-    /// State and certificate.
+    /// The encoded certified state and its round certificate.
     pub state: Option<(Vec<u8>, Vec<u8>)>,
     /// The newest epoch and restart that were answered.
     pub answered: Option<(u32, u8)>,
@@ -376,7 +376,7 @@ impl StoredJob {
         manifest.is_ok_and(|manifest| manifest.spec.is_query())
     }
 
-    /// Its dataset; `None` if the manifest cannot be read.
+    /// Returns the job's dataset, or `None` if the manifest cannot be parsed.
     pub fn dataset(&self) -> Option<String> {
         Manifest::from_canonical(&self.manifest).ok().map(|manifest| manifest.spec.dataset)
     }
@@ -388,7 +388,7 @@ impl StoredJob {
 pub struct ResumeError(error::RestoreError);
 
 impl Engine {
-    /// An engine without a job.
+    /// Creates an engine without any jobs.
     pub fn new(setup: EngineSetup, ledger: BudgetLedger) -> Self {
         Self {
             setup,
@@ -603,8 +603,9 @@ impl Engine {
                 return;
             }
         };
-        let begins = matches!(message, ServerMessage::RoundStart(_));
-        if (begins || job.may_charge()) && !self.may_proceed(now, hash, begins, out) {
+        let is_round_start = matches!(message, ServerMessage::RoundStart(_));
+        if (is_round_start || job.may_charge()) && !self.may_proceed(now, hash, is_round_start, out)
+        {
             return;
         }
         let Some(job) = self.jobs.get_mut(hash) else { return };
@@ -666,7 +667,7 @@ impl Engine {
 }
 
 /// Builds a refusal or deferral of an offer. [`ActiveJob::acceptance`] builds the acceptance.
-fn reply(job: [u8; 32], answer: session::JobAnswer) -> Output {
+fn reply(job: [u8; 32], answer: session::JobDecision) -> Output {
     Output::Send(FromNode::JobReply(JobReply { job, answer, source: None }))
 }
 

@@ -33,8 +33,8 @@ impl AgencyModel {
         state: &ModelState,
         own: &[f32],
     ) -> Result<Self, AgencyModelError> {
-        let whole = job.plan().personal.as_ref().and_then(|p| p.join(state.released(), own));
-        let parameters = whole.ok_or(AgencyModelError::TensorsMismatch)?;
+        let merged = job.plan().personal.as_ref().and_then(|p| p.join(state.released(), own));
+        let parameters = merged.ok_or(AgencyModelError::TensorsMismatch)?;
         Ok(Self { job: job.clone(), state: state.clone(), parameters, certificate: Vec::new() })
     }
 
@@ -53,9 +53,9 @@ impl AgencyModel {
                 let bytes =
                     stored.client_state.as_deref().ok_or(AgencyModelError::TensorsMissing)?;
                 let client_state = ClientState::decode(bytes, personal.own().total());
-                let whole = client_state
+                let merged = client_state
                     .and_then(|client_state| personal.join(state.released(), client_state.value()));
-                whole.ok_or(AgencyModelError::TensorsDamaged)?
+                merged.ok_or(AgencyModelError::TensorsDamaged)?
             }
         };
         Ok(Self { certificate: certificate.clone(), job, state, parameters })
@@ -79,7 +79,7 @@ impl AgencyModel {
         let mut metadata = description.to_metadata()?;
         for (key, value) in [
             ("tributary.rounds", state.completed.to_string()),
-            ("tributary.training_rounds", plan.choice(state).trained.to_string()),
+            ("tributary.training_rounds", plan.model_selection(state).trained.to_string()),
             ("tributary.certificate", hex::encode(&self.certificate)),
         ] {
             metadata.insert(key.to_owned(), value);

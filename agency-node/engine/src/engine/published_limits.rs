@@ -11,7 +11,7 @@ use super::{Engine, Now};
 
 impl Engine {
     /// The frame that tells the aggregator of the limits, if they have changed since the last one of this session.
-    pub fn limits_news(&mut self, now: &Now) -> Option<FromNode> {
+    pub fn limits_update(&mut self, now: &Now) -> Option<FromNode> {
         let limits = self.published_limits(now);
         if limits == self.published_limits {
             return None;
@@ -62,9 +62,9 @@ impl Engine {
         let remaining = policy.publish_budget.then(|| {
             let (share, unreserved_share) =
                 account.remaining_shares(policy.max_epsilon_per_year, now.time());
-            let own = self.ledger.account_name(dataset);
+            let account_name = self.ledger.account_name(dataset);
             let is_shared =
-                self.ledger.shared().values().any(|shared| Some(shared.as_str()) == own);
+                self.ledger.shared().values().any(|shared| Some(shared.as_str()) == account_name);
             Remaining { share, unreserved_share, is_shared }
         });
         Some(Budget { epsilon: account.limit.epsilon, delta: account.limit.delta, remaining })
@@ -78,12 +78,12 @@ mod tests {
     use crate::policy::Policy;
 
     #[test]
-    fn nothing_is_sent_until_the_policy_says_so_and_then_only_changes() {
+    fn limits_are_sent_only_if_published_and_changed() {
         let mut federation = Federation::new(JOB);
         let engine = &mut federation.engines[0];
         let sent = |engine: &mut Engine, publish_limits, publish_budget| {
             engine.set_policy(Policy { publish_limits, publish_budget, ..policy() });
-            let FromNode::Limits(json) = engine.limits_news(&now())? else { panic!() };
+            let FromNode::Limits(json) = engine.limits_update(&now())? else { panic!() };
             Some(Limits::by_dataset(&json))
         };
         let remaining =

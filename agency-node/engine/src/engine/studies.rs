@@ -195,12 +195,12 @@ impl Engine {
 
     /// Answers studies of datasets that are not on offer any more: the aggregator does not offer them again.
     fn answer_unoffered_studies(&mut self, now: &Now, out: &mut Vec<Output>) {
-        let gone = |(hash, study): (&String, &Study)| {
+        let answer_if_unoffered = |(hash, study): (&String, &Study)| {
             let is_gone = !self.setup.datasets.contains_key(&study.dataset);
             let hash = Digest::from_hex(hash).ok().filter(|_| is_gone && !is_over(study, now))?;
             self.study_answer(now, hash.0, study)
         };
-        let answers: Vec<_> = self.consent.studies.iter().filter_map(gone).collect();
+        let answers: Vec<_> = self.consent.studies.iter().filter_map(answer_if_unoffered).collect();
         answers.into_iter().for_each(|answer| self.send_study_reply(Some(answer), out));
     }
 
@@ -209,24 +209,24 @@ impl Engine {
     pub(super) fn refresh_study_replies(&mut self, now: &Now, out: &mut Vec<Output>) {
         // `2026-01-01T00`: the hour of an RFC 3339 time.
         let hour = now.0.get(..13).unwrap_or_default();
-        let all = self.study_replies.last_full_check != hour;
+        let rechecks_all = self.study_replies.last_full_check != hour;
         hour.clone_into(&mut self.study_replies.last_full_check);
-        // `2026-01-01T00:00:0`.
-        let moment = now.0.get(..18).unwrap_or_default();
-        let approved = self.study_replies.last_approved_check != moment;
-        moment.clone_into(&mut self.study_replies.last_approved_check);
-        let seconds = now.time().map_or(0, |now| now.unix_timestamp().max(0).unsigned_abs());
-        let known = |(hash, sent): (&[u8; 32], &Option<StudyReply>)| {
+        // `2026-01-01T00:00:0`: the time truncated to ten seconds.
+        let ten_second_step = now.0.get(..18).unwrap_or_default();
+        let rechecks_approved = self.study_replies.last_approved_check != ten_second_step;
+        ten_second_step.clone_into(&mut self.study_replies.last_approved_check);
+        let unix_now = now.time().map_or(0, |now| now.unix_timestamp().max(0).unsigned_abs());
+        let changed_reply = |(hash, sent): (&[u8; 32], &Option<StudyReply>)| {
             let study = self.consent.studies.get(&hex::encode(hash))?;
-            let has_ended = sent.as_ref().is_some_and(|sent| (1..=seconds).contains(&sent.until));
+            let has_ended = sent.as_ref().is_some_and(|sent| (1..=unix_now).contains(&sent.until));
             let is_approved = |sent: &StudyReply| sent.answer == StudyAnswer::Approved;
-            let is_due = approved && sent.as_ref().is_some_and(is_approved);
-            if !all && ((!has_ended && !is_due) || is_over(study, now)) {
+            let is_due = rechecks_approved && sent.as_ref().is_some_and(is_approved);
+            if !rechecks_all && ((!has_ended && !is_due) || is_over(study, now)) {
                 return None;
             }
             self.study_answer(now, *hash, study).filter(|answer| Some(answer) != sent.as_ref())
         };
-        let changed: Vec<_> = self.study_replies.answers.iter().filter_map(known).collect();
+        let changed: Vec<_> = self.study_replies.answers.iter().filter_map(changed_reply).collect();
         changed.into_iter().for_each(|answer| self.send_study_reply(Some(answer), out));
     }
 

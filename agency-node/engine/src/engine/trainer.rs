@@ -82,9 +82,9 @@ impl Engine {
     /// Drops a finished trainer if its job has ended, or is waiting for an approval or a permitted hour, which may take
     /// days.
     pub(super) fn drop_unused_trainer(&mut self) {
-        let waits = |job: &[u8; 32]| {
+        let is_awaited = |job: &[u8; 32]| {
             self.waiting.iter().any(|waiting| waiting.hash == *job && waiting.lacks_trainer())
         };
-        _ = self.trainer.take_if(|(job, trainer)| trainer.is_ready() && !waits(job));
+        _ = self.trainer.take_if(|(job, trainer)| trainer.is_ready() && !is_awaited(job));
     }
 }

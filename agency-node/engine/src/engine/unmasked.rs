@@ -18,7 +18,7 @@ use crate::policy::Refusal;
 /// A job whose agencies mask nothing.
 pub struct UnmaskedJob {
     job: Job,
-    /// Keep the tables of the usual noise shares in memory.
+    /// Held only so that the sampling tables for the usual noise shares stay in memory.
     _samplers: Vec<DiscreteGaussian>,
 }
 
@@ -28,7 +28,7 @@ pub struct Agency<'a> {
     pub roster_index: usize,
     /// The agency's signing key, which seeds all randomness in a round without noise.
     pub identity: &'a Identity,
-    /// Its records.
+    /// The agency's records.
     pub data: &'a Dataset,
     /// The agency's client state.
     pub client_state: Option<&'a [f32]>,
@@ -97,7 +97,7 @@ impl UnmaskedJob {
             job: Some((&self.job, agency.roster_index)),
             ..(operation, training_rounds_before).into()
         };
-        let made = contribution::compute_vector(
+        let vector = contribution::compute_vector(
             attempt,
             agency.data,
             trainer,
@@ -106,6 +106,6 @@ impl UnmaskedJob {
             noise,
             &mut rng,
         )?;
-        Ok(Addend { values: made.values, client_state: made.client_state })
+        Ok(Addend { values: vector.values, client_state: vector.client_state })
     }
 }

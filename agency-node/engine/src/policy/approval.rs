@@ -139,7 +139,7 @@ impl Approval {
         if !(auto.max_epsilon.is_finite() && auto.max_epsilon > 0.0) {
             return Err(PolicyError::NotPositive("approval.auto.max_epsilon"));
         }
-        if auto.max_epsilon_per_year.is_some_and(|most| !(most.is_finite() && most > 0.0)) {
+        if auto.max_epsilon_per_year.is_some_and(|limit| !(limit.is_finite() && limit > 0.0)) {
             return Err(PolicyError::NotPositive("approval.auto.max_epsilon_per_year"));
         }
         Ok(())

@@ -54,11 +54,11 @@ impl Hours {
     pub fn contains(&self, at: OffsetDateTime) -> bool {
         let at = at.to_offset(time::UtcOffset::UTC);
         let (today, now) = (at.weekday(), u16::from(at.hour()) * 60 + u16::from(at.minute()));
-        let on = |day: Weekday| self.days.contains(&day);
+        let starts_on = |day: Weekday| self.days.contains(&day);
         if self.from < self.to {
-            on(today) && (self.from..self.to).contains(&now)
+            starts_on(today) && (self.from..self.to).contains(&now)
         } else {
-            (on(today) && now >= self.from) || (on(today.previous()) && now < self.to)
+            (starts_on(today) && now >= self.from) || (starts_on(today.previous()) && now < self.to)
         }
     }
 }
@@ -91,16 +91,16 @@ fn parse_weekday(text: &str) -> Result<Weekday, HoursError> {
 
 /// Parses `HH:MM`, up to `24:00`, as minutes since midnight.
 fn parse_time_of_day(text: &str) -> Result<u16, HoursError> {
-    let wrong = || HoursError::Time(text.to_owned());
-    let (hours, minutes) = text.split_once(':').ok_or_else(wrong)?;
+    let invalid_time = || HoursError::Time(text.to_owned());
+    let (hours, minutes) = text.split_once(':').ok_or_else(invalid_time)?;
     let digits = |s: &str| s.len() == 2 && s.bytes().all(|b| b.is_ascii_digit());
     if !(digits(hours) && digits(minutes)) {
-        return Err(wrong());
+        return Err(invalid_time());
     }
-    let hours: u16 = hours.parse().map_err(|_| wrong())?;
-    let minutes: u16 = minutes.parse().map_err(|_| wrong())?;
+    let hours: u16 = hours.parse().map_err(|_| invalid_time())?;
+    let minutes: u16 = minutes.parse().map_err(|_| invalid_time())?;
     let total = hours * 60 + minutes;
-    if minutes < 60 && total <= MINUTES_PER_DAY { Ok(total) } else { Err(wrong()) }
+    if minutes < 60 && total <= MINUTES_PER_DAY { Ok(total) } else { Err(invalid_time()) }
 }
 
 #[cfg(test)]
@@ -143,8 +143,8 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
-        for (text, words) in [
+    fn invalid_window_errors_name_the_cause() {
+        for (text, expected_text) in [
             ("{ days = [], from = \"08:00\", to = \"09:00\" }", "at least one"),
             ("{ days = [\"monday\"], from = \"08:00\", to = \"09:00\" }", "monday"),
             ("{ days = [\"mon\"], from = \"8:00\", to = \"09:00\" }", "HH:MM"),
@@ -153,7 +153,7 @@ mod tests {
             ("{ days = [\"mon\"], from = \"08:00\", to = \"09:00\", zone = \"CET\" }", "zone"),
         ] {
             let error = windows(&format!("hours = [{text}]")).unwrap_err();
-            assert!(error.contains(words), "{error}");
+            assert!(error.contains(expected_text), "{error}");
         }
         windows("hours = [{ days = [\"mon\"], from = \"00:00\", to = \"24:00\" }]").unwrap();
     }

@@ -232,8 +232,8 @@ impl Policy {
         self.max_threads.map_or(configured, |max| configured.min(max))
     }
 
-    /// Bytes that the sums of all training threads but the first may take, besides what [`resources::memory_mib`]
-    /// estimates: a quarter of what a job may need.
+    /// Returns the memory in bytes that additional training threads may use for their sums, on top of the estimate of
+    /// [`resources::memory_mib`]. It is a quarter of the memory limit.
     pub fn extra_thread_bytes(&self) -> u64 {
         (self.max_memory_mib << 20) / 4
     }

@@ -82,16 +82,20 @@ pub fn memory_mib(job: &Job, declared_records: u64, policy: &Policy) -> u64 {
             .saturating_add(BASE_BYTES));
     }
     // Evaluation vectors are short for every model.
-    let long = plan.releases().filter(|planned| !planned.operation.is_evaluation());
+    let non_evaluation_releases =
+        plan.releases().filter(|planned| !planned.operation.is_evaluation());
     // A round's vector may be shorter than the model.
-    let coordinates = long.map(|planned| u64::from(planned.vector_len)).max().unwrap_or(0);
+    let coordinates =
+        non_evaluation_releases.map(|planned| u64::from(planned.vector_len)).max().unwrap_or(0);
     let coordinates = coordinates.max(plan.layout.total() as u64);
     let cells = values_per_row(spec).saturating_mul(declared_records);
     let control = plan.main().local_steps.map_or(0, |_| MEMORY_PER_CONTROL);
-    let each = BYTES_PER_COORDINATE + control + extra_state_vectors(job) * MEMORY_PER_EXTRA_VECTOR;
+    let bytes_per_item =
+        BYTES_PER_COORDINATE + control + extra_state_vectors(job) * MEMORY_PER_EXTRA_VECTOR;
     // Personalised tensors are in no vector, but are part of the trained model.
-    let own = plan.personal.as_ref().map_or(0, |personal| personal.own().total() as u64);
-    let vectors = (coordinates + own).saturating_mul(each);
+    let personalised_parameters =
+        plan.personal.as_ref().map_or(0, |personal| personal.own().total() as u64);
+    let vectors = (coordinates + personalised_parameters).saturating_mul(bytes_per_item);
     let cells = cells.saturating_mul(BYTES_PER_CELL);
     mib(vectors
         .saturating_add(cells)
@@ -111,7 +115,7 @@ pub fn peak_memory_mib(job: &Job, policy: &Policy) -> u64 {
 pub fn seconds_per_round(job: &Job, declared_records: u64) -> Option<f64> {
     let spec = job.spec();
     let network = spec.model.family().custom_network()?;
-    let [effort, once] = network.efforts();
+    let [effort, frozen_effort] = network.record_costs();
     let declared = declared_records as f64;
     let records = match (spec.training.local, job.plan().main().local_steps) {
         (Some(local), Some(steps)) => f64::from(steps) * f64::from(local.batch_size),
@@ -120,8 +124,10 @@ pub fn seconds_per_round(job: &Job, declared_records: u64) -> Option<f64> {
     };
     let computed = effort.multiply_adds as f64 + MULTIPLY_ADDS_PER_VALUE * effort.numbers as f64;
     let overhead = SECONDS_PER_OPERATION * effort.operations as f64 / f64::from(network.microbatch);
-    let frozen = once.multiply_adds as f64 + MULTIPLY_ADDS_PER_VALUE * once.numbers as f64;
-    let frozen = frozen / MULTIPLY_ADDS_PER_SECOND + SECONDS_PER_OPERATION * once.operations as f64;
+    let frozen =
+        frozen_effort.multiply_adds as f64 + MULTIPLY_ADDS_PER_VALUE * frozen_effort.numbers as f64;
+    let frozen =
+        frozen / MULTIPLY_ADDS_PER_SECOND + SECONDS_PER_OPERATION * frozen_effort.operations as f64;
     Some(
         3.0 * records * (computed / MULTIPLY_ADDS_PER_SECOND + overhead)
             + records.min(declared) * frozen,
@@ -145,13 +151,13 @@ fn query_bytes(query: &QuerySpec, declared_records: u64) -> u64 {
     };
     let retained: u64 = query.tables.iter().map(retained).sum();
     // Take the worse case: one person per row, or several rows per person.
-    let alone = BYTES_PER_PERSON + retained;
-    let each = if person.records == 1 {
-        alone
+    let single_row_bytes = BYTES_PER_PERSON + retained;
+    let bytes_per_item = if person.records == 1 {
+        single_row_bytes
     } else {
-        alone.max(BYTES_PER_PERSON / 2 + SLOTS_PER_ROW * retained)
+        single_row_bytes.max(BYTES_PER_PERSON / 2 + SLOTS_PER_ROW * retained)
     };
-    texts.saturating_add(declared_records.saturating_mul(each))
+    texts.saturating_add(declared_records.saturating_mul(bytes_per_item))
 }
 
 /// Returns the additional memory for training, as the model family reports it.
@@ -170,15 +176,16 @@ fn training_bytes(spec: &JobSpec, declared_records: u64, policy: &Policy) -> u64
 pub fn disk_mib(job: &Job) -> u64 {
     let plan = job.plan();
     let control = plan.main().local_steps.map_or(0, |_| DISK_PER_CONTROL);
-    let each = DISK_PER_PARAMETER + control + extra_state_vectors(job) * DISK_PER_EXTRA_VECTOR;
-    mib((plan.full_layout().total() as u64).saturating_mul(each))
+    let bytes_per_item =
+        DISK_PER_PARAMETER + control + extra_state_vectors(job) * DISK_PER_EXTRA_VECTOR;
+    mib((plan.full_layout().total() as u64).saturating_mul(bytes_per_item))
 }
 
 /// Returns the number of model-sized vectors in a state besides parameters and momentum: the second moment of Adam-like
 /// optimisers, and the best model so far if the job keeps it.
 fn extra_state_vectors(job: &Job) -> u64 {
-    let keeps = job.plan().rules.is_some_and(|rules| rules.keep == Keep::Best);
-    u64::from(keeps) + u64::from(job.spec().training.has_second_moment())
+    let keeps_best = job.plan().rules.is_some_and(|rules| rules.keep == Keep::Best);
+    u64::from(keeps_best) + u64::from(job.spec().training.has_second_moment())
 }
 
 /// Values that a job keeps of a row: features or the tokens of a text, label with its duration, person, groups.
@@ -189,8 +196,8 @@ fn values_per_row(spec: &JobSpec) -> u64 {
     };
     let features: u64 = spec.data.features.iter().map(width).sum();
     let tokens = spec.data.text.as_ref().map_or(0, |text| u64::from(text.context) + 1);
-    let beside = spec.data.label.auxiliary_column();
-    let optional = [beside, spec.data.person_column.as_ref()];
+    let auxiliary_column = spec.data.label.auxiliary_column();
+    let optional = [auxiliary_column, spec.data.person_column.as_ref()];
     let groups = spec.data.groups.len() as u64;
     features + tokens + 1 + optional.into_iter().flatten().count() as u64 + groups
 }

@@ -27,18 +27,18 @@ fn the_example_parses_and_unknown_fields_do_not() {
     assert!(Policy::parse(EXAMPLE).is_ok());
     let extra = format!("{EXAMPLE}\nmax_epsilon = 3\n");
     assert!(Policy::parse(&extra).unwrap_err().to_string().contains("max_epsilon"));
-    let slips = EXAMPLE.replace("max_rounds", "max_round").replace("\"record\"", "\"recrd\"");
-    let slips = Policy::parse(&slips).unwrap_err().to_string();
-    assert!(slips.contains("did you mean `max_rounds`?"), "{slips}");
-    assert!(slips.contains("unknown variant `recrd`, did you mean `record`?"), "{slips}");
+    let typos = EXAMPLE.replace("max_rounds", "max_round").replace("\"record\"", "\"recrd\"");
+    let typos = Policy::parse(&typos).unwrap_err().to_string();
+    assert!(typos.contains("did you mean `max_rounds`?"), "{typos}");
+    assert!(typos.contains("unknown variant `recrd`, did you mean `record`?"), "{typos}");
     assert!(Policy::parse("").is_err());
-    let silent = EXAMPLE.replace("max_parameters = 100_000_000\n", "");
-    assert_ne!(silent, EXAMPLE);
-    assert_eq!(Policy::parse(&silent).unwrap().max_parameters, 100_000_000);
+    let without_limit = EXAMPLE.replace("max_parameters = 100_000_000\n", "");
+    assert_ne!(without_limit, EXAMPLE);
+    assert_eq!(Policy::parse(&without_limit).unwrap().max_parameters, 100_000_000);
 }
 
 #[test]
-fn the_agency_says_which_column_tells_persons_apart() {
+fn person_column_must_match_the_policy() {
     let text = include_str!("../../../../simulations/scenarios/demo/flights.toml");
     let mut spec = tributary_job::JobSpec::from_toml(text).unwrap();
     spec.privacy.mode = PrivacyMode::Person;
@@ -58,7 +58,7 @@ fn the_agency_says_which_column_tells_persons_apart() {
 }
 
 #[test]
-fn what_is_left_out_is_the_cautious_choice() {
+fn omitted_settings_default_to_the_strict_choice() {
     let end = EXAMPLE.find("\n[approval]").unwrap();
     let bare =
         EXAMPLE[..end].replace("roster = \"pinned\"\n", "").replace("terms = \"enforce\"\n", "");
@@ -76,8 +76,8 @@ fn what_is_left_out_is_the_cautious_choice() {
 }
 
 #[test]
-fn mistakes_in_the_new_lines_are_named() {
-    for (from, to, words) in [
+fn invalid_setting_errors_name_the_cause() {
+    for (from, to, expected_text) in [
         ("max_epsilon_per_year = 4.0", "max_epsilon_per_year = nan", "max_epsilon_per_year"),
         ("roster = \"pinned\"", "roster = \"everybody\"", "everybody"),
         ("\nterms = \"enforce\"", "\nterms = \"ignore\"", "ignore"),
@@ -101,12 +101,12 @@ fn mistakes_in_the_new_lines_are_named() {
         let changed = EXAMPLE.replace(from, to);
         assert_ne!(changed, EXAMPLE, "{from}");
         let error = Policy::parse(&changed).unwrap_err().to_string();
-        assert!(error.contains(words), "{error}");
+        assert!(error.contains(expected_text), "{error}");
     }
 }
 
 #[test]
-fn each_bound_of_operations_and_resources_refuses() {
+fn operation_and_resource_limits_are_enforced() {
     let federation = crate::fixtures::Federation::new(crate::fixtures::JOB);
     assert_eq!(crate::fixtures::policy().check(&federation.job), Ok(()));
     type Change = fn(&mut Policy);
@@ -116,18 +116,18 @@ fn each_bound_of_operations_and_resources_refuses() {
         (|p| p.max_memory_mib = 256, "MiB of memory, at most 256"),
         (|p| p.max_disk_mib = 0, "MiB of disk, at most 0"),
     ];
-    for (narrow, words) in narrow {
+    for (narrow, expected_text) in narrow {
         let mut policy = crate::fixtures::policy();
         narrow(&mut policy);
         let refusal = policy.check(&federation.job).unwrap_err();
         assert_eq!(refusal.code, RefusalCode::PolicyOperation);
-        assert!(refusal.text.contains(words), "{refusal}");
+        assert!(refusal.text.contains(expected_text), "{refusal}");
     }
 }
 
 /// Allowing evaluations does not imply allowing access to sensitive attributes.
 #[test]
-fn groups_are_compared_only_where_that_is_named() {
+fn fairness_operations_must_be_allowed_explicitly() {
     let groups = "[data]\ngroups = [{ column = \"sex\", values = [\"f\", \"m\"] }]\n";
     let fairness = "\n[evaluation]\n\n[fairness]\nattribution = true\n\
         gate = [{ metric = \"accuracy\", by = \"sex\", difference = 0.1 }]\n";
@@ -144,7 +144,7 @@ fn groups_are_compared_only_where_that_is_named() {
 }
 
 #[test]
-fn questions_run_where_they_are_named_and_within_their_bounds() {
+fn queries_must_be_allowed_and_within_policy_limits() {
     let job = crate::fixtures::questions::job();
     let mut policy = crate::fixtures::policy();
     policy.model_families.clear();
@@ -157,16 +157,16 @@ fn questions_run_where_they_are_named_and_within_their_bounds() {
         (|p| p.max_memory_mib = 256, "MiB of memory, at most 256"),
         (|p| p.modes = vec![PrivacyMode::None], "mode record"),
     ];
-    for (narrow, words) in narrow {
+    for (narrow, expected_text) in narrow {
         let mut policy = policy.clone();
         narrow(&mut policy);
         let refusal = policy.check(&job).unwrap_err();
-        assert!(refusal.text.contains(words), "{refusal}");
+        assert!(refusal.text.contains(expected_text), "{refusal}");
     }
 }
 
 #[test]
-fn a_question_tells_persons_apart_as_the_agency_says_and_needs_room_for_them() {
+fn person_level_query_needs_the_policy_column_and_more_memory() {
     let rows = crate::fixtures::questions::job();
     let mut spec = rows.spec().clone();
     let person = Person { column: "who".into(), records: 1 };
@@ -233,24 +233,24 @@ fn a_microbatch_of_a_transformer_takes_memory() {
     let wide = [("context = 32", "context = 256"), ("microbatch = 16", "microbatch = 256")];
     let large = memory(&wide);
     // 65,536 positions, and for each 576 values of the block and 90 of logits, twice, of four bytes.
-    let wanted = ((65_536 - 512) * 2 * 4 * (320 + 256 + 90)) >> 20;
-    assert!((large - small).abs_diff(wanted) <= 1, "{small} {large} {wanted}");
+    let expected = ((65_536 - 512) * 2 * 4 * (320 + 256 + 90)) >> 20;
+    assert!((large - small).abs_diff(expected) <= 1, "{small} {large} {expected}");
 }
 
 #[test]
-fn further_threads_may_take_a_quarter_of_what_a_job_may() {
+fn extra_threads_get_a_quarter_of_the_memory_limit() {
     let policy = Policy { max_memory_mib: 8192, ..crate::fixtures::policy() };
     assert_eq!(policy.extra_thread_bytes(), 2 << 30);
 }
 
 /// Without noise, a crafted network or crafted initial parameters could leak individual records into the sum.
 #[test]
-fn networks_that_jobs_bring_run_where_they_may() {
+fn custom_networks_are_checked_against_the_allow_list() {
     let text =
         include_str!("../../../../proto/job/src/family/graph/samples/table-transformer.toml");
-    let exact = text.replace("mode = \"record\"\nepsilon = 2.0", "mode = \"none\"");
-    let [private, exact] =
-        [text, &exact].map(|text| job(tributary_job::JobSpec::from_toml(text).unwrap()));
+    let noiseless = text.replace("mode = \"record\"\nepsilon = 2.0", "mode = \"none\"");
+    let [private, noiseless] =
+        [text, &noiseless].map(|text| job(tributary_job::JobSpec::from_toml(text).unwrap()));
     let hash = private.spec().model.family().custom_network().unwrap().hash();
     let policy = |graphs: Option<Vec<String>>| Policy {
         datasets: vec!["visits".into()],
@@ -265,53 +265,54 @@ fn networks_that_jobs_bring_run_where_they_may() {
     assert_eq!(refused(&none, &private).unwrap(), "model family graph");
     assert_eq!(refused(&policy(None), &private), None);
     let unlisted = format!("graph {hash} without noise, which needs to be listed");
-    assert_eq!(refused(&policy(None), &exact), Some(unlisted));
+    assert_eq!(refused(&policy(None), &noiseless), Some(unlisted));
     let other = policy(Some(vec!["0".repeat(64)]));
-    for job in [&private, &exact] {
+    for job in [&private, &noiseless] {
         assert_eq!(refused(&other, job), Some(format!("graph {hash}, which is not listed")));
     }
     let listed = policy(Some(vec![hash.clone()]));
-    assert_eq!((refused(&listed, &private), refused(&listed, &exact)), (None, None));
+    assert_eq!((refused(&listed, &private), refused(&listed, &noiseless)), (None, None));
     // Hidden units that differ only in their biases: the difference between two of them can isolate a record.
-    let mut alike = exact.spec().clone();
-    let tributary_job::family::ModelSpec::Graph(network) = &mut alike.model else {
+    let mut equal_weights = noiseless.spec().clone();
+    let tributary_job::family::ModelSpec::Graph(network) = &mut equal_weights.model else {
         panic!("another family")
     };
     network.tensors[1].initial = tributary_job::family::graph::GraphInitial::Fill(1.0);
-    assert!(refused(&listed, &job(alike)).unwrap().ends_with(", which is not listed"));
+    assert!(refused(&listed, &job(equal_weights)).unwrap().ends_with(", which is not listed"));
     let zeros = || "0".repeat(64);
     let start = tributary_job::Start { job: zeros(), state_hash: zeros() };
-    let later = |job: &Job| {
+    let warm_started = |job: &Job| {
         Job::new(Manifest { start: Some(start.clone()), ..job.manifest().clone() }).unwrap()
     };
-    assert_eq!(refused(&listed, &later(&private)), None);
+    assert_eq!(refused(&listed, &warm_started(&private)), None);
     let crafted = format!("graph {hash} without noise, which has to begin from the seed");
-    assert_eq!(refused(&listed, &later(&exact)), Some(crafted));
+    assert_eq!(refused(&listed, &warm_started(&noiseless)), Some(crafted));
 }
 
 #[test]
-fn the_time_of_a_round_follows_from_the_steps_of_a_network() {
+fn round_time_is_estimated_from_network_operations() {
     let text = include_str!("../../../../proto/job/src/family/graph/samples/digits-cnn.toml");
     let digits = job(tributary_job::JobSpec::from_toml(text).unwrap());
-    // Convolutions of 32 and 64 filters and a map, forward and twice back, for a tenth of the records.
-    let each = 32 * 784 * 9 + 64 * 196 * 32 * 9 + 640;
-    let wanted = 3.0 * f64::from(each) * 1000.0 / 4e9;
+    // Convolutions of 32 and 64 filters and a linear layer, for a tenth of the records. Backward costs twice as much
+    // as forward.
+    let multiply_adds = 32 * 784 * 9 + 64 * 196 * 32 * 9 + 640;
+    let expected = 3.0 * f64::from(multiply_adds) * 1000.0 / 4e9;
     let found = resources::seconds_per_round(&digits, 10_000).unwrap();
-    // The rest are simple functions and pools.
-    assert!((1.0..1.3).contains(&(found / wanted)), "{found} {wanted}");
+    // Elementwise functions and pooling account for the remainder.
+    assert!((1.0..1.3).contains(&(found / expected)), "{found} {expected}");
     // Time steps run sequentially, however small each one is.
     let text = include_str!("../../../../proto/job/src/family/graph/samples/text-lstm.toml");
     let text = job(tributary_job::JobSpec::from_toml(text).unwrap());
     let rate = text.spec().privacy.sampling_rate;
-    let times = 3.0 * rate * 10_000.0 * 20.0 * 16.0 * 1e-5 / 32.0;
+    let overhead_seconds = 3.0 * rate * 10_000.0 * 20.0 * 16.0 * 1e-5 / 32.0;
     let found = resources::seconds_per_round(&text, 10_000).unwrap();
-    assert!((1.0..1.5).contains(&(found / times)), "{found} {times}");
+    assert!((1.0..1.5).contains(&(found / overhead_seconds)), "{found} {overhead_seconds}");
     let federation = crate::fixtures::Federation::new(crate::fixtures::JOB);
     assert_eq!(resources::seconds_per_round(&federation.job, 10_000), None);
 }
 
 #[test]
-fn the_transformers_trainer_needs_its_word_and_the_model_type_and_memory_follows_the_machine() {
+fn transformers_job_needs_allowed_family_model_type_and_memory() {
     use tributary_training::compute::{Device, Precision};
 
     let text = include_str!("../../../../proto/job/src/family/transformers/llama-8b.toml");

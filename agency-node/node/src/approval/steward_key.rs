@@ -27,7 +27,7 @@ pub const MIN_PASSPHRASE: usize = 12;
 
 /// A steward's name and key.
 pub struct StewardKey {
-    /// Their name.
+    /// The steward's name.
     pub name: String,
     /// The key.
     pub identity: Identity,
@@ -79,7 +79,7 @@ pub enum KeyFileError {
          unencrypted, readable only by its owner"
     )]
     Short {
-        /// Its length.
+        /// The passphrase's length in bytes.
         found: usize,
     },
     /// The cryptographic library failed.
@@ -289,13 +289,13 @@ mod tests {
     }
 
     #[test]
-    fn a_sealed_key_opens_with_its_passphrase_alone_and_as_it_was_written() {
+    fn encrypted_key_needs_its_passphrase_and_detects_tampering() {
         let key = key();
         let text = key.to_text(Some("correct horse battery"), 1000).unwrap();
         let secret = hex::encode(&*key.identity.to_pkcs8());
         assert!(!text.contains(&secret[32..64]), "the key is in the file");
-        let back = read(&text, Some("correct horse battery")).unwrap();
-        assert_eq!(back.identity.verifying_key(), key.identity.verifying_key());
+        let loaded = read(&text, Some("correct horse battery")).unwrap();
+        assert_eq!(loaded.identity.verifying_key(), key.identity.verifying_key());
         for wrong in ["correct horse batterz", ""] {
             let error = read(&text, Some(wrong)).unwrap_err();
             assert!(matches!(error, KeyFileError::Passphrase { .. }), "{error}");
@@ -310,15 +310,15 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_key_is_its_owners_alone_and_a_broken_file_says_nothing_of_it() {
+    fn plain_key_needs_mode_0600_and_errors_do_not_leak_it() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("key.toml");
         let key = key();
         key.save(&path, None).unwrap();
-        let looked = KeyFile { name: "jane".into(), is_sealed: false };
-        assert_eq!(KeyFile::inspect(&path).unwrap(), looked);
-        let back = StewardKey::load(&path, None).unwrap();
-        assert_eq!(back.identity.verifying_key(), key.identity.verifying_key());
+        let expected = KeyFile { name: "jane".into(), is_sealed: false };
+        assert_eq!(KeyFile::inspect(&path).unwrap(), expected);
+        let loaded = StewardKey::load(&path, None).unwrap();
+        assert_eq!(loaded.identity.verifying_key(), key.identity.verifying_key());
         let text = std::fs::read_to_string(&path).unwrap();
         let secret = hex::encode(&*key.identity.to_pkcs8());
         let broken = text.replace("name =", "nname =");

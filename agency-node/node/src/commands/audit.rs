@@ -59,7 +59,7 @@ impl Audit {
                 Ok(())
             }
             Self::Verify { data_dir, file, key, head } => {
-                let own = match (&data_dir, &key) {
+                let local_log = match (&data_dir, &key) {
                     (Some(dir), None) => {
                         let dir = DataDir::open(dir)?;
                         let storage = dir.storage_unchecked().await?;
@@ -71,9 +71,9 @@ impl Audit {
                     }
                     _ => None,
                 };
-                let what = file.as_ref().map(|file| file.display().to_string());
-                let what = what.unwrap_or_else(|| "the audit log".to_owned());
-                AuditLogCheck { file, key, head }.run(own, (&what, "node"), |lines, key, expected_head| {
+                let log_name = file.as_ref().map(|file| file.display().to_string());
+                let log_name = log_name.unwrap_or_else(|| "the audit log".to_owned());
+                AuditLogCheck { file, key, head }.run(local_log, (&log_name, "node"), |lines, key, expected_head| {
                     let VerifiedAuditLog { head, gaps } = audit::verify_log(lines, key, expected_head)?;
                     let remark = match gaps {
                         0 => String::new(),

@@ -27,7 +27,7 @@ use crate::state::storage::{self, Storage, StorageError};
 use crate::state::{audit, halt};
 
 /// Why jobs end when a backup is restored.
-const RESTORED: (&str, &str) = ("a backup was put back", "its keys are in no backup");
+const RESTORE_END_REASONS: (&str, &str) = ("a backup was put back", "its keys are in no backup");
 
 /// Copy the state while the daemon runs, or restore a copy.
 #[derive(Debug, Subcommand)]
@@ -78,9 +78,9 @@ impl Backup {
         match self {
             Self::Create { dir, out, with_keys } => {
                 let dir = dir.open()?;
-                let made = create(&dir, &out, with_keys).await?;
-                let bytes: u64 = made.files.values().map(|item| item.bytes).sum();
-                println!("{}: {} files, {bytes} bytes", out.display(), made.files.len());
+                let contents = create(&dir, &out, with_keys).await?;
+                let bytes: u64 = contents.files.values().map(|item| item.bytes).sum();
+                println!("{}: {} files, {bytes} bytes", out.display(), contents.files.len());
                 if !with_keys {
                     println!("without signing-key.hex: keep one copy of it where secrets are kept");
                 }
@@ -112,11 +112,11 @@ fn backup_files(dir: &Path) -> [BackupPart; 7] {
 }
 
 async fn create(dir: &DataDir, out: &Path, keys: bool) -> anyhow::Result<Contents> {
-    let work = StagingFolder::create_beside(out)?;
-    let copy = work.path().join(storage::FILE);
+    let staging = StagingFolder::create_beside(out)?;
+    let copy = staging.path().join(storage::FILE);
     let storage = dir.storage_unchecked().await?;
     storage.snapshot(&copy).await.with_context(|| {
-        format!("copying the state to {}; is the disk full?", work.path().display())
+        format!("copying the state to {}; is the disk full?", staging.path().display())
     })?;
     let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
     let now = i64::try_from(now).unwrap_or(i64::MAX);
@@ -125,11 +125,11 @@ async fn create(dir: &DataDir, out: &Path, keys: bool) -> anyhow::Result<Content
             "the policy is stored elsewhere and is not in the backup: keep a copy of that file, too"
         );
     }
-    let made = work.finish(out, &backup_files(dir.path()), &copy, (keys, now))?;
+    let contents = staging.finish(out, &backup_files(dir.path()), &copy, (keys, now))?;
     let outcome = if keys { "made, with the keys" } else { "made, without the keys" };
     context::audit_command(&storage, "backup create", outcome).await?;
     storage.close().await;
-    Ok(made)
+    Ok(contents)
 }
 
 async fn restore(
@@ -163,18 +163,18 @@ async fn restore(
         }
     })?;
     let dir = DataDir::open(path)?;
-    let settled = reconcile(&dir, has_head, later_charges).await;
-    if settled.is_err() && !has_head {
+    let reconciled = reconcile(&dir, has_head, later_charges).await;
+    if reconciled.is_err() && !has_head {
         // Without a head file, the older ledger could be mistaken for the latest one.
         for end in ["", "-wal", "-shm"] {
             let _ = std::fs::remove_file(path.join(format!("{}{end}", storage::FILE)));
         }
     }
     // Without a database, or with a head file, an outdated ledger cannot be mistaken for the latest one.
-    if settled.is_ok() || has_head || !path.join(storage::FILE).exists() {
+    if reconciled.is_ok() || has_head || !path.join(storage::FILE).exists() {
         std::fs::remove_file(&pending)?;
     }
-    let behind = settled.context("the budget ledger was not brought up to date")?;
+    let behind = reconciled.context("the budget ledger was not brought up to date")?;
     println!("{} is as it was when the backup was made", path.display());
     println!("  made by version {} at {}", contents.software, contents.date());
     println!(
@@ -200,24 +200,24 @@ async fn reconcile(
     later_charges: &LaterCharges,
 ) -> anyhow::Result<Option<StorageError>> {
     let storage = dir.storage_unchecked().await?;
-    let settled = reconcile_ledger(dir, &storage, has_head, later_charges).await;
+    let reconciled = reconcile_ledger(dir, &storage, has_head, later_charges).await;
     // SQLite's side files would otherwise be applied to a database that replaces this one.
     storage.close().await;
     remove_empty_log(&dir.path().join(storage::FILE));
-    settled
+    reconciled
 }
 
 /// Removes an empty write-ahead log. Connections that close simultaneously each leave it for the other to delete. It
 /// holds no data, and no other process has the database open.
 fn remove_empty_log(database: &Path) {
-    let beside = |end: &str| {
+    let side_file = |end: &str| {
         let mut name = database.as_os_str().to_owned();
         name.push(end);
         PathBuf::from(name)
     };
-    if std::fs::metadata(beside("-wal")).is_ok_and(|log| log.len() == 0) {
-        let _ = std::fs::remove_file(beside("-wal"));
-        let _ = std::fs::remove_file(beside("-shm"));
+    if std::fs::metadata(side_file("-wal")).is_ok_and(|log| log.len() == 0) {
+        let _ = std::fs::remove_file(side_file("-wal"));
+        let _ = std::fs::remove_file(side_file("-shm"));
     }
 }
 
@@ -228,7 +228,7 @@ async fn reconcile_ledger(
     later_charges: &LaterCharges,
 ) -> anyhow::Result<Option<StorageError>> {
     if !has_head {
-        ledger::end_jobs(dir, storage, None, RESTORED).await?;
+        ledger::end_jobs(dir, storage, None, RESTORE_END_REASONS).await?;
         match &later_charges.book {
             Some(file) => catch_up_from_export(dir, storage, file).await?,
             None => write_off_budgets(dir, storage).await?,
@@ -239,7 +239,7 @@ async fn reconcile_ledger(
         match (storage.check_ledger_head().await, &later_charges.book) {
             (Ok(()), _) => {
                 let mut complete = BudgetLedger::replay(&storage.ledger_entries().await?)?;
-                ledger::end_jobs(dir, storage, Some(&mut complete), RESTORED).await?;
+                ledger::end_jobs(dir, storage, Some(&mut complete), RESTORE_END_REASONS).await?;
             }
             (Err(StorageError::LedgerHead(LedgerHeadError::Behind { .. })), Some(file)) => {
                 ledger::recover_from(dir, file).await?;
@@ -264,16 +264,16 @@ async fn reconcile_ledger(
 /// Imports the entries by which an export extends this ledger. An identical export confirms that the ledger is up to
 /// date.
 async fn catch_up_from_export(dir: &DataDir, storage: &Storage, file: &Path) -> anyhow::Result<()> {
-    let (exported, own) = (ledger::read_lines(file)?, storage.ledger_lines().await?);
+    let (exported, local_lines) = (ledger::read_lines(file)?, storage.ledger_lines().await?);
     ensure!(!exported.is_empty(), "{} is empty", file.display());
     ensure!(
-        exported.len() >= own.len(),
+        exported.len() >= local_lines.len(),
         "{} is older than the backup, so it cannot show what was spent since: name an export from after it, or use \
          --write-off",
         file.display()
     );
     let ends = export_end_warning(&exported)?;
-    if exported != own {
+    if exported != local_lines {
         ledger::recover_from(dir, file).await?;
     } else {
         let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
@@ -370,12 +370,12 @@ mod tests {
     }
 
     /// Returns a data directory with a backup after two charges and an export after five.
-    async fn older_and_newer() -> (tempfile::TempDir, DataDir, PathBuf, LaterCharges) {
+    async fn backup_and_later_export() -> (tempfile::TempDir, DataDir, PathBuf, LaterCharges) {
         let (root, dir) = enrolled_data_dir();
         charge_up_to(&dir, 2).await;
         let (file, export) = (root.path().join("b.tar"), root.path().join("book.jsonl"));
-        let made = create(&dir, &file, true).await.unwrap();
-        assert_eq!(made.files.len(), 3, "database, configuration and signing key");
+        let contents = create(&dir, &file, true).await.unwrap();
+        assert_eq!(contents.files.len(), 3, "database, configuration and signing key");
         charge_up_to(&dir, 5).await;
         let storage = dir.storage().await.unwrap();
         let lines = storage.ledger_lines().await.unwrap();
@@ -395,8 +395,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_new_machine_starts_with_the_newest_book_or_with_none() {
-        let (root, dir, file, newest) = older_and_newer().await;
+    async fn restore_on_a_new_machine_needs_a_ledger_export_or_write_off() {
+        let (root, dir, file, newest) = backup_and_later_export().await;
         let before = status(&dir).await;
         let new = root.path().join("new");
         let error =
@@ -426,37 +426,39 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_restore_says_where_the_export_ends_and_what_to_do_if_there_were_later_jobs() {
-        let (_root, _dir, _file, newest) = older_and_newer().await;
+    async fn restore_warns_about_jobs_after_the_end_of_the_export() {
+        let (_root, _dir, _file, newest) = backup_and_later_export().await;
         let export = std::fs::read_to_string(newest.book.unwrap()).unwrap();
         let lines: Vec<String> = export.lines().map(str::to_owned).collect();
         let last: Entry = serde_json::from_str(&lines[lines.len() - 1]).unwrap();
-        let said = export_end_warning(&lines).unwrap();
+        let warning = export_end_warning(&lines).unwrap();
         let ends = format!("ends with entry {}, of {}.", lines.len(), last.at);
-        assert!(said.contains(&ends) && said.contains("--write-off"), "{said}");
+        assert!(warning.contains(&ends) && warning.contains("--write-off"), "{warning}");
         assert!(export_end_warning(&["{}".to_owned()]).is_err());
     }
 
     #[tokio::test]
-    async fn beside_its_newer_head_an_older_book_does_not_start_until_it_is_brought_forward() {
-        let (root, dir, file, newest) = older_and_newer().await;
+    async fn ledger_behind_its_head_file_is_refused_until_recovered() {
+        let (root, dir, file, newest) = backup_and_later_export().await;
         let before = status(&dir).await.spent;
-        let there = restore(&file, dir.path(), None, &newest).await.unwrap_err().to_string();
-        assert!(there.contains("nothing was changed"), "{there}");
-        let (silent, mended) = (root.path().join("silent"), root.path().join("mended"));
-        without_database(&dir, &silent);
-        restore(&file, &silent, None, &LaterCharges::default()).await.unwrap();
-        let refused = DataDir::open(&silent).unwrap().storage().await.unwrap_err();
+        let overwrite_error =
+            restore(&file, dir.path(), None, &newest).await.unwrap_err().to_string();
+        assert!(overwrite_error.contains("nothing was changed"), "{overwrite_error}");
+        let (without_export, with_export) =
+            (root.path().join("silent"), root.path().join("mended"));
+        without_database(&dir, &without_export);
+        restore(&file, &without_export, None, &LaterCharges::default()).await.unwrap();
+        let refused = DataDir::open(&without_export).unwrap().storage().await.unwrap_err();
         let refused = format!("{refused:#}");
         assert!(refused.contains("newer charges are missing"), "{refused}");
-        without_database(&dir, &mended);
-        restore(&file, &mended, None, &newest).await.unwrap();
-        assert_eq!(status(&DataDir::open(&mended).unwrap()).await.spent, before);
+        without_database(&dir, &with_export);
+        restore(&file, &with_export, None, &newest).await.unwrap();
+        assert_eq!(status(&DataDir::open(&with_export).unwrap()).await.spent, before);
     }
 
     #[tokio::test]
-    async fn a_restore_that_is_not_settled_leaves_the_newest_state_as_good_as_it_was() {
-        let (root, dir, file, _) = older_and_newer().await;
+    async fn latest_database_stays_usable_after_an_unreconciled_restore() {
+        let (root, dir, file, _) = backup_and_later_export().await;
         let (aside, old) = (root.path().join("aside"), root.path().join("old.jsonl"));
         let move_state = |from: &Path, to: &Path| {
             std::fs::create_dir_all(to).unwrap();
@@ -487,7 +489,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn keys_of_jobs_are_in_no_backup() {
+    async fn backup_omits_job_keys() {
         let (root, dir) = enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         let (job, secret) = ("j".to_owned(), b"an epoch's secret key".to_vec());

@@ -70,7 +70,7 @@ async fn renew_with_token(dir: &DataDir, config: &Config, token: &str) -> anyhow
         certificate: dir.path().join(&own.certificate),
         key: dir.path().join(&own.key),
     });
-    let done = redeem_token(
+    let enrolment = redeem_token(
         (&config.aggregator, config.proxy.as_deref()),
         &token,
         own.as_ref(),
@@ -78,14 +78,14 @@ async fn renew_with_token(dir: &DataDir, config: &Config, token: &str) -> anyhow
         CertificateRequest::generate()?,
     )
     .await?;
-    let key = VerifyingKey(done.aggregator_signing_key);
+    let key = VerifyingKey(enrolment.aggregator_signing_key);
     ensure!(
         key == VerifyingKey::from_hex(&config.aggregator_key)?,
         "the aggregator presents a signing key ({}) that differs from the one that is pinned here; nothing was \
          changed. Ask the central team by telephone",
         key.fingerprint()
     );
-    dir.save_credentials(config, &done.credentials)
+    dir.save_credentials(config, &enrolment.credentials)
 }
 
 /// `agency-node fingerprint`: the same strings that `aggregator node list` and `status` show.

@@ -134,7 +134,7 @@ fn create_key_file(
     passphrase: &Passphrase,
     no_passphrase: bool,
 ) -> anyhow::Result<VerifyingKey> {
-    let passphrase = passphrase.parse_job()?;
+    let passphrase = passphrase.read()?;
     ensure!(
         passphrase.is_some() || no_passphrase,
         "encrypt the key file with --passphrase-file FILE (`-` reads standard input), or use --no-passphrase: then \
@@ -157,13 +157,13 @@ pub(super) async fn register_steward(
     if let Some((other, _)) = context.consent.stewards.iter().find(|(_, known)| **known == key) {
         bail!("this key is already registered to {other}");
     }
-    let again = void_approvals(context, &name, KeyKind::File).await?;
+    let voided = void_approvals(context, &name, KeyKind::File).await?;
     let row = StewardRow { name: name.clone(), key, added: context.now.0.clone() };
     context
         .record(&steward_event("added", &row.name, key.fingerprint()), Change::AddSteward(&row))
         .await?;
     println!("{name} is registered with the key {}", key.fingerprint());
-    if again > 0 {
+    if voided > 0 {
         println!("earlier approvals under this name are void");
     }
     println!("{}", describe_entitlement(&name, context.policy.approval.stewards.get(&name)));
@@ -267,15 +267,16 @@ fn describe_entitlement(name: &str, datasets: Option<&Vec<String>>) -> String {
 /// One line or object for each key: a steward with a key file and a passkey has two.
 async fn list(context: &CommandContext, json: bool) -> anyhow::Result<()> {
     let (files, passkeys) = (context.storage.stewards().await?, context.storage.passkeys().await?);
-    let may = |name: &str| context.policy.approval.stewards.get(name).cloned().unwrap_or_default();
+    let approvable_datasets =
+        |name: &str| context.policy.approval.stewards.get(name).cloned().unwrap_or_default();
     if json {
         let files = files.iter().map(|row| {
             serde_json::json!({ "name": row.name, "fingerprint": row.key.fingerprint(),
-                "key": row.key.to_string(), "added": row.added, "may_approve": may(&row.name) })
+                "key": row.key.to_string(), "added": row.added, "may_approve": approvable_datasets(&row.name) })
         });
         let passkeys = passkeys.iter().map(|row| {
             serde_json::json!({ "name": row.steward, "fingerprint": row.passkey.fingerprint(),
-                "key": row.passkey.public_key, "added": row.added, "may_approve": may(&row.steward),
+                "key": row.passkey.public_key, "added": row.added, "may_approve": approvable_datasets(&row.steward),
                 "passkey_for": row.passkey.origin })
         });
         return print_json(&files.chain(passkeys).collect::<Vec<_>>());
@@ -288,9 +289,13 @@ async fn list(context: &CommandContext, json: bool) -> anyhow::Result<()> {
         .iter()
         .map(|row| (&row.steward, format!("{} (passkey)", row.passkey.fingerprint())));
     for (name, fingerprint) in files.chain(passkeys) {
-        let may = may(name);
-        let may = if may.is_empty() { "nothing, by the policy".to_owned() } else { may.join(", ") };
-        println!("{name:<20} {fingerprint}  may approve: {may}");
+        let approvable_datasets = approvable_datasets(name);
+        let approvable_datasets = if approvable_datasets.is_empty() {
+            "nothing, by the policy".to_owned()
+        } else {
+            approvable_datasets.join(", ")
+        };
+        println!("{name:<20} {fingerprint}  may approve: {approvable_datasets}");
     }
     Ok(())
 }
@@ -326,11 +331,11 @@ mod tests {
     use crate::fixtures::steward::{register, waiting};
 
     #[tokio::test]
-    async fn a_steward_who_is_not_registered_leaves_no_key_file() {
+    async fn failed_registration_removes_the_new_key_file() {
         let (root, dir) = crate::fixtures::enrolled_data_dir();
         std::fs::write(dir.path().join("policy.toml"), crate::policy::EXAMPLE).unwrap();
-        let (key, own, aside) =
-            (root.path().join("jane.key"), dir.signing_key(), root.path().join("aside"));
+        let (key, node_key, aside) =
+            (root.path().join("jane.key"), dir.signing_key_file(), root.path().join("aside"));
         let add = || {
             let passphrase = Passphrase::default();
             let (dir, key) = (DataDirArg { data_dir: dir.path().to_owned() }, Some(key.clone()));
@@ -346,11 +351,11 @@ mod tests {
             }
             .run()
         };
-        // Nothing can be recorded.
-        std::fs::rename(&own, &aside).unwrap();
+        // Without the node's signing key no audit event can be written, so the registration fails.
+        std::fs::rename(&node_key, &aside).unwrap();
         add().await.unwrap_err();
         assert!(!key.exists());
-        std::fs::rename(&aside, &own).unwrap();
+        std::fs::rename(&aside, &node_key).unwrap();
         add().await.unwrap();
         assert!(key.exists());
         add().await.unwrap_err();
@@ -359,7 +364,7 @@ mod tests {
 
     /// This also holds if an earlier version removed the steward without withdrawing the approvals.
     #[tokio::test]
-    async fn what_a_removed_steward_has_approved_counts_no_more_with_the_same_key() {
+    async fn approvals_stay_void_when_a_removed_key_is_registered_again() {
         let (_root, dir, job) = waiting().await;
         let context = async || CommandContext::from_dir(dir.clone()).await.unwrap();
         let jane = register(&context().await, "jane").await;
@@ -387,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_told_to_restart_for_a_new_steward() {
+    fn entitlement_message_does_not_ask_for_a_restart() {
         let allowed =
             describe_entitlement("jane", Some(&vec!["stays".to_owned(), "visits".to_owned()]));
         assert!(allowed.ends_with("jobs on stays, visits"), "{allowed}");

@@ -22,10 +22,10 @@ pub struct DeskConfig {
     /// The address that stewards open, as in `https://desk.example.gov`: a host name, not an IP address. Passkeys are bound to
     /// it, so after a change every steward needs a new one.
     pub address: String,
-    /// The pages' certificate, PEM, the one of the host first; read again when the file changes.
+    /// The desk's TLS certificate chain in PEM format, leaf first. It is reloaded when the file changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<PathBuf>,
-    /// Its key, PEM.
+    /// The certificate's private key, in PEM format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<PathBuf>,
     /// Who may sign in: each steward's name as in the policy, with their verified email address or their subject at the
@@ -75,9 +75,9 @@ impl DeskConfig {
             if person.trim().is_empty() {
                 return Err(format!("stewards: {name}: expected an email address or a subject"));
             }
-            let same =
+            let normalised =
                 if is_email_key(person) { person.to_ascii_lowercase() } else { person.clone() };
-            if let Some(other) = people.insert(same, name) {
+            if let Some(other) = people.insert(normalised, name) {
                 return Err(format!("stewards: {other} and {name} are the same person"));
             }
         }
@@ -102,8 +102,8 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_in_the_section_are_named() {
-        for (from, to, says) in [
+    fn invalid_desk_settings_errors_name_the_cause() {
+        for (from, to, expected_text) in [
             ("127.0.0.1:8445", "0.0.0.0:8445", "a proxy in front"),
             ("https://desk", "http://desk", "address: must use https"),
             ("desk.example.gov", "192.0.2.1", "a host name"),
@@ -117,12 +117,12 @@ mod tests {
             ("https://login", "http://login", "sign_in.issuer"),
         ] {
             let error = parse(&GOOD.replace(from, to)).unwrap_err();
-            assert!(error.contains(says), "{to}: {error}");
+            assert!(error.contains(expected_text), "{to}: {error}");
         }
     }
 
     #[test]
-    fn a_person_is_one_steward_or_none() {
+    fn sign_in_identity_maps_to_at_most_one_steward() {
         let config = parse(GOOD).unwrap();
         assert_eq!(config.steward_of("1", "jane@example.gov"), Some("jane"));
         assert_eq!(config.steward_of("17", ""), Some("joe"));

@@ -127,7 +127,7 @@ pub struct Config {
 pub struct OwnTls {
     /// The certificate chain in PEM format, leaf first.
     pub certificate: PathBuf,
-    /// Its private key, PKCS#8 PEM, readable by this node's user alone.
+    /// The certificate's private key, PKCS#8 PEM, readable by this node's user alone.
     pub key: PathBuf,
 }
 
@@ -173,7 +173,7 @@ impl Config {
         ENROLMENT_KEYS
             .into_iter()
             .zip(values)
-            .map(|(key, is)| (key.to_owned(), is.into()))
+            .map(|(key, value)| (key.to_owned(), value.into()))
             .collect()
     }
 
@@ -251,41 +251,43 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_sample_parses_and_mistakes_are_named() {
+    fn sample_config_parses_and_errors_name_the_setting() {
         let sample = include_str!("../../../../deploy/config/node.toml");
         Config::parse(sample).unwrap();
         let older = sample.replace("trainer = \"auto\"", "trainer = \"torch\"");
         assert!(older != sample && Config::parse(&older).unwrap().trainer == TrainerKind::Auto);
         let extra = format!("{sample}\nagregator = \"x\"\n");
         assert!(Config::parse(&extra).unwrap_err().contains("agregator"));
-        let slips =
+        let typos =
             sample.replace("aggregator_key", "agregator_key").replace("agency =", "agncy =");
-        let slips = Config::parse(&slips).unwrap_err();
-        assert!(slips.contains("did you mean `aggregator_key`?"), "{slips}");
-        assert!(slips.contains("did you mean `agency`?"), "{slips}");
+        let typos = Config::parse(&typos).unwrap_err();
+        assert!(typos.contains("did you mean `aggregator_key`?"), "{typos}");
+        assert!(typos.contains("did you mean `agency`?"), "{typos}");
         // The commented-out settings are valid too.
-        let own: String =
+        let uncommented: String =
             sample.lines().map(|l| format!("{}\n", l.trim_start_matches("#= "))).collect();
         assert!(
-            Config::parse(&own).unwrap().tls.is_some()
+            Config::parse(&uncommented).unwrap().tls.is_some()
                 && Config::parse(sample).unwrap().tls.is_none()
         );
-        let watched = sample.replace("# metrics =", "metrics =").replace("# proxy =", "proxy =");
-        let watched = Config::parse(&watched).unwrap();
-        assert!(watched.metrics.is_some_and(|address| address.ip().is_loopback()));
-        assert_eq!(watched.proxy.as_deref(), Some("http://proxy.example.gov:3128"));
+        let with_metrics =
+            sample.replace("# metrics =", "metrics =").replace("# proxy =", "proxy =");
+        let with_metrics = Config::parse(&with_metrics).unwrap();
+        assert!(with_metrics.metrics.is_some_and(|address| address.ip().is_loopback()));
+        assert_eq!(with_metrics.proxy.as_deref(), Some("http://proxy.example.gov:3128"));
         let wrong = sample.replace("# proxy = \"http://", "proxy = \"socks5://");
         assert!(Config::parse(&wrong).unwrap_err().contains("http://"));
-        let called = |command: &str| Config::parse(&format!("on_request = [{command}]\n{sample}"));
-        assert_eq!(called("\"/bin/notify\", \"-v\"").unwrap().on_request.len(), 2);
-        assert!(called("\"notify\"").unwrap_err().contains("full path"));
-        let at = |list: &str| {
+        let parse_with_hook =
+            |command: &str| Config::parse(&format!("on_request = [{command}]\n{sample}"));
+        assert_eq!(parse_with_hook("\"/bin/notify\", \"-v\"").unwrap().on_request.len(), 2);
+        assert!(parse_with_hook("\"notify\"").unwrap_err().contains("full path"));
+        let parse_with_aggregator = |list: &str| {
             Config::parse(&sample.replacen("\"https://aggregator.example.gov:7443\"", list, 1))
         };
-        let both = at(r#"["https://a:1", "https://b:2"]"#).unwrap();
+        let both = parse_with_aggregator(r#"["https://a:1", "https://b:2"]"#).unwrap();
         assert_eq!(both.aggregator, "https://a:1,https://b:2");
         for wrong in ["[]", r#"["https://a:1", "b:2"]"#, "7443"] {
-            assert!(at(wrong).unwrap_err().contains("aggregator"), "{wrong}");
+            assert!(parse_with_aggregator(wrong).unwrap_err().contains("aggregator"), "{wrong}");
         }
         let plain = sample.replace("https://", "http://");
         assert!(Config::parse(&plain).unwrap_err().contains("https"));

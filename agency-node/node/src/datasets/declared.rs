@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_that_does_not_fit_is_remarked_on_with_what_mends_it() {
+    fn row_count_mismatch_warning_gives_the_remedy() {
         assert_eq!([500, 999, 1000].map(|rows| size_warning("d", 1000, rows)), [None, None, None]);
         let more = excess_warning("d", 1000, 1001).unwrap();
         assert!(more.contains("1001 rows, and 1000 are declared"), "{more}");
@@ -107,15 +107,15 @@ mod tests {
     }
 
     #[test]
-    fn a_default_leaves_room_and_moves_with_a_row_at_few_borders_only() {
+    fn default_count_has_headroom_and_few_step_boundaries() {
         let all =
             [1, 57, 58, 90, 91, 100, 101, 200, 4000, 4001, 46_849, 52_428_800].map(default_for);
         let numbers = [100, 100, 100, 100, 150, 150, 150, 300, 6000, 6000, 60_000, 60_000_000];
         assert_eq!(all, numbers);
-        let borders = (1..100_000).filter(|rows| default_for(*rows) != default_for(rows + 1));
-        let borders: Vec<u64> = borders.collect();
-        assert_eq!(borders[..9], [90, 136, 181, 272, 363, 545, 727, 909, 1363]);
-        assert_eq!(borders.len(), 22);
+        let boundaries = (1..100_000).filter(|rows| default_for(*rows) != default_for(rows + 1));
+        let boundaries: Vec<u64> = boundaries.collect();
+        assert_eq!(boundaries[..9], [90, 136, 181, 272, 363, 545, 727, 909, 1363]);
+        assert_eq!(boundaries.len(), 22);
         for rows in 50..100_000 {
             let declared = default_for(rows);
             assert!(
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_found_last_is_noted_for_each_dataset() {
+    fn latest_row_count_is_recorded_per_dataset() {
         let dir = tempfile::tempdir().unwrap();
         assert!(recorded_counts(dir.path()).is_empty());
         let watch = |dataset: &str| RowCountWatch {

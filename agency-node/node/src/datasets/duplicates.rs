@@ -98,7 +98,7 @@ pub fn duplicates_of<'a>(
     content: &str,
     known: &'a [DatasetRow],
 ) -> Vec<(&'a DatasetRow, DuplicateKind)> {
-    duplicates_by(path, content, known, &mut |there| content_hash(there).ok())
+    duplicates_by(path, content, known, &mut |registered_path| content_hash(registered_path).ok())
 }
 
 /// Like `duplicates_of`, with a callback that supplies the registered datasets' hashes.
@@ -108,19 +108,19 @@ fn duplicates_by<'a>(
     known: &'a [DatasetRow],
     hash: &mut dyn FnMut(&Path) -> Option<String>,
 ) -> Vec<(&'a DatasetRow, DuplicateKind)> {
-    let here = std::fs::metadata(path).ok();
+    let metadata = std::fs::metadata(path).ok();
     let mut same = |row: &DatasetRow| {
-        let there = Path::new(&row.path);
-        if there == path {
+        let registered_path = Path::new(&row.path);
+        if registered_path == path {
             return Some(DuplicateKind::Path);
         }
-        let both = here.as_ref().zip(std::fs::metadata(there).ok());
+        let both = metadata.as_ref().zip(std::fs::metadata(registered_path).ok());
         if both.as_ref().is_some_and(|(a, b)| (a.dev(), a.ino()) == (b.dev(), b.ino())) {
             return Some(DuplicateKind::Link);
         }
         let differs = both.is_some_and(|(a, b)| a.is_file() && b.is_file() && a.len() != b.len());
         let copy = row.content.as_deref() == Some(content)
-            || (!differs && hash(there).is_some_and(|now| now == content));
+            || (!differs && hash(registered_path).is_some_and(|now| now == content));
         copy.then_some(DuplicateKind::Copy)
     };
     known.iter().filter_map(|row| Some((row, same(row)?))).collect()
@@ -146,9 +146,9 @@ fn conflicts_by(
     for (i, row) in known.iter().enumerate() {
         let (path, others) = (Path::new(&row.path), known.get(i + 1..).unwrap_or_default());
         let Some(content) = (!others.is_empty()).then(|| hash(path)).flatten() else { continue };
-        for (other, how) in duplicates_by(path, &content, others, &mut hash) {
+        for (other, duplicate_kind) in duplicates_by(path, &content, others, &mut hash) {
             if !allowed(&row.name, &other.name) {
-                found.push((row.name.as_str(), other.name.as_str(), how));
+                found.push((row.name.as_str(), other.name.as_str(), duplicate_kind));
             }
         }
     }
@@ -211,7 +211,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_and_copies_are_seen_and_what_was_there_at_registration_too() {
+    fn detects_links_and_copies_of_current_or_original_content() {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name);
         let write = |name: &str, text: &str| std::fs::write(path(name), text).unwrap();
@@ -224,24 +224,26 @@ mod tests {
             source: Default::default(),
         };
         let known = [row];
-        let of = |name: &str| {
+        let kind_of = |name: &str| {
             let content = content_hash(&path(name)).unwrap();
-            duplicates_of(&path(name), &content, &known).first().map(|(_, how)| *how)
+            duplicates_of(&path(name), &content, &known)
+                .first()
+                .map(|(_, duplicate_kind)| *duplicate_kind)
         };
         std::fs::hard_link(path("a.csv"), path("link.csv")).unwrap();
         std::fs::copy(path("a.csv"), path("copy.csv")).unwrap();
         write("other.csv", "x\n2\n");
-        assert_eq!(of("a.csv"), Some(DuplicateKind::Path));
-        assert_eq!(of("link.csv"), Some(DuplicateKind::Link));
-        assert_eq!(of("copy.csv"), Some(DuplicateKind::Copy));
-        assert_eq!(of("other.csv"), None);
+        assert_eq!(kind_of("a.csv"), Some(DuplicateKind::Path));
+        assert_eq!(kind_of("link.csv"), Some(DuplicateKind::Link));
+        assert_eq!(kind_of("copy.csv"), Some(DuplicateKind::Copy));
+        assert_eq!(kind_of("other.csv"), None);
         // The registered file has changed. Both its original and its current content are recognised.
         write("a.csv", "x\n2\n");
-        assert_eq!(of("copy.csv"), Some(DuplicateKind::Copy));
-        assert_eq!(of("other.csv"), Some(DuplicateKind::Copy));
+        assert_eq!(kind_of("copy.csv"), Some(DuplicateKind::Copy));
+        assert_eq!(kind_of("other.csv"), Some(DuplicateKind::Copy));
         std::fs::remove_file(path("a.csv")).unwrap();
-        assert_eq!(of("copy.csv"), Some(DuplicateKind::Copy));
-        assert_eq!(of("other.csv"), None);
+        assert_eq!(kind_of("copy.csv"), Some(DuplicateKind::Copy));
+        assert_eq!(kind_of("other.csv"), None);
     }
 
     #[test]
@@ -260,7 +262,7 @@ mod tests {
         std::fs::copy(&known[2].path, &known[0].path).unwrap();
         assert_eq!(conflicts(&known, |_, _| false), [("a", "c", DuplicateKind::Copy)]);
         assert_eq!(conflicts(&known, |a, b| (a, b) == ("a", "c")), []);
-        // Each is read once, and the last one not at all where its length tells it from the others.
+        // Each file is hashed at most once. The last is not hashed, because its size differs from all others.
         let (more, mut read) = ([&known[..], &[row("d", "x\n44\n")]].concat(), 0);
         let counted = |path: &Path| {
             read += 1;
@@ -271,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_is_what_it_holds() {
+    fn folder_hash_depends_on_file_names_and_contents() {
         let dir = tempfile::tempdir().unwrap();
         let make = |name: &str, text: &str| {
             let folder = dir.path().join(name);

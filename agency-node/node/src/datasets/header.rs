@@ -32,7 +32,7 @@ pub fn column_problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
     let records = row.records().ok()?;
     let mapping = row.source.mapping.as_deref().map(Mapping::parse).transpose().ok()?;
     let mapping = mapping.unwrap_or_default();
-    let lacks = |columns: &[String]| -> Option<String> {
+    let missing_columns_problem = |columns: &[String]| -> Option<String> {
         let table = records.open().ok()?;
         let has_header = table.names().is_some();
         let mut table = MappedTable::new(table, &mapping);
@@ -49,7 +49,7 @@ pub fn column_problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
         ));
     }
     let mapped: Vec<String> = mapping.columns().map(str::to_owned).collect();
-    if let Some(problem) = lacks(&mapped) {
+    if let Some(problem) = missing_columns_problem(&mapped) {
         return Some(format!(
             "the file no longer fits its mapping: {problem}. Correct the file, or the mapping: `agency-node dataset \
              map {name}`"
@@ -57,21 +57,22 @@ pub fn column_problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
     }
     let card = DatasetCard::from_canonical(card?).ok()?;
     let columns: Vec<String> = card.columns.keys().cloned().collect();
-    let problem = lacks(&columns)?;
+    let problem = missing_columns_problem(&columns)?;
     let hidden = card.columns.into_iter().filter(|(_, column)| column.hidden);
-    let gone =
-        hidden.map(|(name, _)| name).filter(|name| lacks(std::slice::from_ref(name)).is_some());
-    let gone: Vec<String> = gone.collect();
-    let may_show = if gone.is_empty() {
+    let missing_hidden = hidden
+        .map(|(name, _)| name)
+        .filter(|name| missing_columns_problem(std::slice::from_ref(name)).is_some());
+    let missing_hidden: Vec<String> = missing_hidden.collect();
+    let exposure_note = if missing_hidden.is_empty() {
         String::new()
     } else {
         format!(
             ". The card hides {}: if that has another name now, the card has to hide the new one, too",
-            gone.join(", ")
+            missing_hidden.join(", ")
         )
     };
     Some(format!(
-        "the file does not match its card: {problem}{may_show}. Correct the file, map the column, or publish another \
+        "the file does not match its card: {problem}{exposure_note}. Correct the file, map the column, or publish another \
          card: `agency-node dataset card {name}`"
     ))
 }
@@ -85,10 +86,11 @@ fn empty_columns_problem(table: &mut dyn Table, columns: &[String]) -> Option<St
             *seen |= row.cell(at) != Cell::Missing;
         }
     }
-    let never = columns.iter().zip(seen).filter(|(_, seen)| !seen);
-    let never: Vec<String> = never.map(|(name, _)| format!("{name:?}")).collect();
-    (rows > 0 && !never.is_empty())
-        .then(|| format!("none of the first {rows} rows has a value for {}", never.join(", ")))
+    let empty_columns = columns.iter().zip(seen).filter(|(_, seen)| !seen);
+    let empty_columns: Vec<String> = empty_columns.map(|(name, _)| format!("{name:?}")).collect();
+    (rows > 0 && !empty_columns.is_empty()).then(|| {
+        format!("none of the first {rows} rows has a value for {}", empty_columns.join(", "))
+    })
 }
 
 #[cfg(test)]
@@ -116,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renamed_column_is_seen_by_the_header_alone() {
+    fn renamed_column_is_detected_from_the_header() {
         let (dir, card) = (tempfile::tempdir().unwrap(), card());
         let found = |file: &str, text: &str, mapping: Option<&str>| {
             let path = dir.path().join(file);
@@ -146,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_gone_is_named() {
+    fn missing_file_is_reported_with_its_path() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("t.csv").to_str().unwrap().to_owned();
         let row = DatasetRow {

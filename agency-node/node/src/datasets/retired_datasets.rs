@@ -44,7 +44,7 @@ impl RetiredDatasets {
     }
 
     /// Returns whether the datasets, cards or withdrawals have changed since they were
-    /// [`announced`](Self::mark_announced).
+    /// [`mark_announced`](Self::mark_announced).
     pub fn has_changed(&self) -> bool {
         self.changed
     }
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
     use crate::fixtures::questions::ask;
     use crate::fixtures::{Federation, JOB};
-    use tributary_wire::session::{JobAnswer, RefusalCode};
+    use tributary_wire::session::{JobDecision, RefusalCode};
 
     #[test]
     fn no_new_job_uses_a_retired_dataset_and_a_running_one_goes_on() {
@@ -71,23 +71,23 @@ mod tests {
         retired_datasets.set_retired(["d".to_owned()].into());
         retired_datasets.update(&mut federation.engines[0]);
         assert!(retired_datasets.has_changed() && federation.engines[0].datasets().count() == 0);
-        let JobAnswer::Refused { code, .. } = federation.answer(0) else { panic!("accepted") };
+        let JobDecision::Refused { code, .. } = federation.answer(0) else { panic!("accepted") };
         assert_eq!(code, RefusalCode::UnknownDataset);
         // The dataset is reinstated.
         retired_datasets.mark_announced();
         retired_datasets.set_retired(BTreeSet::new());
         retired_datasets.update(&mut federation.engines[0]);
         assert!(retired_datasets.has_changed());
-        assert_eq!(federation.answer(0), JobAnswer::Accepted);
+        assert_eq!(federation.answer(0), JobDecision::Accepted);
         // A running job keeps its dataset.
         retired_datasets.mark_announced();
         retired_datasets.set_retired(["d".to_owned()].into());
         retired_datasets.update(&mut federation.engines[0]);
         assert!(!retired_datasets.has_changed() && federation.engines[0].datasets().count() == 1);
-        assert_eq!(federation.answer(0), JobAnswer::Accepted);
+        assert_eq!(federation.answer(0), JobDecision::Accepted);
         // A concurrent query counts as a new job, and is refused.
         federation.change(ask);
-        let JobAnswer::Refused { code, .. } = federation.answer(0) else { panic!("accepted") };
+        let JobDecision::Refused { code, .. } = federation.answer(0) else { panic!("accepted") };
         assert_eq!(code, RefusalCode::UnknownDataset);
     }
 }

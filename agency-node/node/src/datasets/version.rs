@@ -67,16 +67,16 @@ impl VersionTracker {
 
     /// Returns the current version, using the given clock.
     fn current_with_clock(&self, clock: impl Fn() -> SystemTime) -> Result<String, String> {
-        let mut known = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut before = std::mem::take(&mut *known);
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut old_cache = std::mem::take(&mut *cache);
         // A folder's metadata does not reflect changes to its files, so check each file. That suffices because only
         // the system sets the ctime. A file that was just written could change again with the same timestamp, so it is
         // not cached. The folder is listed every time, which detects added, removed and renamed files.
         let content = duplicates::content_hash_by(&self.path, &mut |file, meta| {
             // Any later write changes the stamp, so the next check rereads the file.
             let stamp = FileStamp::from_metadata(meta);
-            let (path, hash) = match before.remove_entry(file) {
-                Some((path, (then, hash))) if then == stamp => (path, hash),
+            let (path, hash) = match old_cache.remove_entry(file) {
+                Some((path, (cached_stamp, hash))) if cached_stamp == stamp => (path, hash),
                 _ => {
                     let is_settled = stamp.is_settled(clock());
                     let hash = duplicates::file_hash(file)?;
@@ -86,12 +86,12 @@ impl VersionTracker {
                     (file.to_owned(), hash)
                 }
             };
-            known.insert(path, (stamp, hash.clone()));
+            cache.insert(path, (stamp, hash.clone()));
             Ok(hash)
         });
         let content = content.map_err(|error| {
             // Keep the other files' hashes when one file is unreadable.
-            known.append(&mut before);
+            cache.append(&mut old_cache);
             format!("{}: {error}", self.path.display())
         })?;
         Ok(from_content_hash(&content, &self.salt))
@@ -127,8 +127,9 @@ impl FileStamp {
         let (_, _, seconds, nanoseconds) = self.system;
         let since = Duration::new(seconds.unsigned_abs(), nanoseconds.unsigned_abs() as u32);
         let changed = UNIX_EPOCH.checked_add(since);
-        let apart = |changed| now.duration_since(changed).unwrap_or_else(|early| early.duration());
-        changed.is_some_and(|changed| apart(changed) >= TIMESTAMP_RESOLUTION)
+        let distance =
+            |changed| now.duration_since(changed).unwrap_or_else(|early| early.duration());
+        changed.is_some_and(|changed| distance(changed) >= TIMESTAMP_RESOLUTION)
     }
 }
 
@@ -137,87 +138,86 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_version_follows_the_bytes_and_the_salt() {
+    fn version_depends_on_content_and_salt() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("t.csv");
         std::fs::write(&path, "x\n1\n").unwrap();
-        let versions = VersionTracker::new(&path, b"salt");
-        let first = versions.current().unwrap();
-        assert_eq!(versions.current().unwrap(), first);
+        let tracker = VersionTracker::new(&path, b"salt");
+        let first = tracker.current().unwrap();
+        assert_eq!(tracker.current().unwrap(), first);
         std::fs::write(&path, "x\n2\n").unwrap();
-        let second = versions.current().unwrap();
+        let second = tracker.current().unwrap();
         assert_ne!(second, first);
         // Replaced by a file of the same length, and put back.
         let other = dir.path().join("other.csv");
         std::fs::write(&other, "x\n1\n").unwrap();
         std::fs::rename(&other, &path).unwrap();
-        assert_eq!(versions.current().unwrap(), first);
+        assert_eq!(tracker.current().unwrap(), first);
         assert_ne!(VersionTracker::new(&path, b"pepper").current().unwrap(), first);
         let content = duplicates::content_hash(&path).unwrap();
         assert!(!content.contains(&first) && !first.contains(&content[..8]));
         std::fs::remove_file(&path).unwrap();
-        assert!(versions.current().unwrap_err().contains("t.csv"));
+        assert!(tracker.current().unwrap_err().contains("t.csv"));
     }
 
     #[test]
-    fn of_a_folder_only_the_files_are_read_again_that_were_touched() {
+    fn only_modified_files_of_a_folder_are_rehashed() {
         let dir = tempfile::tempdir().unwrap();
         let file = |name: &str| dir.path().join("x").join(name);
         std::fs::create_dir(dir.path().join("x")).unwrap();
         std::fs::write(file("1.txt"), "one").unwrap();
         std::fs::write(file("2.txt"), "two").unwrap();
-        let versions = VersionTracker::new(dir.path(), b"salt");
-        let look = || {
-            versions.current_with_clock(|| SystemTime::now() + TIMESTAMP_RESOLUTION * 2).unwrap()
-        };
-        let anew = || VersionTracker::new(dir.path(), b"salt").current().unwrap();
-        let first = look();
-        assert_eq!((&look(), &anew()), (&first, &first));
+        let tracker = VersionTracker::new(dir.path(), b"salt");
+        let cached_version =
+            || tracker.current_with_clock(|| SystemTime::now() + TIMESTAMP_RESOLUTION * 2).unwrap();
+        let fresh_version = || VersionTracker::new(dir.path(), b"salt").current().unwrap();
+        let first = cached_version();
+        assert_eq!((&cached_version(), &fresh_version()), (&first, &first));
         // The cached hash of an unmodified file is used.
         let remember = |name: &str, hash: &str| {
-            versions.cache.lock().unwrap().get_mut(&file(name)).unwrap().1 = hash.to_owned();
+            tracker.cache.lock().unwrap().get_mut(&file(name)).unwrap().1 = hash.to_owned();
         };
         remember("1.txt", "another");
-        assert_ne!(look(), first);
+        assert_ne!(cached_version(), first);
         std::fs::write(file("1.txt"), "a longer one").unwrap();
-        let second = look();
-        assert!(second != first && second == anew());
+        let second = cached_version();
+        assert!(second != first && second == fresh_version());
         std::fs::rename(file("2.txt"), file("3.txt")).unwrap();
-        let third = look();
-        assert!(third != second && third == anew());
-        assert_eq!(versions.cache.lock().unwrap().len(), 2, "what is gone is forgotten");
+        let third = cached_version();
+        assert!(third != second && third == fresh_version());
+        assert_eq!(tracker.cache.lock().unwrap().len(), 2, "what is gone is forgotten");
     }
 
     /// Otherwise a file that is replaced within one clock tick by another of the same length would keep its version.
     #[test]
-    fn what_was_written_just_now_is_not_remembered() {
+    fn recently_written_file_is_not_cached() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("1.txt");
         std::fs::write(&file, "one").unwrap();
         let written = std::fs::metadata(&file).unwrap().modified().unwrap();
-        let versions = VersionTracker::new(dir.path(), b"salt");
+        let tracker = VersionTracker::new(dir.path(), b"salt");
         for (after, remembered) in
             [(Duration::ZERO, 0), (TIMESTAMP_RESOLUTION / 2, 0), (TIMESTAMP_RESOLUTION * 2, 1)]
         {
-            versions.current_with_clock(|| written + after).unwrap();
-            assert_eq!(versions.cache.lock().unwrap().len(), remembered, "{after:?}");
+            tracker.current_with_clock(|| written + after).unwrap();
+            assert_eq!(tracker.cache.lock().unwrap().len(), remembered, "{after:?}");
         }
     }
 
     #[test]
-    fn whoever_asks_next_in_this_process_reads_no_file_again() {
+    fn hash_cache_is_shared_within_the_process() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("t.csv");
         std::fs::write(&path, "x\n1\n").unwrap();
-        let look = |salt: &[u8]| {
+        let cached_version = |salt: &[u8]| {
             VersionTracker::shared(&path, salt)
                 .current_with_clock(|| SystemTime::now() + TIMESTAMP_RESOLUTION * 2)
         };
-        look(b"salt").unwrap();
+        cached_version(b"salt").unwrap();
         VersionTracker::shared(&path, b"").cache.lock().unwrap().get_mut(&path).unwrap().1 =
             "remembered".into();
-        assert_eq!(look(b"pepper").unwrap(), from_content_hash("remembered", b"pepper"));
+        assert_eq!(cached_version(b"pepper").unwrap(), from_content_hash("remembered", b"pepper"));
         std::fs::write(&path, "x\n12\n").unwrap();
-        assert_eq!(look(b"salt"), VersionTracker::new(&path, b"salt").current());
+        assert_eq!(cached_version(b"salt"), VersionTracker::new(&path, b"salt").current());
     }
 }

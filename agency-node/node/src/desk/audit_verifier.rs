@@ -9,14 +9,14 @@ use tributary_secagg::VerifyingKey;
 use crate::state::audit::{self, VerifiedAuditLog};
 use crate::state::storage::Storage;
 
-/// Lines in memory at a time; tests have several such parts.
+/// Number of lines in memory at a time. Tests use a small value to exercise several batches.
 const BATCH_LINES: u32 = if cfg!(test) { 3 } else { 1000 };
 
 /// The result of the last verification.
 #[derive(Debug, Default)]
 pub struct AuditVerifier {
     checked: VerifiedAuditLog,
-    /// SHA-256 of the key and those lines.
+    /// SHA-256 of the key and the verified lines.
     digest: Vec<u8>,
     /// Signatures that were verified so far.
     pub signatures: u64,
@@ -47,26 +47,26 @@ impl AuditVerifier {
     ) -> anyhow::Result<bool> {
         let (mut checked, mut hash) = (self.checked.clone(), Context::new(&SHA256));
         hash.update(&key.0);
-        let (mut known, mut next) = (checked.head.length, Some(i64::MIN));
+        let (mut verified_lines_left, mut next) = (checked.head.length, Some(i64::MIN));
         while let Some(first) = next {
-            let part = storage.audit_range(first, BATCH_LINES).await?;
-            next = part.last().and_then(|(number, _)| number.checked_add(1));
+            let batch = storage.audit_range(first, BATCH_LINES).await?;
+            next = batch.last().and_then(|(number, _)| number.checked_add(1));
             let mut new = Vec::new();
-            for (_, line) in part {
+            for (_, line) in batch {
                 hash.update(&(line.len() as u64).to_le_bytes());
                 hash.update(line.as_bytes());
-                match known {
+                match verified_lines_left {
                     0 => new.push(line),
                     1 if hash.clone().finish().as_ref() != self.digest => return Ok(false),
-                    _ => known -= 1,
+                    _ => verified_lines_left -= 1,
                 }
             }
             self.signatures += new.len() as u64;
             checked = audit::verify_log_after(checked, &new, key, None)?;
         }
-        if known == 0 {
+        if verified_lines_left == 0 {
             (self.checked, self.digest) = (checked, hash.finish().as_ref().to_vec());
         }
-        Ok(known == 0)
+        Ok(verified_lines_left == 0)
     }
 }

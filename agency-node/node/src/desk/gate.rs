@@ -9,7 +9,7 @@ use axum::http::{HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use maud::html;
-use tributary_daemon::sign_in::{BACK, BACK_CHANNEL_LOGOUT, BEGIN};
+use tributary_daemon::sign_in::{BACK_CHANNEL_LOGOUT, CALLBACK_PATH, SIGN_IN_PATH};
 use tributary_daemon::web::{self, AllowScripts, Session};
 use tributary_render::{Page, STYLE_PATH, Visitor};
 
@@ -44,7 +44,7 @@ pub struct Visit {
 }
 
 impl Visit {
-    /// The steward, for the pages that only the service has.
+    /// Returns the signed-in steward, or a "not found" page if the desk runs locally.
     pub fn signed_in(&self) -> Result<&Steward, PageContent> {
         self.steward.as_deref().ok_or_else(no_such_page)
     }
@@ -132,13 +132,16 @@ async fn admit(
 ) -> Result<Request, PageContent> {
     let path = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
     let is_page = path.is_some();
-    if matches!(path, Some(STYLE_PATH | SCRIPT_PATH | ENTER | BEGIN | BACK | BACK_CHANNEL_LOGOUT)) {
+    if matches!(
+        path,
+        Some(STYLE_PATH | SCRIPT_PATH | ENTER | SIGN_IN_PATH | CALLBACK_PATH | BACK_CHANNEL_LOGOUT)
+    ) {
         return Ok(request);
     }
     let Some(session) = session else {
         if desk.service().is_ok() {
             let next = if request.method() == Method::GET { request.uri().path() } else { "/" };
-            let main = html! { p { "These pages are for the data stewards of this agency." } (sign_in::invitation(next)) };
+            let main = html! { p { "These pages are for the data stewards of this agency." } (sign_in::sign_in_link(next)) };
             return Err(PageContent {
                 status: StatusCode::UNAUTHORIZED,
                 ..PageContent::new("Sign in", main)
@@ -153,8 +156,8 @@ async fn admit(
     let mut request = request;
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         let text = "The form was not sent from a page of this session, or is too long. Open its page again.";
-        let old = |status| problem(status, "Nothing was changed", text);
-        request = session.check_up_to(MAX_FORM_BYTES, request).await.map_err(old)?;
+        let invalid_form = |status| problem(status, "Nothing was changed", text);
+        request = session.check_up_to(MAX_FORM_BYTES, request).await.map_err(invalid_form)?;
     }
     request.extensions_mut().insert(Visit {
         desk,

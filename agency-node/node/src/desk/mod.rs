@@ -54,7 +54,7 @@ struct Desk {
     /// The only name by which the desk answers, with its port.
     host: String,
     sessions: Sessions<SessionOwner>,
-    entrance: Entrance,
+    authentication: Authentication,
     /// The verified prefix of the audit log.
     audit_verifier: tokio::sync::Mutex<audit_verifier::AuditVerifier>,
 }
@@ -63,17 +63,17 @@ struct Desk {
 type SessionOwner = Option<Arc<Steward>>;
 
 /// The authentication method.
-enum Entrance {
+enum Authentication {
     Link(Link),
     SignIn(Box<Service>),
 }
 
 impl Desk {
-    /// The service, for the pages that only it has.
+    /// Returns the sign-in service, or a "not found" page if the desk runs locally.
     fn service(&self) -> Result<&Service, PageContent> {
-        match &self.entrance {
-            Entrance::SignIn(service) => Ok(service),
-            Entrance::Link(_) => Err(gate::no_such_page()),
+        match &self.authentication {
+            Authentication::SignIn(service) => Ok(service),
+            Authentication::Link(_) => Err(gate::no_such_page()),
         }
     }
 }
@@ -109,7 +109,7 @@ impl DeskServer {
             key,
             host,
             sessions,
-            entrance: Entrance::Link(link),
+            authentication: Authentication::Link(link),
             audit_verifier: Default::default(),
         };
         Ok((Self { listener, tls: None, desk: Arc::new(desk) }, entrance))
@@ -127,9 +127,15 @@ impl DeskServer {
         let (scheme, host) = config.address.split_once("://").unwrap_or_default();
         let (host, sessions) =
             (host.to_owned(), Sessions::new("tributary-desk", scheme == "https"));
-        let entrance = Entrance::SignIn(Box::new(service));
-        let desk =
-            Desk { dir, key: None, host, sessions, entrance, audit_verifier: Default::default() };
+        let entrance = Authentication::SignIn(Box::new(service));
+        let desk = Desk {
+            dir,
+            key: None,
+            host,
+            sessions,
+            authentication: entrance,
+            audit_verifier: Default::default(),
+        };
         Ok(Self { listener, tls, desk: Arc::new(desk) })
     }
 
@@ -141,11 +147,11 @@ impl DeskServer {
 
 /// Builds the router for all pages.
 fn router(desk: Arc<Desk>) -> Router {
-    let entrance = match desk.entrance {
-        Entrance::Link(_) => {
+    let entrance = match desk.authentication {
+        Authentication::Link(_) => {
             Router::new().route(ENTER, get(pages::enter::ask).post(pages::enter::enter))
         }
-        Entrance::SignIn(_) => service::routes().route(
+        Authentication::SignIn(_) => service::routes().route(
             service::passkey::CONFIRM,
             post(pages::confirm::confirm).get(web::ignore_sign_out_get),
         ),

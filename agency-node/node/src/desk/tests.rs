@@ -17,7 +17,7 @@ use crate::fixtures::{charge, cost, enrolled_data_dir, questions};
 use crate::state::audit;
 
 const SCRIPT: &str = "<script>alert(1)</script>";
-const SHOWN: &str = "&lt;script&gt;alert(1)&lt;/script&gt;";
+const ESCAPED_SCRIPT: &str = "&lt;script&gt;alert(1)&lt;/script&gt;";
 const PASSPHRASE: &str = "correct horse battery";
 
 const PAGES: [&str; 6] = ["/", "/requests", "/cards", "/budget", "/record", "/datasets"];
@@ -91,7 +91,7 @@ pub(super) fn header<'a>(answer: &'a str, name: &str) -> &'a str {
 }
 
 /// Checks that headings are in order and that every input has a label.
-pub(super) fn check_form(page: &str, path: &str) {
+pub(super) fn check_accessibility(page: &str, path: &str) {
     let headings = page.match_indices("<h").filter_map(|(at, _)| page[at + 2..].chars().next());
     let levels: Vec<u32> = headings.filter_map(|level| level.to_digit(10)).collect();
     assert_eq!(levels.iter().filter(|level| **level == 1).count(), 1, "{path}: {page}");
@@ -117,7 +117,7 @@ pub(super) fn check_form(page: &str, path: &str) {
     }
 }
 
-pub(super) async fn read(dir: &DataDir) -> CommandContext {
+pub(super) async fn load_context(dir: &DataDir) -> CommandContext {
     CommandContext::load_quietly(dir).await.unwrap()
 }
 
@@ -150,7 +150,7 @@ async fn two_desks_stay_open_in_one_browser() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_host_name_is_refused_whoever_asks() {
+async fn foreign_host_header_is_refused_even_with_a_session() {
     let (_root, dir) = enrolled_data_dir();
     let site = Site::enter(&dir, None).await;
     let port = site.host.split(':').nth(1).unwrap();
@@ -170,7 +170,7 @@ async fn every_page_answers_on_a_fresh_directory() {
     for path in PAGES {
         let page = site.get(path).await;
         assert_eq!(status(&page), 200, "{path}: {page}");
-        check_form(&page, path);
+        check_accessibility(&page, path);
     }
     assert!(site.get("/").await.contains("the daemon is not running"));
     assert!(site.get("/requests").await.contains("No job can run here"));
@@ -184,29 +184,29 @@ async fn every_page_answers_on_a_fresh_directory() {
 async fn every_page_answers_with_a_job_a_study_a_card_and_charges() {
     let (root, dir, job) = waiting().await;
     let study = offer(&dir, |_| {}).await;
-    let jane = register(&read(&dir).await, "jane").await;
+    let jane = register(&load_context(&dir).await, "jane").await;
     let key = root.path().join("steward.key");
     jane.save(&key, None).unwrap();
     let (storage, identity) = (dir.storage().await.unwrap(), dir.identity().unwrap());
     let card = questions::card("x = { about = \"a number\" }").remove("d").unwrap();
     storage.publish_card("d", 1, &card).await.unwrap();
-    let mut book = BudgetLedger::replay(&storage.ledger_entries().await.unwrap()).unwrap();
+    let mut ledger = BudgetLedger::replay(&storage.ledger_entries().await.unwrap()).unwrap();
     let (at, curve) = ("2026-01-03T00:00:00Z", tributary_dp::subsampled_gaussian(1.0, 20.0));
     let cost = cost(&[(Operation::Training, 20.0, 3)]);
-    let reserved = book.reserve("d", &job, &cost, at, &identity).unwrap().unwrap();
-    let paid = book.charge("d", charge(&job, 0), Some(&curve.unwrap()), at, &identity).unwrap();
+    let reserved = ledger.reserve("d", &job, &cost, at, &identity).unwrap().unwrap();
+    let paid = ledger.charge("d", charge(&job, 0), Some(&curve.unwrap()), at, &identity).unwrap();
     storage.append_all(&[reserved, paid]).await.unwrap();
 
     let site = Site::enter(&dir, Some(key)).await;
-    let (of_job, of_study) = (format!("/requests/{job}"), format!("/requests/{study}"));
-    let (of_job, of_study) = (of_job.as_str(), of_study.as_str());
+    let (job_path, study_path) = (format!("/requests/{job}"), format!("/requests/{study}"));
+    let (job_path, study_path) = (job_path.as_str(), study_path.as_str());
     for (path, words) in [
         ("/", "study: Delays by hour of day"),
         ("/requests", "toy"),
-        (of_job, "one round of statistics, then 3 rounds of training"),
-        (of_job, "its key is not pinned here"),
-        (of_study, "general research use"),
-        (of_study, "Choose every version for tables that grow"),
+        (job_path, "one round of statistics, then 3 rounds of training"),
+        (job_path, "its key is not pinned here"),
+        (study_path, "general research use"),
+        (study_path, "Choose every version for tables that grow"),
         ("/cards", "version 1 of"),
         ("/cards/d", "a number"),
         ("/budget", "with reservations"),
@@ -216,15 +216,15 @@ async fn every_page_answers_with_a_job_a_study_a_card_and_charges() {
     ] {
         let page = site.get(path).await;
         assert!(status(&page) == 200 && page.contains(words), "{path}: {words}: {page}");
-        check_form(&page, path);
+        check_accessibility(&page, path);
         assert!(!page.contains("type=\"password\""), "the key has no passphrase");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_study_approved_from_the_form_holds_as_one_from_the_command_line() {
+async fn form_and_command_produce_the_same_study_approval() {
     let (root, dir, _) = waiting().await;
-    let jane = register(&read(&dir).await, "jane").await;
+    let jane = register(&load_context(&dir).await, "jane").await;
     let key = root.path().join("steward.key");
     jane.save(&key, Some(PASSPHRASE)).unwrap();
     let hash = offer(&dir, |_| {}).await;
@@ -237,7 +237,7 @@ async fn a_study_approved_from_the_form_holds_as_one_from_the_command_line() {
     std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
     let page = site.get(&address).await;
     assert!(page.contains("name=\"own_networks\" value=\"yes\">"), "{page}");
-    check_form(&page, &address);
+    check_accessibility(&page, &address);
     let approve = async |passphrase: &str| {
         let terms =
             [("what", "approve"), ("valid", "30d"), ("version", "any"), ("own_networks", "yes")];
@@ -249,7 +249,7 @@ async fn a_study_approved_from_the_form_holds_as_one_from_the_command_line() {
     {
         let answer = approve(wrong).await;
         assert!(status(&answer) == 403 && answer.contains(words), "{answer}");
-        assert!(read(&dir).await.consent.decisions.is_empty(), "{wrong:?}");
+        assert!(load_context(&dir).await.consent.decisions.is_empty(), "{wrong:?}");
     }
     let answer = approve(PASSPHRASE).await;
     assert!(status(&answer) == 200 && answer.contains("jane approved the study"), "{answer}");
@@ -262,7 +262,7 @@ async fn a_study_approved_from_the_form_holds_as_one_from_the_command_line() {
         }
         other => panic!("{other:?}"),
     };
-    let by_form = read(&dir).await;
+    let by_form = load_context(&dir).await;
     let study = studies::find(&by_form, &hash).await.unwrap().unwrap();
     assert_eq!(study.state(&by_form).state, "approved");
     let terms = ApprovalTerms {
@@ -272,7 +272,7 @@ async fn a_study_approved_from_the_form_holds_as_one_from_the_command_line() {
         expected_version: None,
     };
     studies::approve(&by_form, &study, &jane, terms).await.unwrap();
-    let by_command = read(&dir).await;
+    let by_command = load_context(&dir).await;
     assert_eq!(signed(&by_form), signed(&by_command));
     let record = by_command.storage.audit_lines().await.unwrap();
     let decided = record.iter().filter(|line| line.contains("\"event\":\"study-approved\""));
@@ -283,13 +283,13 @@ async fn a_study_approved_from_the_form_holds_as_one_from_the_command_line() {
     assert!(site.form(&address, &revoke).await.contains("before their next charge"));
     let record = site.get("/record").await;
     assert!(record.contains("jane at the desk of ") && record.contains("revoked the approval"));
-    assert_eq!(study.state(&read(&dir).await).state, "denied");
+    assert_eq!(study.state(&load_context(&dir).await).state, "denied");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_job_is_approved_for_the_version_that_was_shown() {
     let (root, dir, job) = waiting().await;
-    let jane = register(&read(&dir).await, "jane").await;
+    let jane = register(&load_context(&dir).await, "jane").await;
     let key = root.path().join("steward.key");
     jane.save(&key, None).unwrap();
     let site = Site::enter(&dir, Some(key)).await;
@@ -300,7 +300,7 @@ async fn a_job_is_approved_for_the_version_that_was_shown() {
     };
     let answer = approve("another").await;
     assert!(status(&answer) == 409 && answer.contains("review the request again"), "{answer}");
-    let version = read(&dir).await.version("d").unwrap();
+    let version = load_context(&dir).await.version("d").unwrap();
     assert!(site.get(&address).await.contains(&format!("name=\"version\" value=\"{version}\"")));
     let answer = approve(&version).await;
     assert!(status(&answer) == 200 && answer.contains("jane approved toy"), "{answer}");
@@ -317,11 +317,13 @@ async fn the_desk_says_who_has_approved_and_how_many_are_missing() {
     let policy =
         POLICY.replace("joe = []", "joe = [\"d\"]").replace("max_days", "people = 2\nmax_days");
     std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
-    let (jane, joe) =
-        (register(&read(&dir).await, "jane").await, register(&read(&dir).await, "joe").await);
+    let (jane, joe) = (
+        register(&load_context(&dir).await, "jane").await,
+        register(&load_context(&dir).await, "joe").await,
+    );
     let address = format!("/requests/{job}");
-    let version = read(&dir).await.version("d").unwrap();
-    for (steward, says, then) in [
+    let version = load_context(&dir).await.version("d").unwrap();
+    for (steward, expected_reply, expected_page_text) in [
         (&jane, "waits for joe", "1 of 2 people have approved it: one more approval is needed"),
         (&joe, "joe approved toy", "approved by joe at "),
     ] {
@@ -330,10 +332,10 @@ async fn the_desk_says_who_has_approved_and_how_many_are_missing() {
         let site = Site::enter(&dir, Some(key)).await;
         let terms = [("what", "approve"), ("valid", "7d"), ("version", version.as_str())];
         let answer = site.form(&address, &terms).await;
-        assert!(status(&answer) == 200 && answer.contains(says), "{answer}");
+        assert!(status(&answer) == 200 && answer.contains(expected_reply), "{answer}");
         let page = site.get(&address).await;
-        assert!(page.contains(then), "{then}: {page}");
-        let asked = read(&dir).await.storage.waiting_for_steward().await.unwrap();
+        assert!(page.contains(expected_page_text), "{expected_page_text}: {page}");
+        let asked = load_context(&dir).await.storage.waiting_for_steward().await.unwrap();
         assert_eq!(asked.is_empty(), steward.name == "joe", "somebody else is asked");
     }
 }
@@ -341,7 +343,7 @@ async fn the_desk_says_who_has_approved_and_how_many_are_missing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_page_that_is_older_than_a_refusal_approves_nothing() {
     let (root, dir, job) = waiting().await;
-    let jane = register(&read(&dir).await, "jane").await;
+    let jane = register(&load_context(&dir).await, "jane").await;
     let key = root.path().join("steward.key");
     jane.save(&key, None).unwrap();
     let site = Site::enter(&dir, Some(key)).await;
@@ -357,10 +359,10 @@ async fn a_page_that_is_older_than_a_refusal_approves_nothing() {
         site.form(&address, &terms).await
     };
     let old = site.get(&address).await;
-    record_refusal(&read(&dir).await, &job, "another purpose", false).await.unwrap();
+    record_refusal(&load_context(&dir).await, &job, "another purpose", false).await.unwrap();
     let answer = approve(&old).await;
     assert!(status(&answer) == 409 && answer.contains("another purpose"), "{answer}");
-    assert!(read(&dir).await.consent.decisions[&job].refusal().is_some());
+    assert!(load_context(&dir).await.consent.decisions[&job].refusal().is_some());
     // A refusal ends the job, so the next page has no approval form.
     let new = site.get(&address).await;
     assert!(
@@ -385,17 +387,17 @@ async fn without_a_key_requests_are_read_and_denied_and_a_form_needs_its_token()
         let answer = site.form(&address, &[("what", "deny"), ("reason", reason)]).await;
         assert!(status(&answer) == 403 && answer.contains("Say why, in at most 300"), "{answer}");
     }
-    assert!(read(&dir).await.consent.decisions.is_empty());
+    assert!(load_context(&dir).await.consent.decisions.is_empty());
     let answer = site.form(&address, &[("what", "deny"), ("reason", SCRIPT)]).await;
     assert!(status(&answer) == 200 && answer.contains("Denied"), "{answer}");
     for path in [address.as_str(), "/requests", "/record"] {
         let page = site.get(path).await;
-        assert!(page.contains(SHOWN) && !page.contains("<script"), "{path}: {page}");
+        assert!(page.contains(ESCAPED_SCRIPT) && !page.contains("<script"), "{path}: {page}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_researcher_has_written_stays_text() {
+async fn study_text_is_html_escaped() {
     let (_root, dir, _) = waiting().await;
     let written = |study: &mut tributary_job::catalogue::Study| {
         study.title = SCRIPT.into();
@@ -405,21 +407,24 @@ async fn what_a_researcher_has_written_stays_text() {
     let site = Site::enter(&dir, None).await;
     for path in ["/", "/requests", address.as_str()] {
         let page = site.get(path).await;
-        assert!(page.contains(SHOWN) && !page.contains("<script"), "{path}: {page}");
+        assert!(page.contains(ESCAPED_SCRIPT) && !page.contains("<script"), "{path}: {page}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_list_says_what_is_asked_and_that_stays_text() {
+async fn query_summary_is_listed_and_html_escaped() {
     let question = questions::QUESTION.replace("\"1\"", &format!("\"{SCRIPT}\""));
     let (_root, dir, _) = waiting_for(&question).await;
     let page = Site::enter(&dir, None).await.get("/requests").await;
-    assert!(page.contains("Of all rows, for each y (0, ") && page.contains(SHOWN), "{page}");
+    assert!(
+        page.contains("Of all rows, for each y (0, ") && page.contains(ESCAPED_SCRIPT),
+        "{page}"
+    );
     assert!(!page.contains("<script"), "{page}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_card_is_looked_at_published_and_withdrawn() {
+async fn card_is_previewed_published_and_withdrawn() {
     let (_root, dir, _) = waiting().await;
     let site = Site::enter(&dir, None).await;
     let send = async |what: &str, text: &str| {
@@ -435,12 +440,12 @@ async fn a_card_is_looked_at_published_and_withdrawn() {
     {
         let mistaken = send("publish", &card.replace(right, wrong)).await;
         assert!(status(&mistaken) == 422 && mistaken.contains(words), "{mistaken}");
-        check_form(&mistaken, wrong);
+        check_accessibility(&mistaken, wrong);
     }
-    let looked = send("look", &card).await;
-    assert!(looked.contains("min = 1 is also an extreme of your records"), "{looked}");
-    assert!(looked.contains(SHOWN) && !looked.contains("<script"), "{looked}");
-    check_form(&looked, "preview");
+    let preview = send("look", &card).await;
+    assert!(preview.contains("min = 1 is also an extreme of your records"), "{preview}");
+    assert!(preview.contains(ESCAPED_SCRIPT) && !preview.contains("<script"), "{preview}");
+    check_accessibility(&preview, "preview");
     let cards = async || dir.storage().await.unwrap().cards().await.unwrap();
     assert!(cards().await.is_empty(), "nothing is published by a look");
 
@@ -458,7 +463,7 @@ async fn a_card_is_looked_at_published_and_withdrawn() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_project_is_joined_for_every_version_and_left() {
     let (root, dir, _) = waiting().await;
-    let jane = register(&read(&dir).await, "jane").await;
+    let jane = register(&load_context(&dir).await, "jane").await;
     let key = root.path().join("steward.key");
     jane.save(&key, None).unwrap();
     let hash =
@@ -467,9 +472,9 @@ async fn a_project_is_joined_for_every_version_and_left() {
     assert!(site.get("/requests").await.contains("project: cardio ("));
     let page = site.get(&address).await;
     assert!(page.contains("What it means to join") && !page.contains("name=\"version\""), "{page}");
-    check_form(&page, &address);
+    check_accessibility(&page, &address);
     let state = async || {
-        let context = read(&dir).await;
+        let context = load_context(&dir).await;
         studies::find(&context, &hash).await.unwrap().unwrap().state(&context).state
     };
     let answer = site.form(&address, &[("what", "approve"), ("valid", "30d")]).await;

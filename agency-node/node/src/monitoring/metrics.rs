@@ -33,7 +33,7 @@ struct Dataset {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Job {
-    // Prometheus gives that name to the scrape itself and calls this one `exported_job`.
+    // Prometheus uses the label `job` for the scrape itself, and renames this one to `exported_job`.
     job: String,
     // The same value under a label that Prometheus does not rename.
     job_name: String,
@@ -46,7 +46,7 @@ type Real = Gauge<f64, std::sync::atomic::AtomicU64>;
 pub struct Metrics {
     set: MetricSet,
     chain: PathBuf,
-    seen: Mutex<LastObserved>,
+    last_observed: Mutex<LastObserved>,
     /// The status file for local commands.
     status_file: StatusFile,
     ready: Gauge,
@@ -63,12 +63,12 @@ pub struct Metrics {
     work_seconds: Histogram,
     received: Counter,
     sent: Counter,
-    left: Family<Dataset, Real>,
-    spent: Family<Dataset, Real>,
+    epsilon_left: Family<Dataset, Real>,
+    epsilon_spent: Family<Dataset, Real>,
     not_after: Gauge,
     skew: Gauge,
     resident: Gauge,
-    unanswered: Gauge,
+    requests_waiting: Gauge,
     /// Metrics of the `[[follow]]` notification targets.
     pub follow: FollowMetrics,
 }
@@ -101,7 +101,7 @@ impl Metrics {
         let mut set = MetricSet::new("tributary_node");
         Self {
             chain: data_dir.join(CHAIN),
-            seen: Mutex::default(),
+            last_observed: Mutex::default(),
             status_file: StatusFile::new(data_dir),
             ready: set
                 .register("ready", "Whether there is a session and a policy, as /readyz says"),
@@ -118,7 +118,7 @@ impl Metrics {
                 .register("rounds_certified", "Rounds whose certified state this node adopted"),
             given_up: set.register("attempts_given_up", "Attempts that this node abandoned"),
             charges: set.register("charges", "Attempts charged to a budget"),
-            unanswered: set.register(
+            requests_waiting: set.register(
                 "requests_waiting",
                 "Jobs and studies that wait for a data steward to decide",
             ),
@@ -132,8 +132,9 @@ impl Metrics {
             ),
             received: set.register_bytes("received", "Protocol frames and states received"),
             sent: set.register_bytes("sent", "Protocol frames handed to the connection"),
-            left: set.register("budget_epsilon_left", "Epsilon that is neither spent nor reserved"),
-            spent: set.register("budget_epsilon_spent", "Epsilon that is spent"),
+            epsilon_left: set
+                .register("budget_epsilon_left", "Epsilon that is neither spent nor reserved"),
+            epsilon_spent: set.register("budget_epsilon_spent", "Epsilon that is spent"),
             not_after: set.register_with_unit(
                 "certificate_not_after_timestamp",
                 Unit::Seconds,
@@ -184,8 +185,8 @@ impl Metrics {
     }
 
     /// Sets the number of requests that await a data steward.
-    pub fn unanswered(&self, waiting: u64) {
-        self.unanswered.set(i64::try_from(waiting).unwrap_or(i64::MAX));
+    pub fn set_requests_waiting(&self, waiting: u64) {
+        self.requests_waiting.set(i64::try_from(waiting).unwrap_or(i64::MAX));
     }
 
     /// Records the skew between this machine's clock and the aggregator's, both in Unix seconds.
@@ -273,13 +274,13 @@ impl Metrics {
             .collect();
         for (name, status) in statuses {
             let dataset = Dataset { dataset: name.to_owned() };
-            self.left.get_or_create(&dataset).set(status.left);
-            self.spent.get_or_create(&dataset).set(status.spent);
+            self.epsilon_left.get_or_create(&dataset).set(status.left);
+            self.epsilon_spent.get_or_create(&dataset).set(status.spent);
         }
     }
 
     fn seen(&self) -> std::sync::MutexGuard<'_, LastObserved> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last_observed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// End of the certificate on disk, which may have been renewed meanwhile.
@@ -332,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn what_happens_is_counted_and_names_no_cell() {
+    fn metrics_and_readiness_follow_session_policy_and_frames() {
         let dir = tempfile::tempdir().unwrap();
         let metrics = Metrics::new(dir.path());
         assert!(metrics.ready().unwrap_err().contains("yet"));
@@ -347,7 +348,7 @@ mod tests {
         metrics.ready().unwrap();
         let federation = Federation::new(JOB);
         metrics.observe_engine(&federation.engines[0]);
-        metrics.unanswered(2);
+        metrics.set_requests_waiting(2);
         metrics.record_frame(Duration::from_millis(30), &[Output::Send(FromNode::Heartbeat)]);
         let text = metrics.metrics();
         for line in [

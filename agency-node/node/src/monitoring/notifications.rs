@@ -53,12 +53,12 @@ pub(crate) fn sender(config: &Config) -> Sender {
 }
 
 async fn watch_certificate(dir: DataDir, config: Config, storage: Storage) {
-    let mut noted = None;
+    let mut audited_expiry = None;
     loop {
         let ends = upcoming_expiry(&dir, &config, SystemTime::now());
-        if let Some(ends) = ends.filter(|ends| noted.as_ref() != Some(ends)) {
+        if let Some(ends) = ends.filter(|ends| audited_expiry.as_ref() != Some(ends)) {
             match audit_expiry(&storage, &ends).await {
-                Ok(()) => noted = Some(ends),
+                Ok(()) => audited_expiry = Some(ends),
                 Err(error) => tracing::warn!("the certificate expires at {ends}: {error:#}"),
             }
         }
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_end_of_a_certificate_is_noted_once_and_places_outlast_a_restart() {
+    async fn certificate_expiry_is_audited_once_and_cursors_persist() {
         let (_root, dir) = crate::fixtures::enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         let before = storage.length().await.unwrap();
@@ -103,16 +103,16 @@ mod tests {
             audit_expiry(&storage, ends).await.unwrap();
         }
         let lines = storage.lines(before, 10).await.unwrap();
-        let told = notification_kinds::classify(&serde_json::from_str(&lines[0]).unwrap());
-        assert_eq!((lines.len(), told.kind), (2, Some("certificate-ends")));
+        let classified = notification_kinds::classify(&serde_json::from_str(&lines[0]).unwrap());
+        assert_eq!((lines.len(), classified.kind), (2, Some("certificate-ends")));
         let all = storage.audit_lines().await.unwrap();
         crate::state::audit::verify_log(&all, &dir.identity().unwrap().verifying_key(), None)
             .unwrap();
-        for (name, place) in [("a", Some(1)), ("b", Some(1)), ("a", Some(2)), ("b", None)] {
-            storage.save_cursor(name, place).await.unwrap();
+        for (name, cursor) in [("a", Some(1)), ("b", Some(1)), ("a", Some(2)), ("b", None)] {
+            storage.save_cursor(name, cursor).await.unwrap();
         }
         storage.close().await;
-        let places = dir.storage().await.unwrap().cursors().await.unwrap();
-        assert_eq!(places, BTreeMap::from([("a".to_owned(), 2)]));
+        let cursors = dir.storage().await.unwrap().cursors().await.unwrap();
+        assert_eq!(cursors, BTreeMap::from([("a".to_owned(), 2)]));
     }
 }

@@ -9,7 +9,9 @@ use std::sync::{Mutex, PoisonError};
 use serde::{Deserialize, Serialize};
 use tributary_job::MAX_WAITING_QUERIES;
 use tributary_wire::limits::MAX_TRAINING_JOBS;
-use tributary_wire::session::{FromNode, JobAnswer, JobReply, RefusalCode, RefusalDetail, ToNode};
+use tributary_wire::session::{
+    FromNode, JobDecision, JobReply, RefusalCode, RefusalDetail, ToNode,
+};
 
 use crate::engine::{Engine, Output};
 use crate::session::timestamp;
@@ -123,10 +125,10 @@ impl StatusFile {
         for output in outputs {
             match output {
                 Output::Audit(
-                    Event::JobPaused { why: words, .. } | Event::RequestOpened { why: words, .. },
-                ) => why = Some(words.clone()),
+                    Event::JobPaused { why: reason, .. } | Event::RequestOpened { why: reason, .. },
+                ) => why = Some(reason.clone()),
                 Output::Audit(Event::JobEnded { job, .. }) => self.change(|state| {
-                    state.paused.retain(|(still, _)| hex::encode(still) != *job);
+                    state.paused.retain(|(paused_job, _)| hex::encode(paused_job) != *job);
                 }),
                 Output::Send(FromNode::JobReply(reply)) => {
                     let why = why.take();
@@ -142,7 +144,7 @@ impl StatusFile {
         self.change(|state| {
             let known = state.paused.last().map(|(_, why)| why).or(state.idle.as_ref());
             let furthest = engine.training_jobs().iter().max_by_key(|job| job.state().completed);
-            let (words, is_news) = match (known, furthest) {
+            let (words, should_log) = match (known, furthest) {
                 _ if !state.status.connected => (None, false),
                 // This reason is already logged.
                 (Some(why), _) => (Some(why.clone()), false),
@@ -154,7 +156,7 @@ impl StatusFile {
                 }
                 (None, Some(_)) => (None, false),
             };
-            if is_news && words != state.status.waits {
+            if should_log && words != state.status.waits {
                 tracing::info!("waits: {}", words.as_deref().unwrap_or_default());
             }
             state.status.waits = words;
@@ -182,7 +184,7 @@ impl State {
     fn record_reply(&mut self, reply: &JobReply, why: Option<String>) {
         let known = take_reason(&mut self.paused, reply.job);
         let known = known.or_else(|| take_reason(&mut self.previously_paused, reply.job));
-        let JobAnswer::Refused { code, detail, .. } = &reply.answer else { return };
+        let JobDecision::Refused { code, detail, .. } = &reply.answer else { return };
         if !matches!(code, RefusalCode::NotApproved | RefusalCode::OutsideHours) {
             return;
         }
@@ -218,7 +220,7 @@ mod tests {
 
     fn reply_of(job: [u8; 32], code: Option<RefusalCode>) -> Output {
         let text = Text::clipped("");
-        let answer = code.map_or(JobAnswer::Accepted, |code| JobAnswer::Refused {
+        let answer = code.map_or(JobDecision::Accepted, |code| JobDecision::Refused {
             code,
             detail: None,
             text,
@@ -227,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_says_since_when_and_what_is_waited_for() {
+    fn status_file_records_connection_state_and_idle_reason() {
         let dir = tempfile::tempdir().unwrap();
         let status = || DaemonStatus::read(dir.path()).unwrap();
         let status_file = StatusFile::new(dir.path());
@@ -276,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn data_that_cannot_be_read_wait_for_no_person() {
+    fn unreadable_dataset_is_not_reported_as_awaiting_approval() {
         let dir = tempfile::tempdir().unwrap();
         let status_file = StatusFile::new(dir.path());
         status_file.connected();
@@ -284,15 +286,15 @@ mod tests {
         let why = "the dataset d cannot be read now: /srv/d.csv: no such file".to_owned();
         let paused = Event::JobPaused { job, code: code.to_string(), why: why.clone() };
         let detail = Some(RefusalDetail::DatasetUnreadable);
-        let answer = JobAnswer::Refused { code, detail, text: Text::clipped("any wording") };
-        let said = FromNode::JobReply(JobReply { job: [7; 32], answer, source: None });
-        status_file.record_outputs(&[Output::Audit(paused), Output::Send(said)]);
+        let answer = JobDecision::Refused { code, detail, text: Text::clipped("any wording") };
+        let reply_frame = FromNode::JobReply(JobReply { job: [7; 32], answer, source: None });
+        status_file.record_outputs(&[Output::Audit(paused), Output::Send(reply_frame)]);
         status_file.observe_engine(&Federation::new(JOB).engines[0]);
         assert_eq!(DaemonStatus::read(dir.path()).unwrap().waits, Some(why));
     }
 
     #[test]
-    fn a_file_that_cannot_be_written_says_nothing_old() {
+    fn unwritable_file_gives_no_status_and_unknown_fields_are_ignored() {
         let dir = tempfile::tempdir().unwrap();
         let status_file = StatusFile::new(&dir.path().join("gone"));
         status_file.connected();

@@ -47,14 +47,14 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
         Some(own) => metrics.with_certificate(dir.path().join(&own.certificate)),
         None => metrics,
     });
-    let observer = match config.metrics {
+    let metrics_listener = match config.metrics {
         Some(address) => Some(monitoring::bind(address).await.map_err(anyhow::Error::msg)?),
         None => None,
     };
-    let origin = NodeSettings { dir, config: &config, trainer };
-    let mut node = Node::open(&origin).await?;
+    let node_settings = NodeSettings { dir, config: &config, trainer };
+    let mut node = Node::open(&node_settings).await?;
     metrics.observe_engine(&node.engine);
-    if let Some(listener) = observer {
+    if let Some(listener) = metrics_listener {
         tracing::info!(listen = config.metrics.map(tracing::field::display), "metrics and health");
         tokio::spawn(monitoring::serve(listener, metrics.clone()));
     }
@@ -66,10 +66,11 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
     let mut outage = disk::Outage::new(dir.path());
     loop {
         let Node { engine, storage, operator } = &mut node;
-        let kept = (&*storage, operator);
+        let node_state = (&*storage, operator);
         let ended =
-            keep_session((dir, &mut lock), &config, engine, kept, (&metrics, &mut stop)).await;
-        let again = match ended {
+            keep_session((dir, &mut lock), &config, engine, node_state, (&metrics, &mut stop))
+                .await;
+        let reopened = match ended {
             Ok(LoopExit::Shutdown) => break,
             Ok(LoopExit::Handover) => {
                 metrics.set_offline(
@@ -78,19 +79,22 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
                 tracing::info!("the node pauses for a command that changes its state");
                 node.close().await;
                 drop(lock);
-                let Some(again) = ledger_handover::reacquire(dir.path(), &mut stop).await? else {
+                let Some(reopened) = ledger_handover::reacquire(dir.path(), &mut stop).await?
+                else {
                     tracing::info!("node stopped; its state is durable");
                     return Ok(());
                 };
-                lock = again;
+                lock = reopened;
                 tracing::info!("the node resumes with the command's changes");
-                Node::reopen(&origin, &mut outage, (&metrics, &mut stop)).await?
+                Node::reopen(&node_settings, &mut outage, (&metrics, &mut stop)).await?
             }
-            Err(error) => node.recover(&origin, error, &mut outage, (&metrics, &mut stop)).await?,
+            Err(error) => {
+                node.recover(&node_settings, error, &mut outage, (&metrics, &mut stop)).await?
+            }
         };
-        match again {
-            Some(again) => {
-                node = again;
+        match reopened {
+            Some(reopened) => {
+                node = reopened;
                 metrics.observe_engine(&node.engine);
             }
             None => {
@@ -138,7 +142,7 @@ async fn keep_session(
     }
     loop {
         let started = std::time::Instant::now();
-        // Read each time: they may have been renewed.
+        // Reload the credentials for each connection, because they may have been renewed.
         let credentials = match dir.credentials(config) {
             Ok(credentials) => credentials,
             // An external renewal may be writing the files right now.
@@ -219,21 +223,22 @@ async fn keep_session(
             }
         };
         // An interrupted upload resumes in the next session.
-        let is_free = engine.can_restart();
+        let can_restart = engine.can_restart();
         tokio::select! {
             () = stop_requested(stop) => return Ok(LoopExit::Shutdown),
-            () = ledger_handover::requested(dir.path()), if is_free => {}
+            () = ledger_handover::requested(dir.path()), if can_restart => {}
             () = ledger_handover::pause_requested(dir.path()) => {}
             () = tokio::time::sleep(wait) => {}
         }
         if ledger_handover::is_pause_requested(dir.path()) {
             let (engine, operator, directory) = (&mut *engine, &mut *operator, (dir, &mut *lock));
             let gate = &mut gate;
-            let all = SessionResources { engine, storage, operator, gate, metrics, directory };
-            if !session::pause(all, stop).await? {
+            let session_resources =
+                SessionResources { engine, storage, operator, gate, metrics, directory };
+            if !session::pause(session_resources, stop).await? {
                 return Ok(LoopExit::Shutdown);
             }
-        } else if is_free && ledger_handover::is_requested(dir.path()) {
+        } else if can_restart && ledger_handover::is_requested(dir.path()) {
             return Ok(LoopExit::Handover);
         }
     }
@@ -271,7 +276,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_this_node_itself_must_mend_ends_the_daemon() {
+    fn only_local_configuration_and_certificate_errors_are_fatal() {
         let endpoint = || "a:1".to_owned();
         for error in [
             TransportError::Endpoint { endpoint: endpoint(), problem: "no port" },

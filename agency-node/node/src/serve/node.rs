@@ -76,12 +76,12 @@ impl Node {
         settings: &NodeSettings<'_>,
         error: anyhow::Error,
         outage: &mut Outage,
-        watched: (&Metrics, &mut Stopping),
+        metrics_and_stop: (&Metrics, &mut Stopping),
     ) -> anyhow::Result<Option<Self>> {
         // Keep the database open so that commands can still read it, and free the datasets' memory for the reload.
         let Self { engine, storage, operator } = self;
         drop((engine, operator));
-        Self::wait_and_reopen(settings, (Some(storage), error), outage, watched).await
+        Self::wait_and_reopen(settings, (Some(storage), error), outage, metrics_and_stop).await
     }
 
     /// Reopens the node after a command has released the directory. It waits for the disk and policy as
@@ -92,11 +92,13 @@ impl Node {
     pub(super) async fn reopen(
         settings: &NodeSettings<'_>,
         outage: &mut Outage,
-        watched: (&Metrics, &mut Stopping),
+        metrics_and_stop: (&Metrics, &mut Stopping),
     ) -> anyhow::Result<Option<Self>> {
         match Self::open(settings).await {
             Ok(node) => Ok(Some(node)),
-            Err(error) => Self::wait_and_reopen(settings, (None, error), outage, watched).await,
+            Err(error) => {
+                Self::wait_and_reopen(settings, (None, error), outage, metrics_and_stop).await
+            }
         }
     }
 
@@ -107,7 +109,7 @@ impl Node {
         (metrics, stop): (&Metrics, &mut Stopping),
     ) -> anyhow::Result<Option<Self>> {
         loop {
-            let is_over = if let Some(problem) = outage.diagnose(&error) {
+            let is_resolved = if let Some(problem) = outage.diagnose(&error) {
                 let problem =
                     format!("{problem}. The node resumes automatically as soon as it can write");
                 metrics.set_offline(&problem);
@@ -125,7 +127,7 @@ impl Node {
                 return Err(error);
             };
             close(&mut open).await;
-            if !is_over {
+            if !is_resolved {
                 return Ok(None);
             }
             match Self::open(settings).await {
@@ -182,7 +184,7 @@ async fn engine(
     let mut process = [0; 16];
     SecretRng::from_os()?.fill_bytes(&mut process);
     let since = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
-    process.iter_mut().zip(since.to_be_bytes()).for_each(|(byte, of_time)| *byte = of_time);
+    process.iter_mut().zip(since.to_be_bytes()).for_each(|(byte, time_byte)| *byte = time_byte);
     engine.set_process_id(process);
     for stored in storage.open_jobs().await? {
         if stored.dataset().is_some_and(|dataset| withdrawn.contains_key(&dataset)) {
@@ -272,13 +274,13 @@ mod tests {
     use crate::stop::Stop;
 
     #[tokio::test]
-    async fn a_node_begins_anew_after_its_disk_alone() {
+    async fn recover_returns_errors_not_caused_by_disk_or_policy() {
         let (_root, dir) = crate::fixtures::enrolled_data_dir();
         std::fs::write(dir.path().join("policy.toml"), EXAMPLE).unwrap();
         let config = dir.config().unwrap();
         let settings = NodeSettings { dir: &dir, config: &config, trainer: None };
         let (metrics, mut outage) = (Metrics::new(dir.path()), Outage::new(dir.path()));
-        let (_tell, mut stop) = tokio::sync::watch::channel(Stop::No);
+        let (_stop_sender, mut stop) = tokio::sync::watch::channel(Stop::No);
         let node = Node::open(&settings).await.unwrap();
         let damaged = || anyhow::Error::from(StorageError::Corrupt("book".into()));
         let ended = node.recover(&settings, damaged(), &mut outage, (&metrics, &mut stop)).await;
@@ -290,7 +292,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_device_is_insisted_on_where_there_is_a_program_that_could_use_it() {
+    async fn cuda_is_required_at_start_only_if_a_trainer_is_installed() {
         let (_root, dir) = crate::fixtures::enrolled_data_dir();
         let policy = EXAMPLE.replace("\"trees\"]", "\"trees\", \"cnn\"]");
         std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
@@ -299,7 +301,7 @@ mod tests {
         let settings =
             NodeSettings { dir: &dir, config: &config, trainer: Some(TrainerKind::Auto) };
         Node::open(&settings).await.unwrap().storage.close().await;
-        // It cannot be started.
+        // The trainer program now exists but cannot be started.
         std::fs::write(dir.path().join("trainer"), "").unwrap();
         assert!(Node::open(&settings).await.is_err());
     }
@@ -309,7 +311,7 @@ mod tests {
         let (_root, dir) = crate::fixtures::enrolled_data_dir();
         std::fs::write(dir.path().join("policy.toml"), EXAMPLE).unwrap();
         let (storage, job) = (dir.storage().await.unwrap(), Federation::new(JOB).job);
-        // Its file is gone, too.
+        // The withdrawn dataset's file has also been deleted.
         let (name, path, source) = ("d".into(), "/gone.csv".into(), Source::default());
         let row = DatasetRow { name, path, declared_records: 10, content: None, source };
         storage.add_dataset(&row, None).await.unwrap();
@@ -330,50 +332,50 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_policy_that_is_broken_when_a_command_is_done_is_waited_for() {
+    async fn reopen_waits_until_the_policy_is_valid() {
         let (_root, dir) = crate::fixtures::enrolled_data_dir();
         let save = |text: &str| std::fs::write(dir.path().join("policy.toml"), text).unwrap();
         save("datasets = ");
         let config = dir.config().unwrap();
         let settings = NodeSettings { dir: &dir, config: &config, trainer: None };
         let (metrics, mut outage) = (Metrics::new(dir.path()), Outage::new(dir.path()));
-        let (_tell, mut stop) = tokio::sync::watch::channel(Stop::No);
-        let mended = async {
+        let (_stop_sender, mut stop) = tokio::sync::watch::channel(Stop::No);
+        let repair_policy = async {
             while DaemonStatus::read(dir.path()).is_none_or(|status| status.problem.is_none()) {
                 tokio::time::sleep(POLICY_POLL_INTERVAL / 50).await;
             }
             save(EXAMPLE);
             std::future::pending().await
         };
-        let back = tokio::select! {
-            back = Node::reopen(&settings, &mut outage, (&metrics, &mut stop)) => back,
-            never = mended => never,
+        let reopened = tokio::select! {
+            reopened = Node::reopen(&settings, &mut outage, (&metrics, &mut stop)) => reopened,
+            never = repair_policy => never,
         };
-        back.unwrap().unwrap().close().await;
+        reopened.unwrap().unwrap().close().await;
     }
 
     #[tokio::test]
-    async fn a_policy_that_is_broken_after_an_outage_is_waited_for() {
+    async fn recover_waits_until_the_policy_is_valid() {
         let (_root, dir) = crate::fixtures::enrolled_data_dir();
         let save = |text: &str| std::fs::write(dir.path().join("policy.toml"), text).unwrap();
         save(EXAMPLE);
         let config = dir.config().unwrap();
         let settings = NodeSettings { dir: &dir, config: &config, trainer: None };
         let (metrics, mut outage) = (Metrics::new(dir.path()), Outage::new(dir.path()));
-        let (tell, mut stop) = tokio::sync::watch::channel(Stop::No);
+        let (stop_sender, mut stop) = tokio::sync::watch::channel(Stop::No);
         let node = Node::open(&settings).await.unwrap();
         save("datasets = ");
         let error = Node::open(&settings).await.err().unwrap();
-        let mended = async {
+        let repair_policy = async {
             tokio::time::sleep(POLICY_POLL_INTERVAL / 5).await;
             save(EXAMPLE);
         };
         let again = node.recover(&settings, error, &mut outage, (&metrics, &mut stop));
-        let (again, ()) = tokio::join!(again, mended);
+        let (again, ()) = tokio::join!(again, repair_policy);
         let node = again.unwrap().unwrap();
         save("datasets = ");
         let error = Node::open(&settings).await.err().unwrap();
-        tell.send_replace(Stop::Drain);
+        stop_sender.send_replace(Stop::Drain);
         let again = node.recover(&settings, error, &mut outage, (&metrics, &mut stop)).await;
         assert!(again.unwrap().is_none());
     }

@@ -90,7 +90,7 @@ pub async fn run(
     (channel, options): (Channel, &ClientOptions),
     resources: SessionResources<'_>,
     heartbeat: Duration,
-    fresh: watch::Receiver<bool>,
+    certificate_renewed: watch::Receiver<bool>,
     stop: &mut Stopping,
 ) -> anyhow::Result<SessionEnd> {
     let SessionResources { engine, storage, operator, gate, metrics, directory } = resources;
@@ -120,12 +120,18 @@ pub async fn run(
         metrics,
         directory,
     };
-    let ended =
-        match exchange_frames((&mut incoming, &to_server), resources, heartbeat, fresh, stop).await
-        {
-            Ok(ended) => gate.write_all(storage).await.map(|()| ended).map_err(Into::into),
-            failed => failed,
-        };
+    let ended = match exchange_frames(
+        (&mut incoming, &to_server),
+        resources,
+        heartbeat,
+        certificate_renewed,
+        stop,
+    )
+    .await
+    {
+        Ok(ended) => gate.write_all(storage).await.map(|()| ended).map_err(Into::into),
+        failed => failed,
+    };
     if ended.as_ref().is_err_and(|error| error.is::<StorageError>()) {
         report_abandoned_attempt(engine, to_server, &mut incoming).await;
     }
@@ -187,19 +193,19 @@ async fn exchange_frames(
     (incoming, to_server): (&mut ServerFrames, &mpsc::Sender<NodeFrame>),
     SessionResources { engine, storage, operator, gate, metrics, directory: (dir, lock) }: SessionResources<'_>,
     heartbeat: Duration,
-    mut fresh: watch::Receiver<bool>,
+    mut certificate_renewed: watch::Receiver<bool>,
     stop: &mut Stopping,
 ) -> anyhow::Result<SessionEnd> {
     let mut beat = tokio::time::interval(heartbeat);
     let mut poll = tokio::time::interval(POLL_INTERVAL);
     poll.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let (mut is_wanted, mut last_step) = (false, Instant::now());
+    let (mut handover_requested, mut last_job_frame) = (false, Instant::now());
     loop {
-        if is_wanted && engine.can_restart() {
+        if handover_requested && engine.can_restart() {
             return Ok(SessionEnd::HandoverRequested);
         }
-        let may_reconnect = engine.may_reconnect(last_step.elapsed() >= IDLE_THRESHOLD);
-        if *fresh.borrow() && may_reconnect {
+        let may_reconnect = engine.may_reconnect(last_job_frame.elapsed() >= IDLE_THRESHOLD);
+        if *certificate_renewed.borrow() && may_reconnect {
             return Ok(SessionEnd::Renewed);
         }
         if operator.retired_datasets.has_changed() && may_reconnect {
@@ -214,7 +220,7 @@ async fn exchange_frames(
         let frame = tokio::select! {
             () = immediate_stop_requested(&mut urgent) => return Ok(SessionEnd::Stopped),
             () = stop_requested(stop), if !draining => continue,
-            Ok(()) = fresh.changed() => continue,
+            Ok(()) = certificate_renewed.changed() => continue,
             _ = beat.tick() => {
                 let alive = gate.ledger_update(engine, storage).await?.unwrap_or(FromNode::Heartbeat);
                 match send(to_server, alive, stop).await {
@@ -227,26 +233,26 @@ async fn exchange_frames(
                 if ledger_handover::is_pause_requested(dir.path()) {
                     let (engine, operator, gate) = (&mut *engine, &mut *operator, &mut *gate);
                     let directory = (dir, &mut *lock);
-                    let all = SessionResources { engine, storage, operator, gate, metrics, directory };
-                    if !pause(all, stop).await? {
+                    let session_resources = SessionResources { engine, storage, operator, gate, metrics, directory };
+                    if !pause(session_resources, stop).await? {
                         return Ok(SessionEnd::Stopped);
                     }
                     // Job messages may have arrived during the pause.
-                    last_step = Instant::now();
+                    last_job_frame = Instant::now();
                 }
-                is_wanted = ledger_handover::is_requested(dir.path()) && !ledger_handover::is_pause_requested(dir.path());
+                handover_requested = ledger_handover::is_requested(dir.path()) && !ledger_handover::is_pause_requested(dir.path());
                 let now = operator.refresh(engine, storage).await?;
                 let mut outputs = tokio::task::block_in_place(|| engine.reconsider(&now));
-                outputs.extend(engine.limits_news(&now).map(Output::Send));
+                outputs.extend(engine.limits_update(&now).map(Output::Send));
                 metrics.record_outputs(&outputs);
-                let asked = hook::approval_needs(&outputs);
-                let carry = (&mut *gate, to_server, &mut *stop);
-                let carried = process_outputs(engine, (outputs, &now), storage, carry).await?;
-                operator.update_pending(storage, asked).await?;
+                let approval_needs = hook::approval_needs(&outputs);
+                let output_sinks = (&mut *gate, to_server, &mut *stop);
+                let session_end = process_outputs(engine, (outputs, &now), storage, output_sinks).await?;
+                operator.update_pending(storage, approval_needs).await?;
                 metrics.observe_engine(engine);
-                metrics.unanswered(operator.waiting);
+                metrics.set_requests_waiting(operator.waiting);
                 metrics.set_policy_problem(operator.policy_problem());
-                match carried {
+                match session_end {
                     None => continue,
                     Some(ended) => return Ok(ended),
                 }
@@ -274,8 +280,8 @@ async fn exchange_frames(
                     return Ok(SessionEnd::Halted(why));
                 }
                 gate.reported_head.mark_checked();
-                if let Some(book) = gate.ledger_update(engine, storage).await?
-                    && let Some(ended) = send(to_server, book, stop).await
+                if let Some(ledger_frame) = gate.ledger_update(engine, storage).await?
+                    && let Some(ended) = send(to_server, ledger_frame, stop).await
                 {
                     return Ok(ended);
                 }
@@ -297,24 +303,24 @@ async fn exchange_frames(
         } else {
             operator.clock().now()
         };
-        let is_step =
+        let is_job_frame =
             matches!(frame, ToNode::Secagg(_) | ToNode::JobOffer(_) | ToNode::StateChunk(_));
         let begun = Instant::now();
         let progress = Progress::start(&frame, to_server);
         let outputs = tokio::task::block_in_place(|| engine.handle(&now, frame));
         drop(progress);
         metrics.record_frame(begun.elapsed(), &outputs);
-        let asked = hook::approval_needs(&outputs);
-        let carry = (&mut *gate, to_server, &mut *stop);
-        let carried = process_outputs(engine, (outputs, &now), storage, carry).await?;
-        operator.update_pending(storage, asked).await?;
+        let approval_needs = hook::approval_needs(&outputs);
+        let output_sinks = (&mut *gate, to_server, &mut *stop);
+        let session_end = process_outputs(engine, (outputs, &now), storage, output_sinks).await?;
+        operator.update_pending(storage, approval_needs).await?;
         metrics.observe_engine(engine);
         metrics.set_policy_problem(operator.policy_problem());
-        if let Some(ended) = carried {
+        if let Some(ended) = session_end {
             return Ok(ended);
         }
-        if is_step {
-            last_step = Instant::now();
+        if is_job_frame {
+            last_job_frame = Instant::now();
         }
         if let Some(refused) = refusal {
             return classify_refusal(&refused, storage).await;
@@ -355,13 +361,13 @@ const MAX_SKEW_SECONDS: u64 = 60;
 
 /// Returns a warning if the clocks differ. Certificates depend on clocks, but rounds do not.
 pub(crate) fn skew_warning(own: u64, remote: u64) -> Option<String> {
-    let (apart, how) = match own.checked_sub(remote) {
+    let (skew, direction) = match own.checked_sub(remote) {
         Some(ahead) => (ahead, "ahead of"),
         None => (remote - own, "behind"),
     };
-    (apart > MAX_SKEW_SECONDS).then(|| {
+    (skew > MAX_SKEW_SECONDS).then(|| {
         format!(
-            "this machine's clock is {apart} s {how} the aggregator's: rounds continue, but certificates are \
+            "this machine's clock is {skew} s {direction} the aggregator's: rounds continue, but certificates are \
              validated against this clock. Check the time service (NTP) of both"
         )
     })
@@ -379,7 +385,7 @@ mod tests {
     use crate::fixtures::{Federation, JOB};
 
     #[test]
-    fn clocks_that_differ_are_named() {
+    fn clock_skew_above_a_minute_gives_a_warning() {
         assert_eq!(skew_warning(1000, 1000), None);
         assert_eq!(skew_warning(1000, 1060), None);
         assert!(skew_warning(1000, 1061).unwrap().contains("61 s behind"));
@@ -392,7 +398,7 @@ mod tests {
         let storage = Storage::open(dir.path()).await.unwrap();
         // The channel holds one frame and is never read.
         let (to_server, _unread) = mpsc::channel(1);
-        let (tell, mut stop) = watch::channel(Stop::Drain);
+        let (stop_sender, mut stop) = watch::channel(Stop::Drain);
         let accepted =
             StateChange::Accepted { entry: None, job: "j".into(), manifest: "{}".into() };
         let outputs = vec![
@@ -401,20 +407,21 @@ mod tests {
             Output::Persist(accepted),
             Output::Send(FromNode::Heartbeat),
         ];
-        let teller = tokio::spawn(async move {
+        let stop_task = tokio::spawn(async move {
             tokio::time::sleep(Duration::from_millis(20)).await;
-            tell.send(Stop::Now).unwrap();
-            tell
+            stop_sender.send(Stop::Now).unwrap();
+            stop_sender
         });
         let mut federation = Federation::new(JOB);
         let (engine, mut gate) = (&mut federation.engines[0], Gate::default());
-        let (now, carry) = (crate::fixtures::now(), (&mut gate, &to_server, &mut stop));
-        let carried = process_outputs(engine, (outputs, &now), &storage, carry);
-        let ended = tokio::time::timeout(Duration::from_secs(5), carried).await.unwrap().unwrap();
+        let (now, output_sinks) = (crate::fixtures::now(), (&mut gate, &to_server, &mut stop));
+        let session_end = process_outputs(engine, (outputs, &now), &storage, output_sinks);
+        let ended =
+            tokio::time::timeout(Duration::from_secs(5), session_end).await.unwrap().unwrap();
         assert_eq!(ended, Some(SessionEnd::Stopped));
         assert_eq!(storage.open_jobs().await.unwrap().len(), 1);
         // A stop request persists after it has been observed.
-        let _tell = teller.await.unwrap();
+        let _stop_sender = stop_task.await.unwrap();
         immediate_stop_requested(&mut stop).await;
     }
 }

@@ -38,7 +38,7 @@ pub struct OperatorState {
 }
 
 impl OperatorState {
-    /// From what is stored.
+    /// Loads the state from the database.
     ///
     /// # Errors
     /// From the database.
@@ -85,10 +85,10 @@ impl OperatorState {
         storage: &Storage,
     ) -> Result<Now, StorageError> {
         let version = storage.data_version().await?;
-        let known = self
-            .last_load
-            .is_some_and(|(seen, at)| seen == version && at.elapsed() < RELOAD_INTERVAL);
-        if !known {
+        let is_up_to_date = self.last_load.is_some_and(|(loaded_version, at)| {
+            loaded_version == version && at.elapsed() < RELOAD_INTERVAL
+        });
+        if !is_up_to_date {
             engine.set_consent(storage.consent().await?);
             let (withdrawn, retired) = (storage.withdrawn().await?, storage.retired().await?);
             let names = retired.into_keys().chain(withdrawn.keys().cloned());
@@ -98,7 +98,8 @@ impl OperatorState {
             if engine.set_cards(storage.cards().await?) || is_new {
                 self.retired_datasets.mark_changed();
             }
-            self.waiting = storage.unanswered().await? + storage.unanswered_studies().await?;
+            self.waiting =
+                storage.count_pending_jobs().await? + storage.count_pending_studies().await?;
             self.last_load = Some((version, Instant::now()));
         }
         self.retired_datasets.update(engine);
@@ -155,20 +156,20 @@ impl OperatorState {
     pub(super) async fn update_pending(
         &mut self,
         storage: &Storage,
-        asked: Vec<(String, bool)>,
+        needs: Vec<(String, bool)>,
     ) -> Result<(), StorageError> {
-        for (hash, _) in &asked {
+        for (hash, _) in &needs {
             self.requesters.store(storage, hash).await?;
         }
         if self.policy_problem.is_some() {
             return Ok(());
         }
-        for (job, waits) in asked {
-            if waits && storage.mark_steward_asked(&job).await? {
+        for (job, needs_steward) in needs {
+            if needs_steward && storage.mark_steward_asked(&job).await? {
                 self.hook.notify();
             }
             // Force a recount, because the database does not report this process's own changes.
-            if waits || storage.mark_steward_not_asked(&job).await? {
+            if needs_steward || storage.mark_steward_not_asked(&job).await? {
                 self.last_load = None;
             }
         }
@@ -229,10 +230,10 @@ mod tests {
 
         // A file that disappears briefly, as when an editor saves it, is tolerated.
         std::fs::remove_file(&path).unwrap();
-        let back = path.clone();
+        let restored_path = path.clone();
         let editor = std::thread::spawn(move || {
             std::thread::sleep(POLICY_SAVE_DELAY / 5);
-            std::fs::write(back, EXAMPLE).unwrap();
+            std::fs::write(restored_path, EXAMPLE).unwrap();
         });
         operator.refresh(engine, &storage).await.unwrap();
         editor.join().unwrap();
@@ -249,12 +250,12 @@ mod tests {
         // The approval may not be needed, so no steward is notified in the meantime.
         let hash = offer(&dir, |_| {}).await;
         operator.update_pending(&storage, vec![(hash.clone(), true)]).await.unwrap();
-        assert_eq!(storage.unanswered_studies().await.unwrap(), 0);
+        assert_eq!(storage.count_pending_studies().await.unwrap(), 0);
         std::fs::write(&path, EXAMPLE).unwrap();
         operator.refresh(engine, &storage).await.unwrap();
         assert_eq!(operator.policy_problem(), None);
         operator.update_pending(&storage, vec![(hash, true)]).await.unwrap();
-        assert_eq!(storage.unanswered_studies().await.unwrap(), 1);
+        assert_eq!(storage.count_pending_studies().await.unwrap(), 1);
     }
 
     #[tokio::test]
@@ -273,8 +274,8 @@ mod tests {
         let answers = [StudyAnswer::Waits, StudyAnswer::Approved, StudyAnswer::Waits];
         for (answer, waiting) in answers.into_iter().zip([1, 0, 1]) {
             let reply = StudyReply { study, answer, until: 0, message: Default::default() };
-            let asked = approval_needs(&[Output::Send(FromNode::StudyReply(reply))]);
-            operator.update_pending(&storage, asked).await.unwrap();
+            let needs = approval_needs(&[Output::Send(FromNode::StudyReply(reply))]);
+            operator.update_pending(&storage, needs).await.unwrap();
             operator.refresh(engine, &storage).await.unwrap();
             assert_eq!(operator.waiting, waiting, "{answer}");
         }

@@ -37,19 +37,19 @@ pub(crate) async fn process_outputs(
                 }
             }
             Output::Upload { job, upload } => {
-                let book = gate.ledger_update(engine, storage).await?;
+                let ledger_frame = gate.ledger_update(engine, storage).await?;
                 gate.check(&upload)?;
                 let chunks = upload.into_frames().map(|frame| Secagg { job, frame });
-                let mut frames = book.into_iter().chain(chunks.map(FromNode::Secagg));
+                let mut frames = ledger_frame.into_iter().chain(chunks.map(FromNode::Secagg));
                 while let (None, Some(frame)) = (&ended, frames.next()) {
                     ended = send(to_server, frame, stop).await;
                 }
                 if ended.is_none() {
                     // All messages of the upload were passed to the connection, so mark it as sent in the ledger.
-                    for noted in engine.confirm_upload(now, job) {
-                        match noted {
+                    for confirmation in engine.confirm_upload(now, job) {
+                        match confirmation {
                             Output::Note(problem) => tracing::warn!("{problem}"),
-                            noted => handle_local_output(gate, now, noted),
+                            confirmation => handle_local_output(gate, now, confirmation),
                         }
                     }
                 }

@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_set_back_does_not_bring_time_back() {
+    fn time_stays_monotonic_when_the_system_clock_is_set_back() {
         let mut clock = Clock::new(None);
         assert_eq!(clock.at(time("2026-03-01T12:00:00.9Z")).0, "2026-03-01T12:00:00Z");
         assert_eq!(clock.to_store().as_deref(), Some("2026-03-01T12:00:00Z"));
@@ -88,10 +88,10 @@ mod tests {
         let complaint = clock.warning_at(time("2026-01-01T00:00:00Z")).unwrap();
         assert!(complaint.contains("clock accept"), "{complaint}");
         assert_eq!(clock.warning_at(time("2026-03-01T11:58:00Z")), None);
-        // Also over a restart.
-        let mut again = Clock::new(Some("2026-03-01T12:00:00Z"));
-        assert_eq!(again.at(time("2026-01-01T00:00:00Z")).0, "2026-03-01T12:00:00Z");
-        assert_eq!(again.at(time("2026-03-01T12:00:31Z")).0, "2026-03-01T12:00:31Z");
-        assert!(again.to_store().is_some());
+        // The time also stays monotonic across a restart.
+        let mut restarted = Clock::new(Some("2026-03-01T12:00:00Z"));
+        assert_eq!(restarted.at(time("2026-01-01T00:00:00Z")).0, "2026-03-01T12:00:00Z");
+        assert_eq!(restarted.at(time("2026-03-01T12:00:31Z")).0, "2026-03-01T12:00:31Z");
+        assert!(restarted.to_store().is_some());
     }
 }

@@ -103,7 +103,7 @@ mod tests {
     use crate::stop::Stop;
 
     #[test]
-    fn a_disk_that_is_not_to_blame_changes_no_error() {
+    fn error_is_unchanged_if_the_disk_is_writable() {
         let dir = tempfile::tempdir().unwrap();
         let error = explain(dir.path(), anyhow::anyhow!("something else"));
         assert_eq!(format!("{error:#}"), "something else");
@@ -114,13 +114,13 @@ mod tests {
     #[tokio::test]
     async fn waiting_ends_with_the_outage_or_when_the_node_is_to_stop() {
         let dir = tempfile::tempdir().unwrap();
-        let (tell, mut stop) = tokio::sync::watch::channel(Stop::No);
-        let look = Duration::from_millis(5);
-        let mut outage = Outage { poll_interval: look, ..Outage::new(dir.path()) };
-        assert!(outage.wait(&mut stop).await && outage.pause == look);
+        let (stop_sender, mut stop) = tokio::sync::watch::channel(Stop::No);
+        let interval = Duration::from_millis(5);
+        let mut outage = Outage { poll_interval: interval, ..Outage::new(dir.path()) };
+        assert!(outage.wait(&mut stop).await && outage.pause == interval);
         // An outage that recurs immediately gets a longer backoff.
-        assert!(outage.wait(&mut stop).await && outage.pause == 2 * look);
-        tell.send_replace(Stop::Drain);
+        assert!(outage.wait(&mut stop).await && outage.pause == 2 * interval);
+        stop_sender.send_replace(Stop::Drain);
         assert!(!outage.wait(&mut stop).await);
     }
 }

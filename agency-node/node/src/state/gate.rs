@@ -22,7 +22,7 @@ const MAX_DEFERRED_WRITES: usize = 4;
 /// state.
 #[derive(Debug, Default)]
 pub struct Gate {
-    /// In the engine's order.
+    /// The queued writes, in the order in which the engine emitted them.
     unwritten: Vec<Unwritten>,
     /// Contexts of the attempts whose charge is durable, hex.
     charged: BTreeSet<String>,

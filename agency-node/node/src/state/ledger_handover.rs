@@ -143,7 +143,7 @@ pub async fn pause(dir: &Path, lock: &mut DirLock, stop: &mut Stopping) -> bool 
         }
         match lock.reclaim_ledger(dir) {
             Ok(true) => {
-                // A command that still waits writes it again.
+                // A command that is still waiting recreates the request file.
                 clear_pause_request(dir);
                 return true;
             }
@@ -203,7 +203,7 @@ mod tests {
     async fn a_command_gets_the_lock_of_the_daemon_and_the_daemon_gets_it_back() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
-        let (tell, mut stop) = tokio::sync::watch::channel(Stop::No);
+        let (stop_sender, mut stop) = tokio::sync::watch::channel(Stop::No);
         let daemon = DirLock::take(dir, "serve").unwrap();
         assert!(!is_requested(dir));
         let command = async {
@@ -223,21 +223,21 @@ mod tests {
         drop(daemon);
         let other = DirLock::take(dir, "dataset map").unwrap();
         assert!(lock_directory(dir, "dataset add").await.is_err() && !is_requested(dir));
-        tell.send_replace(Stop::Drain);
+        stop_sender.send_replace(Stop::Drain);
         assert!(reacquire(dir, &mut stop).await.unwrap().is_none());
         drop(other);
     }
 
     #[tokio::test]
-    async fn in_a_pause_the_book_has_one_writer_and_the_directory_stays_the_daemons() {
+    async fn pause_keeps_one_ledger_writer_and_the_directory_lock() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
-        let (_tell, mut stop) = tokio::sync::watch::channel(Stop::No);
+        let (_stop_sender, mut stop) = tokio::sync::watch::channel(Stop::No);
         let mut daemon = DirLock::take(dir, "serve").unwrap();
         assert!(DirLock::borrow_ledger(dir).unwrap().is_none());
         let (writers, done) = (std::cell::Cell::new(1), std::cell::Cell::new(0));
         let command = async || {
-            let _book = lock_ledger(dir, "dataset add").await.unwrap();
+            let _ledger_lock = lock_ledger(dir, "dataset add").await.unwrap();
             assert_eq!(writers.replace(1), 0);
             assert!(DirLock::take(dir, "serve").is_err(), "a second daemon");
             tokio::time::sleep(5 * PAUSE_POLL_INTERVAL).await;
@@ -257,10 +257,10 @@ mod tests {
         assert!(!is_requested(dir));
         // A daemon that dies in a pause cannot start again before the command is done.
         daemon.lend_ledger();
-        let book = DirLock::borrow_ledger(dir).unwrap().unwrap();
+        let ledger_lock = DirLock::borrow_ledger(dir).unwrap().unwrap();
         drop(daemon);
         assert!(DirLock::take(dir, "serve").is_err());
-        drop(book);
+        drop(ledger_lock);
         DirLock::take(dir, "serve").unwrap();
     }
 
@@ -278,12 +278,12 @@ mod tests {
             assert!(is_pause_requested(dir));
             daemon.lend_ledger();
         };
-        let (book, ()) = tokio::join!(lock_ledger(dir, "dataset add"), lending);
-        book.unwrap();
+        let (ledger_lock, ()) = tokio::join!(lock_ledger(dir, "dataset add"), lending);
+        ledger_lock.unwrap();
     }
 
     #[tokio::test]
-    async fn a_daemon_that_cannot_lend_the_book_has_to_step_aside() {
+    async fn older_daemon_without_a_ledger_lock_releases_the_directory() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
         // Simulate an older daemon, which locks the directory but not the ledger.
@@ -300,10 +300,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_note_that_was_left_behind_keeps_the_daemon_for_a_moment_only() {
+    async fn stale_request_file_delays_the_daemon_only_briefly() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join(REQUEST_FILE), "").unwrap();
-        let (_tell, mut stop) = tokio::sync::watch::channel(Stop::No);
+        let (_stop_sender, mut stop) = tokio::sync::watch::channel(Stop::No);
         assert!(reacquire(dir.path(), &mut stop).await.unwrap().is_some());
         assert!(!is_requested(dir.path()));
     }

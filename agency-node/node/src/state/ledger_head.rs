@@ -196,19 +196,19 @@ mod tests {
     use super::*;
     use tributary_ledger::Chain;
 
-    fn book(n: u64, start: &str) -> Vec<Entry> {
+    fn sample_ledger(n: u64, start: &str) -> Vec<Entry> {
         let mut chain = Chain::new();
         let body = |i| serde_json::json!({ "i": i, "start": start });
         (0..n).map(|i| chain.append("t", "k", body(i), |_| [0; 64]).unwrap()).collect()
     }
 
     #[test]
-    fn a_cut_or_older_book_is_behind_and_says_what_to_do() {
+    fn truncated_or_forked_ledger_is_detected() {
         let dir = tempfile::tempdir().unwrap();
-        let anchor = LedgerHeadFile::in_dir(dir.path());
-        let entries = book(4, "a");
-        anchor.advance(&head_after(&entries[2]), Flush::Now).unwrap();
-        let check = |ledger: &[Entry]| anchor.check(anchor.read().unwrap(), ledger, Some(0));
+        let head_file = LedgerHeadFile::in_dir(dir.path());
+        let entries = sample_ledger(4, "a");
+        head_file.advance(&head_after(&entries[2]), Flush::Now).unwrap();
+        let check = |ledger: &[Entry]| head_file.check(head_file.read().unwrap(), ledger, Some(0));
         check(&entries).unwrap();
         check(&entries[..3]).unwrap();
         for shorter in 0..3 {
@@ -218,36 +218,36 @@ mod tests {
             assert!(text.contains("says that it had 3"), "{text}");
             assert!(text.contains("budget recover --export"), "{text}");
         }
-        let other = check(&book(4, "b")).unwrap_err();
+        let other = check(&sample_ledger(4, "b")).unwrap_err();
         assert!(matches!(other, LedgerHeadError::Forked { .. }), "{other}");
     }
 
     #[test]
-    fn it_only_moves_forward() {
+    fn stored_head_only_moves_forward() {
         let dir = tempfile::tempdir().unwrap();
-        let anchor = LedgerHeadFile::in_dir(dir.path());
-        let entries = book(3, "a");
-        anchor.advance(&head_after(&entries[1]), Flush::Now).unwrap();
-        anchor.advance(&head_after(&entries[1]), Flush::Now).unwrap();
-        let back = anchor.advance(&head_after(&entries[0]), Flush::Now).unwrap_err();
+        let head_file = LedgerHeadFile::in_dir(dir.path());
+        let entries = sample_ledger(3, "a");
+        head_file.advance(&head_after(&entries[1]), Flush::Now).unwrap();
+        head_file.advance(&head_after(&entries[1]), Flush::Now).unwrap();
+        let back = head_file.advance(&head_after(&entries[0]), Flush::Now).unwrap_err();
         assert!(matches!(back, LedgerHeadError::Behind { found: 1, .. }), "{back}");
-        assert_eq!(anchor.read().unwrap(), Some(head_after(&entries[1])));
+        assert_eq!(head_file.read().unwrap(), Some(head_after(&entries[1])));
     }
 
     #[test]
-    fn a_missing_or_unreadable_file_is_no_permission() {
+    fn missing_or_malformed_head_file_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
-        let anchor = LedgerHeadFile::in_dir(dir.path());
-        let entries = book(3, "a");
+        let head_file = LedgerHeadFile::in_dir(dir.path());
+        let entries = sample_ledger(3, "a");
         // Never written, or a crash before it was written for the first time.
-        assert_eq!(anchor.read().unwrap(), None);
-        anchor.check(None, &entries, None).unwrap();
-        anchor.check(None, &entries, Some(2)).unwrap();
-        let missing = anchor.check(None, &entries, Some(1)).unwrap_err().to_string();
+        assert_eq!(head_file.read().unwrap(), None);
+        head_file.check(None, &entries, None).unwrap();
+        head_file.check(None, &entries, Some(2)).unwrap();
+        let missing = head_file.check(None, &entries, Some(1)).unwrap_err().to_string();
         assert!(missing.contains("budget recover --accept-head"), "{missing}");
         for text in ["", "3:00\n", &format!("{TITLE}\n3:{}\nmore\n", "0".repeat(64))] {
-            std::fs::write(anchor.path(), text).unwrap();
-            let error = anchor.read().unwrap_err();
+            std::fs::write(head_file.path(), text).unwrap();
+            let error = head_file.read().unwrap_err();
             assert!(matches!(error, LedgerHeadError::Malformed { .. }), "{error}");
         }
     }

@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_asks_learns_who_writes_and_keeps_nobody_out() {
+    fn probing_reports_the_holder_and_blocks_no_writer() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(held_by(dir.path()).unwrap(), None, "nobody ever did");
         let daemon = DirLock::take(dir.path(), "serve").unwrap();
@@ -172,11 +172,11 @@ mod tests {
         drop(command);
         assert_eq!(held_by(dir.path()).unwrap(), None);
         // A probe holds the lock only briefly, so a process that arrives during it waits.
-        let look = File::open(dir.path().join(FILE)).unwrap();
-        look.try_lock_shared().unwrap();
+        let probe = File::open(dir.path().join(FILE)).unwrap();
+        probe.try_lock_shared().unwrap();
         let end = std::thread::spawn(move || {
             std::thread::sleep(RETRY_INTERVAL);
-            drop(look);
+            drop(probe);
         });
         DirLock::take(dir.path(), "serve").unwrap();
         end.join().unwrap();

@@ -8,7 +8,7 @@ use tributary_secagg::{EpochFacts, NodeSet};
 use tributary_wire::Text;
 use tributary_wire::session::{JobEnd, JobOutcome, ToNode};
 
-use super::disk::{Disk, Machine, daemon, hasty};
+use super::disk::{Disk, Machine, daemon, send_first_driver};
 use crate::budget_ledger::BudgetLedger;
 use crate::fixtures::questions::ask;
 use crate::fixtures::wire::{charges, noted_as_sent};
@@ -39,7 +39,7 @@ impl Machine {
 
     /// Three attempts of the statistics round, with new keys for the last; the process is started
     /// again as soon as it is down.
-    fn story(&mut self) -> bool {
+    fn run_scenario(&mut self) -> bool {
         let mut died = false;
         self.offer();
         if self.revive() {
@@ -64,49 +64,53 @@ impl Machine {
 /// Asserts that everything sent is charged, everything marked as sent was sent, and the ledger passes the startup
 /// check.
 fn check(disk: &Disk) {
-    assert_eq!(disk.unpaid, Vec::<String>::new());
-    let book = disk.ledger_entries();
-    disk.check(&book).unwrap();
-    let status = BudgetLedger::replay(&book).unwrap().status("d").unwrap();
+    assert_eq!(disk.uncharged_frames, Vec::<String>::new());
+    let ledger = disk.ledger_entries();
+    disk.check(&ledger).unwrap();
+    let status = BudgetLedger::replay(&ledger).unwrap().status("d").unwrap();
     assert!(status.committed <= status.limit);
-    let charges = charges(&book);
+    let charges = charges(&ledger);
     let charged: BTreeSet<_> = charges.iter().map(|charge| &charge.ctx).collect();
-    let left: BTreeSet<_> = disk.left.iter().map(|(context, _)| context).collect();
-    assert!(left.is_subset(&charged), "{left:?} {charged:?}");
-    assert!(left.len() <= charges.len());
-    let whole: BTreeSet<_> = disk.left.iter().filter_map(|(_, root)| root.as_ref()).collect();
-    for number in noted_as_sent(&book) {
+    let sent: BTreeSet<_> = disk.sent_vectors.iter().map(|(context, _)| context).collect();
+    assert!(sent.is_subset(&charged), "{sent:?} {charged:?}");
+    assert!(sent.len() <= charges.len());
+    let complete_uploads: BTreeSet<_> =
+        disk.sent_vectors.iter().filter_map(|(_, root)| root.as_ref()).collect();
+    for number in noted_as_sent(&ledger) {
         let charge = charges.iter().find(|c| (c.round, c.attempt) == number).unwrap();
-        assert!(whole.contains(&charge.payload), "{number:?} is noted as sent and has not left");
+        assert!(
+            complete_uploads.contains(&charge.payload),
+            "{number:?} is noted as sent and has not left"
+        );
     }
 }
 
 #[test]
-fn a_machine_that_dies_at_any_step_has_paid_for_what_left_it() {
-    let mut quiet = Machine::with(None, daemon);
-    assert!(!quiet.story());
-    let (steps, left) = {
-        let disk = quiet.disk.0.lock().unwrap();
+fn everything_sent_is_charged_after_a_crash_at_any_step() {
+    let mut uncrashed = Machine::with(None, daemon);
+    assert!(!uncrashed.run_scenario());
+    let (steps, sent) = {
+        let disk = uncrashed.disk.0.lock().unwrap();
         check(&disk);
         assert_eq!(charges(&disk.ledger_entries()).len(), 3);
         assert_eq!(noted_as_sent(&disk.ledger_entries()), [(0, 0), (0, 1), (0, 2)]);
-        (disk.steps, disk.left.len())
+        (disk.steps, disk.sent_vectors.len())
     };
-    assert!(steps > 40 && left >= 6, "{steps} steps, {left} messages");
+    assert!(steps > 40 && sent >= 6, "{steps} steps, {sent} messages");
     let mut lost = 0;
     for step in 0..steps {
         let mut machine = Machine::new(Some(step));
-        assert!(machine.story(), "step {step} is never reached");
+        assert!(machine.run_scenario(), "step {step} is never reached");
         let disk = machine.disk.0.lock().unwrap();
         check(&disk);
-        let book = disk.ledger_entries();
-        lost += charges(&book).len() - noted_as_sent(&book).len();
+        let ledger = disk.ledger_entries();
+        lost += charges(&ledger).len() - noted_as_sent(&ledger).len();
     }
     assert!(lost > 0, "no crash came between a charge and its end");
 }
 
 #[test]
-fn an_attempt_takes_two_transactions_and_its_note_goes_with_the_next() {
+fn attempt_takes_two_transactions_and_defers_its_sent_marker() {
     let mut machine = Machine::new(None);
     machine.offer();
     let facts = machine.federation.agree(1);
@@ -124,12 +128,12 @@ fn an_attempt_takes_two_transactions_and_its_note_goes_with_the_next() {
 
 /// Runs a query beside a training job, crashing at the given step, and returns the number of steps. The query's charges
 /// remain, the rest of its reservation is freed, and the training job is unaffected.
-fn question(dies_at: Option<usize>) -> usize {
+fn query_with_crash(dies_at: Option<usize>) -> usize {
     let mut machine = Machine::new(None);
     machine.offer();
     let facts = machine.federation.agree(1);
     let training = machine.federation.job.clone();
-    let (before, alone) = {
+    let (before, training_commitment) = {
         let mut disk = machine.disk.0.lock().unwrap();
         disk.dies_at = dies_at.map(|step| disk.steps + step);
         (
@@ -139,19 +143,19 @@ fn question(dies_at: Option<usize>) -> usize {
     };
     machine.federation.change(ask);
     machine.offer();
-    let own = machine.federation.try_agree(1);
-    machine.attempt(0, own.as_ref());
+    let query_facts = machine.federation.try_agree(1);
+    machine.attempt(0, query_facts.as_ref());
     machine.end();
     let steps = machine.disk.0.lock().unwrap().steps - before;
     assert_eq!(machine.revive(), dies_at.is_some());
     {
         let disk = machine.disk.0.lock().unwrap();
         check(&disk);
-        let book = BudgetLedger::replay(&disk.ledger_entries()).unwrap();
-        let open: Vec<&String> = book.account("d").unwrap().open.keys().collect();
+        let ledger = BudgetLedger::replay(&disk.ledger_entries()).unwrap();
+        let open: Vec<&String> = ledger.account("d").unwrap().open.keys().collect();
         assert_eq!(open, [&training.hash().to_string()]);
         let has_charged = !charges(&disk.ledger_entries()).is_empty();
-        assert_eq!(book.status("d").unwrap().committed > alone, has_charged);
+        assert_eq!(ledger.status("d").unwrap().committed > training_commitment, has_charged);
     }
     machine.federation.job = training.clone();
     machine.attempt(0, Some(&facts));
@@ -161,17 +165,17 @@ fn question(dies_at: Option<usize>) -> usize {
 }
 
 #[test]
-fn a_question_that_a_crash_ends_pays_for_what_it_has_charged_alone() {
-    let steps = question(None);
+fn crashed_query_keeps_its_charges_and_frees_its_reservation() {
+    let steps = query_with_crash(None);
     assert!(steps > 20, "{steps}");
     for step in 0..steps {
-        question(Some(step));
+        query_with_crash(Some(step));
     }
 }
 
 /// Interleaves two training jobs, crashing at the given step, and returns the number of steps. Both resume, each with
 /// its own charges.
-fn two_jobs(dies_at: Option<usize>) -> usize {
+fn two_jobs_with_crash(dies_at: Option<usize>) -> usize {
     let Machine { federation, disk } = Machine::new(None);
     let mut machine = Machine { federation: federation.taking_two(), disk };
     let jobs = ["00", "01"].map(|nonce| {
@@ -195,40 +199,40 @@ fn two_jobs(dies_at: Option<usize>) -> usize {
     assert_eq!(machine.revive(), dies_at.is_some());
     in_turn(&mut machine, 1);
     let disk = machine.disk.0.lock().unwrap();
-    assert_eq!(disk.unpaid, Vec::<String>::new());
-    let book = disk.ledger_entries();
-    disk.check(&book).unwrap();
-    assert_eq!(BudgetLedger::replay(&book).unwrap().account("d").unwrap().open.len(), 2);
-    let charged = charges(&book);
+    assert_eq!(disk.uncharged_frames, Vec::<String>::new());
+    let ledger = disk.ledger_entries();
+    disk.check(&ledger).unwrap();
+    assert_eq!(BudgetLedger::replay(&ledger).unwrap().account("d").unwrap().open.len(), 2);
+    let charged = charges(&ledger);
     let again =
         charged.iter().filter(|charge| charge.attempt == 1).map(|charge| charge.job.clone());
     assert_eq!(again.collect::<Vec<_>>(), jobs.map(|(job, _)| job.hash().to_string()));
-    assert!(disk.left.iter().all(|(context, _)| charged.iter().any(|c| c.ctx == *context)));
+    assert!(disk.sent_vectors.iter().all(|(context, _)| charged.iter().any(|c| c.ctx == *context)));
     steps
 }
 
 #[test]
 fn two_jobs_go_on_after_a_crash_at_any_step_of_either() {
-    let steps = two_jobs(None);
+    let steps = two_jobs_with_crash(None);
     assert!(steps >= 16, "{steps}");
     for step in 0..steps {
-        two_jobs(Some(step));
+        two_jobs_with_crash(Some(step));
     }
 }
 
 #[test]
 fn a_daemon_that_sends_before_it_writes_would_be_noticed() {
-    let mut machine = Machine::with(None, hasty);
-    machine.story();
-    assert!(!machine.disk.0.lock().unwrap().unpaid.is_empty());
+    let mut machine = Machine::with(None, send_first_driver);
+    machine.run_scenario();
+    assert!(!machine.disk.0.lock().unwrap().uncharged_frames.is_empty());
 }
 
 #[test]
-fn an_upload_that_is_cut_is_paid_for_and_not_noted_as_sent() {
+fn interrupted_upload_is_charged_but_not_marked_as_sent() {
     let mut machine = Machine::new(None);
     machine.offer();
     let facts = machine.federation.agree(1);
-    machine.disk.0.lock().unwrap().cut = true;
+    machine.disk.0.lock().unwrap().drops_next_upload = true;
     machine.attempt(0, Some(&facts));
     {
         let disk = machine.disk.0.lock().unwrap();
@@ -236,7 +240,7 @@ fn an_upload_that_is_cut_is_paid_for_and_not_noted_as_sent() {
             (charges(&disk.ledger_entries()).len(), noted_as_sent(&disk.ledger_entries()).len()),
             (1, 0)
         );
-        assert!(disk.left.is_empty());
+        assert!(disk.sent_vectors.is_empty());
     }
     // The next attempt is a new vector and a new charge; the lost one is not given back.
     machine.federation.engines[0].hello("again");
@@ -273,10 +277,10 @@ proptest! {
                     machine.attempt(attempt, facts.as_ref());
                     attempt += 1;
                 }
-                // The same number once more.
+                // Repeat the previous attempt number.
                 6 => machine.attempt(attempt.saturating_sub(1), facts.as_ref()),
                 7 => drop(machine.federation.engines[0].hello("cut")),
-                8 => machine.disk.0.lock().unwrap().cut = true,
+                8 => machine.disk.0.lock().unwrap().drops_next_upload = true,
                 9 => {
                     let mut disk = machine.disk.0.lock().unwrap();
                     disk.dies_at = Some(disk.steps + number);

@@ -34,16 +34,16 @@ pub(super) struct Disk {
     /// Whether the process is a new one, which has lost what was not written.
     is_revived: bool,
     /// Frames that were sent without a durable charge.
-    pub(super) unpaid: Vec<String>,
+    pub(super) uncharged_frames: Vec<String>,
     /// Contexts of the vectors that were at least partly sent, with the hash if the upload completed.
-    pub(super) left: Vec<(String, Option<String>)>,
+    pub(super) sent_vectors: Vec<(String, Option<String>)>,
     /// Whether the next upload finds the connection gone.
-    pub(super) cut: bool,
+    pub(super) drops_next_upload: bool,
 }
 
 /// The disk as the engine's driver accesses it.
 #[derive(Clone, Default)]
-pub(super) struct Shared(pub(super) Arc<Mutex<Disk>>);
+pub(super) struct SharedDisk(pub(super) Arc<Mutex<Disk>>);
 
 impl Disk {
     /// Returns the budget ledger as a restart would find it.
@@ -52,8 +52,8 @@ impl Disk {
     }
 
     /// Runs the startup check on a ledger.
-    pub(super) fn check(&self, book: &[Entry]) -> Result<(), LedgerHeadError> {
-        LedgerHeadFile::in_dir("anywhere".as_ref()).check(self.head.clone(), book, Some(0))
+    pub(super) fn check(&self, ledger: &[Entry]) -> Result<(), LedgerHeadError> {
+        LedgerHeadFile::in_dir("anywhere".as_ref()).check(self.head.clone(), ledger, Some(0))
     }
 
     /// Performs one write step, or crashes if this is the scheduled step.
@@ -87,17 +87,17 @@ impl Disk {
         if is_flushed {
             self.head = self.ledger_entries().last().map(head_after);
         }
-        // And before anything else happens.
+        // The machine may also crash after the head file's write, before anything is sent.
         self.step()
     }
 
-    fn leaves(&mut self, frame: &FromNode, limits: &Limits) {
-        self.unpaid.extend(wire::unpaid(frame, &self.ledger_entries(), limits));
-        self.left.extend(wire::masked(frame, limits));
+    fn record_sent(&mut self, frame: &FromNode, limits: &Limits) {
+        self.uncharged_frames.extend(wire::unpaid(frame, &self.ledger_entries(), limits));
+        self.sent_vectors.extend(wire::masked(frame, limits));
     }
 }
 
-impl Durable for Shared {
+impl Durable for SharedDisk {
     async fn write(&self, writes: &[Write<'_>]) -> Result<(), StorageError> {
         self.0.lock().unwrap().write(writes)
     }
@@ -106,7 +106,7 @@ impl Durable for Shared {
 /// A federation whose first agency runs on a machine of its own.
 pub(super) struct Machine {
     pub(super) federation: Federation,
-    pub(super) disk: Shared,
+    pub(super) disk: SharedDisk,
 }
 
 impl Machine {
@@ -116,9 +116,12 @@ impl Machine {
     }
 
     /// Creates a machine with a custom driver.
-    pub(super) fn with(dies_at: Option<usize>, driver: fn(Shared, Limits) -> Boxed) -> Self {
+    pub(super) fn with(
+        dies_at: Option<usize>,
+        driver: fn(SharedDisk, Limits) -> BoxedDriver,
+    ) -> Self {
         let mut federation = Federation::new(JOB);
-        let disk = Shared::default();
+        let disk = SharedDisk::default();
         {
             let mut state = disk.0.lock().unwrap();
             state.durable = federation.persisted[0].iter().map(copy).collect();
@@ -152,15 +155,15 @@ impl Machine {
 }
 
 /// A driver as the fixtures take it.
-pub(super) type Boxed = crate::fixtures::Driver;
+pub(super) type BoxedDriver = crate::fixtures::Driver;
 
 /// Returns the daemon's driver.
-pub(super) fn daemon(disk: Shared, limits: Limits) -> Boxed {
+pub(super) fn daemon(disk: SharedDisk, limits: Limits) -> BoxedDriver {
     let mut gate = Gate::default();
-    let (told, stop) = watch::channel(crate::stop::Stop::No);
+    let (stop_sender, stop) = watch::channel(crate::stop::Stop::No);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     Box::new(move |engine: &mut Engine, frame: ToNode| {
-        let _told = &told;
+        let _stop_sender = &stop_sender;
         if disk.0.lock().unwrap().dead {
             return Vec::new();
         }
@@ -170,17 +173,17 @@ pub(super) fn daemon(disk: Shared, limits: Limits) -> Boxed {
         let outputs = engine.handle(&now(), frame);
         let (to_server, mut outgoing) = mpsc::channel::<NodeFrame>(4096);
         let uploads = outputs.iter().any(|o| matches!(o, Output::Upload { .. }));
-        if uploads && std::mem::take(&mut disk.0.lock().unwrap().cut) {
+        if uploads && std::mem::take(&mut disk.0.lock().unwrap().drops_next_upload) {
             outgoing.close();
         }
         let mut stop = stop.clone();
-        let carried = runtime.block_on(process_outputs(
+        let outcome = runtime.block_on(process_outputs(
             engine,
             (outputs, &now()),
             &disk,
             (&mut gate, &to_server, &mut stop),
         ));
-        match carried {
+        match outcome {
             Ok(None | Some(SessionEnd::Lost(_))) => {}
             Ok(other) => panic!("{other:?}"),
             Err(error) => assert!(error.to_string().contains("power cut"), "{error}"),
@@ -188,7 +191,7 @@ pub(super) fn daemon(disk: Shared, limits: Limits) -> Boxed {
         let mut sent = Vec::new();
         while let Ok(frame) = outgoing.try_recv() {
             let frame = FromNode::try_from(frame).unwrap();
-            disk.0.lock().unwrap().leaves(&frame, &limits);
+            disk.0.lock().unwrap().record_sent(&frame, &limits);
             sent.push(frame);
         }
         sent
@@ -196,7 +199,7 @@ pub(super) fn daemon(disk: Shared, limits: Limits) -> Boxed {
 }
 
 /// A driver that sends first and writes later, to see that these tests would notice.
-pub(super) fn hasty(disk: Shared, limits: Limits) -> Boxed {
+pub(super) fn send_first_driver(disk: SharedDisk, limits: Limits) -> BoxedDriver {
     Box::new(move |engine: &mut Engine, frame: ToNode| {
         if disk.0.lock().unwrap().dead {
             return Vec::new();
@@ -214,7 +217,7 @@ pub(super) fn hasty(disk: Shared, limits: Limits) -> Boxed {
             }
         }
         let mut disk = disk.0.lock().unwrap();
-        sent.iter().for_each(|frame| disk.leaves(frame, &limits));
+        sent.iter().for_each(|frame| disk.record_sent(frame, &limits));
         let _ = later.iter().try_for_each(|record| disk.write(&[Write::Record(record)]));
         sent
     })

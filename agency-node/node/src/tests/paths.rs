@@ -1,4 +1,4 @@
-//! There is one way from records to the wire, and it goes through a charge.
+//! Tests that the only code path from records to the network passes through a budget charge.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fs;
@@ -9,7 +9,7 @@ use tributary_secagg::messages::UploadTurn;
 use tributary_secagg::{NodeSet, ServerMessage};
 use tributary_wire::session::{FromNode, Secagg, ToNode};
 
-use super::disk::Shared;
+use super::disk::SharedDisk;
 use crate::engine::{Output, StateChange};
 use crate::fixtures::wire::{charges, masked};
 use crate::fixtures::{Federation, JOB, book_of, job_without_noise, now};
@@ -38,7 +38,7 @@ fn sources() -> Vec<(PathBuf, String)> {
 }
 
 /// Returns the files that contain a text, with the number of occurrences.
-fn places(text: &str) -> Vec<(String, usize)> {
+fn occurrences(text: &str) -> Vec<(String, usize)> {
     let count = |(path, code): (PathBuf, String)| {
         let name = path.file_name().unwrap().to_str().unwrap().to_owned();
         Some((name, code.matches(text).count())).filter(|(_, count)| *count > 0)
@@ -56,28 +56,28 @@ fn once(file: &str) -> Vec<(String, usize)> {
 fn records_reach_the_wire_in_one_place_and_only_after_a_charge() {
     // Only one place turns records into a vector, and only one sends it. The privacy audit's entry point returns
     // vectors of synthetic records, and the node never calls it.
-    let makers = [("audit.rs".to_owned(), 1), ("round.rs".to_owned(), 1)];
-    assert_eq!(places("contribution::compute_lanes("), makers);
+    let vector_producers = [("audit.rs".to_owned(), 1), ("round.rs".to_owned(), 1)];
+    assert_eq!(occurrences("contribution::compute_lanes("), vector_producers);
     // Simulations without secure aggregation add the numbers themselves, and nothing of the node calls that.
-    assert_eq!(places("contribution::compute_vector("), once("unmasked.rs"));
-    assert_eq!(places("unmasked::"), []);
-    assert_eq!(places("contribution::query_vector("), makers);
-    assert_eq!(places("contribution::analysis_vector("), makers);
-    assert_eq!(places("audit::analysis_vector"), []);
-    assert_eq!(places("audit::vector"), []);
-    assert_eq!(places("audit::answer"), []);
-    assert_eq!(places(".provide_vector("), once("round.rs"));
-    assert_eq!(places(".release_upload("), once("round.rs"));
-    assert_eq!(places("NodeOutput::Upload("), once("round.rs"));
+    assert_eq!(occurrences("contribution::compute_vector("), once("unmasked.rs"));
+    assert_eq!(occurrences("unmasked::"), []);
+    assert_eq!(occurrences("contribution::query_vector("), vector_producers);
+    assert_eq!(occurrences("contribution::analysis_vector("), vector_producers);
+    assert_eq!(occurrences("audit::analysis_vector"), []);
+    assert_eq!(occurrences("audit::vector"), []);
+    assert_eq!(occurrences("audit::answer"), []);
+    assert_eq!(occurrences(".provide_vector("), once("round.rs"));
+    assert_eq!(occurrences(".release_upload("), once("round.rs"));
+    assert_eq!(occurrences("NodeOutput::Upload("), once("round.rs"));
     let round = sources().into_iter().find(|(path, _)| path.ends_with("job/round.rs")).unwrap().1;
     let charge = round.find("ledger.charge(").unwrap();
     let persist = charge + round[charge..].find("Persist(StateChange::Ledger(entry))").unwrap();
     let release = round.find(".release_upload(").unwrap();
     assert!(charge < persist && persist < release, "charge, persist, release: in this order");
     // Only the driver carries uploads out, behind the gate.
-    let carried: Vec<_> = places("Output::Upload { job, upload } =>");
+    let carried: Vec<_> = occurrences("Output::Upload { job, upload } =>");
     assert_eq!(carried, once("outputs.rs"));
-    assert_eq!(places("gate.check(&upload)"), once("outputs.rs"));
+    assert_eq!(occurrences("gate.check(&upload)"), once("outputs.rs"));
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn every_upload_comes_after_a_durable_charge_of_its_attempt() {
 }
 
 #[test]
-fn the_same_bytes_again_are_free_and_noted_once() {
+fn repeated_upload_is_identical_and_charged_once() {
     let mut federation = Federation::new(JOB).accepted();
     let facts = federation.agree(1);
     let seen = std::sync::Arc::new(std::sync::Mutex::new((Vec::new(), Vec::new())));
@@ -156,10 +156,10 @@ fn the_same_bytes_again_are_free_and_noted_once() {
     let (records, uploads) = &*seen.lock().unwrap();
     assert_eq!(uploads.len(), 3);
     assert!(uploads[0] == uploads[1] && uploads[0] == uploads[2], "other bytes in one context");
-    let book = book_of(records);
-    let kinds: Vec<_> = book.iter().map(|entry| entry.kind.as_str()).collect();
+    let ledger = book_of(records);
+    let kinds: Vec<_> = ledger.iter().map(|entry| entry.kind.as_str()).collect();
     assert_eq!(kinds, ["budget-charged", "budget-sent"]);
-    let charge = &charges(&book)[0];
+    let charge = &charges(&ledger)[0];
     assert_eq!(charge.kind, Operation::Statistics);
     let view = federation.view(0);
     assert_eq!(charge.params, view.params_hash.to_string());
@@ -169,7 +169,7 @@ fn the_same_bytes_again_are_free_and_noted_once() {
 fn an_upload_whose_charge_got_lost_on_its_way_is_stopped_at_the_gate() {
     let mut federation = Federation::new(JOB).accepted();
     let facts = federation.agree(1);
-    let (disk, stopped) = (Shared::default(), std::sync::Arc::new(std::sync::Mutex::new(0)));
+    let (disk, stopped) = (SharedDisk::default(), std::sync::Arc::new(std::sync::Mutex::new(0)));
     let (seen, limits) = (stopped.clone(), federation.limits);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     federation.driver = Some(Box::new(move |engine, frame| {
@@ -177,11 +177,11 @@ fn an_upload_whose_charge_got_lost_on_its_way_is_stopped_at_the_gate() {
         let charge = |o: &Output| matches!(o, Output::Persist(StateChange::Ledger(entry)) if entry.kind == "budget-charged");
         outputs.retain(|output| !charge(output));
         let (to_server, mut outgoing) = tokio::sync::mpsc::channel(4096);
-        let (_told, mut stop) = tokio::sync::watch::channel(crate::stop::Stop::No);
+        let (_stop_sender, mut stop) = tokio::sync::watch::channel(crate::stop::Stop::No);
         let mut gate = Gate::default();
-        let carry = (&mut gate, &to_server, &mut stop);
+        let output_sinks = (&mut gate, &to_server, &mut stop);
         let time = now();
-        let carried = process_outputs(engine, (outputs, &time), &disk, carry);
+        let carried = process_outputs(engine, (outputs, &time), &disk, output_sinks);
         if let Err(error) = runtime.block_on(carried) {
             assert!(error.to_string().contains("not in the budget ledger"), "{error}");
             *seen.lock().unwrap() += 1;

@@ -6,7 +6,7 @@ use tributary_job::family::graph::{Graph, GraphTensor};
 use tributary_training::checkpoint::Checkpoint;
 
 use super::network::Interpreter;
-use crate::private::{Parameters, PrivateError};
+use crate::private::{Parameters, PerSampleError};
 use crate::shared_base;
 
 /// Loads the frozen tensors and the initial values of trainable ones. The file is read once for all trainers of the
@@ -19,23 +19,23 @@ pub(super) fn load(
     network: &Interpreter,
     parameters: &mut Parameters,
     assets: &Assets,
-) -> Result<(), PrivateError> {
+) -> Result<(), PerSampleError> {
     let Some(base) = &graph.base else { return Ok(()) };
-    let frozen = base.frozen.iter().map(|one| (&one.name, one.source(), &one.shape));
-    let begun = |one: &GraphTensor| one.base.is_some();
-    let trained = graph.tensors.iter().filter(|one| begun(one));
+    let frozen = base.frozen.iter().map(|spec| (&spec.name, spec.source(), &spec.shape));
+    let is_pretrained = |spec: &GraphTensor| spec.base.is_some();
+    let trained = graph.tensors.iter().filter(|spec| is_pretrained(spec));
     let trained =
-        trained.map(|one| (&one.name, one.base.as_deref().unwrap_or_default(), &one.shape));
+        trained.map(|spec| (&spec.name, spec.base.as_deref().unwrap_or_default(), &spec.shape));
     let wanted: Vec<_> = frozen.chain(trained).collect();
     let sha256 = &base.file.sha256;
-    let read = || -> Result<Vec<Tensor>, PrivateError> {
+    let read = || -> Result<Vec<Tensor>, PerSampleError> {
         let path = assets.find("base model", sha256);
-        let path = path.map_err(|error| PrivateError::Network(error.to_string()))?;
-        let file = Checkpoint::open(&[path]).map_err(PrivateError::Network)?;
+        let path = path.map_err(|error| PerSampleError::Network(error.to_string()))?;
+        let file = Checkpoint::open(&[path]).map_err(PerSampleError::Network)?;
         let tensor = |(_, name, shape): &(&String, &str, &Vec<u32>)| {
             let sizes: Vec<usize> = shape.iter().map(|size| *size as usize).collect();
             let values =
-                file.tensor(&[(*name).to_owned()], &sizes).map_err(PrivateError::Network)?;
+                file.tensor(&[(*name).to_owned()], &sizes).map_err(PerSampleError::Network)?;
             let sizes: Vec<i64> = shape.iter().map(|size| i64::from(*size)).collect();
             Ok(Tensor::f_from_slice(&values)?.f_view(&sizes[..])?.f_to(parameters.device())?)
         };

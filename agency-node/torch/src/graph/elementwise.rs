@@ -5,11 +5,11 @@
 use tch::{TchError, Tensor};
 use tributary_job::family::graph::{Function, Map, Operator};
 
-use crate::private::PrivateError;
+use crate::private::PerSampleError;
 use crate::private::nn::SIMD_BLOCK;
 
 /// A function of each number, by PyTorch's definition and with its defaults.
-pub(super) fn map(x: &Tensor, step: &Map) -> Result<Tensor, PrivateError> {
+pub(super) fn map(x: &Tensor, step: &Map) -> Result<Tensor, PerSampleError> {
     let f = |x: &Tensor| function(x, step.f, &step.with);
     if is_exact(step.f) { Ok(f(x)?) } else { apply_padded(x, f) }
 }
@@ -69,7 +69,7 @@ fn function(x: &Tensor, f: Function, arguments: &[f64]) -> Result<Tensor, TchErr
 pub(super) fn apply_padded(
     x: &Tensor,
     f: impl FnOnce(&Tensor) -> Result<Tensor, TchError>,
-) -> Result<Tensor, PrivateError> {
+) -> Result<Tensor, PerSampleError> {
     let size = x.size();
     let rows = size.first().copied().unwrap_or(1).max(1);
     let count = x.numel() as i64 / rows;
@@ -82,7 +82,7 @@ pub(super) fn apply_padded(
 }
 
 /// Applies a binary operator elementwise, with broadcasting.
-pub(super) fn combine(x: &Tensor, f: Operator, y: &Tensor) -> Result<Tensor, PrivateError> {
+pub(super) fn combine(x: &Tensor, f: Operator, y: &Tensor) -> Result<Tensor, PerSampleError> {
     let truth = match f {
         Operator::Add => return Ok(x.f_add(y)?),
         Operator::Sub => return Ok(x.f_sub(y)?),
@@ -102,7 +102,7 @@ pub(super) fn combine(x: &Tensor, f: Operator, y: &Tensor) -> Result<Tensor, Pri
 }
 
 /// `x`, but `other` where the mask is not 0.
-pub(super) fn fill(x: &Tensor, mask: &Tensor, other: &Tensor) -> Result<Tensor, PrivateError> {
+pub(super) fn fill(x: &Tensor, mask: &Tensor, other: &Tensor) -> Result<Tensor, PerSampleError> {
     Ok(other.f_where_self(&mask.f_ne(0.0)?, x)?)
 }
 
@@ -119,14 +119,14 @@ mod tests {
     #[test]
     fn no_register_holds_numbers_of_two_records() {
         for width in [1, 5, 64, 100] {
-            let beside = |other: f32| {
+            let with_neighbour = |other: f32| {
                 let records = Tensor::from_slice(&[1.0, other, 1.0]).view([3, 1, 1]);
                 let records = records.expand([3, 1, width], false).contiguous();
                 let found = apply_padded(&records, by_register).unwrap();
                 assert_eq!(found.size(), [3, 1, width]);
                 [0, 2].map(|record| found.narrow(0, record, 1))
             };
-            let (small, large) = (beside(1.0), beside(1e6));
+            let (small, large) = (with_neighbour(1.0), with_neighbour(1e6));
             assert!(small.iter().zip(&large).all(|(a, b)| a.equal(b)), "{width}");
         }
     }

@@ -25,10 +25,10 @@ pub(super) fn needs_separate_passes(graph: &Graph) -> bool {
 fn has_mixed_uses(graph: &Graph) -> bool {
     let mut known = BTreeMap::new();
     graph.steps.iter().any(|step| {
-        let maps = weight_matrices(step);
+        let matrices = weight_matrices(step);
         step.tensors().into_iter().any(|name| {
-            let is_map = maps.contains(&name);
-            *known.entry(name).or_insert(is_map) != is_map
+            let is_matrix = matrices.contains(&name);
+            *known.entry(name).or_insert(is_matrix) != is_matrix
         })
     })
 }

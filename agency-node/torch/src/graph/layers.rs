@@ -7,7 +7,7 @@ use tributary_job::family::graph::{Attention, Cell, Norm, NormOver};
 
 use super::elementwise::apply_padded;
 use super::shape_ops::{align_rank, expand};
-use crate::private::{ParameterId, PrivateError, Tape};
+use crate::private::{ParameterId, PerSampleError, Tape};
 
 /// Tensors of a recurrent layer.
 pub(super) struct Gates {
@@ -21,7 +21,7 @@ pub(super) fn norm(
     x: &Tensor,
     step: &Norm,
     (weight, bias): (Option<ParameterId>, Option<ParameterId>),
-) -> Result<Tensor, PrivateError> {
+) -> Result<Tensor, PerSampleError> {
     let (none, size) = (None::<&Tensor>, x.size());
     if step.kind == NormOver::Group {
         let groups = step.groups.unwrap_or(1).into();
@@ -40,7 +40,7 @@ pub(super) fn norm(
 }
 
 /// Multiplies matrices, broadcasting the leading dimensions.
-pub(super) fn matmul(x: &Tensor, y: &Tensor) -> Result<Tensor, PrivateError> {
+pub(super) fn matmul(x: &Tensor, y: &Tensor) -> Result<Tensor, PerSampleError> {
     let dims = x.dim().max(y.dim());
     Ok(align_rank(x, dims)?.f_matmul(&align_rank(y, dims)?)?)
 }
@@ -51,14 +51,14 @@ pub(super) fn attention(
     mask: Option<&Tensor>,
     step: &Attention,
     size: &[i64],
-) -> Result<Tensor, PrivateError> {
+) -> Result<Tensor, PerSampleError> {
     let [front @ .., _, _] = size else {
-        return Err(PrivateError::Network(format!("attention that gives the shape {size:?}")));
+        return Err(PerSampleError::Network(format!("attention that gives the shape {size:?}")));
     };
     let (rows, heads) =
         (front.first().copied().unwrap_or(1), front.iter().skip(1).product::<i64>());
     // libtorch's fused kernels need a single head dimension.
-    let heads_of = |value: &Tensor, heads: i64, front: &[i64]| -> Result<Tensor, PrivateError> {
+    let heads_of = |value: &Tensor, heads: i64, front: &[i64]| -> Result<Tensor, PerSampleError> {
         let last = |from_end: usize| {
             let size = value.size();
             size.len().checked_sub(from_end).and_then(|at| size.get(at)).copied().unwrap_or(1)
@@ -102,7 +102,7 @@ pub(super) fn recurrent(
     cell: Cell,
     backwards: bool,
     gates: &Gates,
-) -> Result<Tensor, PrivateError> {
+) -> Result<Tensor, PerSampleError> {
     let inputs = tape.linear(x, gates.input.0, gates.input.1)?.f_unbind(2)?;
     let width = tape.parameters().value(gates.state.0)?.size().last().copied().unwrap_or(1);
     let size: Vec<i64> = x.size().into_iter().take(2).chain([width]).collect();
@@ -128,7 +128,7 @@ pub(super) fn recurrent(
 
 /// Returns the hidden and cell states (Hochreiter and Schmidhuber 1997, with a forget gate); gates in the order input,
 /// forget, cell, output.
-fn lstm(gates: &Tensor, cell_state: &Tensor) -> Result<(Tensor, Tensor), PrivateError> {
+fn lstm(gates: &Tensor, cell_state: &Tensor) -> Result<(Tensor, Tensor), PerSampleError> {
     let [input, forget, cell, output] = split_gates(gates)?;
     let kept = sigmoid(&forget)?.f_mul(cell_state)?;
     let cell_state = kept.f_add(&sigmoid(&input)?.f_mul(&tanh(&cell)?)?)?;
@@ -137,7 +137,7 @@ fn lstm(gates: &Tensor, cell_state: &Tensor) -> Result<(Tensor, Tensor), Private
 
 /// The state (Cho et al. 2014), with the reset gate applied after the linear map, as in PyTorch; gates in the order
 /// reset, update, new.
-fn gru(input: &Tensor, hidden: &Tensor, state: &Tensor) -> Result<Tensor, PrivateError> {
+fn gru(input: &Tensor, hidden: &Tensor, state: &Tensor) -> Result<Tensor, PerSampleError> {
     let ([reset, update, new], [hidden_reset, hidden_update, hidden_new]) =
         (split_gates(input)?, split_gates(hidden)?);
     let reset = sigmoid(&reset.f_add(&hidden_reset)?)?;
@@ -146,16 +146,16 @@ fn gru(input: &Tensor, hidden: &Tensor, state: &Tensor) -> Result<Tensor, Privat
     Ok(new.f_add(&update.f_mul(&state.f_sub(&new)?)?)?)
 }
 
-fn split_gates<const N: usize>(gates: &Tensor) -> Result<[Tensor; N], PrivateError> {
+fn split_gates<const N: usize>(gates: &Tensor) -> Result<[Tensor; N], PerSampleError> {
     let parts = gates.f_chunk(N as i64, -1)?;
     <[Tensor; N]>::try_from(parts)
-        .map_err(|parts| PrivateError::Network(format!("{} gates, not {N}", parts.len())))
+        .map_err(|parts| PerSampleError::Network(format!("{} gates, not {N}", parts.len())))
 }
 
-fn sigmoid(x: &Tensor) -> Result<Tensor, PrivateError> {
+fn sigmoid(x: &Tensor) -> Result<Tensor, PerSampleError> {
     apply_padded(x, Tensor::f_sigmoid)
 }
 
-fn tanh(x: &Tensor) -> Result<Tensor, PrivateError> {
+fn tanh(x: &Tensor) -> Result<Tensor, PerSampleError> {
     apply_padded(x, Tensor::f_tanh)
 }

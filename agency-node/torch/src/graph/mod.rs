@@ -113,9 +113,9 @@ impl Graphs {
         if let Some(intervals) = &self.intervals {
             let bad = labels.iter().map(|label| intervals.follow_up(*label).is_none()).collect();
             let inputs = self.reader.read(rows, bad, salt);
-            let [followed, events] = survival::follow_ups(labels, intervals);
+            let [exposures, events] = survival::follow_ups(labels, intervals);
             let count = intervals.count();
-            return inputs.with_floats(followed, count).with_floats(events, count);
+            return inputs.with_floats(exposures, count).with_floats(events, count);
         }
         if self.target_width.is_some() {
             // Labels are unused, but a non-finite one still invalidates its row.
@@ -136,7 +136,7 @@ impl Graphs {
         rows: Rows<'_>,
     ) -> Result<Vec<Option<Vec<f32>>>, TrainerError> {
         let inputs = self.reader.read(rows, vec![false; rows.len()], None);
-        let answers = core.infer_rows(&inputs, |network, tape, inputs| {
+        let row_results = core.infer_rows(&inputs, |network, tape, inputs| {
             let output = network.forward(tape, inputs, Vec::new())?;
             let output = match (&self.intervals, self.outputs) {
                 (Some(_), _) => output,
@@ -145,8 +145,8 @@ impl Graphs {
             };
             Ok(crate::tensors::to_f32(&output)?)
         })?;
-        let answers = answers.into_iter().enumerate();
-        Ok(answers.map(|(row, output)| (!inputs.is_bad(row)).then_some(output)).collect())
+        let row_results = row_results.into_iter().enumerate();
+        Ok(row_results.map(|(row, output)| (!inputs.is_bad(row)).then_some(output)).collect())
     }
 }
 
@@ -197,8 +197,8 @@ impl Family for Graphs {
         if self.target_width.is_some() {
             return Err(TrainerError::Unsupported { trainer: NAME, what: "predict a label" });
         }
-        let answers = self.row_outputs(core, rows)?.into_iter();
-        let probabilities = answers.flat_map(|output| match (output, &self.intervals) {
+        let row_results = self.row_outputs(core, rows)?.into_iter();
+        let probabilities = row_results.flat_map(|output| match (output, &self.intervals) {
             (None, _) => vec![f32::NAN; self.outputs],
             (Some(output), None) => output,
             (Some(output), Some(intervals)) => {

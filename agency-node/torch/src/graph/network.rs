@@ -13,7 +13,7 @@ use tributary_job::family::graph::{Combine, Fill, Filling, Graph, Recurrent, Ste
 use super::{elementwise, layers, regression, shape_ops, spatial, survival};
 use crate::frozen_cache::FrozenCache;
 use crate::private::nn::label_loss;
-use crate::private::{Init, Network, ParameterId, Parameters, PrivateError, Tape};
+use crate::private::{Init, Network, ParameterId, Parameters, PerSampleError, Tape};
 
 /// A researcher's custom network.
 #[derive(Debug)]
@@ -53,8 +53,8 @@ impl Interpreter {
     ///
     /// # Errors
     /// Steps that do not fit together, duplicate tensor names, or a failure of libtorch.
-    pub(super) fn new(parameters: &mut Parameters, graph: &Graph) -> Result<Self, PrivateError> {
-        let shapes = graph.shapes().map_err(|error| PrivateError::Network(error.to_string()))?;
+    pub(super) fn new(parameters: &mut Parameters, graph: &Graph) -> Result<Self, PerSampleError> {
+        let shapes = graph.shapes().map_err(|error| PerSampleError::Network(error.to_string()))?;
         let sizes = |shape: Vec<u64>| shape.into_iter().map(|size| size as i64).collect();
         let mut tensors = BTreeMap::new();
         for tensor in &graph.tensors {
@@ -104,11 +104,11 @@ impl Interpreter {
         tape: &mut Tape<'_>,
         features: &[Tensor],
         dropout: Vec<Dropout>,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let rows = features.first().and_then(|input| input.size().first().copied());
         let Some(rows) = rows.filter(|_| features.len() == self.inputs) else {
             let message = format!("{} inputs, the network has {}", features.len(), self.inputs);
-            return Err(PrivateError::Examples(message));
+            return Err(PerSampleError::Examples(message));
         };
         let kind = tape.parameters().kind();
         let mut pass = Pass {
@@ -129,12 +129,12 @@ impl Interpreter {
                 Some(true) if !self.frozen.cached.contains(&number) => Tensor::new(),
                 Some(true) => cached
                     .next()
-                    .ok_or_else(|| PrivateError::Network("a cached value is missing".into()))?,
+                    .ok_or_else(|| PerSampleError::Network("a cached value is missing".into()))?,
                 _ => pass.run_checked(step)?,
             };
             pass.values.push(value);
         }
-        let output = pass.values.pop().ok_or_else(|| PrivateError::Network("no steps".into()))?;
+        let output = pass.values.pop().ok_or_else(|| PerSampleError::Network("no steps".into()))?;
         Ok(output.f_flatten(1, -1)?)
     }
 
@@ -144,7 +144,7 @@ impl Interpreter {
         &self,
         parameters: &Parameters,
         inputs: &[Tensor],
-    ) -> Result<Vec<Tensor>, PrivateError> {
+    ) -> Result<Vec<Tensor>, PerSampleError> {
         let rows = inputs.first().and_then(|input| input.size().first().copied()).unwrap_or(0);
         if self.frozen.cached.is_empty() {
             return Ok(Vec::new());
@@ -152,8 +152,8 @@ impl Interpreter {
         let mut all: Vec<Vec<Tensor>> = self.frozen.cached.iter().map(|_| Vec::new()).collect();
         for row in 0..rows {
             // Copy the row, because kernels may round differently depending on a view's memory alignment.
-            let place = Tensor::f_from_slice(&[row])?.f_to(parameters.device())?;
-            let row_inputs = inputs.iter().map(|input| input.f_index_select(0, &place));
+            let row_index = Tensor::f_from_slice(&[row])?.f_to(parameters.device())?;
+            let row_inputs = inputs.iter().map(|input| input.f_index_select(0, &row_index));
             let row_inputs = row_inputs.collect::<Result<Vec<_>, _>>()?;
             let mut record = Vec::new();
             for value in &row_inputs {
@@ -171,7 +171,7 @@ impl Interpreter {
         &self,
         parameters: &Parameters,
         values: Vec<Tensor>,
-    ) -> Result<Vec<Tensor>, PrivateError> {
+    ) -> Result<Vec<Tensor>, PerSampleError> {
         let mut tape = Tape::plain(parameters);
         let mut pass =
             Pass { network: self, tape: &mut tape, rows: 1, values, dropout: Vec::new() };
@@ -188,9 +188,9 @@ impl Interpreter {
     ///
     /// # Errors
     /// A name that no tensor has.
-    pub(super) fn tensor(&self, name: &str) -> Result<ParameterId, PrivateError> {
+    pub(super) fn tensor(&self, name: &str) -> Result<ParameterId, PerSampleError> {
         let found = self.tensors.get(name).copied();
-        found.ok_or_else(|| PrivateError::Network(format!("there is no tensor {name:?}")))
+        found.ok_or_else(|| PerSampleError::Network(format!("there is no tensor {name:?}")))
     }
 
     /// Splits `inputs` into the network's inputs and the remaining tensors.
@@ -208,9 +208,9 @@ impl Interpreter {
         tape: &mut Tape<'_>,
         (features, targets): (&[Tensor], &[Tensor]),
         dropout: Vec<Dropout>,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let Some(target) = self.target else {
-            return Err(PrivateError::Network("the network has no regression target".into()));
+            return Err(PerSampleError::Network("the network has no regression target".into()));
         };
         let output = self.forward(tape, features, dropout)?;
         let wanted =
@@ -227,7 +227,7 @@ impl Network for Interpreter {
     /// `inputs` holds one tensor `[B, ..]` per network input, then dropout seeds `[B, 4]` if needed, then the targets.
     /// These are labels `[B]` (i64, -100 for ignored rows), exposures and event indicators (`[B, intervals]` each), or
     /// regression targets `[B, numbers]`.
-    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
+    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PerSampleError> {
         let (features, rest) = self.split(inputs);
         let (seeds, targets) = rest.split_at(usize::from(self.has_dropout()).min(rest.len()));
         let dropout = match seeds {
@@ -243,41 +243,45 @@ impl Network for Interpreter {
         let output = self.forward(tape, features, dropout)?;
         match targets {
             [labels] => label_loss(&output, labels),
-            [followed, events] => survival::losses(&output, followed, events),
-            _ => Err(PrivateError::Examples("rows without targets".into())),
+            [exposures, events] => survival::losses(&output, exposures, events),
+            _ => Err(PerSampleError::Examples("rows without targets".into())),
         }
     }
 }
 
 impl Pass<'_, '_, '_> {
     /// The size of the next value.
-    fn size(&self) -> Result<Vec<i64>, PrivateError> {
+    fn size(&self) -> Result<Vec<i64>, PerSampleError> {
         let shape = self.network.shapes.get(self.values.len());
-        let shape = shape.ok_or_else(|| PrivateError::Network("a value without a shape".into()))?;
+        let shape =
+            shape.ok_or_else(|| PerSampleError::Network("a value without a shape".into()))?;
         Ok([self.rows].into_iter().chain(shape.iter().copied()).collect())
     }
 
-    fn value(&self, value: Value) -> Result<Tensor, PrivateError> {
+    fn value(&self, value: Value) -> Result<Tensor, PerSampleError> {
         let found = self.values.get(value as usize).map(Tensor::shallow_clone);
-        found.ok_or_else(|| PrivateError::Network(format!("there is no value {value}")))
+        found.ok_or_else(|| PerSampleError::Network(format!("there is no value {value}")))
     }
 
     /// Runs a step and checks its result against the declared shape.
-    fn run_checked(&mut self, step: &Step) -> Result<Tensor, PrivateError> {
+    fn run_checked(&mut self, step: &Step) -> Result<Tensor, PerSampleError> {
         let (value, size) = (self.step(step)?, self.size()?);
         if value.size() != size {
             let (name, found) = (step.name(), value.size());
             let message = format!("a step {name:?} gave the shape {found:?}, not {size:?}");
-            return Err(PrivateError::Network(message));
+            return Err(PerSampleError::Network(message));
         }
         Ok(value)
     }
 
-    fn tensor(&self, name: &str) -> Result<ParameterId, PrivateError> {
+    fn tensor(&self, name: &str) -> Result<ParameterId, PerSampleError> {
         self.network.tensor(name)
     }
 
-    fn optional_tensor(&self, name: &Option<String>) -> Result<Option<ParameterId>, PrivateError> {
+    fn optional_tensor(
+        &self,
+        name: &Option<String>,
+    ) -> Result<Option<ParameterId>, PerSampleError> {
         name.as_deref().map(|name| self.tensor(name)).transpose()
     }
 
@@ -285,7 +289,7 @@ impl Pass<'_, '_, '_> {
     fn aligned_values<const N: usize>(
         &self,
         values: [Value; N],
-    ) -> Result<[Tensor; N], PrivateError> {
+    ) -> Result<[Tensor; N], PerSampleError> {
         let mut found = Vec::with_capacity(N);
         for value in values {
             found.push(self.value(value)?);
@@ -295,16 +299,17 @@ impl Pass<'_, '_, '_> {
             .iter()
             .map(|value| shape_ops::align_rank(value, dims))
             .collect::<Result<_, _>>()?;
-        <[Tensor; N]>::try_from(found).map_err(|_| PrivateError::Network("values are lost".into()))
+        <[Tensor; N]>::try_from(found)
+            .map_err(|_| PerSampleError::Network("values are lost".into()))
     }
 
     /// Returns a scalar operand as a tensor.
-    fn scalar(&self, number: f64) -> Result<Tensor, PrivateError> {
+    fn scalar(&self, number: f64) -> Result<Tensor, PerSampleError> {
         let parameters = self.tape.parameters();
         Ok(Tensor::f_scalar_tensor(number, (parameters.kind(), parameters.device()))?)
     }
 
-    fn step(&mut self, step: &Step) -> Result<Tensor, PrivateError> {
+    fn step(&mut self, step: &Step) -> Result<Tensor, PerSampleError> {
         match step {
             Step::Map(step) => elementwise::map(&self.value(step.x)?, step),
             Step::Linear(step) => {
@@ -363,7 +368,7 @@ impl Pass<'_, '_, '_> {
         }
     }
 
-    fn combine(&self, step: &Combine) -> Result<Tensor, PrivateError> {
+    fn combine(&self, step: &Combine) -> Result<Tensor, PerSampleError> {
         let [x, y] = match step.y {
             Some(y) => self.aligned_values([step.x, y])?,
             None => [self.value(step.x)?, self.scalar(step.number.unwrap_or(0.0))?],
@@ -371,7 +376,7 @@ impl Pass<'_, '_, '_> {
         elementwise::combine(&x, step.f, &y)
     }
 
-    fn fill(&self, step: &Fill) -> Result<Tensor, PrivateError> {
+    fn fill(&self, step: &Fill) -> Result<Tensor, PerSampleError> {
         let [x, mask, other] = match (step.y, step.number) {
             (Some(y), _) => self.aligned_values([step.x, step.mask, y])?,
             (None, number) => {
@@ -386,7 +391,7 @@ impl Pass<'_, '_, '_> {
         elementwise::fill(&x, &mask, &other)
     }
 
-    fn recurrent(&mut self, step: &Recurrent) -> Result<Tensor, PrivateError> {
+    fn recurrent(&mut self, step: &Recurrent) -> Result<Tensor, PerSampleError> {
         let gates = layers::Gates {
             input: (self.tensor(&step.input_weight)?, self.optional_tensor(&step.input_bias)?),
             state: (self.tensor(&step.state_weight)?, self.optional_tensor(&step.state_bias)?),
@@ -396,12 +401,13 @@ impl Pass<'_, '_, '_> {
     }
 
     /// Applies each record's dropout mask for the current step.
-    fn apply_dropout(&self, x: &Tensor, share: f64) -> Result<Tensor, PrivateError> {
+    fn apply_dropout(&self, x: &Tensor, rate: f64) -> Result<Tensor, PerSampleError> {
         if self.dropout.is_empty() {
             return Ok(x.shallow_clone());
         }
-        let (number, each) = (self.values.len() as u32, x.numel() / self.dropout.len());
-        let factors = self.dropout.iter().flat_map(|row| row.factors(number, share).take(each));
+        let (number, values_per_row) = (self.values.len() as u32, x.numel() / self.dropout.len());
+        let factors =
+            self.dropout.iter().flat_map(|row| row.factors(number, rate).take(values_per_row));
         let factors = Tensor::f_from_slice(&factors.collect::<Vec<f32>>())?.f_to_kind(x.kind())?;
         Ok(x.f_mul(&factors.f_reshape(x.size())?.f_to(x.device())?)?)
     }

@@ -3,7 +3,7 @@
 use tch::{Kind, Tensor};
 use tributary_job::family::graph::Target;
 
-use crate::private::PrivateError;
+use crate::private::PerSampleError;
 
 /// Returns each row's targets `[B, numbers]`: the inputs `features` for an autoencoder, or else the extra values
 /// `extra`.
@@ -11,19 +11,19 @@ pub(super) fn target_values(
     target: Target,
     features: &[Tensor],
     extra: &[Tensor],
-) -> Result<Tensor, PrivateError> {
+) -> Result<Tensor, PerSampleError> {
     match (target, extra) {
         (Target::Inputs, []) => {
             let rows = features.iter().map(|input| input.f_flatten(1, -1));
             Ok(Tensor::f_cat(&rows.collect::<Result<Vec<_>, _>>()?, 1)?)
         }
         (Target::Features, [numbers]) => Ok(numbers.shallow_clone()),
-        _ => Err(PrivateError::Examples("rows without regression targets".into())),
+        _ => Err(PerSampleError::Examples("rows without regression targets".into())),
     }
 }
 
 /// The loss of each row, `[B]`: its mean squared error, from the errors `[B, numbers]`.
-pub(super) fn losses(residuals: &Tensor) -> Result<Tensor, PrivateError> {
+pub(super) fn losses(residuals: &Tensor) -> Result<Tensor, PerSampleError> {
     Ok(residuals.f_mul(residuals)?.f_mean_dim(1, false, None::<Kind>)?)
 }
 
@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_read_or_told_is_wanted_and_the_mean_of_squares_is_the_loss() {
+    fn targets_are_inputs_or_extra_values_and_the_loss_is_mse() {
         let rows = |values: &[f32], width: i64| Tensor::from_slice(values).view([-1, width]);
         let features = [rows(&[1.0, 2.0], 1), rows(&[3.0, 4.0, 5.0, 6.0], 2)];
         let found = target_values(Target::Inputs, &features, &[]).unwrap();

@@ -79,8 +79,8 @@ impl RowReader {
             *bad = read.is_none();
             let mut rest = read.as_deref().unwrap_or(&zeros);
             for (column, width) in columns.iter_mut().zip(&self.widths) {
-                let (own, after) = rest.split_at(*width);
-                column.extend_from_slice(own);
+                let (input_values, after) = rest.split_at(*width);
+                column.extend_from_slice(input_values);
                 rest = after;
             }
             targets.extend_from_slice(rest);
@@ -122,15 +122,16 @@ impl ValueKind {
                 (if (exact - number).abs() < 0.25 { number as f32 } else { f32::NAN }, rows)
             }
         };
-        let is_row = number >= 0.0 && number.fract() == 0.0 && f64::from(number) < f64::from(rows);
-        is_row.then_some(number)
+        let is_valid_index =
+            number >= 0.0 && number.fract() == 0.0 && f64::from(number) < f64::from(rows);
+        is_valid_index.then_some(number)
     }
 
     /// Maps a number in `[0, 1)` to a valid stored value.
-    fn synthetic_value(self, share: f64) -> f32 {
-        let row = |rows: u32| (share * f64::from(rows)).floor();
+    fn synthetic_value(self, fraction: f64) -> f32 {
+        let row = |rows: u32| (fraction * f64::from(rows)).floor();
         match self {
-            Self::Real => (share * 2.0 - 1.0) as f32,
+            Self::Real => (fraction * 2.0 - 1.0) as f32,
             Self::Token(rows) => row(rows) as f32,
             Self::Index(rows) => (row(rows) / f64::from(rows.saturating_sub(1).max(1))) as f32,
         }

@@ -5,7 +5,7 @@
 use tch::{Kind, Tensor};
 use tributary_job::family::graph::{Constant, Pad, Permute, Reduce, Reduction, Slice, Softmax};
 
-use crate::private::{Parameters, PrivateError};
+use crate::private::{Parameters, PerSampleError};
 
 /// Converts a job's dimension index to a tensor dimension.
 fn tensor_dim(dim: u32) -> i64 {
@@ -14,7 +14,7 @@ fn tensor_dim(dim: u32) -> i64 {
 
 /// Inserts dimensions of size 1 after the batch dimension until there are `dims`. PyTorch broadcasts from the last
 /// dimension, and the batch dimension must never align with another.
-pub(super) fn align_rank(value: &Tensor, dims: usize) -> Result<Tensor, PrivateError> {
+pub(super) fn align_rank(value: &Tensor, dims: usize) -> Result<Tensor, PerSampleError> {
     let size = value.size();
     let missing = dims.saturating_sub(size.len());
     if missing == 0 {
@@ -27,36 +27,36 @@ pub(super) fn align_rank(value: &Tensor, dims: usize) -> Result<Tensor, PrivateE
 }
 
 /// Broadcasts `x` to `size`.
-pub(super) fn expand(x: &Tensor, size: &[i64]) -> Result<Tensor, PrivateError> {
+pub(super) fn expand(x: &Tensor, size: &[i64]) -> Result<Tensor, PerSampleError> {
     Ok(align_rank(x, size.len())?.f_expand(size, false)?)
 }
 
-pub(super) fn permute(x: &Tensor, step: &Permute) -> Result<Tensor, PrivateError> {
+pub(super) fn permute(x: &Tensor, step: &Permute) -> Result<Tensor, PerSampleError> {
     let order: Vec<i64> =
         [0].into_iter().chain(step.to.iter().map(|dim| tensor_dim(*dim))).collect();
     Ok(x.f_permute(order)?)
 }
 
-pub(super) fn slice(x: &Tensor, step: &Slice) -> Result<Tensor, PrivateError> {
+pub(super) fn slice(x: &Tensor, step: &Slice) -> Result<Tensor, PerSampleError> {
     let [from, to, every] = [step.from, step.to, step.step].map(i64::from);
     Ok(x.f_slice(tensor_dim(step.dim), from, to, every)?)
 }
 
-pub(super) fn cat(values: &[Tensor], dim: u32) -> Result<Tensor, PrivateError> {
+pub(super) fn cat(values: &[Tensor], dim: u32) -> Result<Tensor, PerSampleError> {
     Ok(Tensor::f_cat(values, tensor_dim(dim))?)
 }
 
-pub(super) fn pad(x: &Tensor, step: &Pad) -> Result<Tensor, PrivateError> {
+pub(super) fn pad(x: &Tensor, step: &Pad) -> Result<Tensor, PerSampleError> {
     let by: Vec<i64> = step.by.iter().copied().map(i64::from).collect();
     Ok(x.f_pad(by, "constant", step.number)?)
 }
 
-/// The same numbers for each record.
+/// Broadcasts a constant tensor to every record.
 pub(super) fn constant(
     step: &Constant,
     size: &[i64],
     parameters: &Parameters,
-) -> Result<Tensor, PrivateError> {
+) -> Result<Tensor, PerSampleError> {
     let mut shape = match step.values.len() {
         1 => vec![1; size.len()],
         _ => size.to_vec(),
@@ -68,11 +68,11 @@ pub(super) fn constant(
     Ok(values.f_reshape(shape)?.f_to(parameters.device())?.f_expand(size, false)?)
 }
 
-pub(super) fn reduce(x: &Tensor, step: &Reduce) -> Result<Tensor, PrivateError> {
+pub(super) fn reduce(x: &Tensor, step: &Reduce) -> Result<Tensor, PerSampleError> {
     let dims: Vec<i64> = step.dims.iter().map(|dim| tensor_dim(*dim)).collect();
     if dims.is_empty() {
         // libtorch would reduce over all dimensions, including the batch.
-        return Err(PrivateError::Network("a reduction of no dimension".into()));
+        return Err(PerSampleError::Network("a reduction of no dimension".into()));
     }
     Ok(match step.f {
         Reduction::Mean => x.f_mean_dim(dims, true, None::<Kind>)?,
@@ -83,7 +83,7 @@ pub(super) fn reduce(x: &Tensor, step: &Reduce) -> Result<Tensor, PrivateError> 
     })
 }
 
-pub(super) fn softmax(x: &Tensor, step: &Softmax) -> Result<Tensor, PrivateError> {
+pub(super) fn softmax(x: &Tensor, step: &Softmax) -> Result<Tensor, PerSampleError> {
     Ok(if step.log {
         x.f_log_softmax(tensor_dim(step.dim), None::<Kind>)?
     } else {

@@ -5,7 +5,7 @@
 use tch::Tensor;
 use tributary_job::family::graph::{Conv, Interpolation, Pool, Pooling, Resize};
 
-use crate::private::{Convolution, PrivateError};
+use crate::private::{Convolution, PerSampleError};
 
 /// Returns the stride, padding and dilation of a convolution over `dims` dimensions.
 pub(super) fn convolution(step: &Conv, dims: usize) -> Convolution {
@@ -19,7 +19,7 @@ pub(super) fn convolution(step: &Conv, dims: usize) -> Convolution {
 }
 
 /// Pools `[B, n, channels, ..]`. The result has shape `size`.
-pub(super) fn pool(x: &Tensor, step: &Pool, size: &[i64]) -> Result<Tensor, PrivateError> {
+pub(super) fn pool(x: &Tensor, step: &Pool, size: &[i64]) -> Result<Tensor, PerSampleError> {
     let images = images(x)?;
     let dims = images.dim().saturating_sub(2);
     let window = pad_dims(&step.size, dims, 1);
@@ -46,7 +46,7 @@ pub(super) fn pool(x: &Tensor, step: &Pool, size: &[i64]) -> Result<Tensor, Priv
 }
 
 /// Resizes `[B, n, channels, ..]`. The result has shape `size`.
-pub(super) fn resize(x: &Tensor, step: &Resize, size: &[i64]) -> Result<Tensor, PrivateError> {
+pub(super) fn resize(x: &Tensor, step: &Resize, size: &[i64]) -> Result<Tensor, PerSampleError> {
     let images = images(x)?;
     let dims = images.dim().saturating_sub(2);
     let (to, corners, none) = (pad_dims(&step.to, dims, 1), step.align_corners, None::<f64>);
@@ -62,7 +62,7 @@ pub(super) fn resize(x: &Tensor, step: &Resize, size: &[i64]) -> Result<Tensor, 
 
 /// Flattens the batch to `[B * n, channels, ..]`. One-dimensional signals get a height of 1, as in PyTorch's 1D
 /// functions.
-fn images(x: &Tensor) -> Result<Tensor, PrivateError> {
+fn images(x: &Tensor) -> Result<Tensor, PerSampleError> {
     let images = x.f_flatten(0, 1)?;
     Ok(if images.dim() == 3 { images.f_unsqueeze(2)? } else { images })
 }

@@ -6,7 +6,7 @@ use tch::{Kind, Tensor};
 use tributary_training::survival::follow_up::Intervals;
 
 use super::elementwise::apply_padded;
-use crate::private::PrivateError;
+use crate::private::PerSampleError;
 
 /// Returns each record's observed fraction of every interval, and its one-hot event indicator, both
 /// `[rows, intervals]`.
@@ -27,16 +27,16 @@ pub(super) fn follow_ups(labels: &[f32], intervals: &Intervals) -> [Vec<f32>; 2]
     [exposures, events]
 }
 
-/// The loss of each row `[B]`: logarithms of hazards, shares and events `[B, intervals]`.
+/// Returns each row's loss `[B]`, from log hazards, exposures and event indicators, each `[B, intervals]`.
 pub(super) fn losses(
     hazards: &Tensor,
     exposures: &Tensor,
     events: &Tensor,
-) -> Result<Tensor, PrivateError> {
+) -> Result<Tensor, PerSampleError> {
     // Mask unobserved intervals, so that even an infinite hazard there has no effect.
-    let seen = |by: &Tensor| hazards.f_where_scalarother(&by.f_gt(0.0)?, 0.0);
-    let expected = apply_padded(&seen(exposures)?, Tensor::f_exp)?.f_mul(exposures)?;
-    let loss = expected.f_sub(&seen(events)?.f_mul(events)?)?;
+    let masked_hazards = |by: &Tensor| hazards.f_where_scalarother(&by.f_gt(0.0)?, 0.0);
+    let expected = apply_padded(&masked_hazards(exposures)?, Tensor::f_exp)?.f_mul(exposures)?;
+    let loss = expected.f_sub(&masked_hazards(events)?.f_mul(events)?)?;
     Ok(loss.f_sum_dim_intlist(1, false, None::<Kind>)?)
 }
 
@@ -45,20 +45,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn losses_are_those_of_the_survival_models() {
+    fn losses_match_the_reference_survival_likelihood() {
         let intervals = Intervals::new(&[1.0, 3.0, 4.0]).unwrap();
         let labels = [0.5f32, -0.5, 2.5, -3.0, 9.0, -0.0, f32::NAN];
         let hazards = [0.3f32, -0.7, 1.1];
-        let told = follow_ups(&labels, &intervals)
+        let targets = follow_ups(&labels, &intervals)
             .map(|values| Tensor::from_slice(&values).view([labels.len() as i64, 3]));
         let all = Tensor::from_slice(&hazards).expand([labels.len() as i64, 3], false);
-        let found = Vec::<f32>::try_from(losses(&all, &told[0], &told[1]).unwrap()).unwrap();
+        let found = Vec::<f32>::try_from(losses(&all, &targets[0], &targets[1]).unwrap()).unwrap();
         for (label, found) in labels.iter().zip(found) {
-            let mut wanted = tributary_training::EventLosses::default();
+            let mut reference = tributary_training::EventLosses::default();
             if label.is_finite() {
-                intervals.add_loss(&hazards.map(f64::from), *label, &mut wanted);
+                intervals.add_loss(&hazards.map(f64::from), *label, &mut reference);
             }
-            assert!((f64::from(found) - wanted.nats).abs() < 1e-6, "{label}: {found} {wanted:?}");
+            assert!(
+                (f64::from(found) - reference.nats).abs() < 1e-6,
+                "{label}: {found} {reference:?}"
+            );
         }
     }
 }

@@ -39,7 +39,7 @@ mod tests {
     use tch::Device;
 
     #[test]
-    fn what_is_no_image_or_no_class_is_bad() {
+    fn non_finite_pixel_or_invalid_label_marks_the_row_bad() {
         let values = [[0.5, 1.0], [f32::NAN, 0.0], [0.0, f32::INFINITY], [0.0, 0.0], [2.0, 3.0]];
         let values = values.concat();
         let labels = [2.0, 0.0, 1.0, 3.0, 0.5];

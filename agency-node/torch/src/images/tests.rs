@@ -12,7 +12,7 @@ fn model(height: u32, width: u32, depth: u32, channels: &[u32], kernel: u32) -> 
 }
 
 #[test]
-fn conforms() {
+fn passes_the_conformance_suite() {
     let models = [
         (model(6, 6, 2, &[4], 3), 72, 3),
         (model(8, 7, 1, &[3], 3), 56, 1),
@@ -28,7 +28,7 @@ fn conforms() {
 }
 
 #[test]
-fn other_images_are_refused() {
+fn mismatched_image_or_kernel_size_is_refused() {
     let error = ImageTrainer::new(&model(8, 8, 1, &[3], 3), 63, 1).unwrap_err();
     assert_eq!(error, TrainerError::FeatureWidth { expected: 64, found: 63 });
     let error = ImageTrainer::new(&model(4, 4, 1, &[3], 5), 16, 1).unwrap_err().to_string();

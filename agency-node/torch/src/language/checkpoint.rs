@@ -6,7 +6,7 @@ use tch::Tensor;
 use tributary_job::family::EncoderKind;
 use tributary_training::checkpoint;
 
-use crate::private::{Parameters, PrivateError};
+use crate::private::{Parameters, PerSampleError};
 
 /// Sets all of the parameters, which have BERT's names, from the tensors of a file of this kind.
 ///
@@ -16,14 +16,14 @@ pub(crate) fn load(
     path: &Path,
     kind: EncoderKind,
     parameters: &mut Parameters,
-) -> Result<(), PrivateError> {
+) -> Result<(), PerSampleError> {
     let (mut ids, mut wanted) = (Vec::new(), Vec::new());
     for (id, name, value) in parameters.all() {
         let shape = value.size();
         wanted.push((name.to_owned(), shape.iter().map(|n| *n as usize).collect()));
         ids.push((id, shape));
     }
-    let tensors = checkpoint::read(path, kind, &wanted).map_err(PrivateError::Network)?;
+    let tensors = checkpoint::read(path, kind, &wanted).map_err(PerSampleError::Network)?;
     for ((id, shape), values) in ids.into_iter().zip(tensors) {
         parameters.set(id, &Tensor::f_from_slice(&values)?.f_view(&shape[..])?)?;
     }
@@ -52,7 +52,9 @@ mod tests {
     }
 
     /// Saves the parameters under new names, omitting those renamed to `None`, and reloads them.
-    fn through_a_file(rename: impl Fn(&str) -> Option<String>) -> Result<Parameters, PrivateError> {
+    fn save_and_reload(
+        rename: impl Fn(&str) -> Option<String>,
+    ) -> Result<Parameters, PerSampleError> {
         let parameters = encoder();
         let mut tensors = Vec::new();
         for (_, name, value) in parameters.all() {
@@ -72,31 +74,35 @@ mod tests {
         Ok(loaded)
     }
 
-    fn as_tensorflow_has_it(name: &str) -> String {
+    fn tensorflow_name(name: &str) -> String {
         name.replace("LayerNorm.weight", "LayerNorm.gamma")
             .replace("LayerNorm.bias", "LayerNorm.beta")
     }
 
     #[test]
-    fn names_of_every_age_are_read_inside_a_larger_model_or_alone() {
+    fn current_and_legacy_tensor_names_load_with_or_without_prefix() {
         let wanted = encoder().flat().unwrap();
         for prefix in ["", "bert."] {
-            let now = through_a_file(|name| Some(format!("{prefix}{name}"))).unwrap();
-            assert_eq!(now.flat().unwrap(), wanted, "{prefix}");
-            let then = |name: &str| Some(format!("{prefix}{}", as_tensorflow_has_it(name)));
-            assert_eq!(through_a_file(then).unwrap().flat().unwrap(), wanted, "{prefix}, older");
+            let loaded = save_and_reload(|name| Some(format!("{prefix}{name}"))).unwrap();
+            assert_eq!(loaded.flat().unwrap(), wanted, "{prefix}");
+            let legacy_name = |name: &str| Some(format!("{prefix}{}", tensorflow_name(name)));
+            assert_eq!(
+                save_and_reload(legacy_name).unwrap().flat().unwrap(),
+                wanted,
+                "{prefix}, older"
+            );
         }
-        let other = through_a_file(|name| Some(format!("roberta.{name}")));
+        let other = save_and_reload(|name| Some(format!("roberta.{name}")));
         assert!(other.is_err(), "it counts positions from two");
     }
 
     #[test]
-    fn what_is_missing_is_named_with_the_nearest_that_is_there() {
+    fn missing_tensor_error_suggests_the_nearest_name() {
         let refused = |rename: &dyn Fn(&str) -> Option<String>| {
-            through_a_file(rename).unwrap_err().to_string()
+            save_and_reload(rename).unwrap_err().to_string()
         };
         let short = refused(&|name| {
-            (!name.contains("layer.1")).then(|| format!("bert.{}", as_tensorflow_has_it(name)))
+            (!name.contains("layer.1")).then(|| format!("bert.{}", tensorflow_name(name)))
         });
         let wanted = "has no tensor encoder.layer.1.attention.self.query.weight; \
                       the nearest name in it is bert.encoder.layer.0.attention.self.query.weight";

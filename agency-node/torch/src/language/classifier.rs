@@ -18,7 +18,7 @@ use crate::compute::{self, ComputeSettings};
 use crate::inputs::Inputs;
 use crate::private::encoder::{Encoder, EncoderBlock, EncoderOptions};
 use crate::private::nn::Linear;
-use crate::private::{Parameters, PrivateError, Tape};
+use crate::private::{Parameters, PerSampleError, Tape};
 use crate::unit_sums::{BatchingSpec, TrainerCore};
 use crate::unit_trainer::{Family, UnitTrainer};
 use crate::{NAME, backend_error, shared_base};
@@ -129,7 +129,7 @@ impl Classifiers {
         &self,
         core: &TrainerCore<EncoderClassifier>,
         rows: Rows<'_>,
-        pass: impl Fn(&EncoderClassifier, &mut Tape<'_>, &[Tensor]) -> Result<Tensor, PrivateError>
+        pass: impl Fn(&EncoderClassifier, &mut Tape<'_>, &[Tensor]) -> Result<Tensor, PerSampleError>
         + Sync,
     ) -> Result<Vec<f32>, TrainerError> {
         let texts = self.texts(rows, None);
@@ -179,7 +179,7 @@ fn load_adapted_encoder(
     lora: &LoraSpec,
     parameters: &mut Parameters,
     options: EncoderOptions,
-) -> Result<Encoder, PrivateError> {
+) -> Result<Encoder, PerSampleError> {
     let (mut encoder, kind) = (Encoder::new(parameters, options)?, options.kind);
     shared_base::load(base, parameters, |parameters| checkpoint::load(path, kind, parameters))?;
     parameters.freeze_all();

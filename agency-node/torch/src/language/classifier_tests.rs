@@ -108,7 +108,7 @@ fn adapters_learn_and_are_clipped_by_text_and_by_person() {
     let layout = model.layout(CONTEXT, 1);
     assert_eq!(trainer.dimension(), layout.total());
     assert_eq!(model.parameters(CONTEXT as u64, 1), Some(layout.total() as u64));
-    // Long texts against short ones.
+    // The task is to distinguish long texts from short ones.
     let labels: Vec<f32> = (0..12).map(|row| f32::from(u8::from(row % CONTEXT < 3))).collect();
     let values = rows(12);
     let view = || Rows::new(&values, CONTEXT).unwrap();
@@ -132,22 +132,26 @@ fn adapters_learn_and_are_clipped_by_text_and_by_person() {
     let clip = 0.05;
     let norm = |g: &[f64]| g.iter().map(|v| v * v).sum::<f64>().sqrt();
     for units in [vec![1u32; 12], vec![3, 1, 5, 2, 1]] {
-        let (mut wanted, mut start) = (vec![0.0; layout.total()], 0);
+        let (mut expected, mut start) = (vec![0.0; layout.total()], 0);
         for length in &units {
             let end = start + *length as usize;
             let part = Rows::new(&values[start * CONTEXT..end * CONTEXT], CONTEXT).unwrap();
             let part = Batch::new(part, &labels[start..end]).unwrap();
             let gradient = trainer.gradient_sum(&parameters, &part).unwrap();
             let factor = (clip / norm(&gradient)).min(1.0);
-            wanted.iter_mut().zip(&gradient).for_each(|(w, g)| *w += factor * g);
+            expected.iter_mut().zip(&gradient).for_each(|(w, g)| *w += factor * g);
             start = end;
         }
         let persons = units.iter().any(|n| *n > 1);
         let batch =
             if persons { Batch::with_units(view(), &labels, &units).unwrap() } else { batch };
         let found = trainer.clipped_gradient_sum(&parameters, &batch, clip).unwrap();
-        let off: Vec<f64> = found.sum.iter().zip(&wanted).map(|(a, b)| a - b).collect();
-        assert!(norm(&off) < 0.02 * norm(&wanted), "{units:?}: {}", norm(&off) / norm(&wanted));
+        let difference: Vec<f64> = found.sum.iter().zip(&expected).map(|(a, b)| a - b).collect();
+        assert!(
+            norm(&difference) < 0.02 * norm(&expected),
+            "{units:?}: {}",
+            norm(&difference) / norm(&expected)
+        );
     }
     // A second trainer shares the base.
     let mut again = ClassifierTrainer::new(&model, CONTEXT, 1, &assets).unwrap();
@@ -155,7 +159,7 @@ fn adapters_learn_and_are_clipped_by_text_and_by_person() {
 }
 
 #[test]
-fn adapters_on_the_last_block_alone_are_what_they_are_among_others() {
+fn last_block_adapter_gradients_match_the_fully_adapted_model() {
     let folder = tempfile::tempdir().unwrap();
     let all = base(folder.path(), |_, _, _| true);
     let mut last = all.clone();
@@ -165,29 +169,36 @@ fn adapters_on_the_last_block_alone_are_what_they_are_among_others() {
     let mut part = ClassifierTrainer::new(&last, CONTEXT, 1, &assets).unwrap();
     // The first block's adapters are zero, as at initialisation; all others are non-zero.
     let layout = all.layout(CONTEXT, 1);
-    let below = layout.total() - part.dimension();
-    assert_eq!(below, 2 * (8 + 8) + 2 * (12 + 8));
+    let first_block_parameters = layout.total() - part.dimension();
+    assert_eq!(first_block_parameters, 2 * (8 + 8) + 2 * (12 + 8));
     let mut parameters = layout.initial_parameters(2);
-    for (i, value) in parameters.iter_mut().enumerate().skip(below) {
+    for (i, value) in parameters.iter_mut().enumerate().skip(first_block_parameters) {
         *value += 0.3 * ((i * 37 % 19) as f32 / 9.0 - 1.0);
     }
     let (values, labels) = (rows(9), [0.0, 1.0, 1.0, 0.0, 1.0, 0.0, 0.0, 1.0, 1.0]);
     let batch = || Batch::new(Rows::new(&values, CONTEXT).unwrap(), &labels).unwrap();
-    let wanted = whole.gradient_sum(&parameters, &batch()).unwrap();
-    let found = part.gradient_sum(&parameters[below..], &batch()).unwrap();
-    let size = wanted.iter().fold(0.0f64, |most, v| most.max(v.abs()));
-    assert!(size > 0.1 && wanted[below..].iter().all(|v| *v != 0.0));
-    for (wanted, found) in wanted[below..].iter().zip(&found) {
-        assert!((wanted - found).abs() < 1e-5 * size, "{wanted} {found}");
+    let expected = whole.gradient_sum(&parameters, &batch()).unwrap();
+    let found = part.gradient_sum(&parameters[first_block_parameters..], &batch()).unwrap();
+    let size = expected.iter().fold(0.0f64, |most, v| most.max(v.abs()));
+    assert!(size > 0.1 && expected[first_block_parameters..].iter().all(|v| *v != 0.0));
+    for (expected, found) in expected[first_block_parameters..].iter().zip(&found) {
+        assert!((expected - found).abs() < 1e-5 * size, "{expected} {found}");
     }
     // Cached values equal computed ones, also for another trainer.
-    let clipped = part.clipped_gradient_sum(&parameters[below..], &batch(), 0.1).unwrap();
+    let clipped =
+        part.clipped_gradient_sum(&parameters[first_block_parameters..], &batch(), 0.1).unwrap();
     let mut other = ClassifierTrainer::new(&last, CONTEXT, 1, &assets).unwrap();
     drop(part);
-    assert_eq!(other.clipped_gradient_sum(&parameters[below..], &batch(), 0.1).unwrap(), clipped);
+    assert_eq!(
+        other.clipped_gradient_sum(&parameters[first_block_parameters..], &batch(), 0.1).unwrap(),
+        clipped
+    );
     drop(other);
     let mut fresh = ClassifierTrainer::new(&last, CONTEXT, 1, &assets).unwrap();
-    assert_eq!(fresh.clipped_gradient_sum(&parameters[below..], &batch(), 0.1).unwrap(), clipped);
+    assert_eq!(
+        fresh.clipped_gradient_sum(&parameters[first_block_parameters..], &batch(), 0.1).unwrap(),
+        clipped
+    );
 }
 
 #[test]
@@ -204,7 +215,7 @@ fn the_cache_of_frozen_blocks_grows_only_while_writes_are_allowed() {
 
 /// An evaluation round's sum gives the same metrics as a direct evaluation.
 #[test]
-fn an_evaluation_counts_texts_as_it_counts_rows_of_a_table() {
+fn evaluation_sum_gives_the_metrics_of_a_direct_evaluation() {
     let folder = tempfile::tempdir().unwrap();
     let model = base(folder.path(), |_, _, _| true);
     let mut trainer =
@@ -256,7 +267,7 @@ fn an_evaluation_counts_texts_as_it_counts_rows_of_a_table() {
 }
 
 #[test]
-fn what_is_no_text_contributes_zeros_and_several_classes_have_probabilities() {
+fn multiclass_head_skips_invalid_rows_and_predicts_probabilities() {
     let folder = tempfile::tempdir().unwrap();
     let model = base(folder.path(), |_, _, _| true);
     let mut trainer =
@@ -364,16 +375,16 @@ fn both_trainers_of_adapters_compute_the_same() {
         let folder = tempfile::tempdir().unwrap();
         let mut model = base_of(folder.path(), sizes, |name, _, values| {
             // Without larger weights, a block hardly changes its input.
-            let many = if name.contains("LayerNorm") { 1.0 } else { 6.0 };
-            values.iter_mut().for_each(|value| *value *= many);
+            let scale = if name.contains("LayerNorm") { 1.0 } else { 6.0 };
+            values.iter_mut().for_each(|value| *value *= scale);
             true
         });
         let lora = model.lora.as_mut().unwrap();
         (lora.layers, lora.targets) = (layers, targets);
         let assets = Assets::new(folder.path());
-        let mut ours = text_trainer(&model, CONTEXT, outputs, &assets, three).unwrap();
+        let mut plain_rust = text_trainer(&model, CONTEXT, outputs, &assets, three).unwrap();
         let mut other = ClassifierTrainer::new(&model, CONTEXT, outputs, &assets).unwrap();
-        assert_eq!(ours.dimension(), other.dimension());
+        assert_eq!(plain_rust.dimension(), other.dimension());
         let mut parameters = model.layout(CONTEXT, outputs).initial_parameters(2);
         for (i, value) in parameters.iter_mut().enumerate() {
             *value += 0.5 * ((i * 37 % 19) as f32 / 9.0 - 1.0);
@@ -381,25 +392,26 @@ fn both_trainers_of_adapters_compute_the_same() {
         let count = 2 * MICROBATCH + 5;
         let labels: Vec<f32> = (0..count).map(|i| (i * i % outputs.max(2)) as f32).collect();
         let mut values = rows(count);
-        let near = |found: &[f64], wanted: &[f64]| {
-            let size = wanted.iter().fold(0.0f64, |most, v| most.max(v.abs()));
-            assert!(size > 1e-3 && found.len() == wanted.len());
-            for (found, wanted) in found.iter().zip(wanted) {
-                assert!((found - wanted).abs() < 2e-5 * size, "{sizes:?}: {found} {wanted}");
+        let assert_close = |found: &[f64], expected: &[f64]| {
+            let size = expected.iter().fold(0.0f64, |most, v| most.max(v.abs()));
+            assert!(size > 1e-3 && found.len() == expected.len());
+            for (found, expected) in found.iter().zip(expected) {
+                assert!((found - expected).abs() < 2e-5 * size, "{sizes:?}: {found} {expected}");
             }
         };
         let view = Rows::new(&values, CONTEXT).unwrap();
-        let said: [Vec<f64>; 2] = [&mut *ours, &mut other as &mut dyn Trainer].map(|trainer| {
-            let said = trainer.predict(&parameters, view).unwrap();
-            said.into_iter().map(f64::from).collect()
-        });
-        near(&said[0], &said[1]);
+        let predictions: [Vec<f64>; 2] =
+            [&mut *plain_rust, &mut other as &mut dyn Trainer].map(|trainer| {
+                let predictions = trainer.predict(&parameters, view).unwrap();
+                predictions.into_iter().map(f64::from).collect()
+            });
+        assert_close(&predictions[0], &predictions[1]);
         let batch = Batch::new(view, &labels).unwrap();
         let sums = [
-            ours.gradient_sum(&parameters, &batch).unwrap(),
+            plain_rust.gradient_sum(&parameters, &batch).unwrap(),
             other.gradient_sum(&parameters, &batch).unwrap(),
         ];
-        near(&sums[0], &sums[1]);
+        assert_close(&sums[0], &sums[1]);
         // Include an invalid text, an invalid class, and grouping by person.
         values[7 * CONTEXT] = 0.5;
         let view = Rows::new(&values, CONTEXT).unwrap();
@@ -409,10 +421,13 @@ fn both_trainers_of_adapters_compute_the_same() {
         for batch in
             [Batch::new(view, &labels).unwrap(), Batch::with_units(view, &labels, &units).unwrap()]
         {
-            let found = ours.clipped_gradient_sum(&parameters, &batch, 0.05).unwrap();
-            let wanted = other.clipped_gradient_sum(&parameters, &batch, 0.05).unwrap();
-            assert_eq!((found.non_finite, found.unclipped), (wanted.non_finite, wanted.unclipped));
-            near(&found.sum, &wanted.sum);
+            let found = plain_rust.clipped_gradient_sum(&parameters, &batch, 0.05).unwrap();
+            let expected = other.clipped_gradient_sum(&parameters, &batch, 0.05).unwrap();
+            assert_eq!(
+                (found.non_finite, found.unclipped),
+                (expected.non_finite, expected.unclipped)
+            );
+            assert_close(&found.sum, &expected.sum);
             let mut alone =
                 text_trainer(&model, CONTEXT, outputs, &assets, NonZeroUsize::MIN).unwrap();
             let again = alone.clipped_gradient_sum(&parameters, &batch, 0.05).unwrap();
@@ -425,8 +440,8 @@ fn both_trainers_of_adapters_compute_the_same() {
             trainer.clipped_gradient_sum(&parameters, &batch, 1e-3).unwrap().sum
         };
         let (text, bad) = (&values[..CONTEXT], [f32::NAN; CONTEXT]);
-        let alone = one(text, &[1.0], &[1], &mut *ours);
-        assert_eq!(one(&[&bad, text].concat(), &[0.0, 1.0], &[1, 1], &mut *ours), alone);
+        let alone = one(text, &[1.0], &[1], &mut *plain_rust);
+        assert_eq!(one(&[&bad, text].concat(), &[0.0, 1.0], &[1, 1], &mut *plain_rust), alone);
     }
 }
 
@@ -468,7 +483,7 @@ fn two_texts_of_a_row_are_compared() {
     let lacking = [row(&one, &[]), row(&[], &other), row(&[12], &[13])];
     let nothing = sum(&parameters, &lacking, &[1.0; 3]);
     assert!(nothing.non_finite == 3 && nothing.sum.iter().all(|value| *value == 0.0));
-    // It learns that these belong together.
+    // Training separates the matching pair from the non-matching one.
     for _ in 0..200 {
         let gradient = sum(&parameters, &good[..2], &[1.0, 0.0]).sum;
         parameters.iter_mut().zip(&gradient).for_each(|(p, g)| *p -= 0.2 * *g as f32);

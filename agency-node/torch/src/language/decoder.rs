@@ -12,7 +12,7 @@ use crate::frozen_cache::FrozenCache;
 use crate::inputs::Inputs;
 use crate::private::models::{Decoder, decoder};
 use crate::private::nn::{AttentionOptions, BlockOptions, cross_entropy};
-use crate::private::{Network, PrivateError, Tape, expect_inputs};
+use crate::private::{Network, PerSampleError, Tape, expect_inputs};
 use crate::unit_sums::{BatchingSpec, TrainerCore};
 use crate::unit_trainer::{Family, UnitTrainer};
 use crate::{backend_error, compute};
@@ -26,13 +26,13 @@ pub trait CausalNetwork: std::fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// A token outside the vocabulary, or a failure of libtorch.
-    fn logits(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PrivateError>;
+    fn logits(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PerSampleError>;
 
     /// Tokens `[B, T]` to next-token logits, `[B, tokens]`.
     ///
     /// # Errors
     /// As [`logits`](Self::logits).
-    fn next(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PrivateError>;
+    fn next(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PerSampleError>;
 
     /// Returns logits with their targets `[B, ..]`. Negative targets are ignored, and an implementation may omit their
     /// positions.
@@ -44,7 +44,7 @@ pub trait CausalNetwork: std::fmt::Debug + Send + Sync {
         tape: &mut Tape<'_>,
         tokens: &Tensor,
         targets: &Tensor,
-    ) -> Result<(Tensor, Tensor), PrivateError> {
+    ) -> Result<(Tensor, Tensor), PerSampleError> {
         Ok((self.logits(tape, tokens)?, targets.shallow_clone()))
     }
 
@@ -57,7 +57,7 @@ pub trait CausalNetwork: std::fmt::Debug + Send + Sync {
         tape: &mut Tape<'_>,
         tokens: &Tensor,
         targets: &Tensor,
-    ) -> Result<Vec<TokenLosses>, PrivateError> {
+    ) -> Result<Vec<TokenLosses>, PerSampleError> {
         let rows = tokens.f_split(1, 0)?.into_iter().zip(targets.f_split(1, 0)?);
         let one = |(tokens, targets): (Tensor, Tensor)| {
             let (logits, targets) = self.logits_with_targets(tape, &tokens, &targets)?;
@@ -73,11 +73,11 @@ pub trait CausalNetwork: std::fmt::Debug + Send + Sync {
 }
 
 impl CausalNetwork for Decoder {
-    fn logits(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PrivateError> {
+    fn logits(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PerSampleError> {
         Self::logits(self, tape, tokens)
     }
 
-    fn next(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PrivateError> {
+    fn next(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PerSampleError> {
         Self::next(self, tape, tokens)
     }
 }
@@ -109,7 +109,7 @@ impl<N: CausalNetwork> Network for LengthNormalised<N> {
         self.network.cache()
     }
 
-    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
+    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PerSampleError> {
         let [tokens, targets] = expect_inputs(inputs)?;
         let (logits, targets) = self.network.logits_with_targets(tape, tokens, targets)?;
         Ok(cross_entropy(&logits, &targets)?.f_div_scalar(self.context)?)

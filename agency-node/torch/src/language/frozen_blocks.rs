@@ -8,7 +8,7 @@ use tch::{Tensor, no_grad};
 use crate::frozen_cache::FrozenCache;
 use crate::private::encoder::Encoder;
 use crate::private::nn::{Linear, label_loss};
-use crate::private::{Network, Parameters, PrivateError, Tape};
+use crate::private::{Network, Parameters, PerSampleError, Tape};
 
 /// An encoder whose first `block` blocks have nothing to train, with a head: one logit (binary
 /// cross-entropy) or one for each class.
@@ -32,7 +32,7 @@ impl EncoderClassifier {
         &self,
         tape: &mut Tape<'_>,
         tokens: &Tensor,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let value = match self.block {
             0 => self.encoder.forward_until(tape, tokens, 0)?,
             _ => self.frozen_outputs(tape.parameters(), tokens)?,
@@ -45,14 +45,14 @@ impl EncoderClassifier {
         &self,
         tape: &mut Tape<'_>,
         texts: &[Tensor],
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let read = match texts {
             [text] => self.mean(tape, text)?,
             [one, other] => {
                 let (one, other) = (self.mean(tape, one)?, self.mean(tape, other)?);
                 Tensor::f_cosine_similarity(&one, &other, 1, 1e-8)?.f_unsqueeze(1)?
             }
-            _ => return Err(PrivateError::Examples(format!("{} texts", texts.len()))),
+            _ => return Err(PerSampleError::Examples(format!("{} texts", texts.len()))),
         };
         self.head.forward(tape, &read)
     }
@@ -62,7 +62,7 @@ impl EncoderClassifier {
         &self,
         parameters: &Parameters,
         tokens: &Tensor,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let positions = tokens.size().last().copied().unwrap_or(0);
         let all = Vec::<i64>::try_from(tokens.f_flatten(0, -1)?)?;
         let mut texts = Vec::new();
@@ -80,7 +80,7 @@ impl EncoderClassifier {
         &self,
         parameters: &Parameters,
         tokens: &[i64],
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         if tokens.is_empty() {
             let options = (parameters.kind(), parameters.device());
             return Ok(Tensor::f_zeros([0, self.encoder.width()], options)?);
@@ -94,7 +94,7 @@ impl EncoderClassifier {
         })?;
         made.into_iter()
             .next()
-            .ok_or_else(|| PrivateError::Examples("a text without values".into()))
+            .ok_or_else(|| PerSampleError::Examples("a text without values".into()))
     }
 }
 
@@ -105,9 +105,9 @@ impl Network for EncoderClassifier {
 
     /// Inputs are tokens `[B, T]`, those of another text where two are compared, and labels `[B]`
     /// (i64, -100 for ignored rows).
-    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
+    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PerSampleError> {
         let Some((labels, texts)) = inputs.split_last() else {
-            return Err(PrivateError::Examples("no inputs".into()));
+            return Err(PerSampleError::Examples("no inputs".into()));
         };
         label_loss(&self.logits(tape, texts)?, labels)
     }

@@ -72,8 +72,9 @@ fn release(folder: &Path, model: &Encoder) -> Vec<f32> {
     let label = LabelSpec::classes("y", ["a", "b", "c"]);
     let data = DataSpec { text: Some(text), ..DataSpec::new(label, Vec::new()) };
     let layout = model.layout(CONTEXT, CLASSES);
-    let moved = |(i, v): (usize, &f32)| v * 1.5 + 0.1 * (i as f32).sin();
-    let parameters: Vec<f32> = layout.initial_parameters(3).iter().enumerate().map(moved).collect();
+    let perturb = |(i, v): (usize, &f32)| v * 1.5 + 0.1 * (i as f32).sin();
+    let parameters: Vec<f32> =
+        layout.initial_parameters(3).iter().enumerate().map(perturb).collect();
     let description = ModelDescription {
         job: None,
         data,
@@ -111,14 +112,14 @@ fn compare_with_peft(python: &Path, folder: &Path, logits: &[f32]) -> Value {
     std::fs::write(folder.join("case.json"), case.to_string()).unwrap();
     let output = Command::new(python).arg(&script).arg(folder).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let told: Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert!(told["largest_difference"].as_f64().unwrap() < 1e-4, "{told}");
-    told
+    let comparison: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert!(comparison["largest_difference"].as_f64().unwrap() < 1e-4, "{comparison}");
+    comparison
 }
 
 /// Bases that transformers has written, read by both of our trainers.
 #[test]
-fn adapters_on_encoders_of_every_kind_say_the_same_in_peft() {
+fn adapter_logits_match_peft_for_every_encoder_kind() {
     let Some(python) = python() else { return };
     let folder = tempfile::tempdir().unwrap();
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/python/make_encoders.py");
@@ -129,33 +130,34 @@ fn adapters_on_encoders_of_every_kind_say_the_same_in_peft() {
         ("roberta", EncoderKind::Roberta),
         ("distilbert", EncoderKind::Distilbert),
     ] {
-        let own = folder.path().join(format!("{name}-adapted"));
-        std::fs::create_dir(&own).unwrap();
-        let base = own.join("base");
+        let case_dir = folder.path().join(format!("{name}-adapted"));
+        std::fs::create_dir(&case_dir).unwrap();
+        let base = case_dir.join("base");
         std::fs::rename(folder.path().join(name), &base).unwrap();
         let hash = file_sha256(&base.join("model.safetensors")).unwrap();
         let lora =
             LoraSpec { rank: 2, alpha: 5.0, targets: LoraTarget::ALL.to_vec(), layers: None };
         let model = Encoder { kind, ..encoder(Some(hash), Some(lora)) };
-        let parameters = release(&own.join("adapters"), &model);
+        let parameters = release(&case_dir.join("adapters"), &model);
         let (texts, assets) = (texts(), Assets::new(&base));
         let rows = Rows::new(&texts, CONTEXT).unwrap();
         let mut trainer = ClassifierTrainer::new(&model, CONTEXT, CLASSES, &assets).unwrap();
-        compare_with_peft(&python, &own, &trainer.logits(&parameters, rows).unwrap());
-        let mut plain = text_trainer(&model, CONTEXT, CLASSES, &assets, NonZeroUsize::MIN).unwrap();
-        let said = [&mut trainer as &mut dyn Trainer, plain.as_mut()]
+        compare_with_peft(&python, &case_dir, &trainer.logits(&parameters, rows).unwrap());
+        let mut reference_trainer =
+            text_trainer(&model, CONTEXT, CLASSES, &assets, NonZeroUsize::MIN).unwrap();
+        let predictions = [&mut trainer as &mut dyn Trainer, reference_trainer.as_mut()]
             .map(|trainer| trainer.predict(&parameters, rows).unwrap());
-        let differ = said[0].iter().zip(&said[1]).map(|(a, b)| (a - b).abs());
-        assert!(differ.fold(0.0, f32::max) < 1e-5, "{name}: {said:?}");
+        let differences = predictions[0].iter().zip(&predictions[1]).map(|(a, b)| (a - b).abs());
+        assert!(differences.fold(0.0, f32::max) < 1e-5, "{name}: {predictions:?}");
     }
 }
 
 #[test]
-fn released_adapters_say_the_same_in_peft() {
+fn released_adapter_logits_match_peft() {
     use LoraTarget::{Down, Key, Output, Query, Up, Value as Values};
     let Some(python) = python() else { return };
     let texts = texts();
-    // `Down` without `Output`: their maps have names with the same end.
+    // Test `Down` without `Output`, because both layer names end in `output.dense`.
     for (targets, layers) in
         [(vec![Query, Down], None), (vec![Query, Key, Values, Output, Up, Down], Some(1))]
     {
@@ -169,8 +171,8 @@ fn released_adapters_say_the_same_in_peft() {
         let mut trainer =
             ClassifierTrainer::new(&model, CONTEXT, CLASSES, &Assets::new(&base)).unwrap();
         let logits = trainer.logits(&parameters, Rows::new(&texts, CONTEXT).unwrap()).unwrap();
-        let told = compare_with_peft(&python, folder.path(), &logits);
+        let comparison = compare_with_peft(&python, folder.path(), &logits);
         let head = CLASSES * (24 + 1);
-        assert_eq!(told["adapters"].as_u64().unwrap(), (parameters.len() - head) as u64);
+        assert_eq!(comparison["adapters"].as_u64().unwrap(), (parameters.len() - head) as u64);
     }
 }

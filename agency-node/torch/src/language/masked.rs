@@ -67,9 +67,9 @@ impl MaskedTrainer {
             tokens.extend(read.into_iter().map(i64::from));
             tokens.resize(number * context, -1);
         }
-        let places = (0..rows.len()).flat_map(|_| 0..context as i64).collect();
+        let positions = (0..rows.len()).flat_map(|_| 0..context as i64).collect();
         let inputs = Inputs::new(vec![false; rows.len()]);
-        let inputs = inputs.with_integers(tokens, context, -1).with_integers(places, context, 0);
+        let inputs = inputs.with_integers(tokens, context, -1).with_integers(positions, context, 0);
         let logits = self.core.infer_rows(&inputs, |network, tape, inputs| {
             Ok(crate::tensors::to_f32(&network.logits(tape, &inputs[0], &inputs[1])?)?)
         })?;
@@ -107,8 +107,8 @@ impl Family for MaskedLanguageModels {
     ) -> Result<Vec<TokenLosses>, TrainerError> {
         let windows = self.0.mask_windows(rows, &Salt::fixed());
         core.infer_rows(&windows, |network, tape, inputs| {
-            let [tokens, places, targets] = expect_inputs(inputs)?;
-            token_losses(&network.logits(tape, tokens, places)?, targets)
+            let [tokens, positions, targets] = expect_inputs(inputs)?;
+            token_losses(&network.logits(tape, tokens, positions)?, targets)
         })
     }
 

@@ -71,7 +71,7 @@ fn initial(model: &Encoder) -> Vec<f32> {
 }
 
 #[test]
-fn clipped_sums_equal_a_loop_over_units_and_no_unit_moves_them_by_more() {
+fn clipped_sums_match_a_per_unit_loop_and_respect_sensitivity() {
     let model = model(Some(0.3), 4);
     let parameters = initial(&model);
     let mut trainer = MaskedTrainer::new(&model, INPUTS).unwrap();
@@ -90,22 +90,22 @@ fn clipped_sums_equal_a_loop_over_units_and_no_unit_moves_them_by_more() {
         norms.sort_by(f64::total_cmp);
         assert!(norms[0] > 0.0, "every window has something to tell");
         let clip = norms[norms.len() / 2];
-        let mut wanted = vec![0.0; parameters.len()];
+        let mut expected = vec![0.0; parameters.len()];
         for gradient in &gradients {
             let factor = (clip / norm(gradient)).min(1.0);
-            wanted.iter_mut().zip(gradient).for_each(|(w, g)| *w += factor * g);
+            expected.iter_mut().zip(gradient).for_each(|(w, g)| *w += factor * g);
         }
         let mut sum = |values: &[f32], units: &[u32]| {
             let batch = batch(values, persons.then_some(units));
             trainer.clipped_gradient_sum(&parameters, &batch, clip).unwrap().sum
         };
         let whole = sum(&values, units);
-        let error = norm(&minus(&whole, &wanted)) / norm(&wanted);
-        // Windows carry the slack for the rounding of sums, a few parts in a thousand.
+        let error = norm(&minus(&whole, &expected)) / norm(&expected);
+        // Per-window clipping leaves a margin for rounding errors, of a few parts in a thousand.
         assert!(error < if persons { 1e-6 } else { 0.02 }, "{units:?}: {error}");
-        for (gone, ends) in bounds.windows(2).enumerate() {
+        for (removed_unit, ends) in bounds.windows(2).enumerate() {
             let rest = [part(0, ends[0]), part(ends[1], 12)].concat();
-            let lengths = [&units[..gone], &units[gone + 1..]].concat();
+            let lengths = [&units[..removed_unit], &units[removed_unit + 1..]].concat();
             let moved = norm(&minus(&whole, &sum(&rest, &lengths)));
             assert!(moved <= clip * (1.0 + 1e-12) && moved > 0.0, "{moved} {clip}");
         }
@@ -130,12 +130,12 @@ fn a_windows_gradient_depends_on_no_other_and_changes_with_the_parameters() {
         assert!(norm(&alone.sum) > 0.0 && norm(&alone.sum) <= 0.1 * (1.0 + 1e-12));
         assert_eq!(alone, sum(&parameters, window, None));
         for neighbour in [&nothing, &broken] {
-            for place in 0..6 {
-                let mut company = [&neighbour[..]; 6];
-                company[place] = window;
-                let found = sum(&parameters, &company.concat(), None);
-                let off = norm(&minus(&found.sum, &alone.sum));
-                assert!(off < 1e-12 * norm(&alone.sum), "place {place}: {off}");
+            for position in 0..6 {
+                let mut neighbours = [&neighbour[..]; 6];
+                neighbours[position] = window;
+                let found = sum(&parameters, &neighbours.concat(), None);
+                let error = norm(&minus(&found.sum, &alone.sum));
+                assert!(error < 1e-12 * norm(&alone.sum), "place {position}: {error}");
             }
         }
         // In the next round the parameters differ, so the same window gets another mask and a substantially different
@@ -158,7 +158,7 @@ fn a_windows_gradient_depends_on_no_other_and_changes_with_the_parameters() {
 }
 
 #[test]
-fn what_is_no_window_and_what_has_nothing_to_hide_contribute_exact_zeros() {
+fn invalid_or_unmaskable_windows_contribute_exact_zeros() {
     let model = model(Some(0.15), 3);
     let parameters = initial(&model);
     let mut trainer = MaskedTrainer::new(&model, INPUTS).unwrap();
@@ -177,9 +177,9 @@ fn what_is_no_window_and_what_has_nothing_to_hide_contribute_exact_zeros() {
     let mut sum = |parameters: &[f32], values: &[f32], units: Option<&[u32]>| {
         trainer.clipped_gradient_sum(parameters, &batch(values, units), 0.1).unwrap()
     };
-    let (found, wanted) = (sum(&parameters, &values, None), sum(&parameters, &good, None));
+    let (found, expected) = (sum(&parameters, &values, None), sum(&parameters, &good, None));
     assert_eq!(found.non_finite, 2);
-    assert!(norm(&minus(&found.sum, &wanted.sum)) < 1e-12);
+    assert!(norm(&minus(&found.sum, &expected.sum)) < 1e-12);
     assert_eq!(sum(&parameters, &values, Some(&[2, 2, 2])).non_finite, 2);
     let mut broken = parameters.clone();
     broken[3] = f32::NAN;
@@ -194,7 +194,7 @@ fn what_is_no_window_and_what_has_nothing_to_hide_contribute_exact_zeros() {
 
 /// The model learns masked tokens, and its released file works as a base model.
 #[test]
-fn hidden_tokens_are_learned_and_the_released_file_is_a_base_for_adapters() {
+fn masked_tokens_are_learned_and_the_release_works_as_a_base() {
     let model = model(Some(0.15), 16);
     let layout = model.layout(INPUTS, TOKENS);
     let mut parameters = initial(&model);
@@ -262,7 +262,7 @@ fn hidden_tokens_are_learned_and_the_released_file_is_a_base_for_adapters() {
     let encoder = layout.tensors().iter().find(|t| t.name.starts_with("cls.")).unwrap().offset;
     let mut same = parameters[..encoder].to_vec();
     same.resize(whole.layout(context, 1).total(), 0.0);
-    let wanted = scratch.mean_embeddings(&same, texts()).unwrap();
-    assert!(found.iter().zip(&wanted).all(|(a, b)| (a - b).abs() < 1e-5));
-    assert!(wanted.iter().any(|v| v.abs() > 0.1));
+    let expected = scratch.mean_embeddings(&same, texts()).unwrap();
+    assert!(found.iter().zip(&expected).all(|(a, b)| (a - b).abs() < 1e-5));
+    assert!(expected.iter().any(|v| v.abs() > 0.1));
 }

@@ -38,12 +38,12 @@ impl Masking {
         for (number, row) in (1..).zip(rows.values().chunks_exact(rows.width())) {
             let found = mask(row, self.vocabulary, self.share, salt);
             bad.push(found.is_none());
-            let MaskedWindow { tokens, targets: hidden } = found.unwrap_or_default();
+            let MaskedWindow { tokens, targets: masked } = found.unwrap_or_default();
             token_ids.extend(tokens.into_iter().map(i64::from));
             token_ids.resize(number * context, -1);
-            positions.extend(hidden.iter().map(|(place, _)| *place as i64));
+            positions.extend(masked.iter().map(|(position, _)| *position as i64));
             positions.resize(number * max_masked, 0);
-            targets.extend(hidden.iter().map(|(_, token)| i64::from(*token)));
+            targets.extend(masked.iter().map(|(_, token)| i64::from(*token)));
             targets.resize(number * max_masked, IGNORED);
         }
         let inputs = Inputs::new(bad).with_integers(token_ids, context, -1);
@@ -56,13 +56,13 @@ impl Masking {
         let context = self.context;
         let last = self.vocabulary.saturating_sub(1) as f32;
         let value = |i: usize| {
-            let (row, place) = (i / (context + 1), i % (context + 1));
-            if place == context {
+            let (row, position) = (i / (context + 1), i % (context + 1));
+            if position == context {
                 return last;
             }
-            // Over the whole vocabulary; every row is shorter than the one before.
+            // Tokens span the whole vocabulary, and each row is shorter than the previous one.
             let token = (quasi_random(i) * self.vocabulary as f64).floor() as f32;
-            let is_token = place < context - row * context / (2 * ROWS);
+            let is_token = position < context - row * context / (2 * ROWS);
             if is_token { token.min(last) } else { PADDING }
         };
         let values: Vec<f32> = (0..ROWS * (context + 1)).map(value).collect();
@@ -76,20 +76,20 @@ mod tests {
     use tch::{Device, Tensor};
 
     #[test]
-    fn every_row_has_as_many_places_and_what_is_no_window_is_bad() {
+    fn masked_positions_are_padded_and_invalid_windows_are_bad() {
         let masking = Masking { vocabulary: 12, share: 0.25, context: 8 };
         let mut values: Vec<f32> = (0..27).map(|i| (i % 9) as f32).collect();
         (values[8], values[17], values[26]) = (11.0, 11.0, 11.0);
         values[12..17].fill(PADDING);
         values[20] = 12.0;
-        let hidden = masking.mask_windows(Rows::new(&values, 9).unwrap(), &Salt::fixed());
-        assert_eq!([0, 1, 2, 3].map(|row| hidden.is_bad(row)), [false, false, true, true]);
+        let masked = masking.mask_windows(Rows::new(&values, 9).unwrap(), &Salt::fixed());
+        assert_eq!([0, 1, 2, 3].map(|row| masked.is_bad(row)), [false, false, true, true]);
         let targets = |row| {
-            let tensors = hidden.tensors(row, row + 1, 1, Device::Cpu).unwrap();
+            let tensors = masked.tensors(row, row + 1, 1, Device::Cpu).unwrap();
             tensors[2].ge(0).sum(tch::Kind::Int64).int64_value(&[])
         };
         assert_eq!((targets(0), targets(1), targets(2)), (2, 1, 0));
-        let tensors = hidden.tensors(1, 3, 4, Device::Cpu).unwrap();
+        let tensors = masked.tensors(1, 3, 4, Device::Cpu).unwrap();
         assert_eq!(tensors[0].size(), [4, 8]);
         assert_eq!((tensors[1].size(), tensors[2].size()), (vec![4, 2], vec![4, 2]));
         let all = |tensor: &Tensor| Vec::<i64>::try_from(tensor.flatten(0, -1)).unwrap();

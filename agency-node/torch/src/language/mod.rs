@@ -20,7 +20,7 @@ mod windows;
 use tch::{Kind, Tensor};
 use tributary_training::TokenLosses;
 
-use crate::private::PrivateError;
+use crate::private::PerSampleError;
 use crate::private::nn::cross_entropy;
 pub use classifier::ClassifierTrainer;
 pub use decoder::LanguageTrainer;
@@ -28,9 +28,9 @@ pub use masked::MaskedTrainer;
 pub use pretrained::PretrainedTrainer;
 
 /// Computes a window's losses from logits `[1, T, tokens]` and targets `[1, T]`. Negative targets are ignored.
-fn token_losses(logits: &Tensor, targets: &Tensor) -> Result<TokenLosses, PrivateError> {
+fn token_losses(logits: &Tensor, targets: &Tensor) -> Result<TokenLosses, PerSampleError> {
     let nats = cross_entropy(logits, targets)?.f_sum(Kind::Double)?;
-    let count = |which: Tensor| -> Result<u64, PrivateError> {
+    let count = |which: Tensor| -> Result<u64, PerSampleError> {
         Ok(which.f_sum(Kind::Int64)?.f_int64_value(&[])?.unsigned_abs())
     };
     Ok(TokenLosses {

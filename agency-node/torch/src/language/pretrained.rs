@@ -16,7 +16,7 @@ use tributary_training::{TokenLosses, TrainerError};
 use super::decoder::{CausalNetwork, Decoders, LengthNormalised};
 use crate::frozen_cache::FrozenCache;
 use crate::private::pretrained::PretrainedDecoder;
-use crate::private::{ParameterId, Parameters, PrivateError, Tape};
+use crate::private::{ParameterId, Parameters, PerSampleError, Tape};
 use crate::unit_sums::{BatchingSpec, TrainerCore};
 use crate::unit_trainer::UnitTrainer;
 use crate::{backend_error, compute, shared_base};
@@ -47,8 +47,9 @@ impl PretrainedTrainer {
         let mut decoder =
             PretrainedDecoder::new(&mut parameters, network).map_err(backend_error)?;
         let hashes: Vec<_> = model.resolved.weights().map(|file| file.sha256.as_str()).collect();
-        let maps = decoder.linear_weights();
-        let read = |parameters: &mut Parameters| read_base(&paths, parameters, network, &maps);
+        let linear_weights = decoder.linear_weights();
+        let read =
+            |parameters: &mut Parameters| read_base(&paths, parameters, network, &linear_weights);
         shared_base::load(&hashes.concat(), &mut parameters, read).map_err(backend_error)?;
         parameters.freeze_all();
         decoder.adapt(&mut parameters, &model.lora).map_err(backend_error)?;
@@ -59,10 +60,10 @@ impl PretrainedTrainer {
         );
         decoder.enable_cache(&model.lora, &base);
         let context = inputs.saturating_sub(1).max(1);
-        let on_processor = parameters.device() == Device::Cpu;
+        let on_cpu = parameters.device() == Device::Cpu;
         let shape = BatchingSpec {
             name: format!("{model:?} {inputs} {outputs}"),
-            microbatch: if on_processor { 1 } else { model.microbatch_size() },
+            microbatch: if on_cpu { 1 } else { model.microbatch_size() },
             positions: context,
         };
         let layout = model.layout(inputs, outputs);
@@ -93,26 +94,26 @@ fn read_base(
     paths: &[PathBuf],
     parameters: &mut Parameters,
     network: &DecoderNetwork,
-    maps: &[ParameterId],
-) -> Result<(), PrivateError> {
-    let file = Checkpoint::open(paths).map_err(PrivateError::Network)?;
+    linear_weights: &[ParameterId],
+) -> Result<(), PerSampleError> {
+    let file = Checkpoint::open(paths).map_err(PerSampleError::Network)?;
     let all: Vec<_> =
         parameters.all().map(|(id, name, value)| (id, name.to_owned(), value.size())).collect();
     for (id, name, shape) in all {
         let short = name.split_once('.').map(|(_, name)| name.to_owned());
         let names: Vec<String> = [name.clone()].into_iter().chain(short).collect();
-        let is_map = shape.len() == 2 && name.contains(".h.");
-        let transposed = network.kind == DecoderKind::Gpt2 && is_map;
+        let is_linear_weight = shape.len() == 2 && name.contains(".h.");
+        let transposed = network.kind == DecoderKind::Gpt2 && is_linear_weight;
         let mut stored_shape: Vec<usize> = shape.iter().map(|size| *size as usize).collect();
         if transposed {
             stored_shape.reverse();
         }
-        let values = file.tensor(&names, &stored_shape).map_err(PrivateError::Network)?;
+        let values = file.tensor(&names, &stored_shape).map_err(PerSampleError::Network)?;
         let stored_shape: Vec<i64> = stored_shape.iter().map(|size| *size as i64).collect();
         let value = Tensor::f_from_slice(&values)?.f_view(&stored_shape[..])?;
         let value = if transposed { value.f_transpose(0, 1)? } else { value };
         no_grad(|| parameters.set(id, &value))?;
-        if maps.contains(&id) {
+        if linear_weights.contains(&id) {
             parameters.cast_to_product_kind(id)?;
         }
     }
@@ -124,12 +125,12 @@ impl CausalNetwork for PretrainedDecoder {
         self.frozen_cache.as_ref()
     }
 
-    fn logits(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PrivateError> {
+    fn logits(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PerSampleError> {
         let value = self.hidden_states(tape, tokens)?;
         self.project_to_logits(tape, &value)
     }
 
-    fn next(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PrivateError> {
+    fn next(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PerSampleError> {
         let value = match tokens.size().first() {
             Some(1) => self.last_hidden_state(tape, tokens)?,
             _ => self.hidden_states(tape, tokens)?.f_select(1, -1)?,
@@ -142,7 +143,7 @@ impl CausalNetwork for PretrainedDecoder {
         tape: &mut Tape<'_>,
         tokens: &Tensor,
         targets: &Tensor,
-    ) -> Result<Vec<TokenLosses>, PrivateError> {
+    ) -> Result<Vec<TokenLosses>, PerSampleError> {
         self.losses(tape, tokens, targets)
     }
 
@@ -151,7 +152,7 @@ impl CausalNetwork for PretrainedDecoder {
         tape: &mut Tape<'_>,
         tokens: &Tensor,
         targets: &Tensor,
-    ) -> Result<(Tensor, Tensor), PrivateError> {
+    ) -> Result<(Tensor, Tensor), PerSampleError> {
         if tokens.size().first() != Some(&1) {
             return Ok((self.logits(tape, tokens)?, targets.shallow_clone()));
         }

@@ -12,7 +12,7 @@ pub(super) struct Reference<'a> {
     pub(super) layers: usize,
     pub(super) width: usize,
     pub(super) heads: usize,
-    pub(super) base: f64,
+    pub(super) rotary_base: f64,
 }
 
 impl Reference<'_> {
@@ -23,7 +23,7 @@ impl Reference<'_> {
     }
 
     /// `W x` with W `[out, in]`.
-    fn map(&self, name: &str, x: &[f64]) -> Vec<f64> {
+    fn linear(&self, name: &str, x: &[f64]) -> Vec<f64> {
         let weight = self.tensor(&format!("{name}.weight")).unwrap();
         weight.chunks(x.len()).map(|row| row.iter().zip(x).map(|(w, x)| w * x).sum()).collect()
     }
@@ -46,7 +46,7 @@ impl Reference<'_> {
         let half = x.len() / 2;
         let mut out = x.to_vec();
         for i in 0..half {
-            let angle = position as f64 * self.base.powf(-2.0 * i as f64 / x.len() as f64);
+            let angle = position as f64 * self.rotary_base.powf(-2.0 * i as f64 / x.len() as f64);
             out[i] = x[i] * angle.cos() - x[i + half] * angle.sin();
             out[i + half] = x[i + half] * angle.cos() + x[i] * angle.sin();
         }
@@ -56,15 +56,15 @@ impl Reference<'_> {
     fn attention(&self, name: &str, normed: &[Vec<f64>]) -> Vec<Vec<f64>> {
         let size = self.width / self.heads;
         let project = |part: &str| -> Vec<Vec<f64>> {
-            normed.iter().map(|x| self.map(&format!("{name}.{part}"), x)).collect()
+            normed.iter().map(|x| self.linear(&format!("{name}.{part}"), x)).collect()
         };
         let (q, k, v) = (project("q_proj"), project("k_proj"), project("v_proj"));
         let mut out = Vec::new();
-        for (t, asked) in q.iter().enumerate() {
+        for (t, query_vector) in q.iter().enumerate() {
             let mut joined = Vec::new();
             for head in 0..self.heads {
                 let part = |x: &[f64]| x[head * size..(head + 1) * size].to_vec();
-                let query = self.rotate(&part(asked), t);
+                let query = self.rotate(&part(query_vector), t);
                 let score = |s: usize| {
                     let key = self.rotate(&part(&k[s]), s);
                     let dot: f64 = query.iter().zip(&key).map(|(a, b)| a * b).sum();
@@ -73,11 +73,13 @@ impl Reference<'_> {
                 let scores: Vec<f64> = (0..=t).map(score).collect();
                 let total: f64 = scores.iter().sum();
                 for i in 0..size {
-                    let seen = scores.iter().enumerate();
-                    joined.push(seen.map(|(s, w)| w / total * v[s][head * size + i]).sum());
+                    let attention_weights = scores.iter().enumerate();
+                    joined.push(
+                        attention_weights.map(|(s, w)| w / total * v[s][head * size + i]).sum(),
+                    );
                 }
             }
-            out.push(self.map(&format!("{name}.o_proj"), &joined));
+            out.push(self.linear(&format!("{name}.o_proj"), &joined));
         }
         out
     }
@@ -96,14 +98,14 @@ impl Reference<'_> {
             stream.iter_mut().zip(&attended).for_each(|(x, y)| add(x, y));
             for x in &mut stream {
                 let normed = self.norm(&name("post_attention_layernorm"), x);
-                let gate = self.map(&name("mlp.gate_proj"), &normed);
-                let up = self.map(&name("mlp.up_proj"), &normed);
+                let gate = self.linear(&name("mlp.gate_proj"), &normed);
+                let up = self.linear(&name("mlp.up_proj"), &normed);
                 let silu = |v: f64| v / (1.0 + (-v).exp());
                 let inner: Vec<f64> = gate.iter().zip(&up).map(|(g, u)| silu(*g) * u).collect();
-                add(x, &self.map(&name("mlp.down_proj"), &inner));
+                add(x, &self.linear(&name("mlp.down_proj"), &inner));
             }
         }
-        let last = |x: &Vec<f64>| self.map("model.embed_tokens", &self.norm("model.norm", x));
+        let last = |x: &Vec<f64>| self.linear("model.embed_tokens", &self.norm("model.norm", x));
         stream.iter().map(last).collect()
     }
 }

@@ -60,18 +60,18 @@ fn clipped_sums_equal_a_loop_over_units() {
             let mut norms: Vec<f64> = gradients.iter().map(|g| norm(g)).collect();
             norms.sort_by(f64::total_cmp);
             for clip in [norms[0] / 2.0, norms[norms.len() / 2], 2.0 * norms[norms.len() - 1]] {
-                let mut wanted = vec![0.0; parameters.len()];
+                let mut expected = vec![0.0; parameters.len()];
                 for gradient in &gradients {
                     let factor = (clip / norm(gradient)).min(1.0);
-                    wanted.iter_mut().zip(gradient).for_each(|(w, g)| *w += factor * g);
+                    expected.iter_mut().zip(gradient).for_each(|(w, g)| *w += factor * g);
                 }
                 let persons = units.iter().any(|n| *n > 1).then_some(units);
                 let part = batch(&values, &labels, persons);
                 let found = trainer.clipped_gradient_sum(&parameters, &part, clip).unwrap();
                 let difference: Vec<f64> =
-                    found.sum.iter().zip(&wanted).map(|(a, b)| a - b).collect();
-                let error = norm(&difference) / norm(&wanted);
-                // Windows carry the slack for the rounding of sums, a few parts in a thousand.
+                    found.sum.iter().zip(&expected).map(|(a, b)| a - b).collect();
+                let error = norm(&difference) / norm(&expected);
+                // Per-window clipping leaves a margin for rounding errors, of a few parts in a thousand.
                 let allowed = if persons.is_some() { 1e-6 } else { 0.02 };
                 assert!(error < allowed, "{kind:?} {clip} {persons:?}: {error}");
                 assert_eq!(found.non_finite, 0);
@@ -110,7 +110,7 @@ fn no_window_moves_a_sum_by_more_than_the_clip_norm() {
 }
 
 #[test]
-fn what_is_no_text_contributes_exact_zeros_and_its_person_too() {
+fn invalid_window_zeroes_its_whole_privacy_unit() {
     let model = model(NormKind::Rms, 3);
     let parameters = initial(&model);
     let mut trainer = LanguageTrainer::new(&model, INPUTS, TOKENS).unwrap();
@@ -123,11 +123,11 @@ fn what_is_no_text_contributes_exact_zeros_and_its_person_too() {
         .flat_map(|row| values[row * INPUTS..(row + 1) * INPUTS].to_vec())
         .collect();
     let found = trainer.clipped_gradient_sum(&parameters, &batch(&values, &labels, None), 0.1);
-    let wanted = trainer.clipped_gradient_sum(&parameters, &batch(&good, &labels, None), 0.1);
-    let (found, wanted) = (found.unwrap(), wanted.unwrap());
+    let expected = trainer.clipped_gradient_sum(&parameters, &batch(&good, &labels, None), 0.1);
+    let (found, expected) = (found.unwrap(), expected.unwrap());
     assert_eq!(found.non_finite, 2);
-    let off: Vec<f64> = found.sum.iter().zip(&wanted.sum).map(|(a, b)| a - b).collect();
-    assert!(norm(&off) < 1e-12);
+    let difference: Vec<f64> = found.sum.iter().zip(&expected.sum).map(|(a, b)| a - b).collect();
+    assert!(norm(&difference) < 1e-12);
     let persons = batch(&values, &labels, Some(&[2, 2, 2]));
     let found = trainer.clipped_gradient_sum(&parameters, &persons, 0.1).unwrap();
     assert_eq!(found.non_finite, 2);
@@ -149,7 +149,7 @@ fn what_is_no_text_contributes_exact_zeros_and_its_person_too() {
 }
 
 #[test]
-fn a_persons_bits_do_not_depend_on_anybody_else() {
+fn person_gradient_is_bitwise_independent_of_other_persons() {
     let model = model(NormKind::Layer, 2);
     let parameters = initial(&model);
     let mut trainer = LanguageTrainer::new(&model, INPUTS, TOKENS).unwrap();
@@ -190,7 +190,7 @@ fn losses_are_those_of_a_uniform_guess_before_training_and_fall() {
 }
 
 #[test]
-fn a_gradient_is_what_differences_of_the_loss_say() {
+fn gradient_matches_finite_differences() {
     let model = model(NormKind::Layer, 4);
     let parameters = initial(&model);
     let mut trainer = LanguageTrainer::new(&model, INPUTS, TOKENS).unwrap();
@@ -209,7 +209,7 @@ fn a_gradient_is_what_differences_of_the_loss_say() {
 }
 
 #[test]
-fn calls_that_do_not_fit_are_refused() {
+fn wrong_parameter_length_row_width_or_clip_norm_is_refused() {
     let model = model(NormKind::Rms, 4);
     let mut trainer = LanguageTrainer::new(&model, INPUTS, TOKENS).unwrap();
     let (values, labels) = (rows(2), [0.0; 2]);
@@ -225,7 +225,7 @@ fn calls_that_do_not_fit_are_refused() {
 }
 
 #[test]
-fn logits_are_those_of_the_definitions() {
+fn logits_match_the_reference_implementation() {
     let labels = [0.0; 3];
     for kind in [NormKind::Rms, NormKind::Layer] {
         let model = model(kind, 2);
@@ -243,7 +243,7 @@ fn logits_are_those_of_the_definitions() {
             layers: 2,
             width: 8,
             heads: 2,
-            base: 1e4,
+            rotary_base: 1e4,
         };
         let values = rows(3);
         let part = batch(&values, &labels, None);
@@ -253,10 +253,10 @@ fn logits_are_those_of_the_definitions() {
         for (row, window) in values.chunks(INPUTS).enumerate() {
             let text = window[..context].iter().take_while(|v| **v != PADDING);
             let tokens: Vec<usize> = text.map(|v| *v as usize).collect();
-            let wanted = oracle.logits(&tokens);
-            for (t, wanted) in wanted.iter().enumerate() {
+            let expected = oracle.logits(&tokens);
+            for (t, expected) in expected.iter().enumerate() {
                 let start = (row * context + t) * TOKENS;
-                for (a, b) in found[start..start + TOKENS].iter().zip(wanted) {
+                for (a, b) in found[start..start + TOKENS].iter().zip(expected) {
                     assert!((f64::from(*a) - b).abs() < 1e-4, "{kind:?} {row} {t}: {a} {b}");
                 }
             }

@@ -53,14 +53,14 @@ pub(super) fn make_pair_inputs(rows: Rows<'_>, labels: Option<&[f32]>, tokens: u
     for (number, row) in (1..).zip(rows.values().chunks_exact(rows.width())) {
         let read: Vec<_> = row.iter().map_while(|value| read_token(*value, tokens)).collect();
         let half = read.iter().take_while(|(_, is_first)| *is_first).count();
-        let (own, other) = read.split_at(half);
-        let are_two =
-            [own.len(), other.len()].iter().all(|length| (1..=max_length).contains(length))
+        let (first_text, other) = read.split_at(half);
+        let is_valid_pair =
+            [first_text.len(), other.len()].iter().all(|length| (1..=max_length).contains(length))
                 && other.iter().all(|(_, is_first)| !is_first)
                 && row[read.len()..].iter().all(|value| *value == PADDING);
-        bad.push(!are_two);
-        for (part, all) in [(own, &mut first), (other, &mut second)] {
-            let part = if are_two { part } else { &[] };
+        bad.push(!is_valid_pair);
+        for (part, all) in [(first_text, &mut first), (other, &mut second)] {
+            let part = if is_valid_pair { part } else { &[] };
             all.extend(part.iter().map(|(token, _)| i64::from(*token)));
             all.resize(number * max_length, -1);
         }
@@ -79,9 +79,9 @@ pub(super) fn probe_inputs(context: usize, tokens: usize, outputs: usize, pairs:
     const ROWS: usize = 7;
     let context = if pairs { context / 2 } else { context };
     let token = |i: usize| {
-        // Over the whole vocabulary; every row is shorter than the one before.
-        let (row, place) = (i / context, i % context);
-        let is_token = place < context - row * context / (2 * ROWS);
+        // Tokens span the whole vocabulary, and each row is shorter than the previous one.
+        let (row, position) = (i / context, i % context);
+        let is_token = position < context - row * context / (2 * ROWS);
         if is_token {
             ((quasi_random(i) * tokens as f64) as i64).min(tokens as i64 - 1)
         } else {
@@ -104,7 +104,7 @@ mod tests {
     use tch::{Device, Tensor};
 
     #[test]
-    fn what_is_no_text_or_no_class_is_bad() {
+    fn invalid_text_or_label_marks_the_row_bad() {
         let values = [[3.0, 1.0], [2.0, PADDING], [PADDING; 2], [9.0, 1.0], [1.0, 1.0]].concat();
         let labels = [1.0, 0.0, 1.0, 1.0, 2.0];
         let texts = make_inputs(Rows::new(&values, 2).unwrap(), Some(&labels), 5, 1);

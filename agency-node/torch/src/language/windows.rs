@@ -36,7 +36,7 @@ pub(super) fn make_inputs(rows: Rows<'_>, tokens: usize) -> Inputs {
 pub(super) fn probe_inputs(context: usize, tokens: usize) -> Inputs {
     const ROWS: usize = 7;
     let values = |offset: usize| {
-        // Over the whole vocabulary.
+        // Tokens span the whole vocabulary.
         let value = |i: usize| (quasi_random(i + offset) * tokens as f64) as i64;
         (0..ROWS * context).map(|i| value(i).min(tokens as i64 - 1)).collect()
     };
@@ -50,7 +50,7 @@ mod tests {
     use tch::{Device, Tensor};
 
     #[test]
-    fn targets_follow_tokens_and_what_is_no_text_is_noticed() {
+    fn targets_are_next_tokens_and_invalid_windows_are_bad() {
         let values = [
             [3.0, 1.0, 4.0, 1.0],
             [2.0, 0.0, PADDING, PADDING],

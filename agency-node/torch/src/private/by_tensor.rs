@@ -8,7 +8,7 @@ use tch::{Kind, Tensor};
 
 use super::ops::GradientForm;
 use super::sums::Sums;
-use super::{ParameterId, PrivateError};
+use super::{ParameterId, PerSampleError};
 
 /// One parameter's shape and the factors of its per-unit gradients.
 pub(super) struct Part {
@@ -23,7 +23,7 @@ pub(super) fn add_to(
     units: usize,
     sums: &mut Sums,
     mut weigh: impl FnMut(usize, f64) -> Option<f64>,
-) -> Result<(), PrivateError> {
+) -> Result<(), PerSampleError> {
     let mut totals: Vec<Option<Tensor>> = parts.iter().map(|_| None).collect();
     for unit in 0..units {
         let gradients: Vec<Tensor> =
@@ -53,7 +53,7 @@ pub(super) fn add_to(
 
 impl Part {
     /// Returns one unit's flattened gradient in f64. Sums within the unit use the network's data type.
-    fn gradient(&self, unit: i64) -> Result<Tensor, PrivateError> {
+    fn gradient(&self, unit: i64) -> Result<Tensor, PerSampleError> {
         let mut total: Option<Tensor> = None;
         for form in &self.forms {
             let part = match form {
@@ -79,7 +79,7 @@ impl Part {
             });
         }
         let total =
-            total.ok_or_else(|| PrivateError::Network("a parameter without uses".into()))?;
+            total.ok_or_else(|| PerSampleError::Network("a parameter without uses".into()))?;
         Ok(total.f_to_kind(Kind::Double)?)
     }
 }

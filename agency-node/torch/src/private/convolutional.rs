@@ -9,7 +9,7 @@ use tributary_job::spec::CnnShape;
 
 use super::nn::{Linear, label_loss};
 use super::ops::conv::Geometry;
-use super::{Init, Network, ParameterId, Parameters, PrivateError, Tape, expect_inputs};
+use super::{Init, Network, ParameterId, Parameters, PerSampleError, Tape, expect_inputs};
 
 /// Stride 1 without padding, so filters cover only real pixels.
 const GEOMETRY: Geometry = Geometry { stride: 1, padding: 0 };
@@ -45,7 +45,7 @@ impl Convolutional {
         parameters: &mut Parameters,
         shape: &CnnShape,
         options: ConvolutionalOptions,
-    ) -> Result<Self, PrivateError> {
+    ) -> Result<Self, PerSampleError> {
         let side = options.kernel;
         let mut convolutions = Vec::with_capacity(shape.blocks.len());
         for (number, block) in (1..).zip(&shape.blocks) {
@@ -66,7 +66,7 @@ impl Convolutional {
     ///
     /// # Errors
     /// Rows of another width, or a failure of libtorch.
-    pub fn logits(&self, tape: &mut Tape<'_>, rows: &Tensor) -> Result<Tensor, PrivateError> {
+    pub fn logits(&self, tape: &mut Tape<'_>, rows: &Tensor) -> Result<Tensor, PerSampleError> {
         let ConvolutionalOptions { image: [height, width, channels], pool, .. } = self.options;
         let value = rows.f_view([-1, height, width, channels])?;
         let mut value = value.f_permute([0, 3, 1, 2])?.f_contiguous()?;
@@ -80,7 +80,7 @@ impl Convolutional {
 
 impl Network for Convolutional {
     /// Inputs are rows `[B, pixels]` and labels `[B]` (i64, -100 for ignored rows).
-    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
+    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PerSampleError> {
         let [rows, labels] = expect_inputs(inputs)?;
         label_loss(&self.logits(tape, rows)?, labels)
     }

@@ -7,7 +7,7 @@ use tch::{Kind, Tensor};
 use tributary_job::family::EncoderKind;
 
 use super::nn::{Attention, AttentionOptions, Linear, Norm};
-use super::{Init, ParameterId, Parameters, PrivateError, Tape};
+use super::{Init, ParameterId, Parameters, PerSampleError, Tape};
 
 /// Sizes of an encoder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub struct EncoderOptions {
     pub tokens: i64,
     /// Maximum sequence length.
     pub positions: i64,
-    /// Blocks.
+    /// Number of transformer blocks.
     pub layers: usize,
     /// Width; a multiple of `heads`.
     pub width: i64,
@@ -46,9 +46,9 @@ pub struct Encoder {
 pub struct EncoderBlock {
     /// Attention.
     pub attention: Attention,
-    /// First map of the feed-forward part.
+    /// First linear layer of the feed-forward part.
     pub up: Linear,
-    /// Second map of the feed-forward part.
+    /// Second linear layer of the feed-forward part.
     pub down: Linear,
     norms: [Norm; 2],
 }
@@ -59,7 +59,10 @@ impl Encoder {
     /// # Errors
     /// A width that is not a multiple of the heads, duplicate parameter names, or a failure of
     /// libtorch.
-    pub fn new(parameters: &mut Parameters, options: EncoderOptions) -> Result<Self, PrivateError> {
+    pub fn new(
+        parameters: &mut Parameters,
+        options: EncoderOptions,
+    ) -> Result<Self, PerSampleError> {
         Self::with_prefix(parameters, "", options)
     }
 
@@ -71,7 +74,7 @@ impl Encoder {
         parameters: &mut Parameters,
         prefix: &str,
         options: EncoderOptions,
-    ) -> Result<Self, PrivateError> {
+    ) -> Result<Self, PerSampleError> {
         let EncoderOptions { kind, tokens, positions, layers, width, .. } = options;
         let mut table = |part: &str, rows: i64| {
             let name = format!("{prefix}embeddings.{part}_embeddings.weight");
@@ -106,14 +109,14 @@ impl Encoder {
         tape: &mut Tape<'_>,
         tokens: &Tensor,
         block: usize,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let &[_, positions] = &tokens.size()[..] else {
-            return Err(PrivateError::Examples(format!("tokens of shape {:?}", tokens.size())));
+            return Err(PerSampleError::Examples(format!("tokens of shape {:?}", tokens.size())));
         };
         if positions > self.options.positions {
             let limit = self.options.positions;
             let message = format!("{positions} tokens, the encoder has {limit} positions");
-            return Err(PrivateError::Examples(message));
+            return Err(PerSampleError::Examples(message));
         }
         let mask = attention_mask(tokens)?;
         let tokens = tokens.f_clamp_min(0)?;
@@ -145,7 +148,7 @@ impl Encoder {
         mut value: Tensor,
         tokens: &Tensor,
         block: usize,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let mask = attention_mask(tokens)?;
         for block in self.blocks.iter().skip(block) {
             value = block.forward(tape, &value, &mask)?;
@@ -164,7 +167,7 @@ impl Encoder {
 
 /// Returns the boolean attention mask `[B, 1, 1, T]`. A padding row without tokens attends to its first position, which
 /// avoids NaN; its loss is ignored.
-fn attention_mask(tokens: &Tensor) -> Result<Tensor, PrivateError> {
+fn attention_mask(tokens: &Tensor) -> Result<Tensor, PerSampleError> {
     let first = Tensor::f_from_slice(&[0i64])?.f_to(tokens.device())?;
     let positions = tokens.size().last().copied().unwrap_or(0);
     Ok(tokens.f_ge(0)?.f_index_fill(1, &first, 1)?.f_view([-1, 1, 1, positions])?)
@@ -175,26 +178,26 @@ impl EncoderBlock {
         parameters: &mut Parameters,
         name: &str,
         options: EncoderOptions,
-    ) -> Result<Self, PrivateError> {
+    ) -> Result<Self, PerSampleError> {
         let EncoderOptions { kind, width, heads, hidden, .. } = options;
         let epsilon = kind.epsilon();
-        let mut map = |part: &str, inputs, outputs| {
+        let mut linear = |part: &str, inputs, outputs| {
             Linear::new(parameters, &format!("{name}.{part}"), inputs, outputs, true)
         };
-        let query = map("attention.self.query", width, width)?;
-        let key = map("attention.self.key", width, width)?;
-        let value = map("attention.self.value", width, width)?;
-        let output = map("attention.output.dense", width, width)?;
+        let query = linear("attention.self.query", width, width)?;
+        let key = linear("attention.self.key", width, width)?;
+        let value = linear("attention.self.value", width, width)?;
+        let output = linear("attention.output.dense", width, width)?;
         let options =
             AttentionOptions { width, heads, causal: false, bias: true, rotary_base: None };
         let attention = Attention::from_projections([query, key, value, output], options)?;
         let first =
             Norm::layer(parameters, &format!("{name}.attention.output.LayerNorm"), width, epsilon)?;
-        let mut map = |part: &str, inputs, outputs| {
+        let mut linear = |part: &str, inputs, outputs| {
             Linear::new(parameters, &format!("{name}.{part}"), inputs, outputs, true)
         };
-        let up = map("intermediate.dense", width, hidden)?;
-        let down = map("output.dense", hidden, width)?;
+        let up = linear("intermediate.dense", width, hidden)?;
+        let down = linear("output.dense", hidden, width)?;
         let second = Norm::layer(parameters, &format!("{name}.output.LayerNorm"), width, epsilon)?;
         Ok(Self { attention, up, down, norms: [first, second] })
     }
@@ -204,7 +207,7 @@ impl EncoderBlock {
         tape: &mut Tape<'_>,
         input: &Tensor,
         mask: &Tensor,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let [first, second] = &self.norms;
         let attended = self.attention.forward(tape, input, Some(mask))?;
         let value = first.forward(tape, &input.f_add(&attended)?)?;

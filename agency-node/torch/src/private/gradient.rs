@@ -11,7 +11,7 @@ use super::contribution::{UnitGradients, merge};
 use super::ops::{GradientForm, forms};
 use super::sums::Sums;
 use super::tape::{Network, Tape};
-use super::{ParameterId, Parameters, PrivateError};
+use super::{ParameterId, Parameters, PerSampleError};
 
 /// Maximum number of gradient values held at once, unless that covers too few units.
 const MAX_HELD_VALUES: usize = 1 << 21;
@@ -39,7 +39,7 @@ pub(crate) fn gradients(
     parameters: &Parameters,
     inputs: &[Tensor],
     rows: usize,
-) -> Result<Gradients, PrivateError> {
+) -> Result<Gradients, PerSampleError> {
     let mut by_parameter: BTreeMap<ParameterId, Vec<GradientForm>> = BTreeMap::new();
     for (record, form) in row_forms(network, parameters, inputs, rows)? {
         by_parameter.entry(record).or_default().push(form);
@@ -47,10 +47,10 @@ pub(crate) fn gradients(
     let uses_kernels = parameters.kind() == Kind::Float && parameters.device() == Device::Cpu;
     let by_parameter = if uses_kernels {
         let merged =
-            |(id, forms)| -> Result<_, PrivateError> { Ok((id, no_grad(|| merge(forms))?)) };
+            |(id, forms)| -> Result<_, PerSampleError> { Ok((id, no_grad(|| merge(forms))?)) };
         Parts::Kernels(by_parameter.into_iter().map(merged).collect::<Result<_, _>>()?)
     } else {
-        let part = |(id, forms)| -> Result<_, PrivateError> {
+        let part = |(id, forms)| -> Result<_, PerSampleError> {
             Ok(Part { id, shape: parameters.value(id)?.size(), forms })
         };
         Parts::Tensors(by_parameter.into_iter().map(part).collect::<Result<_, _>>()?)
@@ -64,17 +64,17 @@ pub(crate) fn row_forms(
     parameters: &Parameters,
     inputs: &[Tensor],
     rows: usize,
-) -> Result<Vec<(ParameterId, GradientForm)>, PrivateError> {
+) -> Result<Vec<(ParameterId, GradientForm)>, PerSampleError> {
     let mut tape = Tape::recording(parameters, rows as i64);
     let losses = network.losses(&mut tape, inputs)?;
     if losses.size() != [rows as i64] {
         let message = format!("losses of shape {:?} for {rows} rows", losses.size());
-        return Err(PrivateError::Network(message));
+        return Err(PerSampleError::Network(message));
     }
     let records = tape.into_records();
     let outputs: Vec<&Tensor> = records.iter().map(|record| &record.output).collect();
     if outputs.is_empty() {
-        return Err(PrivateError::Network("no trainable parameter takes part".into()));
+        return Err(PerSampleError::Network("no trainable parameter takes part".into()));
     }
     let loss = losses.f_sum(losses.kind())?;
     let gradients = Tensor::f_run_backward(&[loss], &outputs, false, false)?;
@@ -102,7 +102,7 @@ impl Gradients {
         &mut self,
         sums: &mut Sums,
         mut weigh: impl FnMut(usize, f64) -> Option<f64>,
-    ) -> Result<(), PrivateError> {
+    ) -> Result<(), PerSampleError> {
         // Allow for the rounding error of summing d squares in f64.
         let rounding = 1.0 + (self.dimension + 64) as f64 * f64::EPSILON;
         let by_parameter = match &mut self.by_parameter {

@@ -11,11 +11,11 @@ use pulp::Arch;
 pub(crate) const ROWS: usize = 6;
 pub(crate) const COLUMNS: usize = 16;
 /// Number of tile rows that fit in registers as f64.
-const PART: usize = 3;
+const F64_TILE_ROWS: usize = 3;
 /// Columns of a tile in f64.
-pub(crate) const WIDE: usize = 8;
+pub(crate) const F64_TILE_COLUMNS: usize = 8;
 /// Panels of the right side that stay in the cache while those of the left side pass.
-const CHUNK: usize = 16;
+const CACHED_PANELS: usize = 16;
 
 /// A block of a matrix. Matrices are stored as zero-padded tiles in column-major tile order.
 pub(crate) type Tile = [[f32; COLUMNS]; ROWS];
@@ -73,7 +73,7 @@ pub(crate) fn outer_sums(
 /// Adds `sum_t left_t right_t^T` to a matrix of `columns` columns, row major, in f64.
 pub(crate) fn add_outer_sums(
     left: &[[f64; ROWS]],
-    right: &[[f64; WIDE]],
+    right: &[[f64; F64_TILE_COLUMNS]],
     terms: usize,
     sum: &mut [f64],
     columns: usize,
@@ -83,11 +83,11 @@ pub(crate) fn add_outer_sums(
         #[inline(always)]
         |multiply_add| {
             // Iterate along a row, so that the sum is prefetched.
-            for (chunk, right) in right.chunks(CHUNK * terms).enumerate() {
+            for (chunk, right) in right.chunks(CACHED_PANELS * terms).enumerate() {
                 let rows = sum.chunks_mut(ROWS * columns.max(1));
                 for (left, sum) in left.chunks_exact(terms).zip(rows) {
                     for (number, right) in right.chunks_exact(terms).enumerate() {
-                        let column = (chunk * CHUNK + number) * WIDE;
+                        let column = (chunk * CACHED_PANELS + number) * F64_TILE_COLUMNS;
                         add_tile(&tile(left, right, multiply_add), sum, columns, column);
                     }
                 }
@@ -99,16 +99,21 @@ pub(crate) fn add_outer_sums(
 /// Adds `sum_u weight_u matrix_u` to a matrix of `columns` columns, row major, in f64. The matrices
 /// are stored consecutively.
 pub(crate) fn add_weighted(matrices: &[Tile], weights: &[f64], sum: &mut [f64], columns: usize) {
-    let (parts, _) = matrices.as_flattened().as_flattened().as_chunks::<{ PART * COLUMNS }>();
+    let (parts, _) =
+        matrices.as_flattened().as_flattened().as_chunks::<{ F64_TILE_ROWS * COLUMNS }>();
     let count = (parts.len() / weights.len().max(1)).max(1);
-    let below = sum.len().div_ceil(columns.max(1)).div_ceil(ROWS).max(1) * (ROWS / PART);
+    let parts_per_column =
+        sum.len().div_ceil(columns.max(1)).div_ceil(ROWS).max(1) * (ROWS / F64_TILE_ROWS);
     dispatch_simd(
         #[inline(always)]
         |multiply_add| {
             for number in 0..count {
-                let (row, column) = (number % below * PART, number / below * COLUMNS);
+                let (row, column) = (
+                    number % parts_per_column * F64_TILE_ROWS,
+                    number / parts_per_column * COLUMNS,
+                );
                 let Some(sum) = sum.get_mut(row * columns..) else { continue };
-                let mut total = [0.0; PART * COLUMNS];
+                let mut total = [0.0; F64_TILE_ROWS * COLUMNS];
                 for (values, weight) in parts.iter().skip(number).step_by(count).zip(weights) {
                     for (total, value) in total.iter_mut().zip(values) {
                         *total = multiply_add.apply(*weight, f64::from(*value), *total);
@@ -247,7 +252,7 @@ mod tests {
     }
 
     /// `sum_t left_t right_t^T`, row major, by definition.
-    fn plain(left: &[f32], rows: usize, right: &[f32], columns: usize) -> Vec<f64> {
+    fn naive_outer_sums(left: &[f32], rows: usize, right: &[f32], columns: usize) -> Vec<f64> {
         let mut sum = vec![0.0; rows * columns];
         for (left, right) in left.chunks(rows).zip(right.chunks(columns)) {
             for (i, sum) in sum.iter_mut().enumerate() {
@@ -289,7 +294,7 @@ mod tests {
             for (unit, weight) in weights.iter().enumerate() {
                 let left = &left[unit * terms * rows..][..terms * rows];
                 let right = &right[unit * terms * columns..][..terms * columns];
-                let exact = plain(left, rows, right, columns);
+                let exact = naive_outer_sums(left, rows, right, columns);
                 wanted.iter_mut().zip(&exact).for_each(|(sum, v)| *sum += weight * v);
                 let made = tiled_outer_sums(left, rows, right, columns, terms);
                 // The padding is zero, so the norm equals that of the matrix.
@@ -308,7 +313,7 @@ mod tests {
             pack(&right, columns, &mut rights, |_, v| f64::from(v));
             let mut sum = vec![0.0; rows * columns];
             add_outer_sums(&lefts, &rights, units * terms, &mut sum, columns);
-            for (found, wanted) in sum.iter().zip(plain(&left, rows, &right, columns)) {
+            for (found, wanted) in sum.iter().zip(naive_outer_sums(&left, rows, &right, columns)) {
                 prop_assert!((found - wanted).abs() < 1e-11, "{found} {wanted}");
             }
         }
@@ -317,12 +322,12 @@ mod tests {
     /// The sensitivity bound relies on this: a unit's matrix is bit-identical at any position, and enters the sum
     /// independently.
     #[test]
-    fn a_units_bits_do_not_depend_on_what_stands_beside_it() {
+    fn unit_matrix_is_bit_identical_at_any_alignment() {
         let (terms, rows, columns) = (33, 20, 37);
         let (left, right) = (values(terms * rows, 1), values(terms * columns, 2));
         let alone = tiled_outer_sums(&left, rows, &right, columns, terms);
         for offset in 1..9 {
-            // Other addresses, so other alignments.
+            // Shift the inputs in memory to change their alignment.
             let moved = |values: &[f32]| [&vec![f32::NAN; offset], values].concat();
             let (left, right) = (moved(&left), moved(&right));
             let again = tiled_outer_sums(&left[offset..], rows, &right[offset..], columns, terms);

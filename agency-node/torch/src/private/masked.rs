@@ -8,7 +8,7 @@ use tributary_job::spec::ENCODER_EPSILON;
 
 use super::encoder::{Encoder, EncoderOptions};
 use super::nn::{Linear, Norm, cross_entropy};
-use super::{Init, Network, ParameterId, Parameters, PrivateError, Tape, expect_inputs};
+use super::{Init, Network, ParameterId, Parameters, PerSampleError, Tape, expect_inputs};
 
 /// The network.
 #[derive(Debug)]
@@ -16,7 +16,7 @@ pub struct MaskedEncoder {
     encoder: Encoder,
     transform: Linear,
     norm: Norm,
-    /// `[tokens]`.
+    /// The output bias, `[tokens]`.
     bias: ParameterId,
 }
 
@@ -25,7 +25,10 @@ impl MaskedEncoder {
     ///
     /// # Errors
     /// As [`Encoder::new`].
-    pub fn new(parameters: &mut Parameters, options: EncoderOptions) -> Result<Self, PrivateError> {
+    pub fn new(
+        parameters: &mut Parameters,
+        options: EncoderOptions,
+    ) -> Result<Self, PerSampleError> {
         let EncoderOptions { tokens, width, .. } = options;
         let encoder = Encoder::with_prefix(parameters, "bert.", options)?;
         let bias = parameters.add("cls.predictions.bias", &[tokens], Init::Zeros)?;
@@ -46,7 +49,7 @@ impl MaskedEncoder {
         tape: &mut Tape<'_>,
         tokens: &Tensor,
         positions: &Tensor,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let value = self.encoder.forward_until(tape, tokens, self.encoder.blocks.len())?;
         let width = value.size().last().copied().unwrap_or(1);
         let positions = positions.f_unsqueeze(-1)?.f_expand([-1, -1, width], false)?;
@@ -60,7 +63,7 @@ impl MaskedEncoder {
 impl Network for MaskedEncoder {
     /// Inputs are tokens `[B, T]`, masked positions `[B, K]` and their original tokens `[B, K]` (-100 for ignored
     /// positions). The loss is divided by K, so that neither learning rates nor clip norms depend on the context.
-    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
+    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PerSampleError> {
         let [tokens, positions, targets] = expect_inputs(inputs)?;
         let logits = self.logits(tape, tokens, positions)?;
         let predicted = targets.size().last().copied().unwrap_or(1).max(1);

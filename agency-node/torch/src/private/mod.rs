@@ -47,9 +47,9 @@ pub use tape::{Network, Tape};
 
 use tch::{TchError, Tensor};
 
-/// Why a private gradient cannot be computed.
+/// A failure to compute per-sample gradients.
 #[derive(Debug, thiserror::Error)]
-pub enum PrivateError {
+pub enum PerSampleError {
     /// The network definition is invalid.
     #[error("network: {0}")]
     Network(String),
@@ -64,7 +64,7 @@ pub enum PrivateError {
 /// Returns the inputs as an array, or an error unless there are exactly `N`.
 pub(crate) fn expect_inputs<const N: usize>(
     inputs: &[Tensor],
-) -> Result<&[Tensor; N], PrivateError> {
-    let other = |_| PrivateError::Examples(format!("{} inputs, not {N}", inputs.len()));
+) -> Result<&[Tensor; N], PerSampleError> {
+    let other = |_| PerSampleError::Examples(format!("{} inputs, not {N}", inputs.len()));
     inputs.try_into().map_err(other)
 }

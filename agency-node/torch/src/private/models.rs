@@ -7,7 +7,7 @@ use tch::{Kind, Tensor};
 
 use super::nn::{Block, BlockOptions, Linear, Norm, cross_entropy};
 use super::ops::conv::Geometry;
-use super::{Init, Network, ParameterId, Parameters, PrivateError, Tape, expect_inputs};
+use super::{Init, Network, ParameterId, Parameters, PerSampleError, Tape, expect_inputs};
 
 /// A small convolutional network for images of 28 by 28 pixels in ten classes, 26 010 parameters
 /// (Tramèr and Boneh 2021, table 7).
@@ -33,7 +33,7 @@ pub struct EmbeddingClassifier {
 /// A decoder of pre-norm blocks with tied embeddings: token and target indices `[B, T]`.
 #[derive(Debug)]
 pub struct Decoder {
-    /// Token embedding, which is also the output map.
+    /// The token embedding, which is tied to the output layer.
     pub table: ParameterId,
     /// The transformer blocks.
     pub blocks: Vec<Block>,
@@ -44,13 +44,13 @@ pub struct Decoder {
 ///
 /// # Errors
 /// Duplicate parameter names, or a failure of libtorch.
-pub fn cnn(parameters: &mut Parameters) -> Result<Cnn, PrivateError> {
+pub fn cnn(parameters: &mut Parameters) -> Result<Cnn, PerSampleError> {
     let mut convolution = |name: &str, inputs: i64, outputs: i64, kernel: i64, geometry| {
         let init = Init::Uniform(1.0 / ((inputs * kernel * kernel) as f64).sqrt());
         let shape = [outputs, inputs, kernel, kernel];
         let weight = parameters.add(&format!("{name}.weight"), &shape, init)?;
         let bias = parameters.add(&format!("{name}.bias"), &[outputs], init)?;
-        Ok::<_, PrivateError>((weight, bias, geometry))
+        Ok::<_, PerSampleError>((weight, bias, geometry))
     };
     let first = convolution("conv1", 1, 16, 8, Geometry { stride: 2, padding: 3 })?;
     let second = convolution("conv2", 16, 32, 4, Geometry { stride: 2, padding: 0 })?;
@@ -65,12 +65,12 @@ pub fn cnn(parameters: &mut Parameters) -> Result<Cnn, PrivateError> {
 ///
 /// # Errors
 /// Duplicate parameter names, or a failure of libtorch.
-pub fn mlp(parameters: &mut Parameters, widths: &[i64]) -> Result<Mlp, PrivateError> {
+pub fn mlp(parameters: &mut Parameters, widths: &[i64]) -> Result<Mlp, PerSampleError> {
     let layer = |(i, pair): (usize, &[i64])| match *pair {
         [inputs, outputs] => {
             Linear::new(parameters, &format!("fc{}", i + 1), inputs, outputs, true)
         }
-        _ => Err(PrivateError::Network("a layer has two widths".into())),
+        _ => Err(PerSampleError::Network("a layer has two widths".into())),
     };
     Ok(Mlp(widths.windows(2).enumerate().map(layer).collect::<Result<_, _>>()?))
 }
@@ -86,7 +86,7 @@ pub fn embedding_classifier(
     width: i64,
     hidden: i64,
     classes: i64,
-) -> Result<EmbeddingClassifier, PrivateError> {
+) -> Result<EmbeddingClassifier, PerSampleError> {
     let table = parameters.add("embedding.weight", &[tokens, width], Init::Uniform(1.0))?;
     let first = Norm::layer(parameters, "norm1", width, 1e-5)?;
     let up = Linear::new(parameters, "up", width, hidden, true)?;
@@ -105,7 +105,7 @@ pub fn decoder(
     tokens: i64,
     blocks: usize,
     options: BlockOptions,
-) -> Result<Decoder, PrivateError> {
+) -> Result<Decoder, PerSampleError> {
     let width = options.attention.width;
     let init = Init::Uniform(1.0 / (width.max(1) as f64).sqrt());
     let table = parameters.add("model.embed_tokens.weight", &[tokens, width], init)?;
@@ -121,7 +121,7 @@ pub fn decoder(
 }
 
 impl Network for Cnn {
-    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
+    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PerSampleError> {
         let [input, labels] = expect_inputs(inputs)?;
         let mut value = input.f_view([-1, 1, 28, 28])?;
         for &(weight, bias, geometry) in &self.convolutions {
@@ -135,7 +135,7 @@ impl Network for Cnn {
 }
 
 impl Network for Mlp {
-    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
+    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PerSampleError> {
         let [input, labels] = expect_inputs(inputs)?;
         let mut value = input.shallow_clone();
         for (i, layer) in self.0.iter().enumerate() {
@@ -149,7 +149,7 @@ impl Network for Mlp {
 }
 
 impl Network for EmbeddingClassifier {
-    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
+    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PerSampleError> {
         let [input, labels] = expect_inputs(inputs)?;
         let [up, down, head] = &self.linear;
         let embedded = tape.embedding(input, self.table)?;
@@ -167,7 +167,7 @@ impl Decoder {
     ///
     /// # Errors
     /// A token that the table does not have, or a failure of libtorch.
-    pub fn logits(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PrivateError> {
+    pub fn logits(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PerSampleError> {
         let value = self.blocks(tape, tokens)?;
         let value = self.norm.forward(tape, &value)?;
         tape.linear(&value, self.table, None)
@@ -177,13 +177,13 @@ impl Decoder {
     ///
     /// # Errors
     /// As [`logits`](Self::logits).
-    pub fn next(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PrivateError> {
+    pub fn next(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PerSampleError> {
         let value = self.blocks(tape, tokens)?.f_select(1, -1)?;
         let value = self.norm.forward(tape, &value)?;
         tape.linear(&value, self.table, None)
     }
 
-    fn blocks(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PrivateError> {
+    fn blocks(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PerSampleError> {
         let mut value = tape.embedding(tokens, self.table)?;
         for block in &self.blocks {
             value = block.forward(tape, &value, None)?;
@@ -193,7 +193,7 @@ impl Decoder {
 }
 
 impl Network for Decoder {
-    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
+    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PerSampleError> {
         let [input, targets] = expect_inputs(inputs)?;
         cross_entropy(&self.logits(tape, input)?, targets)
     }

@@ -5,7 +5,7 @@
 
 use tch::{Device, Kind, Tensor};
 
-use super::PrivateError;
+use super::PerSampleError;
 
 /// One parameter of a [`Parameters`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -70,12 +70,12 @@ impl Parameters {
         name: &str,
         shape: &[i64],
         init: Init,
-    ) -> Result<ParameterId, PrivateError> {
+    ) -> Result<ParameterId, PerSampleError> {
         if self.entries.iter().any(|entry| entry.name == name) {
-            return Err(PrivateError::Network(format!("two parameters have the name {name}")));
+            return Err(PerSampleError::Network(format!("two parameters have the name {name}")));
         }
         if shape.iter().any(|&size| size <= 0) {
-            return Err(PrivateError::Network(format!("{name} has the shape {shape:?}")));
+            return Err(PerSampleError::Network(format!("{name} has the shape {shape:?}")));
         }
         let options = (self.kind, self.device);
         let value = match if self.blank { Init::Zeros } else { init } {
@@ -85,7 +85,7 @@ impl Parameters {
                 let length = shape.iter().product::<i64>() as usize;
                 let stream = mix(self.seed ^ mix(self.entries.len() as u64 + 1));
                 let values: Vec<f32> =
-                    (0..length as u64).map(|i| (bound * symmetric(stream, i)) as f32).collect();
+                    (0..length as u64).map(|i| (bound * uniform_value(stream, i)) as f32).collect();
                 let values = Tensor::f_from_slice(&values)?.f_to_kind(self.kind)?;
                 values.f_view(shape)?.f_to(self.device)?
             }
@@ -111,13 +111,13 @@ impl Parameters {
     ///
     /// # Errors
     /// Another shape, or a failure of libtorch.
-    pub fn set(&mut self, id: ParameterId, value: &Tensor) -> Result<(), PrivateError> {
+    pub fn set(&mut self, id: ParameterId, value: &Tensor) -> Result<(), PerSampleError> {
         let (kind, device) = (self.kind, self.device);
         let entry = self.entries.get_mut(id.0).ok_or_else(unknown_parameter)?;
         if entry.value.size() != value.size() {
             let (name, has) = (&entry.name, entry.value.size());
             let message = format!("{name} has the shape {has:?}, not {:?}", value.size());
-            return Err(PrivateError::Network(message));
+            return Err(PerSampleError::Network(message));
         }
         let value = value.f_detach()?.f_to_dtype(kind, false, true)?;
         entry.value = value.f_to(device)?.f_contiguous()?;
@@ -128,11 +128,11 @@ impl Parameters {
     ///
     /// # Errors
     /// Another shape or kind, or a failure of libtorch.
-    pub(crate) fn share(&mut self, id: ParameterId, value: &Tensor) -> Result<(), PrivateError> {
+    pub(crate) fn share(&mut self, id: ParameterId, value: &Tensor) -> Result<(), PerSampleError> {
         let kinds = [self.kind, self.products];
         let entry = self.entries.get_mut(id.0).ok_or_else(unknown_parameter)?;
         if entry.value.size() != value.size() || !kinds.contains(&value.kind()) {
-            return Err(PrivateError::Network(format!(
+            return Err(PerSampleError::Network(format!(
                 "{} has the wrong shape or data type",
                 entry.name
             )));
@@ -149,12 +149,12 @@ impl Parameters {
         &mut self,
         id: ParameterId,
         origin: &Tensor,
-    ) -> Result<(), PrivateError> {
+    ) -> Result<(), PerSampleError> {
         self.share(id, origin)?;
         let entry = self.entries.get_mut(id.0).ok_or_else(unknown_parameter)?;
         // Copy the tensor, because steps update it in place and other trainers share the origin.
-        let own = entry.value.f_add_scalar(0.0)?;
-        entry.origin = Some(std::mem::replace(&mut entry.value, own));
+        let copy = entry.value.f_add_scalar(0.0)?;
+        entry.origin = Some(std::mem::replace(&mut entry.value, copy));
         Ok(())
     }
 
@@ -163,7 +163,7 @@ impl Parameters {
     ///
     /// # Errors
     /// A failure of libtorch.
-    pub(crate) fn cast_to_product_kind(&mut self, id: ParameterId) -> Result<(), PrivateError> {
+    pub(crate) fn cast_to_product_kind(&mut self, id: ParameterId) -> Result<(), PerSampleError> {
         let products = self.products;
         let entry = self.entries.get_mut(id.0).ok_or_else(unknown_parameter)?;
         entry.value = entry.value.f_to_kind(products)?;
@@ -178,7 +178,7 @@ impl Parameters {
         &mut self,
         changes: &mut [Tensor],
         factor: f64,
-    ) -> Result<(), PrivateError> {
+    ) -> Result<(), PerSampleError> {
         let trained = self.entries.iter_mut().filter(|entry| entry.trainable);
         for (entry, change) in trained.zip(changes) {
             let change = change.f_mul_scalar_(factor)?;
@@ -200,11 +200,11 @@ impl Parameters {
 
     /// Returns a copy whose trainable values are slightly perturbed, so that none is zero by construction. The
     /// independence probe uses it.
-    pub(crate) fn perturbed(&self) -> Result<Self, PrivateError> {
+    pub(crate) fn perturbed(&self) -> Result<Self, PerSampleError> {
         let mut moved = self.shared();
         let mut flat = moved.flat()?;
         for (i, value) in flat.iter_mut().enumerate() {
-            *value += (0.03 * symmetric(0, i as u64)) as f32;
+            *value += (0.03 * uniform_value(0, i as u64)) as f32;
         }
         moved.set_flat(&flat)?;
         Ok(moved)
@@ -214,7 +214,7 @@ impl Parameters {
     ///
     /// # Errors
     /// An id of another network.
-    pub fn value(&self, id: ParameterId) -> Result<&Tensor, PrivateError> {
+    pub fn value(&self, id: ParameterId) -> Result<&Tensor, PerSampleError> {
         self.entries.get(id.0).map(|entry| &entry.value).ok_or_else(unknown_parameter)
     }
 
@@ -244,7 +244,7 @@ impl Parameters {
     ///
     /// # Errors
     /// A failure of libtorch.
-    pub fn flat(&self) -> Result<Vec<f32>, PrivateError> {
+    pub fn flat(&self) -> Result<Vec<f32>, PerSampleError> {
         let mut flat = vec![0.0; self.dimension()];
         let mut rest = flat.as_mut_slice();
         for entry in self.entries.iter().filter(|entry| entry.trainable) {
@@ -252,8 +252,8 @@ impl Parameters {
                 Some(origin) => entry.value.f_sub(origin)?,
                 None => entry.value.shallow_clone(),
             };
-            let (here, after) = rest.split_at_mut(value.numel());
-            value.f_to_kind(Kind::Float)?.f_contiguous()?.f_copy_data(here, value.numel())?;
+            let (slice, after) = rest.split_at_mut(value.numel());
+            value.f_to_kind(Kind::Float)?.f_contiguous()?.f_copy_data(slice, value.numel())?;
             rest = after;
         }
         Ok(flat)
@@ -263,17 +263,17 @@ impl Parameters {
     ///
     /// # Errors
     /// Another length than d, or a failure of libtorch.
-    pub fn set_flat(&mut self, flat: &[f32]) -> Result<(), PrivateError> {
+    pub fn set_flat(&mut self, flat: &[f32]) -> Result<(), PerSampleError> {
         if flat.len() != self.dimension() {
             let (found, expected) = (flat.len(), self.dimension());
             let message = format!("{found} parameters given, but this network has {expected}");
-            return Err(PrivateError::Network(message));
+            return Err(PerSampleError::Network(message));
         }
         let (kind, device, mut rest) = (self.kind, self.device, flat);
         for entry in self.entries.iter_mut().filter(|entry| entry.trainable) {
-            let (here, after) = rest.split_at(entry.value.numel());
+            let (slice, after) = rest.split_at(entry.value.numel());
             let shape = entry.value.size();
-            let value = Tensor::f_from_slice(here)?.f_to(device)?;
+            let value = Tensor::f_from_slice(slice)?.f_to(device)?;
             let value = value.f_to_kind(kind)?.f_view(&shape[..])?;
             entry.value = match &entry.origin {
                 Some(origin) => value.f_add(origin)?,
@@ -306,8 +306,8 @@ impl ParameterId {
     }
 }
 
-fn unknown_parameter() -> PrivateError {
-    PrivateError::Network("a parameter of another network".into())
+fn unknown_parameter() -> PerSampleError {
+    PerSampleError::Network("a parameter of another network".into())
 }
 
 /// The finaliser of SplitMix64 (Steele, Lea, Flood 2014).
@@ -319,7 +319,7 @@ fn mix(value: u64) -> u64 {
 }
 
 /// Value number `i` of a stream, uniform in `[-1, 1)`.
-fn symmetric(stream: u64, i: u64) -> f64 {
+fn uniform_value(stream: u64, i: u64) -> f64 {
     let bits = mix(stream.wrapping_add(i.wrapping_mul(0x9e37_79b9_7f4a_7c15))) >> 11;
     bits as f64 / (1u64 << 52) as f64 - 1.0
 }
@@ -329,7 +329,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_flat_vector_holds_what_is_trainable_in_order() {
+    fn flat_vector_holds_trainable_parameters_in_order() {
         let mut p = Parameters::new(Kind::Float, 3);
         let a = p.add("a", &[2, 3], Init::Uniform(0.5)).unwrap();
         let b = p.add("b", &[2], Init::Ones).unwrap();
@@ -350,14 +350,14 @@ mod tests {
 
     #[test]
     fn initial_values_depend_on_seed_and_place_and_fill_their_range() {
-        let of = |seed| {
+        let initial_values = |seed| {
             let mut p = Parameters::new(Kind::Float, seed);
             p.add("a", &[1000], Init::Uniform(0.5)).unwrap();
             p.add("b", &[1000], Init::Uniform(0.5)).unwrap();
             p.flat().unwrap()
         };
-        let (one, two) = (of(1), of(2));
-        assert_eq!(one, of(1));
+        let (one, two) = (initial_values(1), initial_values(2));
+        assert_eq!(one, initial_values(1));
         assert!(one != two && one[..1000] != one[1000..]);
         assert!(one.iter().all(|v| (-0.5..=0.5).contains(v)));
         let mean = one.iter().sum::<f32>() / 2000.0;

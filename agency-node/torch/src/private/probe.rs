@@ -10,7 +10,7 @@ use tch::{Kind, Tensor};
 use super::gradient::{gradients, row_forms};
 use super::ops::GradientForm;
 use super::sums::Sums;
-use super::{Network, Parameters, PrivateError};
+use super::{Network, Parameters, PerSampleError};
 
 /// Number of positions tested, evenly spaced over the microbatch.
 const PROBED_SLOTS: usize = 5;
@@ -36,13 +36,13 @@ pub fn probe_independence(
     parameters: &Parameters,
     inputs: &[Tensor],
     microbatch: usize,
-) -> Result<Independence, PrivateError> {
+) -> Result<Independence, PerSampleError> {
     let rows = inputs.first().and_then(|input| input.size().first().copied()).unwrap_or(0);
     if rows < 2 || microbatch < 2 {
-        return Err(PrivateError::Examples("the probe needs at least two rows".into()));
+        return Err(PerSampleError::Examples("the probe needs at least two rows".into()));
     }
-    let values = |which: &dyn Fn(usize) -> i64| -> Result<Vec<Tensor>, PrivateError> {
-        let order: Vec<i64> = (0..microbatch).map(which).collect();
+    let values = |row_at_slot: &dyn Fn(usize) -> i64| -> Result<Vec<Tensor>, PerSampleError> {
+        let order: Vec<i64> = (0..microbatch).map(row_at_slot).collect();
         let order = Tensor::f_from_slice(&order)?.f_to(parameters.device())?;
         let picked: Result<Vec<_>, _> =
             inputs.iter().map(|input| input.f_index_select(0, &order)).collect();
@@ -65,16 +65,18 @@ pub fn probe_independence(
         let row = slot as i64 % rows;
         let copies = values(&|_| row)?;
         for (mixed, copies) in mixed.iter().zip(&copies) {
-            let here = mixed.f_narrow(0, slot as i64, 1)?;
-            found.of_other_rows &= same_bits(&here, &copies.f_narrow(0, slot as i64, 1)?)?;
-            found.of_position &= same_bits(&here.f_expand_as(copies)?, copies)?;
+            let slot_values = mixed.f_narrow(0, slot as i64, 1)?;
+            found.of_other_rows &= same_bits(&slot_values, &copies.f_narrow(0, slot as i64, 1)?)?;
+            found.of_position &= same_bits(&slot_values.f_expand_as(copies)?, copies)?;
         }
     }
     Ok(found)
 }
 
 /// Flattens each factor of each gradient to `[rows, n]`.
-fn flattened(forms: Vec<(super::ParameterId, GradientForm)>) -> Result<Vec<Tensor>, PrivateError> {
+fn flattened(
+    forms: Vec<(super::ParameterId, GradientForm)>,
+) -> Result<Vec<Tensor>, PerSampleError> {
     let mut all = Vec::new();
     for (_, form) in forms {
         let parts = match form {
@@ -89,7 +91,7 @@ fn flattened(forms: Vec<(super::ParameterId, GradientForm)>) -> Result<Vec<Tenso
 }
 
 /// Compares bit patterns, so there is no tolerance and NaNs are compared too.
-fn same_bits(a: &Tensor, b: &Tensor) -> Result<bool, PrivateError> {
+fn same_bits(a: &Tensor, b: &Tensor) -> Result<bool, PerSampleError> {
     let kind = if a.kind() == Kind::Double { Kind::Int64 } else { Kind::Int };
     let bits = |t: &Tensor| t.f_contiguous()?.f_view_dtype(kind);
     Ok(bits(a)?.f_equal(&bits(b)?)?)

@@ -18,7 +18,7 @@ use tributary_training::numerics::clipping::{ClipNorm, Weighting};
 use super::gradient::gradients;
 use super::kernels::{add_row, squared_norm};
 use super::sums::Sums;
-use super::{Network, Parameters, PrivateError, Tape};
+use super::{Network, Parameters, PerSampleError, Tape};
 use crate::inputs::Inputs;
 use crate::workers::{fold, sum_vectors};
 
@@ -33,9 +33,9 @@ pub fn clipped_sum(
     inputs: &Inputs,
     clip_norm: ClipNorm,
     microbatch: usize,
-) -> Result<ClippedSum, PrivateError> {
+) -> Result<ClippedSum, PerSampleError> {
     if microbatch == 0 {
-        return Err(PrivateError::Examples("the microbatch size is zero".into()));
+        return Err(PerSampleError::Examples("the microbatch size is zero".into()));
     }
     let sums = if inputs.units().is_some() { sum_by_person } else { sum_by_row };
     let parts = sums(network, parameters, inputs, Weighting::Clip(clip_norm), microbatch)?;
@@ -53,17 +53,18 @@ fn sum_by_row(
     inputs: &Inputs,
     weighting: Weighting,
     rows: usize,
-) -> Result<Vec<ClippedSum>, PrivateError> {
+) -> Result<Vec<ClippedSum>, PerSampleError> {
     let start = || (parameters.shared(), Sums::zeros(parameters), 0, 0);
     let (dimension, count) = (parameters.dimension(), inputs.len().div_ceil(rows));
     let parts =
         fold(dimension, count, start, |(parameters, sums, non_finite, unclipped), number| {
             let start = number * rows;
-            let real = rows.min(inputs.len() - start);
-            let tensors = inputs.tensors(start, start + real, rows, parameters.device())?;
+            let unpadded_rows = rows.min(inputs.len() - start);
+            let tensors =
+                inputs.tensors(start, start + unpadded_rows, rows, parameters.device())?;
             gradients(network, parameters, &tensors, rows)?.add_to(sums, |row, squared| {
                 // Skip padding rows. With non-finite parameters their gradients are not zero, and they must not be added.
-                if row >= real {
+                if row >= unpadded_rows {
                     return None;
                 }
                 let bad = inputs.is_bad(start + row);
@@ -91,7 +92,7 @@ fn sum_by_person(
     inputs: &Inputs,
     weighting: Weighting,
     microbatch: usize,
-) -> Result<Vec<ClippedSum>, PrivateError> {
+) -> Result<Vec<ClippedSum>, PerSampleError> {
     let dimension = parameters.dimension();
     // Allow for the rounding error of summing `dimension` squares in f64.
     let rounding = 1.0 + (dimension + 64) as f64 * f64::EPSILON;
@@ -125,7 +126,7 @@ fn sum_by_person(
                 None => out.non_finite += 1,
             }
             out.unclipped += usize::from(factor == Some(1.0));
-            Ok::<_, PrivateError>(())
+            Ok::<_, PerSampleError>(())
         })?;
     Ok(parts.into_iter().map(|(_, sum, _)| sum).collect())
 }
@@ -137,7 +138,7 @@ pub(crate) fn read_gradient(
     inputs: &Inputs,
     rows: Range<usize>,
     mut visit: impl FnMut(usize, &[f32]),
-) -> Result<(), PrivateError> {
+) -> Result<(), PerSampleError> {
     let tensors = inputs.tensors(rows.start, rows.end, rows.len(), parameters.device())?;
     let (mut first, mut values) = (0, Vec::new());
     for gradient in plain_gradient(network, parameters, &tensors)? {
@@ -160,7 +161,7 @@ pub fn plain_gradient(
     network: &dyn Network,
     parameters: &Parameters,
     inputs: &[Tensor],
-) -> Result<Vec<Tensor>, PrivateError> {
+) -> Result<Vec<Tensor>, PerSampleError> {
     let mut tape = Tape::differentiable(parameters)?;
     let losses = network.losses(&mut tape, inputs)?;
     let leaves = tape.leaves();
@@ -195,7 +196,7 @@ mod tests {
     use tributary_training::table_float_error;
 
     #[test]
-    fn the_float_bound_is_what_every_plan_allows_for() {
+    fn float_error_is_within_the_planned_bound() {
         assert!(float_error(10_000) < 1e-7 && float_error(1) > 0.0);
         // A node sums one group per call, and its error bound must cover that of the call.
         assert!(float_error(SUM_GROUP_ROWS) <= table_float_error(SUM_GROUP_ROWS));

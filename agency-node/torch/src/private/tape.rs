@@ -6,7 +6,7 @@
 use tch::Tensor;
 
 use super::ops::{Op, affine, conv, convolution, embedding, linear};
-use super::{ParameterId, Parameters, PrivateError};
+use super::{ParameterId, Parameters, PerSampleError};
 use crate::frozen_cache::FrozenCache;
 
 /// The interface that private training requires of a network.
@@ -16,9 +16,9 @@ pub trait Network: Sync {
     ///
     /// # Errors
     /// Inputs that do not fit, or a failure of libtorch.
-    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError>;
+    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PerSampleError>;
 
-    /// The cache of its frozen part's outputs, if it has such a part.
+    /// Returns the cache of the frozen layers' outputs, if the network has frozen layers.
     fn cache(&self) -> Option<&FrozenCache> {
         None
     }
@@ -58,7 +58,7 @@ impl<'a> Tape<'a> {
     }
 
     /// A pass for ordinary gradients with respect to the trainable parameters.
-    pub(crate) fn differentiable(parameters: &'a Parameters) -> Result<Self, PrivateError> {
+    pub(crate) fn differentiable(parameters: &'a Parameters) -> Result<Self, PerSampleError> {
         let leaf = |(id, _, value): (ParameterId, &str, &Tensor)| {
             let leaf = value.f_detach()?;
             leaf.f_set_requires_grad(parameters.is_trainable(id))
@@ -86,7 +86,7 @@ impl<'a> Tape<'a> {
         input: &Tensor,
         weight: ParameterId,
         bias: Option<ParameterId>,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let (w, b) = (self.value(weight)?, self.optional(bias)?);
         let output = linear::forward(input, &w, b.as_ref(), self.parameters.products())?;
         self.record(Op::Linear, input, &output, Some(weight), bias)?;
@@ -103,7 +103,7 @@ impl<'a> Tape<'a> {
         weight: ParameterId,
         bias: Option<ParameterId>,
         geometry: conv::Geometry,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let (w, b) = (self.value(weight)?, self.optional(bias)?);
         if matches!(self.mode, Mode::Recording) && !input.requires_grad() {
             // No input gradient is needed, so one unfolded input serves both the forward pass and the weight gradient.
@@ -129,7 +129,7 @@ impl<'a> Tape<'a> {
         weight: ParameterId,
         bias: Option<ParameterId>,
         convolution: &convolution::Convolution,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let (w, b) = (self.value(weight)?, self.optional(bias)?);
         let output = convolution::forward(input, &w, b.as_ref(), convolution)?;
         let op = Op::Convolution { convolution: convolution.clone(), kernel: w.size() };
@@ -146,7 +146,7 @@ impl<'a> Tape<'a> {
         &mut self,
         indices: &Tensor,
         weight: ParameterId,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let output = embedding::forward(indices, &self.value(weight)?)?;
         self.record(Op::Embedding, indices, &output, Some(weight), None)?;
         Ok(output)
@@ -162,7 +162,7 @@ impl<'a> Tape<'a> {
         weight: ParameterId,
         bias: Option<ParameterId>,
         eps: f64,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let (w, b) = (self.value(weight)?, self.optional(bias)?);
         let output = affine::layer_norm(input, Some(&w), b.as_ref(), eps)?;
         self.record(Op::LayerNorm { eps }, input, &output, Some(weight), bias)?;
@@ -178,7 +178,7 @@ impl<'a> Tape<'a> {
         input: &Tensor,
         weight: ParameterId,
         eps: f64,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let normed = affine::rms_norm(input, eps)?;
         let output = normed.f_mul(&self.value(weight)?)?;
         self.record(Op::Scale, &normed, &output, Some(weight), None)?;
@@ -195,7 +195,7 @@ impl<'a> Tape<'a> {
         input: &Tensor,
         weight: Option<ParameterId>,
         bias: Option<ParameterId>,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let (w, b) = (self.optional(weight)?, self.optional(bias)?);
         let scaled = match w {
             Some(weight) => input.f_mul(&weight.f_flatten(0, -1)?)?,
@@ -217,7 +217,7 @@ impl<'a> Tape<'a> {
         &mut self,
         weight: ParameterId,
         rows: i64,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let value = self.value(weight)?;
         let size: Vec<i64> = [rows].into_iter().chain(value.size()).collect();
         let output = value.f_unsqueeze(0)?.f_expand(size, false)?;
@@ -241,7 +241,7 @@ impl<'a> Tape<'a> {
         }
     }
 
-    fn value(&self, id: ParameterId) -> Result<Tensor, PrivateError> {
+    fn value(&self, id: ParameterId) -> Result<Tensor, PerSampleError> {
         let value = self.parameters.value(id)?;
         Ok(match &self.mode {
             Mode::Differentiable(leaves) => leaves.get(id.index()).unwrap_or(value),
@@ -250,7 +250,7 @@ impl<'a> Tape<'a> {
         .shallow_clone())
     }
 
-    fn optional(&self, id: Option<ParameterId>) -> Result<Option<Tensor>, PrivateError> {
+    fn optional(&self, id: Option<ParameterId>) -> Result<Option<Tensor>, PerSampleError> {
         id.map(|id| self.value(id)).transpose()
     }
 
@@ -261,7 +261,7 @@ impl<'a> Tape<'a> {
         output: &Tensor,
         weight: Option<ParameterId>,
         bias: Option<ParameterId>,
-    ) -> Result<(), PrivateError> {
+    ) -> Result<(), PerSampleError> {
         if !matches!(self.mode, Mode::Recording) {
             return Ok(());
         }
@@ -273,7 +273,7 @@ impl<'a> Tape<'a> {
         if output.size().first() != Some(&self.rows) {
             let (rows, size) = (self.rows, output.size());
             let message = format!("an operation gave the shape {size:?}, not {rows} rows first");
-            return Err(PrivateError::Network(message));
+            return Err(PerSampleError::Network(message));
         }
         if !output.requires_grad() {
             // A leaf: everything after it is part of the graph.

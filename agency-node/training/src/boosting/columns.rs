@@ -12,7 +12,7 @@ use crate::local::Source;
 #[derive(Debug)]
 pub(super) struct Column {
     /// Number of categories, or 0 for a numeric column.
-    values: u32,
+    cardinality: u32,
     /// The column's range among the bins of all columns. The last bin holds missing and unlisted values.
     pub(super) bins: Range<usize>,
 }
@@ -27,10 +27,10 @@ pub(super) struct Bins {
 /// The columns of a job.
 pub(super) fn columns(data: &DataSpec) -> Vec<Column> {
     let mut next = 0;
-    let column = |values: u32| {
+    let column = |cardinality: u32| {
         let start = next;
-        next += bins(values);
-        Column { values, bins: start..next }
+        next += bins(cardinality);
+        Column { cardinality, bins: start..next }
     };
     Trees::column_cardinalities(data).into_iter().map(column).collect()
 }
@@ -38,7 +38,7 @@ pub(super) fn columns(data: &DataSpec) -> Vec<Column> {
 impl Column {
     /// Whether the bins are ordered, apart from the missing-value bin.
     pub(super) fn is_ordered(&self) -> bool {
-        self.values == 0
+        self.cardinality == 0
     }
 }
 
@@ -51,7 +51,7 @@ impl Bins {
             for row in *rows {
                 // Categories beyond the range of `u16` share one bin.
                 let code = |(at, column): (usize, &Column)| {
-                    u16::try_from(bin(column.values, table.cell(*row, at))).unwrap_or(u16::MAX)
+                    u16::try_from(bin(column.cardinality, table.cell(*row, at))).unwrap_or(u16::MAX)
                 };
                 cells.extend(columns.iter().enumerate().map(code));
             }

@@ -25,17 +25,19 @@ use tributary_data::dataset::Dataset;
 /// Maximum number of trees per output.
 const MAX_TREES: usize = 1000;
 /// Hyperparameters for models with one output.
-const SINGLE_OUTPUT: Hyperparameters = Hyperparameters { rate: 0.1, patience: 20, records: 32_768 };
+const SINGLE_OUTPUT: Hyperparameters =
+    Hyperparameters { learning_rate: 0.1, patience: 20, records: 32_768 };
 /// Hyperparameters for models with several outputs. Each output has its own trees, so these trade a little quality for
 /// speed.
-const MULTI_OUTPUT: Hyperparameters = Hyperparameters { rate: 0.3, patience: 10, records: 16_384 };
+const MULTI_OUTPUT: Hyperparameters =
+    Hyperparameters { learning_rate: 0.3, patience: 10, records: 16_384 };
 /// Maximum number of features. Wider tables, such as images, train slowly and gain little from trees.
 const MAX_COLUMNS: usize = 256;
 
 /// Hyperparameters of boosting.
 struct Hyperparameters {
     /// Learning rate, which scales the leaf values.
-    rate: f64,
+    learning_rate: f64,
     /// Number of rounds without a lower validation loss after which training stops.
     patience: usize,
     /// Expected number of records sampled per tree.
@@ -99,9 +101,9 @@ impl BoostedTrees {
             (initial_scores(&base, &offsets[0]), initial_scores(&base, &offsets[1]));
         let mut model =
             Self { target, label_source, columns, base, trees: Vec::new(), loss: f64::INFINITY };
-        let Hyperparameters { rate, patience, records } =
+        let Hyperparameters { learning_rate, patience, records } =
             if outputs > 1 { MULTI_OUTPUT } else { SINGLE_OUTPUT };
-        let share = records as f64 / labels.len() as f64;
+        let sampling_rate = records as f64 / labels.len() as f64;
         let (mut rng, mut best) = (ChaCha20Rng::seed_from_u64(seed), 0);
         let (mut means, mut gradients) = (Vec::new(), Vec::new());
         for round in 0..=MAX_TREES {
@@ -113,15 +115,16 @@ impl BoostedTrees {
                 break;
             }
             let mut sampled_rows: Vec<u32> = (0..labels.len() as u32).collect();
-            if share < 1.0 {
-                sampled_rows.retain(|_| f64::from(rng.next_u32()) < share * f64::from(u32::MAX));
+            if sampling_rate < 1.0 {
+                sampled_rows
+                    .retain(|_| f64::from(rng.next_u32()) < sampling_rate * f64::from(u32::MAX));
             }
             target.means(&scores, &mut means);
             for output in 0..outputs {
                 target.gradients(&means, &labels, output, &mut gradients);
                 let (columns, gradients) = (&model.columns[..], &gradients[..]);
                 let tree = Tree::grow(
-                    TreeBuilder { columns, bins: &bins, gradients, rate },
+                    TreeBuilder { columns, bins: &bins, gradients, learning_rate },
                     &mut sampled_rows,
                 );
                 tree.add_to_scores(&bins, &mut scores, (output, outputs));
@@ -136,7 +139,9 @@ impl BoostedTrees {
                 .iter()
                 .map(|source| model.evaluate_survival(source.dataset, source.rows));
             let all: Vec<Evaluation> = rows.collect();
-            let losses = all.iter().map(|own| own.log_loss.unwrap_or(0.0) * own.records as f64);
+            let losses = all
+                .iter()
+                .map(|evaluation| evaluation.log_loss.unwrap_or(0.0) * evaluation.records as f64);
             model.loss = losses.sum::<f64>() / validation_labels.len() as f64;
         }
         Some(model)

@@ -35,24 +35,27 @@ fn table(classes: bool) -> (DataSpec, Dataset) {
 }
 
 #[test]
-fn sets_of_values_ranges_and_missing_cells_are_learned() {
+fn category_sets_ranges_and_missing_values_are_learned() {
     for classes in [false, true] {
         let (spec, dataset) = table(classes);
         let parts = [0..2400, 2400..2700, 2700..3000].map(|part| part.collect::<Vec<u32>>());
-        let [fitted, aside] =
+        let [training, validation] =
             [&parts[0], &parts[1]].map(|rows| [Source { dataset: &dataset, rows }]);
-        let model = BoostedTrees::fit((&spec, &[]), &fitted, &aside, 7).unwrap();
+        let model = BoostedTrees::fit((&spec, &[]), &training, &validation, 7).unwrap();
         let found = model.evaluate(&dataset, &parts[2]);
         assert_eq!((found.accuracy, found.auc.is_some()), (Some(1.0), !classes));
-        let on_aside = model.evaluate(&dataset, &parts[1]).log_loss.unwrap();
-        assert!(on_aside < 0.05 && (model.loss() - on_aside).abs() < 1e-4, "{on_aside}");
-        let again = BoostedTrees::fit((&spec, &[]), &fitted, &aside, 7).unwrap();
+        let validation_loss = model.evaluate(&dataset, &parts[1]).log_loss.unwrap();
+        assert!(
+            validation_loss < 0.05 && (model.loss() - validation_loss).abs() < 1e-4,
+            "{validation_loss}"
+        );
+        let again = BoostedTrees::fit((&spec, &[]), &training, &validation, 7).unwrap();
         assert_eq!(again.evaluate(&dataset, &parts[2]), found);
     }
 }
 
 #[test]
-fn times_to_an_event_are_learned_as_other_models_of_them_are_measured() {
+fn survival_times_are_learned_and_report_the_standard_loss() {
     let x = vec![FeatureSpec::numeric("x", 0.0, 100.0, Transform::Identity)];
     let spec = DataSpec::new(LabelSpec::time_to_event("y", "1", "0", "days"), x);
     // The event rate is four times higher for mid-range x. Follow-up lasts ten days.
@@ -66,19 +69,20 @@ fn times_to_an_event_are_learned_as_other_models_of_them_are_measured() {
     let text = (0..4000).map(row).collect::<String>();
     let dataset = Dataset::read_csv(format!("x,days,y\n{text}").as_bytes(), &spec).unwrap();
     let parts = [0..3000, 3000..3500, 3500..4000].map(|part| part.collect::<Vec<u32>>());
-    let [fitted, aside] = [&parts[0], &parts[1]].map(|rows| [Source { dataset: &dataset, rows }]);
-    let model = BoostedTrees::fit((&spec, &[2.0, 5.0, 10.0]), &fitted, &aside, 7).unwrap();
+    let [training, validation] =
+        [&parts[0], &parts[1]].map(|rows| [Source { dataset: &dataset, rows }]);
+    let model = BoostedTrees::fit((&spec, &[2.0, 5.0, 10.0]), &training, &validation, 7).unwrap();
     let found = model.evaluate(&dataset, &parts[2]);
     // The model can separate mid-range records from the others, but cannot rank within either group.
     assert!((0.6..0.7).contains(&found.auc.unwrap()), "{found:?}");
     assert!(found.accuracy.unwrap() > 0.6 && found.errors.is_none(), "{found:?}");
-    let on_aside = model.evaluate(&dataset, &parts[1]).log_loss.unwrap();
-    assert!((model.loss() - on_aside).abs() < 1e-9, "{} {on_aside}", model.loss());
-    assert!(BoostedTrees::fit((&spec, &[]), &fitted, &aside, 7).is_none());
+    let validation_loss = model.evaluate(&dataset, &parts[1]).log_loss.unwrap();
+    assert!((model.loss() - validation_loss).abs() < 1e-9, "{} {validation_loss}", model.loss());
+    assert!(BoostedTrees::fit((&spec, &[]), &training, &validation, 7).is_none());
 }
 
 #[test]
-fn chance_is_not_learned() {
+fn random_labels_are_not_overfitted() {
     let spec = DataSpec::new(
         LabelSpec::binary("y", "1", "0"),
         vec![FeatureSpec::numeric("x", 0.0, 1.0, Transform::Identity)],
@@ -89,11 +93,12 @@ fn chance_is_not_learned() {
     let text = (0..2000).map(row).collect::<String>();
     let dataset = Dataset::read_csv(format!("x,y\n{text}").as_bytes(), &spec).unwrap();
     let parts = [0..1800, 1800..2000].map(|part| part.collect::<Vec<u32>>());
-    let [fitted, aside] = [&parts[0], &parts[1]].map(|rows| [Source { dataset: &dataset, rows }]);
-    let model = BoostedTrees::fit((&spec, &[]), &fitted, &aside, 7).unwrap();
+    let [training, validation] =
+        [&parts[0], &parts[1]].map(|rows| [Source { dataset: &dataset, rows }]);
+    let model = BoostedTrees::fit((&spec, &[]), &training, &validation, 7).unwrap();
     // The entropy of 0.3 is 0.611.
     assert!((model.loss() - 0.611).abs() < 0.03, "{}", model.loss());
-    assert!(BoostedTrees::fit((&spec, &[]), &fitted, &[], 7).is_none());
+    assert!(BoostedTrees::fit((&spec, &[]), &training, &[], 7).is_none());
 }
 
 #[test]
@@ -105,17 +110,18 @@ fn numbers_and_counts_are_learned_in_the_unit_of_the_table() {
     for (label, counts) in [(LabelSpec::number("y", -500.0, 500.0), false), (visits, true)] {
         let row = |row: u32| {
             let (x, days) = (row * 37 % 100, if row.is_multiple_of(10) { 100 } else { 10 });
-            let each = if (20..50).contains(&x) { 3.0 } else { 0.5 };
-            let y = if counts { each * f64::from(days) } else { 40.0 * each - 100.0 };
+            let rate_per_day = if (20..50).contains(&x) { 3.0 } else { 0.5 };
+            let y =
+                if counts { rate_per_day * f64::from(days) } else { 40.0 * rate_per_day - 100.0 };
             format!("{x},{days},{y}\n")
         };
         let text = (0..2000).map(row).collect::<String>();
         let spec = DataSpec::new(label, x());
         let dataset = Dataset::read_csv(format!("x,days,y\n{text}").as_bytes(), &spec).unwrap();
         let parts = [0..1500, 1500..1800, 1800..2000].map(|part| part.collect::<Vec<u32>>());
-        let [fitted, aside] =
+        let [training, validation] =
             [&parts[0], &parts[1]].map(|rows| [Source { dataset: &dataset, rows }]);
-        let model = BoostedTrees::fit((&spec, &[]), &fitted, &aside, 7).unwrap();
+        let model = BoostedTrees::fit((&spec, &[]), &training, &validation, 7).unwrap();
         let found = model.evaluate(&dataset, &parts[2]);
         let errors = found.errors.unwrap();
         assert!(errors.explained.unwrap() > 0.98 && errors.absolute < 3.0, "{errors:?}");

@@ -2,7 +2,7 @@
 
 use super::columns::{Bins, Column};
 
-/// Levels of splits.
+/// Maximum tree depth.
 const DEPTH: usize = 5;
 /// L2 regularisation, added to a leaf's sum of second derivatives.
 const LAMBDA: f64 = 5.0;
@@ -24,7 +24,7 @@ pub(super) struct TreeBuilder<'a> {
     /// First and second derivative of each record's loss.
     pub(super) gradients: &'a [[f32; 2]],
     /// Learning rate, which scales the leaf values.
-    pub(super) rate: f64,
+    pub(super) learning_rate: f64,
 }
 
 /// A tree or subtree.
@@ -70,7 +70,7 @@ impl TreeBuilder<'_> {
         let Some((column, first)) = split else {
             let [gradient, curvature] =
                 self.columns.first().map_or([0.0; 2], |column| total(&sums[column.bins.clone()]));
-            return Tree::Leaf((-self.rate * gradient / (curvature + LAMBDA)) as f32);
+            return Tree::Leaf((-self.learning_rate * gradient / (curvature + LAMBDA)) as f32);
         };
         let mut count = 0;
         for at in 0..records.len() {
@@ -121,7 +121,7 @@ impl TreeBuilder<'_> {
                 (total(sums), |bin: &usize| sums[*bin][0] / (sums[*bin][1] + CATEGORY_SMOOTHING));
             // With two categories there is no subset to choose.
             let smooth = if ordered || sums.len() <= 3 { 0.0 } else { CATEGORY_SMOOTHING };
-            let gain = |[g, h]: Sums, more: f64| g * g / (h + LAMBDA + more);
+            let gain = |[g, h]: Sums, smoothing: f64| g * g / (h + LAMBDA + smoothing);
             let mut order: Vec<usize> = (0..sums.len()).filter(|bin| sums[*bin][1] > 0.0).collect();
             if !ordered {
                 // The best subset of categories is a prefix of this order (Fisher 1958).
@@ -129,8 +129,8 @@ impl TreeBuilder<'_> {
             }
             // Try sending missing values to either side of the threshold.
             let missing = sums.len() - 1;
-            let turns = usize::from(ordered && order.last() == Some(&missing));
-            for _ in 0..=turns {
+            let missing_placements = usize::from(ordered && order.last() == Some(&missing));
+            for _ in 0..=missing_placements {
                 let mut one = [0.0; 2];
                 for (count, bin) in order.iter().enumerate().take(order.len().saturating_sub(1)) {
                     one = [one[0] + sums[*bin][0], one[1] + sums[*bin][1]];
@@ -141,7 +141,7 @@ impl TreeBuilder<'_> {
                             (gained, Some((at, order[..=count].to_vec(), one[1] > other[1])));
                     }
                 }
-                order.rotate_right(turns);
+                order.rotate_right(missing_placements);
             }
         }
         let (at, chosen, first_is_larger) = found?;

@@ -36,7 +36,7 @@ pub(super) fn matches_gradient_steps(config: &SuiteConfig<'_>) {
             width: records.width,
         };
         let mut found = case.parameters.clone();
-        if !case.trainer.descend(&mut found, RATE, &mut small_batches()).expect("a descent") {
+        if !case.trainer.try_local_sgd(&mut found, RATE, &mut small_batches()).expect("a descent") {
             assert_eq!(found, case.parameters, "nothing is done where it cannot be");
             continue;
         }

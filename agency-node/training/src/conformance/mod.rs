@@ -115,6 +115,6 @@ fn run(config: &SuiteConfig<'_>) {
     units::one_unit_moves_the_sum_by_at_most_the_clip_norm(config);
     units::bits_do_not_depend_on_other_units(config);
     units::a_non_finite_record_zeroes_its_unit(config);
-    units::units_of_one_record_are_records(config);
-    units::labels_that_are_no_class_contribute_exact_zeros(config);
+    units::one_record_units_match_plain_records(config);
+    units::invalid_class_labels_contribute_exact_zeros(config);
 }

@@ -61,15 +61,16 @@ pub(super) fn bits_do_not_depend_on_other_records(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let records = case.random(3, 2.0, 6);
         let broken = case.constant(MICROBATCH + 40, f32::NAN);
-        let certain = case.saturated_records(MICROBATCH + 40);
+        let saturated = case.saturated_records(MICROBATCH + 40);
         // `cargo xtask test --all` also checks the remaining records.
-        let tried = if std::env::var_os("TRIBUTARY_ALL").is_some() { records.len() } else { 1 };
-        for i in 0..tried {
+        let record_count =
+            if std::env::var_os("TRIBUTARY_ALL").is_some() { records.len() } else { 1 };
+        for i in 0..record_count {
             let alone = records.select([i]);
             for clip in [1e-2, 1e3] {
                 let expected = case.clipped_sum(&alone, clip);
                 assert!(norm(&expected) > 0.0, "the record has a gradient");
-                for neighbours in [&broken, &certain] {
+                for neighbours in [&broken, &saturated] {
                     for slot in slots() {
                         let mut mixed_batch = neighbours.clone();
                         mixed_batch.replace_record(slot, &records, i);

@@ -105,8 +105,8 @@ pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteConf
             let all = case.clipped_units(&records, &lengths, clip).sum;
             for removed in [0, 1, lengths.len() / 2, lengths.len() - 1] {
                 let start: usize = lengths[..removed].iter().map(|n| *n as usize).sum();
-                let own = start..start + lengths[removed] as usize;
-                let rest = records.select((0..records.len()).filter(|i| !own.contains(i)));
+                let unit = start..start + lengths[removed] as usize;
+                let rest = records.select((0..records.len()).filter(|i| !unit.contains(i)));
                 let others: Vec<u32> = [&lengths[..removed], &lengths[removed + 1..]].concat();
                 let moved = distance(&all, &case.clipped_units(&rest, &others, clip).sum);
                 let eta = unit_float_error(lengths.len(), records.len());
@@ -123,25 +123,25 @@ pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteConf
 pub(super) fn bits_do_not_depend_on_other_units(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let broken = case.constant(MICROBATCH + 40, f32::NAN);
-        let certain = case.saturated_records(MICROBATCH + 40);
+        let saturated = case.saturated_records(MICROBATCH + 40);
         for (length, slots) in
             [(1, &[0, 5, 255][..]), (3, &[0, 1, 2, 7, 129, 253, 256]), (16, &[3, 240])]
         {
             let all = case.random(length, 2.0, 55);
-            let mut one = certain.select(0..length);
+            let mut one = saturated.select(0..length);
             one.replace_record(length / 2, &all, length / 2);
-            for (own, exact) in [(&one, true), (&all, length == 1)] {
+            for (unit, exact) in [(&one, true), (&all, length == 1)] {
                 for clip in [1e-2, 1e3] {
-                    let expected = case.clipped_units(own, &[length as u32], clip).sum;
+                    let expected = case.clipped_units(unit, &[length as u32], clip).sum;
                     assert!(norm(&expected) > 0.0, "the unit has a gradient");
                     let allowed = if exact { 0.0 } else { 1e-12 * norm(&expected) };
-                    for (others, slot) in [&broken, &certain]
+                    for (others, slot) in [&broken, &saturated]
                         .into_iter()
                         .flat_map(|o| slots.iter().map(move |s| (o, s)))
                     {
                         let mut mixed_batch = others.clone();
                         for i in 0..length {
-                            mixed_batch.replace_record(slot + i, own, i);
+                            mixed_batch.replace_record(slot + i, unit, i);
                         }
                         let behind = mixed_batch.len() - slot - length;
                         let mut units = lengths(*slot, 56);
@@ -183,7 +183,7 @@ pub(super) fn a_non_finite_record_zeroes_its_unit(config: &SuiteConfig<'_>) {
 }
 
 /// One-record units match plain records: exactly, or approximately if the trainer has a separate code path for units.
-pub(super) fn units_of_one_record_are_records(config: &SuiteConfig<'_>) {
+pub(super) fn one_record_units_match_plain_records(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let records = case.random(MICROBATCH + 30, 2.0, 59);
         let units = vec![1; records.len()];
@@ -199,7 +199,7 @@ pub(super) fn units_of_one_record_are_records(config: &SuiteConfig<'_>) {
 }
 
 /// With classes, a label must be the index of one.
-pub(super) fn labels_that_are_no_class_contribute_exact_zeros(config: &SuiteConfig<'_>) {
+pub(super) fn invalid_class_labels_contribute_exact_zeros(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let classes = case.outputs;
         if classes < 2 {

@@ -15,7 +15,7 @@ use steps::{ShuffledBatches, gather};
 use tributary_data::dataset::Dataset;
 
 /// Rows whose features are in memory at a time.
-const GROUP: usize = MICROBATCH;
+const MAX_ROWS_IN_MEMORY: usize = MICROBATCH;
 
 /// Hyperparameters of local training.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -115,7 +115,7 @@ pub fn train_corrected(
     {
         let (order, rng) = (&mut order[..], &mut rng);
         let mut steps = ShuffledBatches::new((sources, norm), order, rng, (epochs, batch));
-        if trainer.descend(&mut parameters, learning_rate, &mut steps)? {
+        if trainer.try_local_sgd(&mut parameters, learning_rate, &mut steps)? {
             return Ok(parameters);
         }
     }
@@ -126,7 +126,7 @@ pub fn train_corrected(
         for step in order.chunks(batch).take(steps_left.unwrap_or(usize::MAX)) {
             let mut total = vec![0.0; parameters.len()];
             // A large batch is never in memory as a whole.
-            for group in step.chunks(GROUP) {
+            for group in step.chunks(MAX_ROWS_IN_MEMORY) {
                 gather(sources, norm, group, (&mut rows, &mut inputs, &mut labels));
                 let batch = Batch::new(Rows::new(&inputs, inputs.len() / group.len())?, &labels)?;
                 let sum = trainer.gradient_sum(&parameters, &batch)?;
@@ -314,11 +314,12 @@ mod tests {
         for ((a, b), expected) in plain.iter().zip(&shifted).zip([1.0, -0.5, 0.0]) {
             assert!((a - b - expected).abs() < 1e-6, "{a} {b} {expected}");
         }
-        // Four batches a pass, the last one short: two passes are eight steps, and seven are one less.
+        // Each epoch has four batches, the last of them partial, so two epochs equal eight steps and differ from
+        // seven.
         let none = [0.0; 3];
         let steps = |steps| Some(Correction { shift: &none, steps });
         let two = run(2, 32, &rows, None);
-        // Plain steps are rounded in another way.
+        // Uncorrected training takes another code path, which rounds differently.
         let near = |a: &[f32], b: &[f32]| a.iter().zip(b).all(|(a, b)| (a - b).abs() < 1e-5);
         assert!(near(&run(1, 32, &rows, steps(8)), &two));
         let seven = run(1, 32, &rows, steps(7));

@@ -106,10 +106,10 @@ fn for_each_source(
     mut add: impl FnMut(&Dataset, &[u32]),
 ) {
     labels.clear();
-    for of_source in records.chunk_by(|a, b| a.0 == b.0) {
-        let dataset = sources[of_source[0].0 as usize].dataset;
+    for source_run in records.chunk_by(|a, b| a.0 == b.0) {
+        let dataset = sources[source_run[0].0 as usize].dataset;
         rows.clear();
-        rows.extend(of_source.iter().map(|(_, record)| *record));
+        rows.extend(source_run.iter().map(|(_, record)| *record));
         add(dataset, rows);
         dataset.append_training_targets(rows, norm, labels);
     }

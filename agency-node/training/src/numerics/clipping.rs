@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn known_factors() {
+    fn clip_factors_match_hand_computed_values() {
         let clip = ClipNorm::new(2.0).unwrap();
         assert_eq!(clip.factor(0.0), Some(1.0));
         assert_eq!(clip.factor(1.0), Some(1.0));
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn gradients_that_cancel_are_bounded_by_what_they_are_made_of() {
+    fn cancelling_gradients_are_clipped_by_their_individual_norms() {
         let clip = ClipNorm::new(1.0).unwrap();
         // One record: no slack for sums.
         assert_eq!(clip.factor_of_sum(f64::NAN, &[0.5]), Some(1.0));

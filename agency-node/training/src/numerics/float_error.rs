@@ -70,10 +70,10 @@ pub fn unit_float_error(max_units: usize, max_records: usize) -> f64 {
 /// 2.1e-4 at 50 * 2^20.
 pub fn table_float_error(max_records: usize) -> f64 {
     let records = max_records.max(1);
-    let above = (records.div_ceil(SUM_GROUP_ROWS - MICROBATCH) + 64) as f64;
-    let alone = SUM_GROUP_ROWS as f64 + above;
-    let shared = (MICROBATCH as f64 / MIN_NORM_FRACTION + above) / 2.0;
-    2.0 * records as f64 * gamma(alone.max(shared)) * (1.0 + 1e-9)
+    let outer_depth = (records.div_ceil(SUM_GROUP_ROWS - MICROBATCH) + 64) as f64;
+    let single_record_depth = SUM_GROUP_ROWS as f64 + outer_depth;
+    let multi_record_depth = (MICROBATCH as f64 / MIN_NORM_FRACTION + outer_depth) / 2.0;
+    2.0 * records as f64 * gamma(single_record_depth.max(multi_record_depth)) * (1.0 + 1e-9)
 }
 
 /// `gamma_k = k u / (1 - k u)` with `u = 2^-53`.
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn units_cost_more_than_records_and_still_little() {
+    fn unit_bound_exceeds_the_record_bound_but_stays_small() {
         assert!(unit_float_error(1 << 20, 1 << 20) < 1.3e-4);
         assert!(unit_float_error(10_000, 100_000) < 2.7e-6);
         assert!(unit_float_error(100, 100) > float_error(100));
@@ -118,9 +118,9 @@ mod tests {
             for block in 0..16 {
                 let mut inner = 0.0;
                 for i in 0..85 {
-                    let own = 1.0 - f64::from(block * 85 + i) * 1e-5;
+                    let contribution = 1.0 - f64::from(block * 85 + i) * 1e-5;
                     inner += large / 3.0;
-                    inner += own / 7.0;
+                    inner += contribution / 7.0;
                     inner -= large / 3.0;
                 }
                 total += inner;
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_of_fifty_million_records_is_within_what_every_plan_allows_for() {
+    fn bound_for_fifty_million_records_is_within_the_planned_error() {
         assert!(table_float_error(50 << 20) <= tributary_job::plan::FLOAT_ERROR);
         assert!(table_float_error(1 << 20) < 2e-6);
         let at = [1, 100, 10_000, 1_000_000, 50_000_000].map(table_float_error);
@@ -169,7 +169,7 @@ mod tests {
 
     /// Prepending a record shifts the position of every other record in the summation blocks.
     #[test]
-    fn one_record_more_moves_a_tables_statistics_by_itself_and_the_bound() {
+    fn extra_record_changes_statistics_within_the_rounding_bound() {
         let numeric = FeatureSpec::numeric("a", -1.0, 1.0, Transform::Identity);
         let spec = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![numeric]);
         let rows = 3 * SUM_GROUP_ROWS + 300;
@@ -178,9 +178,13 @@ mod tests {
         let data = Dataset::read_csv(format!("a,y\n{text}").as_bytes(), &spec).unwrap();
         let all: Vec<u32> = (0..rows as u32).collect();
         let with = data.statistics_contribution(&all);
-        let (without, own) =
+        let (without, contribution) =
             (data.statistics_contribution(&all[1..]), data.statistics_contribution(&all[..1]));
-        let moved = with.iter().zip(&without).zip(&own).map(|((a, b), own)| (a - b - own).powi(2));
+        let moved = with
+            .iter()
+            .zip(&without)
+            .zip(&contribution)
+            .map(|((a, b), contribution)| (a - b - contribution).powi(2));
         let moved = moved.sum::<f64>().sqrt();
         assert!(moved <= 3f64.sqrt() * table_float_error(rows), "{moved}");
         assert_eq!(with[0], rows as f64);

@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hand_values() {
+    fn softmax_and_gradient_match_hand_computed_values() {
         let mut row = [0.0, (2.0f32).ln(), (5.0f32).ln()];
         softmax(&mut row);
         for (p, expected) in row.iter().zip([0.125, 0.25, 0.625]) {
@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_class_or_not_finite_is_visible() {
+    fn invalid_label_or_non_finite_logit_gives_nan() {
         for label in [-1.0, 0.5, 3.0, 1e9, f32::NAN, f32::INFINITY] {
             let mut row = [0.0; 3];
             gradient(&mut row, label);

@@ -133,9 +133,11 @@ impl Target {
                 let probability =
                     |(class, g): (usize, &f32)| g + f32::from(class as f32 == *observed);
                 let probabilities = outputs.iter().enumerate().map(probability);
-                let (square, least) = probabilities
-                    .fold((0.0, 1.0), |(square, least), p| (square + p * p, p.min(least)));
-                let largest: f32 = 1.0 + square - 2.0 * least;
+                let (square, min_probability) = probabilities
+                    .fold((0.0, 1.0), |(square, min_probability), p| {
+                        (square + p * p, p.min(min_probability))
+                    });
+                let largest: f32 = 1.0 + square - 2.0 * min_probability;
                 let factor = 1.0 / largest.sqrt();
                 outputs.iter_mut().for_each(|gradient| *gradient *= factor);
             }
@@ -209,24 +211,25 @@ impl Target {
         let (Some(output), Some(observed)) = (outputs.first(), label.first()) else {
             return f64::NAN;
         };
-        let (wide, truth) = (f64::from(*output), f64::from(*observed));
+        let (output_f64, truth) = (f64::from(*output), f64::from(*observed));
         match self.kind {
             // ln(1 + exp(-z)) for a positive label, without overflow.
             Kind::Binary => {
-                let z = if *observed > 0.5 { wide } else { -wide };
+                let z = if *observed > 0.5 { output_f64 } else { -output_f64 };
                 (-z).max(0.0) + (-z.abs()).exp().ln_1p()
             }
-            Kind::Number => (wide - truth).powi(2) / (2.0 * f64::from(RESIDUAL_SCALE)),
+            Kind::Number => (output_f64 - truth).powi(2) / (2.0 * f64::from(RESIDUAL_SCALE)),
             Kind::Count => deviance(truth, f64::from(expected_count(*output, label))) / 2.0,
             Kind::Event => {
-                (f64::from(expected_count(*output, label)) - truth * wide)
+                (f64::from(expected_count(*output, label)) - truth * output_f64)
                     / f64::from(RESIDUAL_SCALE)
             }
             Kind::Classes(classes) => {
                 let largest = outputs.iter().copied().fold(f32::NEG_INFINITY, f32::max);
                 let sum: f64 = outputs.iter().map(|z| f64::from(z - largest).exp()).sum();
-                let right = softmax::class(*observed, classes).and_then(|class| outputs.get(class));
-                right.map_or(f64::NAN, |right| sum.ln() - f64::from(right - largest))
+                let true_logit =
+                    softmax::class(*observed, classes).and_then(|class| outputs.get(class));
+                true_logit.map_or(f64::NAN, |true_logit| sum.ln() - f64::from(true_logit - largest))
             }
         }
     }
@@ -279,7 +282,7 @@ mod tests {
         Target::from_spec(&DataSpec::new(label, Vec::new())).unwrap()
     }
 
-    fn all() -> Vec<(Target, Vec<Vec<f32>>)> {
+    fn all_targets() -> Vec<(Target, Vec<Vec<f32>>)> {
         let mut weighted = LabelSpec::classes("y", ["a", "b", "c"]);
         weighted.class_weights = [("b".to_owned(), 4.0)].into();
         let classes: Vec<_> = (0..3).map(|class| vec![class as f32]).collect();
@@ -301,46 +304,55 @@ mod tests {
     #[test]
     fn a_normalised_gradient_is_unbiased_and_reaches_its_bound() {
         for (outputs, classes) in OUTPUTS.iter().flat_map(|row| [(&row[..1], 2), (&row[..], 3)]) {
-            let (target, mut chances) = (Target::classes(outputs.len()), outputs.to_vec());
-            target.convert_to_predictions(&mut chances);
-            let chances = if classes == 2 { vec![1.0 - chances[0], chances[0]] } else { chances };
-            let (mut mean, mut longest) = (vec![0.0; outputs.len()], 0.0f32);
-            for (class, chance) in chances.iter().enumerate() {
+            let (target, mut probabilities) = (Target::classes(outputs.len()), outputs.to_vec());
+            target.convert_to_predictions(&mut probabilities);
+            let probabilities = if classes == 2 {
+                vec![1.0 - probabilities[0], probabilities[0]]
+            } else {
+                probabilities
+            };
+            let (mut mean, mut max_squared_norm) = (vec![0.0; outputs.len()], 0.0f32);
+            for (class, probability) in probabilities.iter().enumerate() {
                 let mut gradient = outputs.to_vec();
                 target.normalised_gradient(&mut gradient, &[class as f32]);
-                mean.iter_mut().zip(&gradient).for_each(|(mean, g)| *mean += chance * g);
-                longest = longest.max(gradient.iter().map(|g| g * g).sum());
+                mean.iter_mut().zip(&gradient).for_each(|(mean, g)| *mean += probability * g);
+                max_squared_norm = max_squared_norm.max(gradient.iter().map(|g| g * g).sum());
             }
-            assert!(mean.iter().all(|mean| mean.abs() < 1e-6) && (longest - 1.0).abs() < 1e-5);
+            assert!(
+                mean.iter().all(|mean| mean.abs() < 1e-6) && (max_squared_norm - 1.0).abs() < 1e-5
+            );
         }
     }
 
     /// Finite differences agree with the formulas.
     #[test]
     fn gradients_and_curvatures_are_derivatives_of_the_loss() {
-        for (target, labels) in all() {
+        for (target, labels) in all_targets() {
             let width = target.outputs();
             for (label, outputs) in labels.iter().flat_map(|l| OUTPUTS.iter().map(move |o| (l, o)))
             {
                 assert_eq!(label.len(), target.label_width());
-                let of = |f: fn(&Target, &mut [f32], &[f32]), outputs: &[f32]| {
+                let evaluate = |f: fn(&Target, &mut [f32], &[f32]), outputs: &[f32]| {
                     let mut values = outputs[..width].to_vec();
                     f(&target, &mut values, label);
                     values
                 };
                 let (gradient, curvature) =
-                    (of(Target::gradient, outputs), of(Target::curvature, outputs));
+                    (evaluate(Target::gradient, outputs), evaluate(Target::curvature, outputs));
                 let mut both = vec![0.0; 2 * width];
                 target.derivatives(&outputs[..width], label, &mut both);
-                let apart = gradient.iter().chain(&curvature);
-                assert!(both.iter().zip(apart).all(|(a, b)| (a - b).abs() < 1e-6), "{target:?}");
+                let separate = gradient.iter().chain(&curvature);
+                assert!(both.iter().zip(separate).all(|(a, b)| (a - b).abs() < 1e-6), "{target:?}");
                 let weight = target.weight(label[0]);
                 for i in 0..width {
                     let step = 1.0 / 64.0;
                     let moved = [-step, step].map(|step| {
                         let mut outputs = *outputs;
                         outputs[i] += step;
-                        (target.loss(&outputs[..width], label), of(Target::gradient, &outputs)[i])
+                        (
+                            target.loss(&outputs[..width], label),
+                            evaluate(Target::gradient, &outputs)[i],
+                        )
                     });
                     let slope = (moved[1].0 - moved[0].0) / (2.0 * f64::from(step));
                     let found = f64::from(gradient[i] / weight);
@@ -348,10 +360,13 @@ mod tests {
                         (slope - found).abs() < 2e-3 * (1.0 + found.abs()),
                         "{target:?} {slope} {found}"
                     );
-                    let bend = (moved[1].1 - moved[0].1) / (2.0 * step);
+                    let numeric_curvature = (moved[1].1 - moved[0].1) / (2.0 * step);
                     let is_capped = matches!(target.kind, Kind::Count | Kind::Event);
-                    let is_cut = is_capped && curvature[i] == 1.0;
-                    assert!(is_cut || (bend - curvature[i]).abs() < 2e-3, "{target:?} {bend}");
+                    let is_saturated = is_capped && curvature[i] == 1.0;
+                    assert!(
+                        is_saturated || (numeric_curvature - curvature[i]).abs() < 2e-3,
+                        "{target:?} {numeric_curvature}"
+                    );
                 }
             }
         }
@@ -375,8 +390,8 @@ mod tests {
     }
 
     #[test]
-    fn no_record_adds_more_than_the_bounds_say() {
-        for (target, mut labels) in all() {
+    fn bounded_gradients_and_curvatures_respect_their_norm_bounds() {
+        for (target, mut labels) in all_targets() {
             let target = target.bounded();
             if !matches!(target.kind, Kind::Binary | Kind::Classes(_)) {
                 labels.extend([vec![1e9, 0.0], vec![0.0, 30.0]].map(|mut label| {
@@ -404,8 +419,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_finite_stays_visible() {
-        for (target, labels) in all() {
+    fn nan_outputs_give_nan_gradients() {
+        for (target, labels) in all_targets() {
             let mut outputs = vec![f32::NAN; target.outputs()];
             target.clone().bounded().gradient(&mut outputs, &labels[0]);
             assert!(outputs.iter().all(|value| value.is_nan()), "{target:?}");
@@ -413,16 +428,16 @@ mod tests {
     }
 
     #[test]
-    fn a_weight_is_that_of_the_records_own_class() {
+    fn gradient_is_scaled_by_the_weight_of_the_true_class() {
         let mut label = LabelSpec::binary("y", "1", "0");
         label.class_weights = [("1".to_owned(), 4.0)].into();
         let weighted = target(label);
-        let of = |label: f32| {
+        let evaluate = |label: f32| {
             let mut outputs = [0.0];
             weighted.gradient(&mut outputs, &[label]);
             outputs[0]
         };
-        assert_eq!([of(0.0), of(1.0)], [0.125, -0.5]);
+        assert_eq!([evaluate(0.0), evaluate(1.0)], [0.125, -0.5]);
         let event = LabelSpec::time_to_event("y", "1", "0", "days");
         assert_eq!(Target::from_spec(&DataSpec::new(event, Vec::new())), None);
     }

@@ -51,19 +51,23 @@ mod tests {
     use crate::numerics::clipping::ClipNorm;
 
     #[test]
-    fn a_unit_has_one_weight_and_falls_as_a_whole() {
+    fn unit_shares_one_weight_and_is_dropped_whole_if_not_finite() {
         let (values, labels) = ([0.0; 6], [0.0; 6]);
         let rows = Rows::new(&values, 1).unwrap();
         let batch = Batch::with_units(rows, &labels, &[1, 2, 2, 1]).unwrap();
         let weighting = Weighting::Clip(ClipNorm::new(1.0).unwrap());
         let norms = [0.25, 1.0, 1.0, f64::NAN, 1.0, 16.0, 7.0, f64::NAN];
-        let mut asked = Vec::new();
+        let mut requested_units = Vec::new();
         let found = weights(&batch, weighting, &norms, |unit| {
-            asked.push(unit);
+            requested_units.push(unit);
             Ok::<_, ()>(4.0)
         })
         .unwrap();
-        assert_eq!(asked, std::slice::from_ref(&(1..3)), "only where a sum is needed and finite");
+        assert_eq!(
+            requested_units,
+            std::slice::from_ref(&(1..3)),
+            "only where a sum is needed and finite"
+        );
         assert_eq!(found.non_finite, 1);
         assert_eq!(found.rows[0], Some(1.0));
         assert_eq!(found.rows[1], found.rows[2]);

@@ -208,9 +208,9 @@ mod tests {
         (0..count).map(|i| if i % 3 > 0 || i % 7 > 4 { 0.0 } else { value(i) }).collect()
     }
 
-    /// The third of five batches may have few zeros.
+    /// In one variant, the third of five batches is dense.
     #[test]
-    fn leaving_out_zeros_changes_no_weight() {
+    fn sparse_and_dense_paths_give_identical_weights() {
         for (inputs, hidden, outputs, rows) in [
             (9, vec![], 1, 4),
             (33, vec![20, 5], 4, 10),
@@ -240,15 +240,15 @@ mod tests {
                 found
             };
             for dense in [None, Some(2)] {
-                let [sparse, wanted] = [true, false].map(|is_sparse| end(is_sparse, dense));
-                assert!(sparse != start && sparse == wanted, "{inputs} inputs, {dense:?}");
+                let [sparse, expected] = [true, false].map(|is_sparse| end(is_sparse, dense));
+                assert!(sparse != start && sparse == expected, "{inputs} inputs, {dense:?}");
             }
         }
     }
 
     /// Compares with steps along the gradients that the trainer gives in f64, at sizes that end within and at a panel.
     #[test]
-    fn steps_are_those_along_the_mean_gradient() {
+    fn descent_matches_steps_along_the_mean_gradient() {
         for (inputs, hidden, outputs, rows) in [
             (3, vec![], 1, 1),
             (17, vec![16], 1, 7),
@@ -258,11 +258,11 @@ mod tests {
             let model = ModelSpec::Mlp(Mlp { hidden });
             let shape = MlpShape::new(&model, inputs, outputs);
             let mut trainer = ReferenceTrainer::new(&model, inputs, outputs);
-            let mut wanted = tributary_job::ParameterLayout::from_model(&model, inputs, outputs)
+            let mut expected = tributary_job::ParameterLayout::from_model(&model, inputs, outputs)
                 .initial_parameters(3);
             let mut descent =
-                Descent::new(&shape, &Target::classes(outputs), &vec![9.0; wanted.len()], 2);
-            descent.restart(&shape, &wanted, rows);
+                Descent::new(&shape, &Target::classes(outputs), &vec![9.0; expected.len()], 2);
+            descent.restart(&shape, &expected, rows);
             descent.load_first_layer(&shape, false);
             for step in 0..5 {
                 let values: Vec<f32> =
@@ -270,16 +270,16 @@ mod tests {
                 let labels: Vec<f32> =
                     (0..rows).map(|i| ((i + step) % outputs.max(2)) as f32).collect();
                 let batch = Batch::new(Rows::new(&values, inputs).unwrap(), &labels).unwrap();
-                let sum = trainer.gradient_sum(&wanted, &batch).unwrap();
-                for (value, sum) in wanted.iter_mut().zip(&sum) {
+                let sum = trainer.gradient_sum(&expected, &batch).unwrap();
+                for (value, sum) in expected.iter_mut().zip(&sum) {
                     *value -= 0.1 * (sum / rows as f64) as f32;
                 }
                 descent.step(Some(batch.rows()), &labels, 0.1);
             }
-            let mut found = vec![0.0; wanted.len()];
+            let mut found = vec![0.0; expected.len()];
             descent.write(&shape, &mut found);
-            for (found, wanted) in found.iter().zip(&wanted) {
-                assert!((found - wanted).abs() < 2e-5, "{found} {wanted}");
+            for (found, expected) in found.iter().zip(&expected) {
+                assert!((found - expected).abs() < 2e-5, "{found} {expected}");
             }
         }
     }

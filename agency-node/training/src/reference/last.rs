@@ -40,7 +40,7 @@ pub fn last_layer(
 ) -> Result<LastLayer, TrainerError> {
     check_call(shape.dimension(), shape.inputs(), parameters, features)?;
     let (Some(last), 1) = (shape.layers().last(), shape.outputs()) else {
-        let what = "decompose a single logit";
+        let what = "compute attribution (it needs a single logit)";
         return Err(TrainerError::Unsupported { trainer: NAME, what });
     };
     let (width, records) = (last.inputs, features.len());
@@ -72,7 +72,7 @@ mod tests {
         (model, shape)
     }
 
-    /// More than one microbatch, and hidden layers that fill more than one panel.
+    /// Covers several microbatches, and hidden layers wider than one 16-column matrix tile (panel).
     #[test]
     fn a_prediction_is_the_sigmoid_of_the_weighted_inputs() {
         let values: Vec<f32> = (0..3 * 600).map(|i| (i as f32 * 0.7).sin() * 3.0).collect();
@@ -81,25 +81,26 @@ mod tests {
             let (model, shape) = model(hidden, 1);
             let parameters = ParameterLayout::from_model(&model, 3, 1).initial_parameters(4);
             let found = last_layer(&shape, &parameters, features).unwrap();
-            let said = ReferenceTrainer::new(&model, 3, 1).predict(&parameters, features).unwrap();
-            assert_eq!(found.probabilities, said, "{hidden:?}");
+            let predictions =
+                ReferenceTrainer::new(&model, 3, 1).predict(&parameters, features).unwrap();
+            assert_eq!(found.probabilities, predictions, "{hidden:?}");
             assert_eq!(found.width, hidden.last().map_or(3, |width| *width as usize));
             let last = shape.layers().last().unwrap();
             let (weights, bias) =
                 (&parameters[last.weight.clone()], f64::from(parameters[last.bias.start]));
-            for (record, probability) in said.iter().enumerate() {
+            for (record, probability) in predictions.iter().enumerate() {
                 let inputs = found.inputs_of(record);
                 assert!(hidden.is_empty() || inputs.iter().all(|input| *input >= 0.0));
                 let pairs = inputs.iter().zip(weights);
                 let logit: f64 = pairs.map(|(x, w)| f64::from(*x) * f64::from(*w)).sum();
-                let wanted = 1.0 / (1.0 + (-logit - bias).exp());
-                assert!((f64::from(*probability) - wanted).abs() < 1e-5, "{hidden:?} {record}");
+                let expected = 1.0 / (1.0 + (-logit - bias).exp());
+                assert!((f64::from(*probability) - expected).abs() < 1e-5, "{hidden:?} {record}");
             }
         }
     }
 
     #[test]
-    fn without_hidden_layers_it_gets_what_the_model_gets() {
+    fn without_hidden_layers_last_layer_inputs_equal_the_features() {
         // w = (1, -2, 0), b = 0.5, x = (2, 1, 7): z = 0.5.
         let (_, shape) = model(&[], 1);
         let values = [2.0, 1.0, 7.0];

@@ -162,15 +162,15 @@ fn accumulate_passes(passes: &[Pass], scratches: &mut [Vec<Column>], sums: &mut 
     let threads = scratches.len();
     let mut pieces: Vec<_> = scratches.iter_mut().map(|scratch| (scratch, Vec::new())).collect();
     for (layer, sum) in sums.iter_mut().enumerate() {
-        for ((_, shares), share) in pieces.iter_mut().zip(sum.partitions(layer, threads)) {
-            shares.push(share);
+        for ((_, partitions), partition) in pieces.iter_mut().zip(sum.partitions(layer, threads)) {
+            partitions.push(partition);
         }
     }
-    run_in_parallel(pieces, |(scratch, mut shares)| {
+    run_in_parallel(pieces, |(scratch, mut partitions)| {
         for pass in passes {
-            for share in &mut shares {
-                let layer = &pass.layers[share.layer];
-                share.add(&layer.inputs, &layer.weighted, pass.rows, scratch);
+            for partition in &mut partitions {
+                let layer = &pass.layers[partition.layer];
+                partition.add(&layer.inputs, &layer.weighted, pass.rows, scratch);
             }
         }
     });
@@ -210,7 +210,7 @@ impl Trainer for ReferenceTrainer {
         Ok(total.sum)
     }
 
-    fn descend(
+    fn try_local_sgd(
         &mut self,
         parameters: &mut [f32],
         learning_rate: f32,
@@ -274,17 +274,17 @@ mod tests {
     use tributary_job::spec::LabelSpec;
 
     #[test]
-    fn conforms() {
+    fn passes_the_conformance_suite() {
         crate::conformance::suite(&|model, inputs, outputs| {
             Box::new(ReferenceTrainer::new(model, inputs, outputs))
         });
     }
 
     #[test]
-    fn conforms_whatever_the_label_is() {
+    fn passes_the_conformance_suite_for_every_label_kind() {
         let mut weighted = LabelSpec::binary("y", "1", "0");
         weighted.class_weights = [("1".to_owned(), 4.0)].into();
-        for (label, told) in [
+        for (label, label_kind) in [
             (weighted, LabelKind::Weighted(0.25)),
             (LabelSpec::number("y", 0.0, 1.0), LabelKind::Number),
             (LabelSpec::count("y", 9.0), LabelKind::Count),
@@ -297,12 +297,12 @@ mod tests {
                     ..ReferenceTrainer::new(model, inputs, outputs)
                 })
             };
-            crate::conformance::suite_for_labels(&make, told);
+            crate::conformance::suite_for_labels(&make, label_kind);
         }
     }
 
     #[test]
-    fn logistic_regression_by_hand() {
+    fn logistic_gradient_matches_a_hand_computation() {
         // w = (1, -2), b = 0.5, x = (2, 1): z = 0.5; y = 1: gradient (sigma(0.5) - 1) * (2, 1, 1).
         let mut trainer =
             ReferenceTrainer::new(&ModelSpec::Mlp(family::Mlp { hidden: vec![] }), 2, 1);
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn threads_change_no_bit() {
+    fn results_are_bit_identical_for_any_thread_count() {
         let (inputs, outputs) = (19, 3);
         let model = ModelSpec::Mlp(family::Mlp { hidden: vec![33, 9] });
         let parameters = tributary_job::ParameterLayout::from_model(&model, inputs, outputs)

@@ -34,12 +34,13 @@ impl Layer {
 }
 
 impl Network {
-    /// The network with these parameters; `learning` if gradients are wanted.
+    /// Builds the network from flat parameters. With `needs_gradients`, it also stores the weights for the backward
+    /// pass.
     pub(super) fn new(
         shape: &MlpShape,
         target: &Target,
         parameters: &[f32],
-        learning: bool,
+        needs_gradients: bool,
     ) -> Self {
         let layer = |(number, layer): (usize, &LinearShape)| {
             let (inputs, outputs) = (layer.inputs, layer.outputs);
@@ -52,7 +53,7 @@ impl Network {
             };
             let mut forward = Panels::new(inputs, outputs);
             forward.fill_transposed(weight);
-            let backward = (learning && number > 0).then(|| filled(outputs, inputs, weight));
+            let backward = (needs_gradients && number > 0).then(|| filled(outputs, inputs, weight));
             Layer { forward, bias: filled(1, outputs, bias), backward }
         };
         let layers = shape.layers().iter().enumerate().map(layer).collect();

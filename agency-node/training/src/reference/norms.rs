@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_norm_has_the_same_bits_in_every_place() {
+    fn norm_is_bit_identical_at_every_row_position() {
         let row: Vec<f32> = (0..37).map(|i| (i as f32 * 0.7).sin()).collect();
         let mut matrix = Panels::new(40 + ROW_BLOCK, row.len());
         matrix.fill(&row.repeat(40));

@@ -74,14 +74,14 @@ fn strip<S: Simd, const ROWS: usize, const PARTS: usize>(
         for lane in 0..out.len() {
             let (sums, _) = S::as_mut_simd_f32s(&mut out[lane].0);
             let Some(sums) = sums.first_chunk_mut::<PARTS>() else { break };
-            let mut moved = *sums;
+            let mut updated = *sums;
             for i in 0..ROWS {
                 let factor = simd.splat_f32s(left[i].0[lane % LANES]);
                 for part in 0..PARTS {
-                    moved[part] = simd.mul_add_e_f32s(factor, values[i][part], moved[part]);
+                    updated[part] = simd.mul_add_e_f32s(factor, values[i][part], updated[part]);
                 }
             }
-            *sums = moved;
+            *sums = updated;
         }
     }
     ROWS

@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_come_back_and_nothing_lies_beyond_them() {
+    fn rows_round_trip_and_padding_stays_zero() {
         for width in [1, 7, 8, 9, 15, 16, 17, 33] {
             let values: Vec<f32> = (1..=3 * width).map(|v| v as f32).collect();
             let mut matrix = Panels::new(4, width);
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_has_the_shape_of_its_original_whatever_was_there() {
+    fn copy_from_replaces_shape_and_values() {
         let mut copy = Panels::default();
         for (rows, width) in [(3, 17), (5, 40), (2, 1)] {
             let values: Vec<f32> = (0..rows * width).map(|v| v as f32).collect();
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transpose_is_one() {
+    fn transposed_fill_and_read_round_trip() {
         for (rows, columns) in [(1, 1), (5, 17), (70, 16), (130, 33)] {
             let values: Vec<f32> = (0..rows * columns).map(|v| v as f32).collect();
             let mut matrix = Panels::new(columns, rows);

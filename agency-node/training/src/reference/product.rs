@@ -32,15 +32,7 @@ pub(super) fn product(
     rows: usize,
     out: &mut Panels<f32>,
 ) {
-    Arch::new().dispatch(Product {
-        left,
-        right,
-        start,
-        accumulates: false,
-        after: epilogue,
-        rows,
-        out,
-    });
+    Arch::new().dispatch(Product { left, right, start, accumulates: false, epilogue, rows, out });
 }
 
 /// `out += left * right`, with the shapes of [`product`].
@@ -51,7 +43,7 @@ pub(super) fn add_product(left: &Panels<f32>, right: &Panels<f32>, out: &mut Pan
         right,
         start: None,
         accumulates: true,
-        after: epilogue,
+        epilogue,
         rows,
         out,
     });
@@ -79,7 +71,7 @@ struct Product<'a> {
     start: Option<&'a Panels<f32>>,
     /// Whether sums start from what is in `out`.
     accumulates: bool,
-    after: Epilogue<'a>,
+    epilogue: Epilogue<'a>,
     rows: usize,
     out: &'a mut Panels<f32>,
 }
@@ -102,7 +94,7 @@ impl WithSimd for Product<'_> {
 impl Product<'_> {
     #[inline(always)]
     fn run<S: Simd, const ROWS: usize, const PARTS: usize>(self, simd: S) {
-        let Self { left, right, start, accumulates, after: epilogue, rows, out } = self;
+        let Self { left, right, start, accumulates, epilogue, rows, out } = self;
         let inner = right.rows();
         for first in (0..inner).step_by(DEPTH) {
             let end = inner.min(first + DEPTH);
@@ -245,14 +237,14 @@ mod tests {
         out
     }
 
-    fn rows(of: &Panels<f32>, count: usize, width: usize) -> Vec<f32> {
+    fn rows(panels: &Panels<f32>, count: usize, width: usize) -> Vec<f32> {
         let mut out = vec![0.0; count * width];
-        out.chunks_mut(width).enumerate().for_each(|(i, row)| of.read_row(i, row));
+        out.chunks_mut(width).enumerate().for_each(|(i, row)| panels.read_row(i, row));
         out
     }
 
     #[test]
-    fn it_is_the_product_at_every_edge() {
+    fn product_matches_a_naive_loop_at_tile_boundaries() {
         for count in [1, 3, 4, 5, 8, 11, 12, 15, 16, 17, 23, 64, 65, 85] {
             for (inner, width) in
                 [(1, 1), (7, 8), (8, 9), (9, 7), (16, 17), (17, 16), (33, 31), (48, 1), (300, 2)]
@@ -269,8 +261,8 @@ mod tests {
                     let (row, column) = (&left[i / width * inner..][..inner], i % width);
                     let products = row.iter().zip(right[column..].iter().step_by(width));
                     let sum: f64 = products.map(|(x, y)| f64::from(*x) * f64::from(*y)).sum();
-                    let wanted = sum + f64::from(start[column]);
-                    assert!((f64::from(*found) - wanted).abs() < 1e-3, "{found} {wanted}");
+                    let expected = sum + f64::from(start[column]);
+                    assert!((f64::from(*found) - expected).abs() < 1e-3, "{found} {expected}");
                 }
                 assert_eq!(found[count * width..], vec![5.0; width], "rows beyond stay");
             }
@@ -278,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn relu_and_its_gradient_let_broken_values_pass() {
+    fn relu_and_its_backward_pass_propagate_nan() {
         let one = matrix(&[1.0], 1, 1);
         let values = [-1.0, -0.0, 0.0, 2.0, f32::NAN];
         let left = matrix(&values, 5, 1);
@@ -293,7 +285,7 @@ mod tests {
 
     /// The sensitivity bound relies on this property.
     #[test]
-    fn a_row_has_the_same_bits_in_every_place() {
+    fn row_result_is_bit_identical_at_every_position() {
         for (inner, width) in [(1, 9), (8, 1), (9, 17), (17, 7), (85, 64), (270, 8)] {
             let (row, right) = (values(inner, 4), matrix(&values(inner * width, 5), inner, width));
             let mut alone = Panels::new(1, width);

@@ -60,9 +60,14 @@ impl LayerSum {
         count: usize,
     ) -> impl Iterator<Item = SumPartition<'_>> {
         let (outputs, strips) = (self.outputs.max(1), self.inputs.div_ceil(WIDTH));
-        let each = strips.div_ceil(count.max(1)).max(1);
-        let parts = self.strips.chunks_mut(each * outputs).enumerate();
-        parts.map(move |(i, strips)| SumPartition { layer, first: i * each, outputs, strips })
+        let strips_per_part = strips.div_ceil(count.max(1)).max(1);
+        let parts = self.strips.chunks_mut(strips_per_part * outputs).enumerate();
+        parts.map(move |(i, strips)| SumPartition {
+            layer,
+            first: i * strips_per_part,
+            outputs,
+            strips,
+        })
     }
 
     /// Writes the sum into a weight matrix, `[outputs, inputs]` row major.
@@ -85,12 +90,12 @@ impl SumPartition<'_> {
         rows: usize,
         scratch: &mut [Column],
     ) {
-        Arch::new().dispatch(Outer { share: self, inputs, weighted, rows, scratch });
+        Arch::new().dispatch(Outer { partition: self, inputs, weighted, rows, scratch });
     }
 }
 
 struct Outer<'a, 'b> {
-    share: &'a mut SumPartition<'b>,
+    partition: &'a mut SumPartition<'b>,
     inputs: &'a Panels<f32>,
     weighted: &'a Panels<f64>,
     rows: usize,
@@ -115,12 +120,12 @@ impl WithSimd for Outer<'_, '_> {
 impl Outer<'_, '_> {
     #[inline(always)]
     fn run<S: Simd, const OUTPUTS: usize, const PARTS: usize>(self, simd: S) {
-        let Self { share, inputs, weighted, rows, scratch } = self;
-        let outputs = share.outputs;
-        for (chunk, sums) in share.strips.chunks_mut(CHUNK * outputs).enumerate() {
+        let Self { partition, inputs, weighted, rows, scratch } = self;
+        let outputs = partition.outputs;
+        for (chunk, sums) in partition.strips.chunks_mut(CHUNK * outputs).enumerate() {
             let strips = sums.len() / outputs;
             for strip in 0..strips {
-                let number = share.first + chunk * CHUNK + strip;
+                let number = partition.first + chunk * CHUNK + strip;
                 widen(simd, inputs, number, &mut scratch[strip][..rows]);
             }
             for number in 0..weighted.panel_count() {
@@ -227,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_the_sum_of_outer_products_at_every_edge_for_any_number_of_threads() {
+    fn layer_sum_matches_outer_products_for_any_size_and_thread_count() {
         let value = |i: usize| (i as f32 * 0.7).sin() * 3.0;
         for (inputs, outputs) in
             [(1, 1), (7, 8), (8, 7), (9, 17), (17, 9), (33, 16), (40, 5), (85, 1)]
@@ -235,9 +240,9 @@ mod tests {
             for rows in [1, 2, 17, 66, 130] {
                 let a: Vec<f32> = (0..rows * inputs).map(value).collect();
                 let g: Vec<f64> = (0..rows * outputs).map(|i| f64::from(value(i + 9))).collect();
-                let mut wanted = vec![0.0; inputs * outputs];
+                let mut expected = vec![0.0; inputs * outputs];
                 for (a, g) in a.chunks(inputs).zip(g.chunks(outputs)) {
-                    for (i, sum) in wanted.iter_mut().enumerate() {
+                    for (i, sum) in expected.iter_mut().enumerate() {
                         *sum += 2.0 * g[i / inputs] * f64::from(a[i % inputs]);
                     }
                 }
@@ -250,17 +255,17 @@ mod tests {
                 let found = |threads| {
                     let mut sum = LayerSum::new(&shape);
                     let mut scratch = scratch();
-                    for mut share in sum.partitions(0, threads) {
-                        share.add(&left, &right, rows, &mut scratch);
-                        share.add(&left, &right, rows, &mut scratch);
+                    for mut partition in sum.partitions(0, threads) {
+                        partition.add(&left, &right, rows, &mut scratch);
+                        partition.add(&left, &right, rows, &mut scratch);
                     }
                     let mut out = vec![0.0; inputs * outputs];
                     sum.write(&mut out);
                     out
                 };
                 let one = found(1);
-                for (found, wanted) in one.iter().zip(&wanted) {
-                    assert!((found - wanted).abs() < 1e-11, "{found} {wanted}");
+                for (found, expected) in one.iter().zip(&expected) {
+                    assert!((found - expected).abs() < 1e-11, "{found} {expected}");
                 }
                 assert!([2, 3, 7, 64].iter().all(|threads| found(*threads) == one));
             }

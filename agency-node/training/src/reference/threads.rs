@@ -6,12 +6,12 @@ pub(super) fn run_in_parallel<T: Send>(
     work: impl Fn(T) + Sync,
 ) {
     let mut pieces = pieces.into_iter();
-    let Some(own) = pieces.next() else { return };
+    let Some(first_piece) = pieces.next() else { return };
     let work = &work;
     std::thread::scope(|scope| {
         for piece in pieces {
             scope.spawn(move || work(piece));
         }
-        work(own);
+        work(first_piece);
     });
 }

@@ -58,7 +58,7 @@ pub struct Network {
     /// Family and size.
     #[serde(serialize_with = "json::write_model", deserialize_with = "json::read_model")]
     pub model: ModelSpec,
-    /// Inputs of a row.
+    /// Number of input values per row.
     pub inputs: usize,
     /// Number of outputs.
     pub outputs: usize,

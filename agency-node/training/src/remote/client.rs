@@ -25,7 +25,7 @@ use super::program::Process;
 use super::{NAME, frame};
 
 /// Relative tolerance on the norm bound of a sum. It exceeds all rounding errors.
-const SLACK: f64 = 1e-3;
+const NORM_TOLERANCE: f64 = 1e-3;
 
 /// Number of frames allowed per call in addition to one progress report per row.
 const MAX_LOADING_REPORTS: usize = 16;
@@ -41,7 +41,7 @@ pub struct RemoteTrainer {
     writes_cache: bool,
 }
 
-/// The arguments of a call.
+/// The arguments of a call. `batched` lets the program compute several text windows in one forward pass.
 #[derive(Clone, Copy)]
 struct Arguments<'a> {
     method: Method,
@@ -85,13 +85,14 @@ impl RemoteTrainer {
     /// The network cannot be built, or the process fails.
     pub fn open_network(process: Arc<Process>, network: Network) -> Result<Self, TrainerError> {
         let (inputs, outputs) = (network.inputs, network.outputs);
-        let planned = ParameterLayout::from_model(&network.model, inputs, outputs).total();
+        let expected_dimension =
+            ParameterLayout::from_model(&network.model, inputs, outputs).total();
         let mut new =
             Self { process, network, dimension: 0, outputs, window_tokens: 0, writes_cache: true };
         let rows = Rows::new(&[], inputs.max(1))?;
         match new.call(Arguments::from_rows(Method::Open, &[], rows))? {
             Response::Opened { dimension, outputs: logits, window_tokens }
-                if dimension == planned && logits == outputs =>
+                if dimension == expected_dimension && logits == outputs =>
             {
                 Ok(Self { dimension, window_tokens, ..new })
             }
@@ -210,12 +211,12 @@ impl RemoteTrainer {
             ..Arguments::from_rows(Method::WindowLosses, parameters, windows)
         })? {
             Response::Losses(losses) if losses.len() == 3 * windows.len() => {
-                let of = |v: &[f64]| TokenLosses {
+                let to_losses = |v: &[f64]| TokenLosses {
                     nats: v[0],
                     tokens: v[1] as u64,
                     correct: v[2] as u64,
                 };
-                Ok(losses.chunks_exact(3).map(of).collect())
+                Ok(losses.chunks_exact(3).map(to_losses).collect())
             }
             _ => Err(unexpected_response()),
         }
@@ -281,7 +282,7 @@ impl Trainer for RemoteTrainer {
             return Err(unexpected_response());
         };
         let units = batch.units().map_or(batch.len(), <[u32]>::len);
-        let limit = units as f64 * clip_norm * (1.0 + SLACK);
+        let limit = units as f64 * clip_norm * (1.0 + NORM_TOLERANCE);
         let norm = sum.sum.iter().map(|v| v * v).sum::<f64>().sqrt();
         // The comparison below also rejects a NaN norm.
         let counts_are_valid = sum.unclipped.saturating_add(sum.non_finite) <= units;
@@ -306,7 +307,7 @@ impl Trainer for RemoteTrainer {
         }
     }
 
-    fn descend(
+    fn try_local_sgd(
         &mut self,
         parameters: &mut [f32],
         learning_rate: f32,
@@ -385,7 +386,7 @@ impl Trainer for RemoteTrainer {
         match self.call(Arguments::from_batch(Method::EventLosses, parameters, batch))? {
             Response::Losses(losses) if losses.len() == 3 => Ok(EventLosses {
                 nats: losses[0],
-                known: losses[1] as u64,
+                known_outcomes: losses[1] as u64,
                 correct: losses[2] as u64,
             }),
             _ => Err(unexpected_response()),

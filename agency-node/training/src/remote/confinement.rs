@@ -78,21 +78,21 @@ mod calls {
 
     /// Legacy variants of the refused calls, on architectures that have them.
     #[cfg(target_arch = "x86_64")]
-    pub(super) const OLDER: [libc::c_long; 3] =
+    pub(super) const REFUSED_LEGACY: [libc::c_long; 3] =
         [libc::SYS_chmod, libc::SYS_chown, libc::SYS_lchown];
     #[cfg(not(target_arch = "x86_64"))]
-    pub(super) const OLDER: [libc::c_long; 0] = [];
+    pub(super) const REFUSED_LEGACY: [libc::c_long; 0] = [];
 
     /// System calls whose first argument is a process, which must be the calling one.
-    pub(super) const OWN: [libc::c_long; 2] = [libc::SYS_tgkill, libc::SYS_prlimit64];
+    pub(super) const SELF_ONLY: [libc::c_long; 2] = [libc::SYS_tgkill, libc::SYS_prlimit64];
 }
 
 /// Other systems have no such filter, and a trainer program reports that it is not confined.
 #[cfg(not(target_os = "linux"))]
 mod calls {
     pub(super) const REFUSED: [i64; 0] = [];
-    pub(super) const OLDER: [i64; 0] = [];
-    pub(super) const OWN: [i64; 0] = [];
+    pub(super) const REFUSED_LEGACY: [i64; 0] = [];
+    pub(super) const SELF_ONLY: [i64; 0] = [];
 }
 
 /// Shared libraries, which are loaded when they are first needed, and the system information that they read.
@@ -152,7 +152,7 @@ impl Confinement {
             // The driver names its threads by writing to their `comm` files.
             devices.push("/proc/self/task".into());
         }
-        let refused_calls = [&calls::REFUSED[..], &calls::OLDER[..]].concat();
-        Self { refused_calls, own_calls: calls::OWN.into(), readable, devices }
+        let refused_calls = [&calls::REFUSED[..], &calls::REFUSED_LEGACY[..]].concat();
+        Self { refused_calls, own_calls: calls::SELF_ONLY.into(), readable, devices }
     }
 }

@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn batches_arrive_as_they_were_sent() {
+    fn packed_batches_round_trip() {
         let (values, labels, lengths) = ([1.0, 2.0, 3.0, 4.0, 5.0, 6.0], [0.0, 1.0, 1.0], [2, 1]);
         let rows = Rows::new(&values, 2).unwrap();
         let packed =

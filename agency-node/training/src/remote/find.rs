@@ -22,7 +22,7 @@ const CUDA: &str = "libtorch_cuda.so";
 /// A device file that exists whenever an NVIDIA driver is loaded.
 const NVIDIA: &str = "/dev/nvidiactl";
 
-const ADVICE: &str = "install PyTorch 2.13 beside it (`pip install \"tributary-federated[torch]\"`) or set LIBTORCH \
+const INSTALL_ADVICE: &str = "install PyTorch 2.13 beside it (`pip install \"tributary-federated[torch]\"`) or set LIBTORCH \
                       to an unpacked libtorch 2.13";
 
 /// A folder with libtorch.
@@ -91,7 +91,7 @@ impl Libtorch {
         Self::search(std::env::var_os("LIBTORCH"), program, Path::new(NVIDIA).exists())
     }
 
-    fn search(variable: Option<OsString>, program: &Path, device: bool) -> Option<Self> {
+    fn search(variable: Option<OsString>, program: &Path, has_gpu: bool) -> Option<Self> {
         let named = variable.filter(|v| !v.is_empty()).map(PathBuf::from);
         let named = named.into_iter().flat_map(|folder| [folder.join("lib"), folder]);
         let lib = program.parent().and_then(Path::parent).map(|above| above.join("lib"));
@@ -105,7 +105,7 @@ impl Libtorch {
         let folder = all.find(|folder| folder.join(LIBRARY).is_file())?;
         // The program runs in this process's folder, but a relative path must not depend on that.
         let folder = std::path::absolute(&folder).unwrap_or(folder);
-        let cuda = Some(folder.join(CUDA)).filter(|path| device && path.is_file());
+        let cuda = Some(folder.join(CUDA)).filter(|path| has_gpu && path.is_file());
         Some(Self { folder, cuda })
     }
 }
@@ -113,9 +113,9 @@ impl Libtorch {
 /// Returns the error message for a missing or incomplete libtorch.
 pub(super) fn missing_libtorch_message(libtorch: Option<&Libtorch>) -> String {
     match libtorch {
-        None => format!("this model needs libtorch, which was not found: {ADVICE}"),
+        None => format!("this model needs libtorch, which was not found: {INSTALL_ADVICE}"),
         Some(found) => {
-            format!("the libtorch in {} cannot be loaded: {ADVICE}", found.folder.display())
+            format!("the libtorch in {} cannot be loaded: {INSTALL_ADVICE}", found.folder.display())
         }
     }
 }
@@ -128,24 +128,24 @@ mod tests {
     #[test]
     fn libtorch_is_looked_for_in_order() {
         let dir = tempfile::tempdir().unwrap();
-        let place = |path: &str, files: &[&str]| {
+        let create_folder = |path: &str, files: &[&str]| {
             let folder = dir.path().join(path);
             fs::create_dir_all(&folder).unwrap();
             files.iter().for_each(|file| fs::write(folder.join(file), "").unwrap());
             folder
         };
         let program = dir.path().join("venv/bin").join(PROGRAM);
-        let found = |variable: Option<&Path>, device| {
-            Libtorch::search(variable.map(|path| path.as_os_str().to_owned()), &program, device)
+        let found = |variable: Option<&Path>, has_gpu| {
+            Libtorch::search(variable.map(|path| path.as_os_str().to_owned()), &program, has_gpu)
         };
         assert_eq!(found(None, true), None);
-        let python = place("venv/lib/python3.11/site-packages/torch/lib", &[LIBRARY, CUDA]);
+        let python = create_folder("venv/lib/python3.11/site-packages/torch/lib", &[LIBRARY, CUDA]);
         let with = found(None, true).unwrap();
         assert_eq!((&with.folder, with.cuda), (&python, Some(python.join(CUDA))));
         assert_eq!(found(None, false).unwrap().cuda, None, "no driver");
-        let own = place("venv/lib/tributary", &[LIBRARY]);
+        let own = create_folder("venv/lib/tributary", &[LIBRARY]);
         assert_eq!(found(None, true).unwrap(), Libtorch { folder: own.clone(), cuda: None });
-        let named = place("own/lib", &[LIBRARY]);
+        let named = create_folder("own/lib", &[LIBRARY]);
         for variable in [named.parent().unwrap(), &named] {
             assert_eq!(found(Some(variable), true).unwrap().folder, named);
         }
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named_with_what_to_do() {
+    fn missing_program_or_libtorch_error_gives_the_remedy() {
         let wrong = program(Some(Path::new("/no/such/program"))).unwrap_err();
         assert!(wrong.contains("/no/such/program"), "{wrong}");
         assert!(missing_libtorch_message(None).contains("pip install"));

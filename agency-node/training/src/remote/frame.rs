@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frame_comes_back_as_it_was() {
+    fn frame_round_trips() {
         let (values, sums) = ([1.5f32, f32::NAN, -0.0], [f64::INFINITY, 1e-300]);
         let mut stream = Vec::new();
         write(
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn cut_long_and_foreign_frames_are_errors() {
+    fn truncated_oversized_and_invalid_frames_are_errors() {
         let mut stream = Vec::new();
         write(&mut stream, &"header", &[]).unwrap();
         for end in 1..stream.len() {

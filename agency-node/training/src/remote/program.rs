@@ -164,7 +164,7 @@ impl Process {
         &self,
         exchange: impl Fn(&mut UnixStream, Option<NonZeroUsize>) -> io::Result<T>,
     ) -> Result<T, String> {
-        let _turn = self.queue.enter(1 + self.others.len());
+        let _permit = self.queue.enter(1 + self.others.len());
         let mut state = self.lock_idle();
         if state.failures.0 >= MAX_FAILED_CALLS {
             let reason = &state.failures.1;
@@ -241,7 +241,7 @@ impl Connection {
         };
         let failed = |error: io::Error| format!("cannot start {}: {error}", path.display());
         let (mut stream, child_stream) = UnixStream::pair().map_err(failed)?;
-        let (life, end) = UnixStream::pair().map_err(failed)?;
+        let (liveness, child_liveness) = UnixStream::pair().map_err(failed)?;
         let mut command = command(&path, &program.compute, libtorch.as_ref());
         if program.library != Library::Libtorch {
             // Kubernetes' device plugins name the folder of the GPU's driver there.
@@ -249,7 +249,7 @@ impl Connection {
         }
         command
             .stdin(OwnedFd::from(child_stream))
-            .stdout(OwnedFd::from(end))
+            .stdout(OwnedFd::from(child_liveness))
             .stderr(Stdio::inherit());
         let child = command.spawn().map_err(failed)?;
         // `command` still holds the child's socket ends. While they are open, the child's exit cannot be detected.
@@ -257,16 +257,16 @@ impl Connection {
         let (compute, assets) = (program.compute, program.assets.clone());
         let confinement = Confinement::new(has_cuda(compute.device));
         let start = Start { version: VERSION, compute, assets, confinement, gpu };
-        let wait = |stream: &UnixStream, time| {
+        let set_timeouts = |stream: &UnixStream, time| {
             stream.set_read_timeout(Some(time)).and_then(|()| stream.set_write_timeout(Some(time)))
         };
-        let answer = wait(&stream, limit)
+        let answer = set_timeouts(&stream, limit)
             .and_then(|()| frame::write(&mut stream, &start, &[]))
             .and_then(|()| frame::read::<Started>(&mut stream))
             .and_then(|answer| answer.ok_or_else(|| ErrorKind::UnexpectedEof.into()))
-            .and_then(|answer| wait(&stream, program.timeout).map(|()| answer));
+            .and_then(|answer| set_timeouts(&stream, program.timeout).map(|()| answer));
         let info = TrainerStatus::default();
-        let connection = Self { child: Some(child), stream, _liveness: Some(life), info };
+        let connection = Self { child: Some(child), stream, _liveness: Some(liveness), info };
         match answer {
             Ok(Started::Ready { device, sandbox, gpus }) => {
                 Ok(Self { info: TrainerStatus { device, sandbox, gpus }, ..connection })

@@ -26,7 +26,7 @@ fn python() -> Option<String> {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn the_sandbox_leaves_base_models_libraries_and_devices_and_nothing_else() {
+fn sandbox_allows_only_base_models_libraries_and_devices() {
     let Some(python) = python() else { return };
     let folder = tempfile::tempdir().unwrap();
     std::fs::create_dir(folder.path().join("assets")).unwrap();

@@ -21,7 +21,10 @@ impl Queue {
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         let ticket = counts.0;
         counts.0 += 1;
-        drop(self.released.wait_while(counts, |(_, left)| ticket >= *left + capacity as u64));
+        drop(
+            self.released
+                .wait_while(counts, |(_, departures)| ticket >= *departures + capacity as u64),
+        );
         Permit(self)
     }
 }
@@ -38,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_asks_again_comes_after_those_who_wait() {
+    fn returning_thread_does_not_overtake_waiting_threads() {
         let (queue, order) = (&Queue::default(), &Mutex::new(Vec::new()));
         let ask = |name: u64| {
             let _turn = queue.enter(2);

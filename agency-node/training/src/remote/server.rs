@@ -165,7 +165,7 @@ impl Arguments {
                 let lengths = self.units.as_deref().unwrap_or_default();
                 let mut updated = parameters.clone();
                 let mut batches = ReceivedBatches::new(rows, &self.labels, lengths);
-                if !trainer.descend(&mut updated, learning_rate, &mut batches)? {
+                if !trainer.try_local_sgd(&mut updated, learning_rate, &mut batches)? {
                     let mut batches = ReceivedBatches::new(rows, &self.labels, lengths);
                     descend_by_gradient_sums(trainer, &mut updated, learning_rate, &mut batches)?;
                 }
@@ -193,7 +193,7 @@ impl Arguments {
             }
             Method::EventLosses => {
                 let loss = trainer.event_losses(parameters, &batch()?)?;
-                losses(vec![loss.nats, loss.known as f64, loss.correct as f64])
+                losses(vec![loss.nats, loss.known_outcomes as f64, loss.correct as f64])
             }
         })
     }

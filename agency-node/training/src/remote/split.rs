@@ -45,11 +45,11 @@ impl<T: Trainer> SplitTrainer<T> {
         let (mut total, trainer) = (ClippedSum::zeros(self.first.sum_len()), self.first.name());
         let compute = |trainer: &mut T, share: &Share| {
             let rows = Rows::new(&share.values, width)?;
-            let own = match batch.units() {
+            let sub_batch = match batch.units() {
                 Some(_) => Batch::with_units(rows, &share.labels, &share.lengths)?,
                 None => Batch::new(rows, &share.labels)?,
             };
-            sum(trainer, &own)
+            sum(trainer, &sub_batch)
         };
         let results: Vec<_> = std::thread::scope(|scope| {
             let start = |(trainer, share)| scope.spawn(move || compute(trainer, share));
@@ -122,8 +122,8 @@ impl<T: Trainer> Trainer for SplitTrainer<T> {
         batch: &Batch<'_>,
         clip_norm: f64,
     ) -> Result<ClippedSum, TrainerError> {
-        self.add_shares(batch, |trainer, own| {
-            trainer.clipped_gradient_sum(parameters, own, clip_norm)
+        self.add_shares(batch, |trainer, sub_batch| {
+            trainer.clipped_gradient_sum(parameters, sub_batch, clip_norm)
         })
     }
 
@@ -132,9 +132,9 @@ impl<T: Trainer> Trainer for SplitTrainer<T> {
         parameters: &[f32],
         batch: &Batch<'_>,
     ) -> Result<Vec<f64>, TrainerError> {
-        let plain = |trainer: &mut T, own: &Batch<'_>| {
+        let plain = |trainer: &mut T, sub_batch: &Batch<'_>| {
             Ok(ClippedSum {
-                sum: trainer.gradient_sum(parameters, own)?,
+                sum: trainer.gradient_sum(parameters, sub_batch)?,
                 non_finite: 0,
                 unclipped: 0,
             })
@@ -171,7 +171,7 @@ mod tests {
     use crate::ReferenceTrainer;
 
     #[test]
-    fn a_unit_goes_to_the_same_trainer_in_any_company_and_shares_are_even() {
+    fn unit_assignment_is_balanced_and_independent_of_other_units() {
         let values: Vec<f32> = (0..1200).map(|token| token as f32).collect();
         let (labels, lengths) = (vec![0.0; 600], vec![2; 300]);
         let from = |unit: usize| {

@@ -50,10 +50,10 @@ pub(crate) fn remote_text_trainer(
     assets: &Assets,
 ) -> RemoteTrainer {
     let model = ModelSpec::Encoder(model.clone());
-    RemoteTrainer::open(served(assets.clone()), &model, context, 1).unwrap()
+    RemoteTrainer::open(serve_in_thread(assets.clone()), &model, context, 1).unwrap()
 }
 
-fn served(assets: Assets) -> Arc<Process> {
+fn serve_in_thread(assets: Assets) -> Arc<Process> {
     let (mut ours, theirs) = UnixStream::pair().unwrap();
     thread::spawn(move || serve(theirs, &mut ReferenceBackend(assets)));
     let version = call::VERSION;
@@ -71,15 +71,15 @@ fn served(assets: Assets) -> Arc<Process> {
 }
 
 #[test]
-fn conforms() {
-    let process = served(Assets::none());
+fn remote_trainer_passes_the_conformance_suite() {
+    let process = serve_in_thread(Assets::none());
     crate::conformance::suite(&|model, inputs, outputs| {
         Box::new(RemoteTrainer::open(process.clone(), model, inputs, outputs).unwrap())
     });
 }
 
 #[test]
-fn another_version_is_refused_in_words() {
+fn protocol_version_mismatch_is_reported() {
     let (mut ours, theirs) = UnixStream::pair().unwrap();
     thread::spawn(move || serve(theirs, &mut ReferenceBackend(Assets::none())));
     let start = call::Start {
@@ -96,7 +96,7 @@ fn another_version_is_refused_in_words() {
 
 /// Responses are validated before use.
 #[test]
-fn sums_that_cannot_be_and_foreign_answers_are_errors() {
+fn impossible_sums_and_wrong_response_types_are_errors() {
     let answers: [(call::Answer, Vec<f64>); 5] = [
         (call::Answer::Sum { length: 2, non_finite: 0, within: 1 }, vec![3.0, 0.2]),
         (call::Answer::Sum { length: 2, non_finite: 0, within: 1 }, vec![f64::NAN, 0.0]),
@@ -120,14 +120,14 @@ fn sums_that_cannot_be_and_foreign_answers_are_errors() {
         let mut trainer = RemoteTrainer::open(process, &model, 1, 1).unwrap();
         let (values, labels) = ([1.0, 2.0, 3.0], [1.0, 0.0, 1.0]);
         let batch = Batch::new(Rows::new(&values, 1).unwrap(), &labels).unwrap();
-        // Three units of at most 1: no sum is longer than 3.
+        // With three units and a clip norm of 1, the sum's norm cannot exceed 3.
         let sum = trainer.clipped_gradient_sum(&[0.0, 0.0], &batch, 1.0);
         assert!(matches!(sum, Err(TrainerError::Backend { .. })), "{what}: {sum:?}");
     }
 }
 
 #[test]
-fn a_peer_that_ends_or_talks_nonsense_is_an_error_with_its_reason() {
+fn disconnect_or_invalid_frame_triggers_a_restart() {
     let peers: [fn(UnixStream); 2] =
         [drop, |mut stream| stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").unwrap()];
     for peer in peers {

@@ -8,8 +8,8 @@
 /// Without censored records before the last event it is the area under the ROC curve of every cut.
 /// `None` if no pair counts, the lengths differ, or a risk or label is NaN. Takes `n log n` steps.
 pub fn concordance(risks: &[f32], labels: &[f32]) -> Option<f64> {
-    let broken = |values: &[f32]| values.iter().any(|v| v.is_nan());
-    if risks.len() != labels.len() || broken(risks) || broken(labels) {
+    let has_nan = |values: &[f32]| values.iter().any(|v| v.is_nan());
+    if risks.len() != labels.len() || has_nan(risks) || has_nan(labels) {
         return None;
     }
     let mut sorted = risks.to_vec();
@@ -25,19 +25,19 @@ pub fn concordance(risks: &[f32], labels: &[f32]) -> Option<f64> {
     // Longest first; at equal times those without an event, which outlive the others.
     records.sort_unstable_by(|a, b| b.0.total_cmp(&a.0).then(a.1.cmp(&b.1)));
     let mut at_risk = FenwickTree::new(sorted.len());
-    // Twice the concordant pairs, and all that count, in integers.
-    let (mut twice, mut pairs) = (0u128, 0u128);
+    // Count twice the concordant pairs, so that ties stay integers, and all comparable pairs.
+    let (mut twice_concordant, mut pairs) = (0u128, 0u128);
     for tied in records.chunk_by(|a, b| a.0 == b.0 && a.1 == b.1) {
         for (_, event, rank) in tied {
             if *event {
                 let (below, equal) = (at_risk.below(*rank), at_risk.at(*rank));
-                twice += u128::from(2 * below + equal);
+                twice_concordant += u128::from(2 * below + equal);
                 pairs += u128::from(at_risk.total);
             }
         }
         tied.iter().for_each(|(_, _, rank)| at_risk.add(*rank));
     }
-    (pairs > 0).then(|| twice as f64 / (2.0 * pairs as f64))
+    (pairs > 0).then(|| twice_concordant as f64 / (2.0 * pairs as f64))
 }
 
 /// Counts by rank with prefix sums (Fenwick 1994).
@@ -81,7 +81,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn hand_values() {
+    fn concordance_matches_worked_examples() {
         assert_eq!(concordance(&[3.0, 2.0, 1.0], &[1.0, 2.0, 3.0]), Some(1.0));
         assert_eq!(concordance(&[1.0, 2.0, 3.0], &[1.0, 2.0, 3.0]), Some(0.0));
         assert_eq!(concordance(&[0.0, -0.0], &[1.0, 2.0]), Some(0.5));
@@ -96,7 +96,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_the_share_of_ordered_pairs(records in
+        fn concordance_is_the_fraction_of_ordered_pairs(records in
             proptest::collection::vec((0u8..5, 0u8..6, any::<bool>()), 2..40)) {
             let risks: Vec<f32> = records.iter().map(|r| f32::from(r.0)).collect();
             let labels: Vec<f32> = records

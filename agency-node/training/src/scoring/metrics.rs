@@ -22,10 +22,10 @@ pub fn auc(scores: &[f32], labels: &[f32]) -> Option<f64> {
     // Twice U, in integers: each positive counts 2 per negative below it and 1 per tied one.
     let (mut twice_u, mut below) = (0u128, 0u64);
     for tied in pairs.chunk_by(|a, b| a.0 == b.0) {
-        let here = tied.iter().filter(|(_, y)| *y).count() as u64;
-        let others = tied.len() as u64 - here;
-        twice_u += u128::from(here) * u128::from(2 * below + others);
-        below += others;
+        let tied_positives = tied.iter().filter(|(_, y)| *y).count() as u64;
+        let tied_negatives = tied.len() as u64 - tied_positives;
+        twice_u += u128::from(tied_positives) * u128::from(2 * below + tied_negatives);
+        below += tied_negatives;
     }
     Some(twice_u as f64 / (2.0 * positives as f64 * negatives as f64))
 }
@@ -36,8 +36,8 @@ pub fn accuracy(probabilities: &[f32], labels: &[f32]) -> Option<f64> {
     if probabilities.len() != labels.len() || labels.is_empty() {
         return None;
     }
-    let right = |(p, y): &(&f32, &f32)| !p.is_nan() && (**p >= 0.5) == (**y > 0.5);
-    let count = probabilities.iter().zip(labels).filter(right).count();
+    let is_correct = |(p, y): &(&f32, &f32)| !p.is_nan() && (**p >= 0.5) == (**y > 0.5);
+    let count = probabilities.iter().zip(labels).filter(is_correct).count();
     Some(count as f64 / labels.len() as f64)
 }
 
@@ -59,12 +59,13 @@ pub fn log_loss(probabilities: &[f32], labels: &[f32]) -> Option<f64> {
 /// row of `classes` probabilities per record. `None` for no records or lengths that do not fit. A row
 /// with a NaN, or a label that is not a class, is never right.
 pub fn class_accuracy(probabilities: &[f32], classes: usize, labels: &[f32]) -> Option<f64> {
-    let right = |(row, y): (&[f32], &f32)| {
+    let is_correct = |(row, y): (&[f32], &f32)| {
         let best = row.iter().enumerate().rev().max_by(|a, b| a.1.total_cmp(b.1));
-        let sound = row.iter().all(|p| !p.is_nan());
-        sound && best.is_some_and(|(i, _)| softmax::class(*y, classes) == Some(i))
+        let has_no_nan = row.iter().all(|p| !p.is_nan());
+        has_no_nan && best.is_some_and(|(i, _)| softmax::class(*y, classes) == Some(i))
     };
-    let count = rows_of(probabilities, classes, labels)?.filter(|pair| right(*pair)).count();
+    let count =
+        labelled_rows(probabilities, classes, labels)?.filter(|pair| is_correct(*pair)).count();
     Some(count as f64 / labels.len() as f64)
 }
 
@@ -72,7 +73,7 @@ pub fn class_accuracy(probabilities: &[f32], classes: usize, labels: &[f32]) -> 
 /// for no records, lengths that do not fit, a label that is not a class, or a NaN.
 pub fn class_log_loss(probabilities: &[f32], classes: usize, labels: &[f32]) -> Option<f64> {
     let mut total = 0.0;
-    for (row, y) in rows_of(probabilities, classes, labels)? {
+    for (row, y) in labelled_rows(probabilities, classes, labels)? {
         let p = f64::from(row[softmax::class(*y, classes)?]);
         total -= if p.is_nan() { p } else { p.max(1e-7).ln() };
     }
@@ -80,7 +81,7 @@ pub fn class_log_loss(probabilities: &[f32], classes: usize, labels: &[f32]) -> 
     (!mean.is_nan()).then_some(mean)
 }
 
-fn rows_of<'a>(
+fn labelled_rows<'a>(
     probabilities: &'a [f32],
     classes: usize,
     labels: &'a [f32],
@@ -97,7 +98,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn hand_values() {
+    fn binary_metrics_match_worked_examples() {
         let labels = [0.0, 0.0, 1.0, 1.0];
         assert_eq!(auc(&[0.1, 0.4, 0.35, 0.8], &labels), Some(0.75));
         assert_eq!(auc(&[0.1, 0.2, 0.3, 0.4], &labels), Some(1.0));
@@ -111,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn hand_values_of_three_classes() {
+    fn multiclass_metrics_match_worked_examples() {
         let p = [0.2, 0.5, 0.3, 0.4, 0.4, 0.2, 0.1, 0.1, 0.8];
         assert_eq!(class_accuracy(&p, 3, &[1.0, 0.0, 0.0]), Some(2.0 / 3.0));
         assert_eq!(class_accuracy(&p, 3, &[1.0, 1.0, 2.0]), Some(2.0 / 3.0), "the first of equals");
@@ -130,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_value_is_none() {
+    fn undefined_metrics_are_none() {
         assert_eq!(auc(&[0.1, 0.2], &[1.0, 1.0]), None);
         assert_eq!(auc(&[f32::NAN, 0.2], &[1.0, 0.0]), None);
         assert_eq!(auc(&[0.1], &[1.0, 0.0]), None);

@@ -18,7 +18,7 @@ use crate::trainer::{TokenLosses, Trainer, TrainerError};
 use tributary_data::dataset::Dataset;
 
 /// Units that are predicted at a time.
-const GROUP: usize = 4096;
+const UNITS_PER_GROUP: usize = 4096;
 
 /// Sums the records' contributions, with each unit's vector clipped to an L2 norm of [`RECORD_NORM`]. A classifier's
 /// result has two counts per bin and the loss; without labels it has [`TOKENS_LEN`] values. `units` lists each unit's
@@ -51,7 +51,9 @@ pub fn contribution(
             dataset.features(rows, norm, &mut inputs);
             let losses =
                 trainer.window_losses(parameters, Rows::new(&inputs, dataset.input_width())?)?;
-            Ok(record_adder(losses.iter().map(|window| window_share(window, full)).collect()))
+            Ok(record_adder(
+                losses.iter().map(|window| window_contribution(window, full)).collect(),
+            ))
         });
     }
     if dataset.has_numeric_label() {
@@ -76,8 +78,8 @@ pub fn contribution(
     })
 }
 
-/// [`clipped_sum`] of a classifier's records that are each a unit, with the same bits. Such a vector has two values that are
-/// not zero among up to 2,001, and only those are visited.
+/// A fast, bit-identical [`clipped_sum`] for a classifier whose units are single records. A record's vector has two
+/// nonzero values among up to 2,001, and only those are visited.
 fn sum_of_single_records(
     rows: &[u32],
     dataset: &Dataset,
@@ -86,7 +88,7 @@ fn sum_of_single_records(
 ) -> Result<Vec<f64>, TrainerError> {
     let (clip, last) = (ClipNorm::new(RECORD_NORM)?, bins.1 * 2);
     let mut total = vec![0.0; last + 1];
-    for group in rows.chunks(GROUP) {
+    for group in rows.chunks(UNITS_PER_GROUP) {
         let (probabilities, mut sum) = (predict(group)?, vec![0.0; last + 1]);
         let records = probabilities.chunks(classes).zip(dataset.labels(group));
         for (coordinate, loss) in
@@ -112,12 +114,13 @@ pub(crate) fn clipped_sum<A: Fn(usize, &mut [f64])>(
 ) -> Result<Vec<f64>, TrainerError> {
     let clip = ClipNorm::new(RECORD_NORM)?;
     let (mut total, mut unit_vector) = (vec![0.0; length], vec![0.0; length]);
-    for group in units.chunks(GROUP) {
+    for group in units.chunks(UNITS_PER_GROUP) {
         // Sum each group separately, as the rounding error bounds assume.
-        let (add, mut places, mut sum) = (evaluate_group(&group.concat())?, 0.., vec![0.0; length]);
+        let (add, mut record_indices, mut sum) =
+            (evaluate_group(&group.concat())?, 0.., vec![0.0; length]);
         for unit in group {
             unit_vector.fill(0.0);
-            places.by_ref().take(unit.len()).for_each(|at| add(at, &mut unit_vector));
+            record_indices.by_ref().take(unit.len()).for_each(|at| add(at, &mut unit_vector));
             if average_per_unit {
                 unit_vector.iter_mut().for_each(|value| *value /= unit.len().max(1) as f64);
             }
@@ -146,14 +149,14 @@ fn record_adder<const N: usize>(records: Vec<[f64; N]>) -> impl Fn(usize, &mut [
 
 /// Returns a window's wrong tokens, correct tokens and loss, as fractions of a window with `full` target tokens. The
 /// mean loss per token is capped at [`LOSS_CAP`]. The norm is at most [`RECORD_NORM`].
-fn window_share(window: &TokenLosses, full: usize) -> [f64; TOKENS_LEN] {
+fn window_contribution(window: &TokenLosses, full: usize) -> [f64; TOKENS_LEN] {
     if !window.nats.is_finite() {
         return [0.0; TOKENS_LEN];
     }
     let (tokens, full) = (window.tokens.min(full as u64) as f64, full as f64);
-    let right = (window.correct as f64).min(tokens);
+    let correct = (window.correct as f64).min(tokens);
     let loss = window.nats.clamp(0.0, tokens * LOSS_CAP) / LOSS_CAP;
-    [tokens - right, right, loss].map(|v| v / full)
+    [tokens - correct, correct, loss].map(|v| v / full)
 }
 
 /// Adds one record.
@@ -226,7 +229,7 @@ mod tests {
 
     /// Without noise, the sum gives the same metrics as a direct evaluation of the pooled records.
     #[test]
-    fn the_sum_says_what_a_direct_measurement_says() {
+    fn noiseless_sum_matches_direct_evaluation() {
         let (data, (mut trainer, parameters)) = (table(false), model());
         let norm = Normalisation::identity(1);
         let rows: Vec<u32> = (0..300).collect();
@@ -246,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn the_shortcut_for_single_records_changes_no_bit() {
+    fn single_record_fast_path_is_bit_identical() {
         let (data, (mut trainer, parameters)) = (table(false), model());
         let (norm, rows) = (Normalisation::identity(1), (0..300).collect::<Vec<u32>>());
         let single: Vec<&[u32]> = rows.chunks(1).collect();
@@ -260,18 +263,18 @@ mod tests {
     }
 
     #[test]
-    fn no_unit_adds_more_than_its_norm() {
+    fn unit_contribution_is_bounded_by_record_norm() {
         let bins = (Bins::LogOdds, 40);
         let (data, (mut trainer, parameters)) = (table(true), model());
         let norm = Normalisation::identity(1);
         let persons = data.persons().unwrap();
         for person in 0..persons.len() as u32 {
             let unit = [persons.rows_of(person)];
-            let mut of = |average_per_unit| {
+            let mut contribution_of = |average_per_unit| {
                 contribution(&mut trainer, &parameters, &data, &unit, &norm, bins, average_per_unit)
                     .unwrap()
             };
-            let (sum, mean) = (of(false), of(true));
+            let (sum, mean) = (contribution_of(false), contribution_of(true));
             let length = |sum: &[f64]| sum.iter().map(|v| v * v).sum::<f64>().sqrt();
             let found = length(&sum);
             assert!(found <= RECORD_NORM && found > 0.99 * RECORD_NORM, "{found}");
@@ -286,7 +289,7 @@ mod tests {
     /// Estimates the error of the accuracy when the noise is 8 times a unit's contribution. People with similar
     /// predictions are classified correctly more often, but clipping reduces their weight.
     #[test]
-    fn counting_each_person_once_is_better_where_many_are_held_out_and_worse_where_few_are() {
+    fn per_person_averaging_beats_clipping_only_on_large_holdouts() {
         const COUNT: usize = 40;
         const RECORDS: usize = 8;
         let clip = ClipNorm::new(RECORD_NORM).unwrap();
@@ -310,16 +313,16 @@ mod tests {
                 .zip(&unit_vector)
                 .for_each(|(sum, v)| *sum += v / RECORDS as f64);
         }
-        let right = |sum: &[f64]| {
+        let correct = |sum: &[f64]| {
             let (negative, positive) = sum[..2 * COUNT].split_at(COUNT);
-            let right = negative[..COUNT / 2].iter().chain(&positive[COUNT / 2..]).sum::<f64>();
-            (right, sum[..2 * COUNT].iter().sum::<f64>())
+            let correct = negative[..COUNT / 2].iter().chain(&positive[COUNT / 2..]).sum::<f64>();
+            (correct, sum[..2 * COUNT].iter().sum::<f64>())
         };
-        let accuracy = |sum: &[f64]| right(sum).0 / right(sum).1;
+        let accuracy = |sum: &[f64]| correct(sum).0 / correct(sum).1;
         let truth = accuracy(&average_per_unit);
         let error = |sum: &[f64], held_out: f64| {
             let (bias, units) =
-                (accuracy(sum) - truth, right(sum).1 / f64::from(persons) * held_out);
+                (accuracy(sum) - truth, correct(sum).1 / f64::from(persons) * held_out);
             let share = COUNT as f64 * (truth * truth + (1.0 - truth) * (1.0 - truth));
             (bias * bias + share * (8.0 * RECORD_NORM / units).powi(2)).sqrt()
         };
@@ -329,7 +332,7 @@ mod tests {
 
     /// Agencies with other software versions must contribute compatible values to the same sum.
     #[test]
-    fn what_several_records_count_for_is_the_same_at_all_agencies() {
+    fn clipped_weight_of_a_multi_record_unit_is_stable() {
         let counted = |unit_vector: [f64; 5]| {
             let mut total = [0.0; 5];
             add_clipped(&unit_vector, ClipNorm::new(RECORD_NORM).unwrap(), &mut total);
@@ -342,28 +345,32 @@ mod tests {
 
     /// Predicted values count as incorrect tokens, with their squared error as the loss.
     #[test]
-    fn a_record_of_numbers_adds_one_and_its_mean_squared_error() {
-        let of = |nats| window_share(&TokenLosses { nats, tokens: 4, correct: 0 }, 4);
+    fn numeric_record_adds_a_count_and_its_mean_squared_error() {
+        let contribution_of =
+            |nats| window_contribution(&TokenLosses { nats, tokens: 4, correct: 0 }, 4);
         assert_eq!(
-            [of(2.0), of(1e9), of(f64::NAN)],
+            [contribution_of(2.0), contribution_of(1e9), contribution_of(f64::NAN)],
             [[1.0, 0.0, 0.0625], [1.0, 0.0, 1.0], [0.0; 3]]
         );
         let source = SumProperties { bins: Bins::Numbers, sigma: 0.0, weight: 1.0 };
-        let sum: Vec<f64> = of(2.0).iter().zip(of(6.0)).map(|(a, b)| a + b).collect();
+        let sum: Vec<f64> =
+            contribution_of(2.0).iter().zip(contribution_of(6.0)).map(|(a, b)| a + b).collect();
         let quality = Quality::from_sum(&sum, &source).unwrap();
         assert_eq!((quality.records, quality.log_loss, quality.accuracy), (2.0, 1.0, None));
     }
 
     #[test]
-    fn a_window_adds_shares_of_a_full_one_whatever_it_loses() {
-        let of =
-            |nats, tokens, right| window_share(&TokenLosses { nats, tokens, correct: right }, 8);
-        assert_eq!(of(16.0, 8, 2), [0.75, 0.25, 0.25]);
+    fn window_contribution_is_scaled_by_length_and_loss_is_capped() {
+        let contribution_of =
+            |nats, tokens, correct| window_contribution(&TokenLosses { nats, tokens, correct }, 8);
+        assert_eq!(contribution_of(16.0, 8, 2), [0.75, 0.25, 0.25]);
         // Half a window has half the weight, and the loss is capped.
-        assert_eq!(of(4.0, 4, 4), [0.0, 0.5, 0.0625]);
-        assert_eq!(of(1e9, 8, 0), [1.0, 0.0, 1.0]);
-        assert_eq!(of(f64::NAN, 8, 0), [0.0; 3]);
-        for window in [of(1e9, 8, 0), of(1e9, 8, 8), of(1e9, 99, 99)] {
+        assert_eq!(contribution_of(4.0, 4, 4), [0.0, 0.5, 0.0625]);
+        assert_eq!(contribution_of(1e9, 8, 0), [1.0, 0.0, 1.0]);
+        assert_eq!(contribution_of(f64::NAN, 8, 0), [0.0; 3]);
+        for window in
+            [contribution_of(1e9, 8, 0), contribution_of(1e9, 8, 8), contribution_of(1e9, 99, 99)]
+        {
             assert!(window.iter().map(|v| v * v).sum::<f64>().sqrt() <= RECORD_NORM);
         }
     }

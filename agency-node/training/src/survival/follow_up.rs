@@ -16,13 +16,13 @@ pub struct Intervals {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct FollowUp {
     /// Number of fully observed intervals.
-    pub whole: usize,
+    pub full_intervals: usize,
     /// Observed fraction of the next interval, in `[0, 1]`.
-    pub part: f64,
+    pub partial_fraction: f64,
     /// The interval of its event.
     pub event: Option<usize>,
     /// Whether the outcome at the end of the last interval is known: the event occurred, or follow-up lasted that long.
-    pub known: bool,
+    pub outcome_known: bool,
 }
 
 impl Intervals {
@@ -52,12 +52,22 @@ impl Intervals {
         let (duration, event) = (f64::from(label.abs()), label.is_sign_positive());
         let whole = self.ends.partition_point(|end| *end < duration);
         let Some(end) = self.ends.get(whole) else {
-            return Some(FollowUp { whole, part: 0.0, event: None, known: true });
+            return Some(FollowUp {
+                full_intervals: whole,
+                partial_fraction: 0.0,
+                event: None,
+                outcome_known: true,
+            });
         };
         let start = whole.checked_sub(1).and_then(|j| self.ends.get(j)).copied().unwrap_or(0.0);
         let part = ((duration - start) / (end - start)).clamp(0.0, 1.0);
         let last = whole + 1 == self.ends.len() && part == 1.0;
-        Some(FollowUp { whole, part, event: event.then_some(whole), known: event || last })
+        Some(FollowUp {
+            full_intervals: whole,
+            partial_fraction: part,
+            event: event.then_some(whole),
+            outcome_known: event || last,
+        })
     }
 
     /// The probability of the event by the end of the last interval.
@@ -75,17 +85,22 @@ impl Intervals {
         if let Some(hazard) = follow_up.event.and_then(|j| hazards.get(j)) {
             total.nats -= hazard;
         }
-        if follow_up.known {
+        if follow_up.outcome_known {
             // The event probability is one half at a cumulative hazard of ln 2.
-            let likely = self.cumulative_hazard(hazards) >= std::f64::consts::LN_2;
-            total.known += 1;
-            total.correct += u64::from(likely == follow_up.event.is_some());
+            let predicts_event = self.cumulative_hazard(hazards) >= std::f64::consts::LN_2;
+            total.known_outcomes += 1;
+            total.correct += u64::from(predicts_event == follow_up.event.is_some());
         }
     }
 
     /// Returns the cumulative hazard over all intervals.
     fn cumulative_hazard(&self, hazards: &[f64]) -> f64 {
-        let whole = FollowUp { whole: self.count(), part: 0.0, event: None, known: true };
+        let whole = FollowUp {
+            full_intervals: self.count(),
+            partial_fraction: 0.0,
+            event: None,
+            outcome_known: true,
+        };
         whole.expected_events(hazards).iter().sum()
     }
 }
@@ -93,7 +108,7 @@ impl Intervals {
 impl FollowUp {
     /// Returns the observed fraction of each interval, up to the end of follow-up.
     pub fn exposures(&self) -> impl Iterator<Item = f64> + use<> {
-        std::iter::repeat_n(1.0, self.whole).chain([self.part])
+        std::iter::repeat_n(1.0, self.full_intervals).chain([self.partial_fraction])
     }
 
     /// Expected events in every interval of the time that the record was followed.
@@ -107,9 +122,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_lived_through_by_hand() {
+    fn follow_up_matches_worked_examples() {
         let intervals = Intervals::new(&[1.0, 3.0]).unwrap();
-        let follow_up = |whole, part, event, known| Some(FollowUp { whole, part, event, known });
+        let follow_up = |whole, part, event, known| {
+            Some(FollowUp {
+                full_intervals: whole,
+                partial_fraction: part,
+                event,
+                outcome_known: known,
+            })
+        };
         for (label, wanted) in [
             (0.0, follow_up(0, 0.0, Some(0), true)),
             (-0.0, follow_up(0, 0.0, None, false)),
@@ -128,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn intervals_must_rise() {
+    fn interval_ends_must_be_positive_and_increasing() {
         assert_eq!(Intervals::new(&[0.5, 2.0]).map(|i| (i.count(), i.last())), Some((2, 2.0)));
         for wrong in [&[][..], &[2.0, 1.0], &[0.0], &[f64::NAN]] {
             assert_eq!(Intervals::new(wrong), None);

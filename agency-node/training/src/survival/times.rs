@@ -24,22 +24,28 @@ impl SurvivalTimes {
     /// Estimates the baseline hazard of each interval from the labels.
     pub(crate) fn baseline(&self, labels: &[f32]) -> Vec<f32> {
         // A prior of half an event per extra record keeps every hazard positive.
-        let mut counted = vec![(0.5, 1.0); self.0.count()];
+        let mut events_and_exposure = vec![(0.5, 1.0); self.0.count()];
         for follow_up in labels.iter().filter_map(|label| self.0.follow_up(*label)) {
-            counted.iter_mut().zip(follow_up.exposures()).for_each(|(own, share)| own.1 += share);
+            events_and_exposure
+                .iter_mut()
+                .zip(follow_up.exposures())
+                .for_each(|(totals, share)| totals.1 += share);
             follow_up
                 .event
-                .and_then(|at| counted.get_mut(at))
+                .and_then(|at| events_and_exposure.get_mut(at))
                 .into_iter()
-                .for_each(|own| own.0 += 1.0);
+                .for_each(|totals| totals.0 += 1.0);
         }
-        counted.into_iter().map(|(events, time): (f64, f64)| (events / time) as f32).collect()
+        events_and_exposure
+            .into_iter()
+            .map(|(events, time): (f64, f64)| (events / time) as f32)
+            .collect()
     }
 
     /// Returns two values per label: the event indicator, and the log of the expected baseline events. Both are NaN for
     /// an invalid label.
     pub(crate) fn training_labels(&self, baseline: &[f32], labels: &[f32]) -> Vec<f32> {
-        let of = |label: &f32| match self.0.follow_up(*label) {
+        let encode_label = |label: &f32| match self.0.follow_up(*label) {
             Some(follow_up) => {
                 let expected = follow_up.exposures().zip(baseline);
                 let expected: f64 = expected.map(|(share, rate)| share * f64::from(*rate)).sum();
@@ -48,7 +54,7 @@ impl SurvivalTimes {
             }
             None => [f32::NAN; 2],
         };
-        labels.iter().flat_map(of).collect()
+        labels.iter().flat_map(encode_label).collect()
     }
 
     /// The probability of the event by the end of the last interval, for a record with this output.
@@ -73,7 +79,8 @@ impl SurvivalTimes {
     /// invalid label.
     pub(crate) fn outcomes(&self, label: f32) -> Option<[f64; 2]> {
         let follow_up = self.0.follow_up(label)?;
-        let observed_fraction = (follow_up.whole as f64 + follow_up.part) / self.0.count() as f64;
+        let observed_fraction =
+            (follow_up.full_intervals as f64 + follow_up.partial_fraction) / self.0.count() as f64;
         Some(match follow_up.event {
             Some(_) => [observed_fraction / 2.0, 1.0 - observed_fraction / 2.0],
             None => [observed_fraction, 0.0],
@@ -84,11 +91,14 @@ impl SurvivalTimes {
     /// `(index, value)`: the end of its follow-up, interpolated between the two nearest interval ends, and the interval
     /// of its event.
     pub(crate) fn moments(&self, label: f32) -> Vec<(usize, f64)> {
-        let Some(FollowUp { whole, part, event, .. }) = self.0.follow_up(label) else {
+        let Some(FollowUp { full_intervals: whole, partial_fraction: part, event, .. }) =
+            self.0.follow_up(label)
+        else {
             return Vec::new();
         };
-        let seen = [(whole, 1.0 - part), (whole + 1, part)].into_iter().filter(|at| at.1 > 0.0);
-        seen.chain(event.map(|interval| (self.0.count() + 1 + interval, 1.0))).collect()
+        let end_weights =
+            [(whole, 1.0 - part), (whole + 1, part)].into_iter().filter(|at| at.1 > 0.0);
+        end_weights.chain(event.map(|interval| (self.0.count() + 1 + interval, 1.0))).collect()
     }
 }
 
@@ -97,24 +107,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_counts_its_event_against_what_was_to_be_expected() {
+    fn labels_and_loss_use_expected_baseline_events() {
         let times = SurvivalTimes::new(&[1.0, 3.0]).unwrap();
         let baseline = [0.5, 0.2];
         // Three cases: an event halfway through the second interval, censoring at the end, and a missing time.
-        let learned = times.training_labels(&baseline, &[2.0, -9.0, f32::NAN]);
-        for (found, wanted) in learned.iter().zip([1.0, 0.6f32.ln(), 0.0, 0.7f32.ln()]) {
-            assert!((found - wanted).abs() < 1e-6, "{learned:?}");
+        let encoded = times.training_labels(&baseline, &[2.0, -9.0, f32::NAN]);
+        for (found, wanted) in encoded.iter().zip([1.0, 0.6f32.ln(), 0.0, 0.7f32.ln()]) {
+            assert!((found - wanted).abs() < 1e-6, "{encoded:?}");
         }
-        assert!(learned[4].is_nan() && learned[5].is_nan());
-        let likely = SurvivalTimes::probability(&baseline, 2f32.ln());
-        assert!((likely - (1.0 - (-1.4f32).exp())).abs() < 1e-6);
+        assert!(encoded[4].is_nan() && encoded[5].is_nan());
+        let probability = SurvivalTimes::probability(&baseline, 2f32.ln());
+        assert!((probability - (1.0 - (-1.4f32).exp())).abs() < 1e-6);
         let mut total = EventLosses::default();
         times.add_loss(&baseline, (2f32.ln(), 2.0), &mut total);
         assert!((total.nats - (1.2 - 0.4f64.ln())).abs() < 1e-6, "{total:?}");
     }
 
     #[test]
-    fn what_a_first_round_counts_says_the_baseline() {
+    fn moments_outcomes_and_baseline_match_worked_examples() {
         let times = SurvivalTimes::new(&[1.0, 3.0]).unwrap();
         assert_eq!(times.moments(2.0), [(1, 0.5), (2, 0.5), (4, 1.0)]);
         assert_eq!(times.moments(-7.0), [(2, 1.0)]);

@@ -52,13 +52,13 @@ impl Machine {
             return matches!(model, ModelSpec::Transformers(_))
                 && self.kind != TrainerKind::Reference;
         };
-        let needs_it = !self.has_libtorch
+        let needs_transformers = !self.has_libtorch
             || self.compute.precision == Precision::FourBit
             || decoder.resolved.network.parameter_count() >= LARGE_BASE
             || decoder.has_long_texts(data);
         let is_wanted = match self.kind {
             TrainerKind::Reference => false,
-            TrainerKind::Auto => self.has_transformers && needs_it,
+            TrainerKind::Auto => self.has_transformers && needs_transformers,
             TrainerKind::Transformers => true,
         };
         is_wanted && !model_types(model, allowed).is_empty()
@@ -71,18 +71,22 @@ impl Machine {
         (model, data): (&ModelSpec, &DataSpec),
         allowed: Option<&[String]>,
     ) -> Memory {
-        let usual = model.family().memory(data);
+        let family_memory = model.family().memory(data);
         let on_gpu = has_cuda(self.compute.device);
         let footprint = Footprint::new((model, data), &self.compute);
         let Some(footprint) = footprint.filter(|_| self.uses_transformers((model, data), allowed))
         else {
-            return usual;
+            return family_memory;
         };
-        let each = if on_gpu { HOST_BYTES_PER_GPU } else { footprint.total_bytes() };
+        let bytes_per_process = if on_gpu { HOST_BYTES_PER_GPU } else { footprint.total_bytes() };
         let processes =
             self.processes.map_or_else(|| if on_gpu { gpu_count() } else { 1 }, NonZeroUsize::get)
                 as u64;
-        Memory { microbatch: Some(0), frozen: each.saturating_mul(processes), ..usual }
+        Memory {
+            microbatch: Some(0),
+            frozen: bytes_per_process.saturating_mul(processes),
+            ..family_memory
+        }
     }
 }
 
@@ -102,7 +106,7 @@ mod tests {
     use crate::trainers::footprint::tests::large_job;
 
     #[test]
-    fn libtorch_stays_the_default_where_it_serves() {
+    fn libtorch_is_the_default_for_small_base_models() {
         let job = large_job();
         let ModelSpec::Transformers(large) = &job.model else { panic!() };
         let decoder = |width: u32| {

@@ -183,7 +183,7 @@ mod tests {
     use tributary_job::spec::LabelSpec;
 
     #[test]
-    fn names_are_those_of_configuration_files_and_the_older_one_still_counts() {
+    fn trainer_kind_names_round_trip_and_torch_means_auto() {
         for name in TrainerKind::NAMES {
             let kind: TrainerKind = name.parse().unwrap();
             assert_eq!(serde_json::from_value::<TrainerKind>(name.into()).unwrap(), kind);
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn threads_that_compute_record_by_record_are_as_many_as_memory_allows() {
+    fn thread_count_is_limited_by_memory() {
         let image = ImageShape { height: 6, width: 6, channels: 1 };
         let model = Cnn { image, channels: vec![4], kernel: 3, pool: 2, microbatch: 8 };
         // 57 parameters, 16 positions that read 9 numbers and give 4, and 4 pixels after pooling.
@@ -211,17 +211,17 @@ mod tests {
     }
 
     #[test]
-    fn only_larger_families_ask_for_the_program() {
+    fn built_in_families_do_not_start_the_libtorch_trainer() {
         let text = r#"{"family": "graph", "inputs": [], "steps": [], "tensors": []}"#;
-        let own: ModelSpec = serde_json::from_str(text).unwrap();
-        let none = || -> Arc<Process> { panic!("nothing to start") };
+        let graph_model: ModelSpec = serde_json::from_str(text).unwrap();
+        let no_process = || -> Arc<Process> { panic!("nothing to start") };
         let data = DataSpec::new(LabelSpec::binary("y", "1", "0"), Vec::new());
         let refused = make_trainer(
             TrainerKind::Reference,
-            (&own, &data),
+            (&graph_model, &data),
             &Compute::default(),
             &Assets::none(),
-            none,
+            no_process,
         )
         .map(|_| ())
         .unwrap_err();
@@ -238,12 +238,12 @@ mod tests {
                             (&model, &data),
                             &Compute::default(),
                             &Assets::none(),
-                            none
+                            no_process
                         )
                         .is_ok()
                 );
             }
         }
-        assert!(needs_program(&own) && is_slow_to_open(&own, Device::Cpu));
+        assert!(needs_program(&graph_model) && is_slow_to_open(&graph_model, Device::Cpu));
     }
 }

@@ -43,7 +43,7 @@ pub fn network(
             model.family().name()
         )
     };
-    let (lora, task, maps, own) = match model {
+    let (lora, task, maps, transformers_model) = match model {
         ModelSpec::Pretrained(decoder) => {
             let (network, lora) = (&decoder.resolved.network, &decoder.lora);
             let maps = lora
@@ -51,7 +51,12 @@ pub fn network(
                 .flat_map(|block| network.adapted_layers(block, &lora.targets));
             (lora, Task::Causal, maps.collect(), None)
         }
-        ModelSpec::Transformers(own) => (&own.lora, own.task(), own.adapted_maps(), Some(own)),
+        ModelSpec::Transformers(transformers_model) => (
+            &transformers_model.lora,
+            transformers_model.task(),
+            transformers_model.adapted_maps(),
+            Some(transformers_model),
+        ),
         _ => return Err(unsupported()),
     };
     let footprint = Footprint::new((model, data), compute).ok_or_else(unsupported)?;
@@ -67,13 +72,16 @@ pub fn network(
             .filter(|file| file.is_weights())
             .map(find)
             .collect::<Result<_, _>>()?,
-        architecture: own.map(|own| own.resolved.architecture.clone()),
+        architecture: transformers_model
+            .map(|transformers_model| transformers_model.resolved.architecture.clone()),
         maps,
         rank: lora.rank,
         alpha: lora.alpha,
-        alphabet: own.and_then(|own| own.resolved.alphabet.clone()),
-        image: own.and_then(|own| own.image),
-        pixels: own.and_then(|own| own.resolved.pixels.clone()),
+        alphabet: transformers_model
+            .and_then(|transformers_model| transformers_model.resolved.alphabet.clone()),
+        image: transformers_model.and_then(|transformers_model| transformers_model.image),
+        pixels: transformers_model
+            .and_then(|transformers_model| transformers_model.resolved.pixels.clone()),
         checkpointing: footprint.checkpointing,
         device_bytes: footprint.total_bytes(),
         cache_bytes: MAX_CACHE_BYTES,
@@ -112,8 +120,9 @@ pub fn open(
     // The outputs of a frozen base are cached in one process, where a node can fill the cache in table order.
     let has_cache = network.adapters.as_ref().is_some_and(|request| request.maps.is_empty());
     let processes = if has_cache { Some(NonZeroUsize::MIN) } else { processes };
-    let share = program.compute.threads.get() / processes.map_or(1, NonZeroUsize::get);
-    let threads = NonZeroUsize::new(share).unwrap_or(NonZeroUsize::MIN);
+    let threads_per_process =
+        program.compute.threads.get() / processes.map_or(1, NonZeroUsize::get);
+    let threads = NonZeroUsize::new(threads_per_process).unwrap_or(NonZeroUsize::MIN);
     let start = |gpu| {
         let (library, compute) =
             (Library::Transformers { gpu }, Compute { threads, ..program.compute });
@@ -122,16 +131,16 @@ pub fn open(
     let load =
         |process| RemoteTrainer::open_network(process, network.clone()).map_err(|e| e.to_string());
     let first = start(0);
-    let mut running = first.ensure_running()?;
+    let mut status = first.ensure_running()?;
     // The policy's estimate of main memory has assumed a GPU.
-    if running.gpus == 0 && has_cuda(program.compute.device) {
+    if status.gpus == 0 && has_cuda(program.compute.device) {
         return Err("this machine has a GPU driver, but PyTorch finds no GPU: repair that, or set device = \"cpu\"".into());
     }
-    let count = processes.map_or(running.gpus.max(1), NonZeroUsize::get);
-    if running.gpus > 0 && count > running.gpus {
+    let count = processes.map_or(status.gpus.max(1), NonZeroUsize::get);
+    if status.gpus > 0 && count > status.gpus {
         return Err(format!(
             "trainer_processes is {count}, but only {} GPUs are visible",
-            running.gpus
+            status.gpus
         ));
     }
     // Loading takes long, so all processes do it at the same time.
@@ -145,7 +154,7 @@ pub fn open(
     });
     let (first, others) = (first?, others.into_iter().collect::<Result<_, _>>()?);
     if count > 1 {
-        running.device = format!("{} (the first of {count} processes)", running.device);
+        status.device = format!("{} (the first of {count} processes)", status.device);
     }
-    Ok((SplitTrainer::new(first, others), running))
+    Ok((SplitTrainer::new(first, others), status))
 }

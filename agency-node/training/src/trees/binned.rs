@@ -17,7 +17,7 @@ const MIN_SPAN: usize = 32;
 /// Runs of bins up to which comparisons are faster than a lookup table.
 const MAX_COMPARED_RUNS: usize = 3;
 
-/// Some records of a table.
+/// A subset of a table's records.
 pub(super) struct Selection<'a> {
     rows: &'a [u32],
     /// The enclosing row range, if the selection is dense in it.
@@ -26,7 +26,7 @@ pub(super) struct Selection<'a> {
     is_whole_span: bool,
 }
 
-/// Bins of all cells.
+/// A table in which every cell is replaced by its bin index.
 #[derive(Debug, Default)]
 pub(super) struct BinnedTable {
     columns: Vec<Column>,
@@ -180,9 +180,9 @@ fn mark_right(codes: &[u8], right: &[bool], bit: u16, leaves: &mut [u16]) {
             .zip(codes)
             .for_each(|(leaf, code)| *leaf |= bits[usize::from(*code)]);
     }
-    for (first, further) in runs {
+    for (first, last_offset) in runs {
         for (leaf, code) in leaves.iter_mut().zip(codes) {
-            *leaf |= if code.wrapping_sub(first) <= further { bit } else { 0 };
+            *leaf |= if code.wrapping_sub(first) <= last_offset { bit } else { 0 };
         }
     }
 }

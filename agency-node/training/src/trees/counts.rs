@@ -24,21 +24,23 @@ pub(super) fn sum_counts(
     weighting: Weighting,
 ) -> Vec<f64> {
     let codes = BinnedTable::from_table(trees, table);
-    let (outcomes, counted) = (kind.count(), trees.statistics_counts(kind));
-    let mut total = vec![0i64; counted + kind.moments()];
-    let (mut own, mut touched) = (vec![0.0; total.len()], Vec::new());
+    let (outcomes, counts_len) = (kind.count(), trees.statistics_counts(kind));
+    let mut total = vec![0i64; counts_len + kind.moments()];
+    let (mut unit_counts, mut touched) = (vec![0.0; total.len()], Vec::new());
     let (weight, number_counts) = (trees.column_weight(kind), trees.numeric_column_counts());
     let bins_per_count = trees.bins_per_count();
     for unit in 0..units.len() {
         for row in units.rows(unit) {
             let label = table.label(*row);
             let shares = match times {
-                Some(times) => times.outcomes(label).map(|own| vec![(0, own[0]), (1, own[1])]),
+                Some(times) => times
+                    .outcomes(label)
+                    .map(|unit_counts| vec![(0, unit_counts[0]), (1, unit_counts[1])]),
                 None => outcome_weights(kind, table, *row),
             };
             let Some(shares) = shares else { continue };
             let mut add = |at: usize, value: f64| {
-                own[at] += value;
+                unit_counts[at] += value;
                 touched.push(at);
             };
             shares.iter().for_each(|(outcome, share)| add(*outcome, *share));
@@ -58,23 +60,23 @@ pub(super) fn sum_counts(
                     start += bins(*values) * outcomes;
                 }
             }
-            for (cell, start) in table.label_cells(*row).iter().zip((counted..).step_by(3)) {
+            for (cell, start) in table.label_cells(*row).iter().zip((counts_len..).step_by(3)) {
                 let cell = f64::from(*cell);
                 [1.0, cell, cell * cell]
                     .iter()
                     .zip(start..)
                     .for_each(|(value, at)| add(at, *value));
             }
-            let followed = times.map(|times| times.moments(label)).unwrap_or_default();
-            followed.into_iter().for_each(|(at, value)| add(counted + at, value));
+            let follow_up_moments = times.map(|times| times.moments(label)).unwrap_or_default();
+            follow_up_moments.into_iter().for_each(|(at, value)| add(counts_len + at, value));
         }
         touched.sort_unstable();
         touched.dedup();
-        let squared = touched.iter().map(|at| own[*at] * own[*at]).sum();
+        let squared = touched.iter().map(|at| unit_counts[*at] * unit_counts[*at]).sum();
         let factor = weighting.factor(squared).unwrap_or(0.0);
         for at in touched.drain(..) {
-            total[at] += to_fixed_point(factor * own[at]);
-            own[at] = 0.0;
+            total[at] += to_fixed_point(factor * unit_counts[at]);
+            unit_counts[at] = 0.0;
         }
     }
     total.iter().map(|steps| *steps as f64 / FIXED_POINT_SCALE).collect()

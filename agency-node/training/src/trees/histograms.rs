@@ -110,8 +110,14 @@ impl<'a> HistogramSum<'a> {
             |values: &[f32]| values.iter().map(|v| f64::from(*v) * f64::from(*v)).sum::<f64>();
         let (copies, width) = (self.layout.per_record() as f64, self.layout.width());
         let record_square = |at: usize| {
-            let own = square(&derivatives[at * 2 * outputs..][..2 * outputs]);
-            own + copies * if outputs > 1 { square(&sketches[at * width..][..width]) } else { own }
+            let record_part = square(&derivatives[at * 2 * outputs..][..2 * outputs]);
+            record_part
+                + copies
+                    * if outputs > 1 {
+                        square(&sketches[at * width..][..width])
+                    } else {
+                        record_part
+                    }
         };
         let mut factors = Vec::with_capacity(rows.len());
         for unit in units {
@@ -147,7 +153,7 @@ impl<'a> HistogramSum<'a> {
         }
     }
 
-    /// `[rows][gradients, curvatures]`.
+    /// Returns the loss derivatives, laid out as `[rows][gradients, curvatures]`.
     fn derivatives(
         &self,
         records: &CachedRecords,
@@ -156,23 +162,23 @@ impl<'a> HistogramSum<'a> {
     ) -> Vec<f32> {
         let outputs = self.target.outputs();
         let mut all = vec![0.0; rows.len() * 2 * outputs];
-        for ((own, row), label) in
+        for ((record_part, row), label) in
             all.chunks_exact_mut(2 * outputs).zip(rows).zip(labels.chunks_exact(label_width))
         {
             self.target.derivatives(
                 &records.outputs[*row as usize * outputs..][..outputs],
                 label,
-                own,
+                record_part,
             );
         }
         all
     }
 
-    /// `[rows][projected gradients, mean curvature]`.
+    /// Returns the multiclass sketches, laid out as `[rows][projected gradients, mean curvature]`.
     fn sketches(&self, derivatives: &[f32]) -> Vec<f32> {
         let (outputs, mut all) = (self.target.outputs(), Vec::new());
         for (gradients, curvatures) in
-            derivatives.chunks_exact(2 * outputs).map(|own| own.split_at(outputs))
+            derivatives.chunks_exact(2 * outputs).map(|record_part| record_part.split_at(outputs))
         {
             let project = |row: &[f32]| row.iter().zip(gradients).map(|(a, b)| a * b).sum::<f32>();
             all.extend(self.sketch.chunks_exact(outputs).map(project));
@@ -193,9 +199,9 @@ impl<'a> HistogramSum<'a> {
         let mut leaves = Vec::new();
         codes.leaves(&self.complete, &Selection::new(&block.rows), &mut leaves);
         let (width, sums) = (2 * self.target.outputs(), &mut sums[self.layout.leaves()]);
-        for (leaf, own) in leaves.iter().zip(block.derivatives.chunks_exact(width)) {
+        for (leaf, record_part) in leaves.iter().zip(block.derivatives.chunks_exact(width)) {
             let sums = &mut sums[usize::from(*leaf) * width..][..width];
-            sums.iter_mut().zip(own).for_each(|(sum, value)| *sum += value);
+            sums.iter_mut().zip(record_part).for_each(|(sum, value)| *sum += value);
         }
     }
 

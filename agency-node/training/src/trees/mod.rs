@@ -130,11 +130,11 @@ fn forest<'a>(
     outputs: usize,
     parameters: &'a [f32],
 ) -> Result<Forest<'a>, TrainerError> {
-    let wrong = || TrainerError::ParameterLength {
+    let length_error = || TrainerError::ParameterLength {
         expected: trees.parameter_count(outputs),
         found: parameters.len(),
     };
-    Forest::new(trees, outputs, parameters).ok_or_else(wrong)
+    Forest::new(trees, outputs, parameters).ok_or_else(length_error)
 }
 
 impl Trainer for TreesTrainer {
@@ -193,8 +193,9 @@ impl Trainer for TreesTrainer {
         let (width, times) = (self.target.label_width(), &self.times);
         let labels = |rows: &[u32]| {
             let labels = table.training_targets(rows, norm);
-            let learned = |times: &SurvivalTimes| times.training_labels(forest.baseline(), &labels);
-            (times.as_ref().map(learned).unwrap_or(labels), width)
+            let survival_labels =
+                |times: &SurvivalTimes| times.training_labels(forest.baseline(), &labels);
+            (times.as_ref().map(survival_labels).unwrap_or(labels), width)
         };
         let round = (&self.trees, &self.target, &forest, weighting);
         Ok(Some(sum_round(round, records, units, labels, self.threads)))
@@ -208,8 +209,8 @@ impl Trainer for TreesTrainer {
         clip_norm: f64,
     ) -> Result<Option<Vec<f64>>, TrainerError> {
         let weighting = Weighting::Clip(ClipNorm::new(clip_norm)?);
-        let counted = (self.outcomes, self.times.as_ref());
-        Ok(Some(counts::sum_counts(&self.trees, counted, table, units, weighting)))
+        let label_kind = (self.outcomes, self.times.as_ref());
+        Ok(Some(counts::sum_counts(&self.trees, label_kind, table, units, weighting)))
     }
 
     fn predict(

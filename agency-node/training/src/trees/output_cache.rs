@@ -95,9 +95,9 @@ impl OutputCache {
 
     /// Evicts the least recently used entries until `needed` bytes fit.
     fn make_room(&mut self, needed: usize) {
-        let mut held = needed + self.0.iter().map(CachedRecords::bytes).sum::<usize>();
-        while held > MAX_CACHE_BYTES as usize && !self.0.is_empty() {
-            held -= self.0.remove(0).bytes();
+        let mut total_bytes = needed + self.0.iter().map(CachedRecords::bytes).sum::<usize>();
+        while total_bytes > MAX_CACHE_BYTES as usize && !self.0.is_empty() {
+            total_bytes -= self.0.remove(0).bytes();
         }
     }
 }
@@ -125,20 +125,20 @@ impl CachedRecords {
     /// Updates the outputs to match `forest`.
     fn update_outputs(&mut self, forest: &Forest<'_>, threads: NonZeroUsize) {
         let (all, width) = (forest.grown_parameters(), forest.shape().outputs());
-        let extends_cached = begins_with(all, &self.trees) && self.start == forest.start();
+        let extends_cached = begins_with(all, &self.trees) && self.start == forest.intercepts();
         if !extends_cached || self.outputs.len() != self.codes.len() * width {
             self.trees.clear();
-            self.start = forest.start().to_vec();
-            self.outputs = forest.start().repeat(self.codes.len());
+            self.start = forest.intercepts().to_vec();
+            self.outputs = forest.intercepts().repeat(self.codes.len());
             self.steps = vec![0.0; self.outputs.len()];
         }
-        let known = self.trees.len() / forest.shape().tree_len();
+        let cached_trees = self.trees.len() / forest.shape().tree_len();
         self.trees.extend_from_slice(&all[self.trees.len()..]);
         // Decode the trees in groups, because a categorical split takes one byte per category.
         let trees_per_round = forest.shape().trees_per_round();
         let group_size = trees_per_round
             * (MAX_SPLIT_BYTES / forest.max_split_bytes().max(1) / trees_per_round).max(1);
-        for first in (known..forest.grown()).step_by(group_size) {
+        for first in (cached_trees..forest.grown()).step_by(group_size) {
             let last = (first + group_size).min(forest.grown());
             let new: Vec<_> = (first..last).map(|number| forest.tree(number)).collect();
             self.add_rounds(forest, &new, threads);

@@ -48,7 +48,7 @@ impl<'a> ForestProbe<'a> {
         let trainer = TreesTrainer::new(spec, data);
         let (forest, width) = (forest(spec, trainer.outputs, parameters)?, trainer.outputs);
         let (codes, selection) = (BinnedTable::from_table(spec, table), Selection::new(rows));
-        let start: Vec<f64> = forest.start().iter().copied().map(f64::from).collect();
+        let start: Vec<f64> = forest.intercepts().iter().copied().map(f64::from).collect();
         let mut outputs = start.repeat(rows.len());
         let mut trees_by_column = vec![Vec::new(); spec.columns.len()];
         let mut trees = Vec::with_capacity(forest.grown());
@@ -56,10 +56,10 @@ impl<'a> ForestProbe<'a> {
             let (splits, values) = forest.tree(number);
             // The root decides the highest bit.
             for (bit, split) in splits.iter().rev().enumerate() {
-                let users: &mut Vec<(usize, u16)> = &mut trees_by_column[split.column];
-                match users.last_mut() {
+                let splitting_trees: &mut Vec<(usize, u16)> = &mut trees_by_column[split.column];
+                match splitting_trees.last_mut() {
                     Some((tree, mask)) if *tree == number => *mask |= 1 << bit,
-                    _ => users.push((number, 1 << bit)),
+                    _ => splitting_trees.push((number, 1 << bit)),
                 }
             }
             let (weight, mut leaves) = (f64::from(forest.weight(number)), Vec::new());
@@ -76,7 +76,7 @@ impl<'a> ForestProbe<'a> {
     /// Raw outputs of the unchanged rows, `[rows, outputs]`.
     #[must_use]
     pub fn unchanged(&self) -> Vec<f32> {
-        narrowed(&self.outputs)
+        to_f32(&self.outputs)
     }
 
     /// Raw outputs when row `i` has the cell of row `sources[i]` in this column.
@@ -93,7 +93,7 @@ impl<'a> ForestProbe<'a> {
                 moves.map(|(leaf, source)| (*leaf, leaf & !mask | tree.leaves[*source] & mask));
             tree.move_rows(moves, &mut outputs, self.trainer.outputs);
         }
-        narrowed(&outputs)
+        to_f32(&outputs)
     }
 
     /// For each of the source rows in turn, the raw outputs when all rows have its cell in this column. A tree is visited
@@ -111,17 +111,19 @@ impl<'a> ForestProbe<'a> {
             for (number, mask) in &self.trees_by_column[column] {
                 let tree = &self.trees[*number];
                 let bits = tree.leaves[*source] & mask;
-                let (kept, old_bits) = match previous {
+                let (keep_mask, old_bits) = match previous {
                     Some(previous) if tree.leaves[previous] & mask == bits => continue,
                     Some(previous) => (!mask, tree.leaves[previous] & mask),
                     None => (u16::MAX, 0),
                 };
-                let moves =
-                    tree.leaves.iter().map(|leaf| (leaf & kept | old_bits, leaf & !mask | bits));
+                let moves = tree
+                    .leaves
+                    .iter()
+                    .map(|leaf| (leaf & keep_mask | old_bits, leaf & !mask | bits));
                 tree.move_rows(moves, &mut outputs, self.trainer.outputs);
             }
             previous = Some(*source);
-            narrowed(&outputs)
+            to_f32(&outputs)
         })
     }
 
@@ -167,6 +169,6 @@ impl ProbedTree<'_> {
     }
 }
 
-fn narrowed(outputs: &[f64]) -> Vec<f32> {
+fn to_f32(outputs: &[f64]) -> Vec<f32> {
     outputs.iter().map(|output| *output as f32).collect()
 }

@@ -1,9 +1,10 @@
-//! Per-leaf gradient sums for a round's candidate trees, projected to contrasts and clipped per unit.
+//! Per-leaf gradient sums for a round's candidate trees, projected to contrasts (signed, weighted combinations of a
+//! tree's leaves) and clipped per unit.
 
 use std::num::NonZeroUsize;
 
 use tributary_job::family::Trees;
-use tributary_job::family::trees::{CentredContrasts, Contrast, Forest, Split, SumKind};
+use tributary_job::family::trees::{CentredContrasts, Forest, LeafContrast, Split, SumKind};
 
 use super::binned::Selection;
 use super::output_cache::CachedRecords;
@@ -37,7 +38,7 @@ pub(super) struct LeafSum<'a> {
 enum Projection {
     /// The leaf sums are used unchanged.
     Leaves,
-    Contrasts(Vec<Contrast>),
+    Contrasts(Vec<LeafContrast>),
     Centred {
         contrasts: CentredContrasts,
         /// The squared norm of each leaf's features, `[tree][leaf]`.
@@ -71,10 +72,10 @@ impl<'a> LeafSum<'a> {
         weighting: Weighting,
     ) -> Self {
         let shape = forest.shape();
-        let way = trees.sum_kind();
-        let projection = match way {
+        let sum_kind = trees.sum_kind();
+        let projection = match sum_kind {
             SumKind::Leaves | SumKind::Histograms => Projection::Leaves,
-            SumKind::Contrasts => Projection::Contrasts(Contrast::for_depth(shape.depth())),
+            SumKind::Contrasts => Projection::Contrasts(LeafContrast::for_depth(shape.depth())),
             SumKind::Centred => {
                 let (contrasts, leaves) = (CentredContrasts::new(forest), shape.leaves());
                 let square = |at: usize| {
@@ -97,7 +98,7 @@ impl<'a> LeafSum<'a> {
                 .collect(),
             projection,
             leaves: shape.leaves(),
-            values_per_record: shape.outputs() * if way == SumKind::Leaves { 2 } else { 1 },
+            values_per_record: shape.outputs() * if sum_kind == SumKind::Leaves { 2 } else { 1 },
         }
     }
 
@@ -148,9 +149,10 @@ impl<'a> LeafSum<'a> {
         let outputs = self.target.outputs();
         let mut told = Vec::with_capacity(rows.len() * self.values_per_record);
         for (row, label) in rows.iter().zip(labels.values.chunks_exact(labels.width)) {
-            let own = &records.outputs[*row as usize * outputs..(*row as usize + 1) * outputs];
+            let contribution =
+                &records.outputs[*row as usize * outputs..(*row as usize + 1) * outputs];
             let start = told.len();
-            told.extend_from_slice(own);
+            told.extend_from_slice(contribution);
             if let Projection::Centred { gain, .. } = self.projection {
                 self.target.normalised_gradient(&mut told[start..], label);
                 told[start..].iter_mut().for_each(|gradient| *gradient *= gain);
@@ -159,7 +161,7 @@ impl<'a> LeafSum<'a> {
             }
             if let Projection::Leaves = self.projection {
                 let start = told.len();
-                told.extend_from_slice(own);
+                told.extend_from_slice(contribution);
                 self.target.curvature(&mut told[start..], label);
             }
         }
@@ -182,15 +184,17 @@ impl<'a> LeafSum<'a> {
             leaves
         };
         let leaves: Vec<Vec<u16>> = self.candidates.iter().map(leaves_of).collect();
-        let mut parts = Vec::with_capacity(derivatives.len());
-        for (own, weight) in derivatives
+        let mut clipped = Vec::with_capacity(derivatives.len());
+        for (contribution, weight) in derivatives
             .chunks_exact(self.values_per_record)
             .zip(self.feature_squares(&leaves, rows.len()))
         {
-            let squared: f64 = own.iter().map(|v| f64::from(*v) * f64::from(*v)).sum();
+            let squared: f64 = contribution.iter().map(|v| f64::from(*v) * f64::from(*v)).sum();
             let factor = total.factor(self.weighting, squared * weight);
-            parts.extend(
-                own.iter().map(|v| factor.map_or(0, |f| to_fixed_point(f * f64::from(*v)))),
+            clipped.extend(
+                contribution
+                    .iter()
+                    .map(|v| factor.map_or(0, |f| to_fixed_point(f * f64::from(*v)))),
             );
         }
         for (leaves, sums) in leaves
@@ -198,13 +202,18 @@ impl<'a> LeafSum<'a> {
             .zip(total.single_record.chunks_exact_mut(self.leaves * self.values_per_record))
         {
             if self.values_per_record == 1 {
-                leaves.iter().zip(&parts).for_each(|(leaf, own)| sums[usize::from(*leaf)] += own);
+                leaves
+                    .iter()
+                    .zip(&clipped)
+                    .for_each(|(leaf, contribution)| sums[usize::from(*leaf)] += contribution);
                 continue;
             }
-            for (leaf, own) in leaves.iter().zip(parts.chunks_exact(self.values_per_record)) {
+            for (leaf, contribution) in
+                leaves.iter().zip(clipped.chunks_exact(self.values_per_record))
+            {
                 let sums = &mut sums[usize::from(*leaf) * self.values_per_record..]
                     [..self.values_per_record];
-                sums.iter_mut().zip(own).for_each(|(sum, v)| *sum = sum.wrapping_add(*v));
+                sums.iter_mut().zip(contribution).for_each(|(sum, v)| *sum = sum.wrapping_add(*v));
             }
         }
     }
@@ -237,24 +246,24 @@ impl<'a> LeafSum<'a> {
             let range = start..start + length;
             start += length;
             let selection = Selection::new(&rows[range.clone()]);
-            let mut own = vec![0.0; total.single_record.len()];
-            let sums = own.chunks_exact_mut(self.leaves * self.values_per_record);
+            let mut contribution = vec![0.0; total.single_record.len()];
+            let sums = contribution.chunks_exact_mut(self.leaves * self.values_per_record);
             for (splits, sums) in self.candidates.iter().zip(sums) {
                 records.codes.leaves(splits, &selection, &mut leaves);
                 let derivatives = derivatives[range.start * self.values_per_record..]
                     .chunks_exact(self.values_per_record);
-                for (leaf, own) in leaves.iter().zip(derivatives) {
+                for (leaf, contribution) in leaves.iter().zip(derivatives) {
                     let sums = &mut sums[usize::from(*leaf) * self.values_per_record..];
-                    sums.iter_mut().zip(own).for_each(|(sum, v)| *sum += f64::from(*v));
+                    sums.iter_mut().zip(contribution).for_each(|(sum, v)| *sum += f64::from(*v));
                 }
             }
-            let own = self.project(own);
-            let squared = own.iter().map(|v| v * v).sum();
+            let contribution = self.project(contribution);
+            let squared = contribution.iter().map(|v| v * v).sum();
             if let Some(factor) = total.factor(self.weighting, squared) {
                 total
                     .multi_record
                     .iter_mut()
-                    .zip(own)
+                    .zip(contribution)
                     .for_each(|(sum, v)| *sum += to_fixed_point(factor * v));
             }
         }

@@ -57,8 +57,8 @@ fn trees(job: &Job) -> &Trees {
     job.spec().model.family().forest().unwrap()
 }
 
-/// A state after some rounds of one table without noise, with its trainer.
-fn grown(text: &str, count: usize) -> (Job, TreesTrainer, Vec<f32>) {
+/// Runs four rounds on one table without noise. Returns the job, the trainer and the parameters.
+fn train_four_rounds(text: &str, count: usize) -> (Job, TreesTrainer, Vec<f32>) {
     let job = job(text);
     let mut trainer = TreesTrainer::new(trees(&job), &job.spec().data);
     let (inputs, labels) = rows(count);
@@ -68,9 +68,9 @@ fn grown(text: &str, count: usize) -> (Job, TreesTrainer, Vec<f32>) {
         let operation = job.plan().next(&state).unwrap();
         let mut sum = vec![0; operation.vector_len as usize];
         if operation.operation.is_training() {
-            let told =
+            let clipped_sum =
                 trainer.clipped_gradient_sum(&state.parameters, &batch, operation.clip_norm());
-            sum = told.unwrap().sum.iter().map(|v| (v * operation.scale()) as i64).collect();
+            sum = clipped_sum.unwrap().sum.iter().map(|v| (v * operation.scale()) as i64).collect();
         }
         state = job.apply(&state, &sum, 3).unwrap();
     }
@@ -80,7 +80,7 @@ fn grown(text: &str, count: usize) -> (Job, TreesTrainer, Vec<f32>) {
 /// Computes a record's output by walking every tree.
 fn output(forest: &Forest<'_>, row: &[f32]) -> f32 {
     let cells = [row[0], row[1..].iter().position(|v| *v > 0.0).map_or(f32::NAN, |at| at as f32)];
-    let mut output = forest.start()[0];
+    let mut output = forest.intercepts()[0];
     for number in 0..forest.grown() {
         let (splits, leaves) = forest.tree(number);
         output += forest.weight(number) * leaves[leaf(&splits, &cells)];
@@ -97,32 +97,35 @@ fn leaf(splits: &[tributary_job::family::trees::Split], cells: &[f32; 2]) -> usi
 }
 
 #[test]
-fn predictions_are_those_of_all_trees_and_no_bit_depends_on_what_is_kept() {
-    let (job, mut trainer, parameters) = grown(JOB, 300);
+fn predictions_sum_all_trees_independent_of_cache_and_threads() {
+    let (job, mut trainer, parameters) = train_four_rounds(JOB, 300);
     let (inputs, _) = rows(300);
     let forest = Forest::new(trees(&job), 1, &parameters).unwrap();
     assert_eq!(forest.grown(), 12);
     let rows = Rows::new(&inputs, 4).unwrap();
-    let said = trainer.predict(&parameters, rows).unwrap();
-    for (row, said) in inputs.chunks(4).zip(&said) {
+    let predicted = trainer.predict(&parameters, rows).unwrap();
+    for (row, predicted) in inputs.chunks(4).zip(&predicted) {
         let expected = 1.0 / (1.0 + (-output(&forest, row)).exp());
-        assert!((said - expected).abs() < 1e-5, "{said} {expected}");
+        assert!((predicted - expected).abs() < 1e-5, "{predicted} {expected}");
     }
-    assert!(said.iter().any(|p| (p - said[0]).abs() > 0.01), "nothing was learned");
+    assert!(predicted.iter().any(|p| (p - predicted[0]).abs() > 0.01), "nothing was learned");
     let fresh = TreesTrainer::new(trees(&job), &job.spec().data).predict(&parameters, rows);
     let threads = NonZeroUsize::new(3).unwrap();
-    let several = TreesTrainer::new(trees(&job), &job.spec().data).with_threads(threads);
-    assert!(fresh.unwrap() == said && { several }.predict(&parameters, rows).unwrap() == said);
+    let multi_threaded = TreesTrainer::new(trees(&job), &job.spec().data).with_threads(threads);
+    assert!(
+        fresh.unwrap() == predicted && { multi_threaded }.predict(&parameters, rows).unwrap()
+            == predicted
+    );
 }
 
 #[test]
 fn a_round_sums_the_contrasts_of_all_gradients() {
-    let (job, mut trainer, parameters) = grown(JOB, 300);
+    let (job, mut trainer, parameters) = train_four_rounds(JOB, 300);
     let (inputs, labels) = rows(300);
     let batch = Batch::new(Rows::new(&inputs, 4).unwrap(), &labels).unwrap();
     let sum = trainer.clipped_gradient_sum(&parameters, &batch, 1e6).unwrap().sum;
     let forest = Forest::new(trees(&job), 1, &parameters).unwrap();
-    let contrasts = tributary_job::family::trees::Contrast::for_depth(3);
+    let contrasts = tributary_job::family::trees::LeafContrast::for_depth(3);
     let mut expected = vec![0.0; 4 * contrasts.len()];
     for (row, label) in inputs.chunks(4).zip(&labels) {
         let cells =
@@ -144,7 +147,7 @@ fn a_round_sums_the_contrasts_of_all_gradients() {
 #[test]
 fn a_greedy_round_sums_histograms_and_leaves_whatever_the_threads() {
     let (job, trainer, parameters) =
-        grown(&without_noise(JOB).replace(", trees_per_round = 4", ""), 300);
+        train_four_rounds(&without_noise(JOB).replace(", trees_per_round = 4", ""), 300);
     let (inputs, labels) = rows(9000);
     let batch = Batch::new(Rows::new(&inputs, 4).unwrap(), &labels).unwrap();
     let forest = Forest::new(trees(&job), 1, &parameters).unwrap();
@@ -169,8 +172,8 @@ fn a_greedy_round_sums_histograms_and_leaves_whatever_the_threads() {
         }
         add(layout.leaves().start + 2 * leaf(&forest.candidate(3), &cells));
     }
-    let mut several = trainer.with_threads(NonZeroUsize::new(3).unwrap());
-    let sum = several.clipped_gradient_sum(&parameters, &batch, 1e6).unwrap().sum;
+    let mut multi_threaded = trainer.with_threads(NonZeroUsize::new(3).unwrap());
+    let sum = multi_threaded.clipped_gradient_sum(&parameters, &batch, 1e6).unwrap().sum;
     assert!(
         sum.len() == expected.len() && sum.iter().zip(&expected).all(|(a, b)| (a - b).abs() < 1e-2)
     );
@@ -185,20 +188,21 @@ fn survival_job() -> String {
     times.replace("negative = \"0\"", "negative = \"0\", duration = \"days\"")
 }
 
-/// Times for the labels of [`rows`]: those that are 1 have the event, and the earlier, the larger their number.
+/// Converts the labels of [`rows`] to survival labels: 1 becomes an event time, and 0 a censoring time, which is
+/// negative.
 fn times(labels: &[f32]) -> Vec<f32> {
-    let of = |(at, label): (usize, &f32)| {
+    let to_time = |(at, label): (usize, &f32)| {
         if *label > 0.5 {
             [0.0, 0.5, 1.0, 2.0, 6.9][at % 5]
         } else {
             [-0.0, -2.5, -4.0, -7.0, -30.0][at % 5]
         }
     };
-    labels.iter().enumerate().map(of).collect()
+    labels.iter().enumerate().map(to_time).collect()
 }
 
 #[test]
-fn no_record_counts_more_in_the_first_round_than_is_planned() {
+fn record_statistics_stay_within_the_planned_clip_norm() {
     for text in [JOB.to_owned(), survival_job(), regression_job()] {
         let job = job(&text);
         let spec = &job.spec().data;
@@ -228,7 +232,7 @@ fn regression_job() -> String {
 }
 
 #[test]
-fn hazards_are_learned_from_the_baseline_on() {
+fn training_improves_on_the_baseline_hazard() {
     let text = survival_job().replace("noise_multiplier = 3.0", "noise_multiplier = 0.01");
     let text = text.replace("rounds = 6", "rounds = 60");
     for text in [text.clone(), without_noise(&text)] {
@@ -280,10 +284,12 @@ fn without_noise(text: &str) -> String {
 
 /// The sensitivity bound relies on this: a unit's contribution is independent of other units and within the clip norm.
 #[test]
-fn one_unit_moves_the_sum_by_its_own_part_alone() {
-    let of_times = survival_job();
-    for text in [JOB.to_owned(), without_noise(JOB), of_times.clone(), without_noise(&of_times)] {
-        let (job, mut trainer, parameters) = grown(&text, 300);
+fn removing_a_unit_changes_the_sum_by_at_most_the_clip_norm() {
+    let survival_toml = survival_job();
+    for text in
+        [JOB.to_owned(), without_noise(JOB), survival_toml.clone(), without_noise(&survival_toml)]
+    {
+        let (job, mut trainer, parameters) = train_four_rounds(&text, 300);
         let norm = job.plan().main().clip_norm();
         let (inputs, mut labels) = rows(300);
         if job.spec().data.label.duration.is_some() {
@@ -291,25 +297,29 @@ fn one_unit_moves_the_sum_by_its_own_part_alone() {
         }
         let lengths: Vec<u32> = (0..100).map(|unit| 1 + unit % 5).collect();
         let sum = |trainer: &mut TreesTrainer, skip: Option<usize>, clip: f64| {
-            let (mut x, mut y, mut own, mut at) = (Vec::new(), Vec::new(), Vec::new(), 0);
+            let (mut x, mut y, mut unit_lengths, mut at) = (Vec::new(), Vec::new(), Vec::new(), 0);
             for (unit, length) in lengths.iter().enumerate() {
                 let range = at..at + *length as usize;
                 at = range.end;
                 if skip != Some(unit) {
                     x.extend_from_slice(&inputs[range.start * 4..range.end * 4]);
                     y.extend_from_slice(&labels[range]);
-                    own.push(*length);
+                    unit_lengths.push(*length);
                 }
             }
-            let batch = Batch::with_units(Rows::new(&x, 4).unwrap(), &y, &own).unwrap();
+            let batch = Batch::with_units(Rows::new(&x, 4).unwrap(), &y, &unit_lengths).unwrap();
             trainer.clipped_gradient_sum(&parameters, &batch, clip).unwrap().sum
         };
         for clip in [norm, norm / 3.0] {
             let all = sum(&mut trainer, None, clip);
             for unit in [0, 4, 57, 99] {
                 let rest = sum(&mut trainer, Some(unit), clip);
-                let moved = all.iter().zip(rest).map(|(a, b)| (a - b).powi(2)).sum::<f64>().sqrt();
-                assert!(moved > 0.0 && moved <= clip * (1.0 + 1e-6), "{unit}: {moved} of {clip}");
+                let contribution =
+                    all.iter().zip(rest).map(|(a, b)| (a - b).powi(2)).sum::<f64>().sqrt();
+                assert!(
+                    contribution > 0.0 && contribution <= clip * (1.0 + 1e-6),
+                    "{unit}: {contribution} of {clip}"
+                );
             }
         }
         // A single record is never clipped, whatever its prediction.
@@ -319,35 +329,35 @@ fn one_unit_moves_the_sum_by_its_own_part_alone() {
 }
 
 #[test]
-fn what_a_gap_is_explained_by_are_sides_of_the_last_splits() {
-    let (job, mut trainer, parameters) = grown(JOB, 300);
+fn attribution_features_are_directions_of_the_last_splits() {
+    let (job, mut trainer, parameters) = train_four_rounds(JOB, 300);
     let (inputs, spec) = (rows(300).0, job.spec());
     let rows = Rows::new(&inputs, 4).unwrap();
-    let seen = crate::ExplainableModel::new(&spec.model, &spec.data)
+    let last_layer = crate::ExplainableModel::new(&spec.model, &spec.data)
         .compute_last_layer(&parameters, rows)
         .unwrap();
-    assert_eq!(seen.probabilities, trainer.predict(&parameters, rows).unwrap());
-    assert_eq!(seen.width, 6 * 4 * 3);
+    assert_eq!(last_layer.probabilities, trainer.predict(&parameters, rows).unwrap());
+    assert_eq!(last_layer.width, 6 * 4 * 3);
     let forest = Forest::new(trees(&job), 1, &parameters).unwrap();
     let last = forest.tree(forest.grown() - 1).0;
     for (record, row) in inputs.chunks(4).enumerate() {
         let cells =
             [row[0], row[1..].iter().position(|v| *v > 0.0).map_or(f32::NAN, |at| at as f32)];
         let leaf = leaf(&last, &cells);
-        let sides = seen.inputs_of(record)[..3].iter().map(|side| usize::from(*side > 0.0));
+        let sides = last_layer.inputs_of(record)[..3].iter().map(|side| usize::from(*side > 0.0));
         assert_eq!(sides.fold(0, |leaf, side| leaf * 2 + side), leaf);
-        assert!(seen.inputs_of(record).iter().all(|side| side.abs() <= 1.0));
+        assert!(last_layer.inputs_of(record).iter().all(|side| side.abs() <= 1.0));
     }
 }
 
 #[test]
-fn a_label_that_is_none_adds_nothing() {
-    let (_, mut trainer, parameters) = grown(JOB, 300);
+fn nan_label_is_skipped() {
+    let (_, mut trainer, parameters) = train_four_rounds(JOB, 300);
     let (inputs, mut labels) = rows(300);
     labels[17] = f32::NAN;
     let batch = Batch::new(Rows::new(&inputs, 4).unwrap(), &labels).unwrap();
-    let told = trainer.clipped_gradient_sum(&parameters, &batch, 1e3).unwrap();
-    assert!(told.non_finite == 1 && told.sum.iter().all(|v| v.is_finite()));
+    let clipped_sum = trainer.clipped_gradient_sum(&parameters, &batch, 1e3).unwrap();
+    assert!(clipped_sum.non_finite == 1 && clipped_sum.sum.iter().all(|v| v.is_finite()));
     assert!(trainer.gradient_sum(&parameters, &batch).is_err());
 }
 
@@ -370,13 +380,13 @@ fn the_first_round_counts_every_record_once_in_each_column() {
     assert_eq!((numbers.iter().sum::<f64>(), numbers.last()), (4.0, Some(&1.0)));
     // Negative and positive records of p, q, r and all others.
     assert_eq!(categories, [0.0, 1.0, 1.0, 0.0, 1.0, 0.0, 0.0, 1.0]);
-    let moved = trainer.table_counts(&table, &units, 1.0).unwrap().unwrap();
-    let norm: f64 = moved.iter().sum();
+    let contribution = trainer.table_counts(&table, &units, 1.0).unwrap().unwrap();
+    let norm: f64 = contribution.iter().sum();
     assert!(norm < 12.0 / 3.0f64.sqrt() + 1e-6, "each record is clipped: {norm}");
 }
 
 #[test]
-fn numbers_have_no_class() {
+fn numeric_label_selects_regression() {
     let label = LabelSpec {
         values: LabelValues::Number { min: 0.0, max: 9.0 },
         ..job(JOB).spec().data.label.clone()

@@ -68,14 +68,14 @@ impl Backup {
 }
 
 async fn create(dir: &DataDir, out: &Path, base: Option<&Path>, keys: bool) -> anyhow::Result<()> {
-    let made = backup::create(dir, (out, base), keys, unix_now()).await?;
-    let bytes: u64 = made.contents.files.values().map(|item| item.bytes).sum();
-    println!("{}: {} files, {bytes} bytes", out.display(), made.contents.files.len());
-    let base = made.base.map(|base| base.display().to_string());
+    let created = backup::create(dir, (out, base), keys, unix_now()).await?;
+    let bytes: u64 = created.contents.files.values().map(|item| item.bytes).sum();
+    println!("{}: {} files, {bytes} bytes", out.display(), created.contents.files.len());
+    let base = created.base.map(|base| base.display().to_string());
     if let Some(base) = &base {
         println!("incremental: a restore also needs {base}, and its bases");
     }
-    if let Some(why) = made.why_full {
+    if let Some(why) = created.why_full {
         println!("this is a full backup: {why}");
     }
     if !keys {
@@ -83,14 +83,14 @@ async fn create(dir: &DataDir, out: &Path, base: Option<&Path>, keys: bool) -> a
             "without ca-key.pem and signing-key.hex: keep a copy of them in your secret store, and copy ca-key.pem \
              again whenever the certificate authority is rotated. Add release-key.pem once a release has been signed"
         );
-        if backup::was_made_during_rotation(&made.contents) {
+        if backup::was_made_during_rotation(&created.contents) {
             println!(
                 "the certificate authority is being rotated: a restore also needs ca-next-key.pem"
             );
         }
     }
-    warn_of_incomplete_jobs(&made.index);
-    let incomplete = made.index.incomplete_jobs().map(|(job, _)| job.to_owned()).collect();
+    warn_of_incomplete_jobs(&created.index);
+    let incomplete = created.index.incomplete_jobs().map(|(job, _)| job.to_owned()).collect();
     let store = dir.store().await?;
     let recorded = Actor::local(dir)?
         .log_event(&store, AuditEvent::BackupMade { keys, base, incomplete })

@@ -24,7 +24,9 @@ use tributary_store::Store;
 pub fn check(dir: &DataDir, config: &Config) -> anyhow::Result<Vec<String>> {
     let mut warnings = check_machine(dir, config)?;
     // Only a warning, because the service starts even if the identity provider is unreachable.
-    if let Some(Err(why)) = SignIn::from_config(config, dir.path())?.map(|own| own.try_provider()) {
+    if let Some(Err(why)) =
+        SignIn::from_config(config, dir.path())?.map(|section| section.try_provider())
+    {
         warnings.push(format!("sign-in through [sign_in] is unavailable: {why}"));
     }
     Ok(warnings)
@@ -71,7 +73,10 @@ pub(super) fn check_machine(dir: &DataDir, config: &Config) -> anyhow::Result<Ve
                 ("portal.listen", portal),
                 (
                     "[cluster]",
-                    config.cluster.as_ref().and_then(|own| own.listen.or(own.address.parse().ok())),
+                    config
+                        .cluster
+                        .as_ref()
+                        .and_then(|section| section.listen.or(section.address.parse().ok())),
                 ),
             ];
             for (key, address) in addresses {
@@ -180,7 +185,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_port_of_somebody_else_is_an_error_and_ones_own_is_none() {
+    async fn port_in_use_is_an_error_unless_the_service_holds_it() {
         let other = TcpListener::bind("127.0.0.1:0").unwrap();
         let (_folder, dir, config) = directory(other.local_addr().unwrap().port());
         assert!(is_address_in_use(config.listen));
@@ -191,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_database_and_open_files_are_named() {
+    fn missing_database_and_world_writable_files_are_reported() {
         let (_folder, dir, config) = directory(0);
         assert_eq!(check(&dir, &config).unwrap(), [""; 0]);
         #[cfg(unix)]

@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Line {
+    struct InitCli {
         #[command(flatten)]
         init: Init,
     }
@@ -147,21 +147,24 @@ mod tests {
     #[tokio::test]
     async fn a_further_process_gets_the_same_keys_and_its_own_address() {
         let folder = tempfile::tempdir().unwrap();
-        let at = |name: &str| folder.path().join(name);
-        let first = crate::init_data_dir(&at("first")).await;
-        crate::init_data_dir(&at("foreign")).await;
+        let path_of = |name: &str| folder.path().join(name);
+        let first = crate::init_data_dir(&path_of("first")).await;
+        crate::init_data_dir(&path_of("foreign")).await;
         authorities::rotate(&first, "next", SystemTime::now()).unwrap();
         let document = KeyBundle::from_dir(&first).unwrap().to_json().unwrap();
         let settings = "listen = '127.0.0.1:7443'\nhosts = ['a']\n[store]\ndatabase = 'postgres://u@localhost/d'";
-        std::fs::write(at("settings"), settings).unwrap();
+        std::fs::write(path_of("settings"), settings).unwrap();
         let init = async |name: &str, keys: &str, options: &str| {
-            tributary_files::save(&at("keys"), keys.as_bytes(), true).unwrap();
-            let paths =
-                [("--data-dir", at(name)), ("--settings", at("settings")), ("--keys", at("keys"))];
+            tributary_files::save(&path_of("keys"), keys.as_bytes(), true).unwrap();
+            let paths = [
+                ("--data-dir", path_of(name)),
+                ("--settings", path_of("settings")),
+                ("--keys", path_of("keys")),
+            ];
             let paths =
                 paths.iter().flat_map(|(option, path)| [OsStr::new(option), path.as_os_str()]);
             let words = ["init"].into_iter().chain(options.split_whitespace()).map(OsStr::new);
-            Line::parse_from(words.chain(paths))
+            InitCli::parse_from(words.chain(paths))
                 .init
                 .run()
                 .await
@@ -170,13 +173,13 @@ mod tests {
         let address = "--cluster-address second:7444";
         assert!(init("second", &document, "").await.unwrap_err().contains("--cluster-address"));
         let error = init("second", &document[..200], address).await.unwrap_err();
-        assert!(error.contains("keys export") && !at("second").exists(), "{error}");
+        assert!(error.contains("keys export") && !path_of("second").exists(), "{error}");
         let whole: serde_json::Value = serde_json::from_str(&document).unwrap();
         for name in whole["files"].as_object().unwrap().keys() {
             let mut damaged = whole.clone();
             damaged["files"][name] = "00".into();
             let error = init("second", &damaged.to_string(), address).await.unwrap_err();
-            assert!(error.contains("is damaged") && !at("second").exists(), "{name}: {error}");
+            assert!(error.contains("is damaged") && !path_of("second").exists(), "{name}: {error}");
         }
         assert!(
             init("foreign", &document, address).await.unwrap_err().contains("another federation")
@@ -184,7 +187,7 @@ mod tests {
         for _ in 0..2 {
             init("second", &document, address).await.unwrap();
         }
-        let second = DataDir::open(&at("second")).unwrap();
+        let second = DataDir::open(&path_of("second")).unwrap();
         assert_eq!(second.config().unwrap().cluster.unwrap().address, "second:7444");
         assert!(KeyBundle::from_dir(&second).unwrap().to_json().unwrap() == document);
         assert!(authorities::Authorities::load(&second).unwrap().next().is_some());

@@ -62,7 +62,7 @@ pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let connected = if is_served { store.connected().await? } else { Vec::new() };
     let config = dir.config()?;
     let agencies = store.agencies().await?;
-    let shut_out = locked_out_members(&store.certificates().await?, unix_now());
+    let locked_out = locked_out_members(&store.certificates().await?, unix_now());
     // The user who runs this command may have fewer permissions than the service.
     let problem =
         disk::find_write_problem(dir.path()).filter(|problem| problem.cause != DiskCause::Denied);
@@ -72,7 +72,7 @@ pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
         None if is_served => store_problem(&store, &outages).await,
         None => None,
     };
-    let away = store.outdated_ledgers().await?;
+    let refusing_since = store.outdated_ledgers().await?;
     let store_locations = (store.name(), store.objects_location());
     let overview = Overview {
         config,
@@ -80,8 +80,8 @@ pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
         service,
         processes,
         agencies,
-        locked_out_members: shut_out,
-        refusing_since: away,
+        locked_out_members: locked_out,
+        refusing_since,
         connected,
         problem,
         outages,
@@ -123,8 +123,9 @@ pub(crate) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
 /// store while no job is training, so this function probes it too.
 pub(super) async fn store_problem(store: &Store, outages: &[Outage]) -> Option<String> {
     if let Some(Outage { process, problem, .. }) = outages.first() {
-        let whose = if process.is_empty() { String::new() } else { format!("process {process}: ") };
-        return Some(format!("{whose}{problem}"));
+        let process_prefix =
+            if process.is_empty() { String::new() } else { format!("process {process}: ") };
+        return Some(format!("{process_prefix}{problem}"));
     }
     if let Some(problem) = store.server_problem().await {
         return Some(problem.to_string());
@@ -162,9 +163,9 @@ async fn processes(store: &Store) -> anyhow::Result<Vec<(Process, Vec<String>)>>
     }
     let owned = store.owners().await?;
     let with_jobs = |process: Process| {
-        let own = owned.iter().filter(|job| job.owner.as_ref() == Some(&process.name));
-        let own = own.map(|job| job.job.clone()).collect();
-        (process, own)
+        let process_jobs = owned.iter().filter(|job| job.owner.as_ref() == Some(&process.name));
+        let process_jobs = process_jobs.map(|job| job.job.clone()).collect();
+        (process, process_jobs)
     };
     Ok(store.processes().await?.into_iter().map(with_jobs).collect())
 }
@@ -356,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn what_runs_and_who_is_there_is_said_and_older_words_stay() {
+    fn status_reports_service_and_agencies_in_released_wording() {
         let listen = "127.0.0.1:7443".parse().unwrap();
         let runs = overview(Some(Service { process: 7, since: 0, listen }));
         let text = runs.to_text("KEY", None);
@@ -388,16 +389,16 @@ mod tests {
             certificate("nih", 99, Some(5)),
             certificate("nih", 99, None),
         ];
-        let cut_off = Overview {
+        let with_locked_out = Overview {
             locked_out_members: locked_out_members(&known, 10),
             ..overview(runs.service.clone())
         };
-        let text = cut_off.to_text("KEY", None);
+        let text = with_locked_out.to_text("KEY", None);
         assert!(text.contains("not connected: nasa (no valid certificate known)\n"), "{text}");
         assert!(!text.contains("nih ("), "{text}");
-        let away = [("nasa".to_owned(), 60)].into();
-        let text = Overview { refusing_since: away, ..overview(runs.service.clone()) }
-            .to_text("KEY", None);
+        let refusing_since = [("nasa".to_owned(), 60)].into();
+        let text =
+            Overview { refusing_since, ..overview(runs.service.clone()) }.to_text("KEY", None);
         assert!(text.contains(
             "not connected: nasa (its node has refused to connect since 1970-01-01T00:01:00Z"
         ));
@@ -411,14 +412,14 @@ mod tests {
         assert_eq!(json["portal"], serde_json::Value::Null);
 
         let problem = Some("there is no room left in /x".to_owned());
-        let full = Overview { problem, ..overview(runs.service.clone()) };
-        let text = full.to_text("KEY", None);
+        let disk_full = Overview { problem, ..overview(runs.service.clone()) };
+        let text = disk_full.to_text("KEY", None);
         assert!(
             text.starts_with("aggregator at 127.0.0.1:7443: cannot write its state\n"),
             "{text}"
         );
         assert!(text.contains("\n  ATTENTION: there is no room left in /x\n"), "{text}");
-        assert_eq!(full.to_json()["problem"], "there is no room left in /x");
+        assert_eq!(disk_full.to_json()["problem"], "there is no room left in /x");
 
         let down = overview(None);
         let text = down.to_text("KEY", Some("OTHER"));
@@ -429,8 +430,8 @@ mod tests {
 
         let portal =
             "listen = \"127.0.0.1:7443\"\nhosts = [\"x\"]\n[portal]\nlisten = \"127.0.0.1:8443\"\n";
-        let pages = Overview { config: Config::parse(portal).unwrap(), ..down };
-        assert!(pages.to_text("KEY", None).contains("portal at http://127.0.0.1:8443;"));
-        assert_eq!(pages.to_json()["portal"], "http://127.0.0.1:8443");
+        let with_portal = Overview { config: Config::parse(portal).unwrap(), ..down };
+        assert!(with_portal.to_text("KEY", None).contains("portal at http://127.0.0.1:8443;"));
+        assert_eq!(with_portal.to_json()["portal"], "http://127.0.0.1:8443");
     }
 }

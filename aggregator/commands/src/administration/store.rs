@@ -69,10 +69,10 @@ async fn copy(dir: &DataDir, to: &Path) -> anyhow::Result<()> {
     let settings = Config::parse(&tributary_files::read_text(to)?).map_err(anyhow::Error::msg);
     let settings = settings.with_context(|| format!("settings {}", to.display()))?.store;
     require_stopped(dir)?;
-    let (actor, present) = (Actor::local(dir)?, dir.store_settings()?);
-    let is_same_file = present.database.is_none() && settings.database.is_none();
+    let (actor, current_settings) = (Actor::local(dir)?, dir.store_settings()?);
+    let is_same_file = current_settings.database.is_none() && settings.database.is_none();
     ensure!(
-        !is_same_file || present.objects.is_some() || settings.objects.is_some(),
+        !is_same_file || current_settings.objects.is_some() || settings.objects.is_some(),
         "the state is already in {}, and these settings keep it there. Nothing was changed",
         dir.database().display()
     );
@@ -97,8 +97,9 @@ async fn copy(dir: &DataDir, to: &Path) -> anyhow::Result<()> {
     let (copied, from) = copied?;
     println!("copied to {}", copied.database);
     println!("  {} rows of {} tables", copied.rows, copied.tables);
-    let place = copied.objects.as_ref().map(|place| format!(", in {place}")).unwrap_or_default();
-    println!("  {} models and sums, {} bytes{place}", copied.values, copied.bytes);
+    let location =
+        copied.objects.as_ref().map(|location| format!(", in {location}")).unwrap_or_default();
+    println!("  {} models and sums, {} bytes{location}", copied.values, copied.bytes);
     println!(
         "  all data was read back and verified, including the heads of {} logs",
         copied.records
@@ -128,9 +129,9 @@ async fn check(dir: &DataDir) -> anyhow::Result<()> {
     let lost = store.lost_objects().await?;
     let jobs = if lost.is_empty() { Vec::new() } else { store.jobs().await? };
     store.close().await;
-    let place = store.objects_location();
-    match &place {
-        Some(place) => println!("{} read in {place}", format_count(count, "object")),
+    let location = store.objects_location();
+    match &location {
+        Some(location) => println!("{} read in {location}", format_count(count, "object")),
         None => println!("the state has no object store"),
     }
     for object in &lost {
@@ -146,7 +147,7 @@ async fn check(dir: &DataDir) -> anyhow::Result<()> {
     };
     message += &format!(
         " into {}, from an earlier version or a copy of the object store. Otherwise:",
-        place.as_deref().unwrap_or("an object store")
+        location.as_deref().unwrap_or("an object store")
     );
     for objects in lost.chunk_by(|one, next| one.job == next.job) {
         let Some(LostObject { job: id, .. }) = objects.first() else { continue };

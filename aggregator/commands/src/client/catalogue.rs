@@ -22,9 +22,9 @@ impl Client {
     /// If the call fails.
     pub async fn catalogue(
         &mut self,
-        wanted: CatalogueSearch,
+        search: CatalogueSearch,
     ) -> anyhow::Result<Vec<CatalogueEntry>> {
-        let request = v1::CatalogueRequest::from(wanted);
+        let request = v1::CatalogueRequest::from(search);
         let stream = self.client.search_catalogue(request).await.map_err(status_to_error)?;
         let entries = collect_stream(stream.into_inner()).await?;
         entries.into_iter().map(|entry| Ok(entry.try_into()?)).collect()
@@ -34,9 +34,9 @@ impl Client {
     ///
     /// # Errors
     /// If the call fails.
-    pub async fn find_datasets(&mut self, wanted: CatalogueSearch) -> anyhow::Result<Vec<Entry>> {
-        let entries = self.catalogue(wanted.clone()).await?.into_iter().map(Entry::from_report);
-        let entries: Vec<Entry> = entries.filter(|entry| entry.matches(&wanted)).collect();
+    pub async fn find_datasets(&mut self, search: CatalogueSearch) -> anyhow::Result<Vec<Entry>> {
+        let entries = self.catalogue(search.clone()).await?.into_iter().map(Entry::from_report);
+        let entries: Vec<Entry> = entries.filter(|entry| entry.matches(&search)).collect();
         for entry in entries.iter().filter(|entry| entry.is_forged()) {
             eprintln!("warning: the card of {} is not valid and is left out", entry.name());
         }
@@ -51,15 +51,15 @@ impl Client {
         &mut self,
         study_toml: &str,
     ) -> anyhow::Result<(String, Vec<String>)> {
-        let ask = RequestAccess { study_toml: study_toml.to_owned() };
-        let request = v1::AccessRequest::from(ask);
+        let access_request = RequestAccess { study_toml: study_toml.to_owned() };
+        let request = v1::AccessRequest::from(access_request);
         let reply = self
             .client
             .request_access(request)
             .await
             .map_err(explain_unsupported(STUDIES_UNSUPPORTED))?;
-        let done = AccessRequested::try_from(reply.into_inner())?;
-        let hash = hex::encode(done.study);
+        let accepted = AccessRequested::try_from(reply.into_inner())?;
+        let hash = hex::encode(accepted.study);
         let stored = self.studies().await?.into_iter().find(|study| study.hash == hash);
         let is_same = stored.is_some_and(|stored| {
             let expected = Study::from_toml(study_toml, stored.study.asked.clone());
@@ -78,7 +78,7 @@ impl Client {
             is_same,
             "the study that the aggregator stored differs from this file: tell the agencies"
         );
-        Ok((hash, done.notes.into_iter().map(Text::into_string).collect()))
+        Ok((hash, accepted.notes.into_iter().map(Text::into_string).collect()))
     }
 
     /// Closes a study and returns notes for the user.
@@ -134,8 +134,8 @@ impl Client {
     ///
     /// # Errors
     /// If the call fails.
-    pub async fn lineage(&mut self, traced: LineageSubject) -> anyhow::Result<String> {
-        let reply = self.client.show_lineage(v1::LineageRequest::from(traced)).await;
+    pub async fn lineage(&mut self, subject: LineageSubject) -> anyhow::Result<String> {
+        let reply = self.client.show_lineage(v1::LineageRequest::from(subject)).await;
         let reply = reply.map_err(explain_unsupported("does not support lineage"))?;
         Ok(reply.into_inner().json)
     }

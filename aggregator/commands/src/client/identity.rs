@@ -80,20 +80,25 @@ pub async fn connect_by_portal(
     authorities: Option<&Path>,
     aggregator: Option<String>,
 ) -> anyhow::Result<()> {
-    let before = folder.join(IDENTITY_FILE).exists().then(|| Settings::load(folder)).transpose()?;
+    let previous_settings =
+        folder.join(IDENTITY_FILE).exists().then(|| Settings::load(folder)).transpose()?;
     ensure!(
-        before.as_ref().is_none_or(|before| before.portal.is_some()),
+        previous_settings
+            .as_ref()
+            .is_none_or(|previous_settings| previous_settings.portal.is_some()),
         "{} holds an identity from a token: choose another folder; nothing was changed",
         folder.display()
     );
     let portal = PortalClient::new(portal, authorities)?;
     let address = portal.address.clone();
-    let allowed = tokio::task::spawn_blocking(move || portal.wait_until_allowed()).await??;
-    let aggregator = aggregator.unwrap_or(allowed.aggregator);
-    let enrolment = enrol(&aggregator, &allowed.token).await?;
+    let grant = tokio::task::spawn_blocking(move || portal.wait_until_allowed()).await??;
+    let aggregator = aggregator.unwrap_or(grant.aggregator);
+    let enrolment = enrol(&aggregator, &grant.token).await?;
     let key = VerifyingKey(enrolment.aggregator_signing_key).to_string();
     ensure!(
-        before.as_ref().is_none_or(|before| before.aggregator_key == key),
+        previous_settings
+            .as_ref()
+            .is_none_or(|previous_settings| previous_settings.aggregator_key == key),
         "{aggregator} has a different signing key from the aggregator of {}: ask the central team why, and choose \
          another folder; nothing was changed",
         folder.display()
@@ -104,7 +109,7 @@ pub async fn connect_by_portal(
         enrolment.member,
         certificate::utc(enrolment.credentials.not_after()?)
     );
-    if before.is_none() {
+    if previous_settings.is_none() {
         print_fingerprint_notice(&enrolment);
     }
     Ok(())

@@ -23,44 +23,48 @@ impl Client {
         spec: &JobSpec,
         from_job: Option<&str>,
     ) -> anyhow::Result<(String, Vec<String>)> {
-        let (mut settled, mut notes) = (spec.clone(), Vec::new());
+        let (mut resolved_spec, mut notes) = (spec.clone(), Vec::new());
         if spec.open.any() {
             // An older aggregator cannot choose the settings that were left open, and runs the job with the values
             // chosen here.
-            notes.extend(older_software::limit_to_older_aggregator(&mut settled));
-            let wanted = CatalogueSearch::Words(Text::clipped(&spec.dataset));
-            let offered = self.catalogue(wanted).await?.into_iter().map(|offer| {
+            notes.extend(older_software::limit_to_older_aggregator(&mut resolved_spec));
+            let search = CatalogueSearch::Words(Text::clipped(&spec.dataset));
+            let offered = self.catalogue(search).await?.into_iter().map(|offer| {
                 let (agency, dataset) = (offer.agency.as_str(), offer.dataset.as_str());
                 (agency.to_owned(), dataset.to_owned(), offer.declared_records)
             });
-            notes.extend(open_settings::choose_defaults(&mut settled, offered));
+            notes.extend(open_settings::choose_defaults(&mut resolved_spec, offered));
         }
-        let other = from_job.map(|job| JobName::parse("from_job", job.to_owned())).transpose()?;
+        let parent_job =
+            from_job.map(|job| JobName::parse("from_job", job.to_owned())).transpose()?;
         let open_job_toml = Some(spec.to_toml()?);
-        let request =
-            SubmitJob { job_toml: settled.to_full_toml()?, from_job: other, open_job_toml };
+        let request = SubmitJob {
+            job_toml: resolved_spec.to_full_toml()?,
+            from_job: parent_job,
+            open_job_toml,
+        };
         let reply = self
             .client
             .submit_job(v1::SubmitJobRequest::from(request))
             .await
             .map_err(status_to_error)?;
-        let done = SubmissionReply::try_from(reply.into_inner())?;
+        let submission = SubmissionReply::try_from(reply.into_inner())?;
         // An older aggregator silently ignores `from_job`, and would spend the budget on training from scratch.
-        if let Some(other) = from_job
-            && self.status(done.job.as_str()).await?.from_job.is_none()
+        if let Some(parent_job) = from_job
+            && self.status(submission.job.as_str()).await?.from_job.is_none()
         {
-            self.cancel(done.job.as_str()).await?;
+            self.cancel(submission.job.as_str()).await?;
             bail!(
-                "the aggregator cannot continue from the model of {other}: its software is older than this client. \
+                "the aggregator cannot continue from the model of {parent_job}: its software is older than this client. \
                  Job {} was cancelled; ask the central team for an update",
-                done.job.as_str()
+                submission.job.as_str()
             );
         }
-        if let Some(default_notes) = done.default_notes {
+        if let Some(default_notes) = submission.default_notes {
             notes = default_notes.into_iter().map(Text::into_string).collect();
         }
-        notes.extend(done.notes.into_iter().map(Text::into_string));
-        Ok((done.job.as_str().to_owned(), notes))
+        notes.extend(submission.notes.into_iter().map(Text::into_string));
+        Ok((submission.job.as_str().to_owned(), notes))
     }
 
     /// All jobs, oldest first.

@@ -14,7 +14,7 @@ use crate::init_data_dir;
 const JOB: &str = include_str!("../../../../simulations/scenarios/toy-job.toml");
 
 #[tokio::test]
-async fn a_command_asks_the_running_service_and_does_the_same_without_one() {
+async fn local_client_works_with_and_without_a_running_service() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("a");
     let dir = init_data_dir(&path).await;
@@ -42,8 +42,8 @@ async fn a_command_asks_the_running_service_and_does_the_same_without_one() {
         assert_eq!(submit().await, (true, false));
     }
 
-    let record = control.store.audit_log().await.unwrap();
+    let audit_log = control.store.audit_log().await.unwrap();
     let by = format!("\"by\":\"local/{}\"", tributary_process::describe_account());
-    let submitted = record.iter().filter(|line| line.contains("job-submitted"));
+    let submitted = audit_log.iter().filter(|line| line.contains("job-submitted"));
     assert_eq!(submitted.filter(|line| line.contains(&by)).count(), 6);
 }

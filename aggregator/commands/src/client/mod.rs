@@ -54,7 +54,7 @@ pub struct Client {
     /// identity.
     pub signing_key: VerifyingKey,
     /// The data directory, if the aggregator is local.
-    here: Option<DataDir>,
+    local_dir: Option<DataDir>,
 }
 
 impl Client {
@@ -76,7 +76,7 @@ impl Client {
             aggregator: dir.config()?.address(),
             member: LOCAL.to_owned(),
             signing_key: dir.identity()?.verifying_key(),
-            here: Some(dir),
+            local_dir: Some(dir),
         })
     }
 
@@ -85,7 +85,7 @@ impl Client {
     /// # Errors
     /// If the data directory's lock cannot be inspected.
     pub fn is_served(&self) -> anyhow::Result<bool> {
-        self.here.as_ref().map_or(Ok(true), |dir| Ok(running::find_service(dir)?.is_some()))
+        self.local_dir.as_ref().map_or(Ok(true), |dir| Ok(running::find_service(dir)?.is_some()))
     }
 
     /// Connects with the identity in `folder`, and renews its certificate if that is due.
@@ -115,7 +115,7 @@ impl Client {
             aggregator,
             member,
             signing_key,
-            here: None,
+            local_dir: None,
         })
     }
 }
@@ -133,20 +133,26 @@ async fn refresh_credentials(
         extends_validity && credentials.renewal_due().is_ok_and(|due| SystemTime::now() >= due);
     // The refresh call may fail, for example if the aggregator cannot write its state. The next command retries it.
     let refreshed = renew::refresh(channel.clone(), &credentials).await.ok();
-    let place = folder.display();
-    let (fresh, what) = if is_due || refreshed.as_ref().is_some_and(|it| it.renew_now) {
-        let fresh = renew::renew(channel.clone(), &credentials, options).await;
-        (fresh.map_err(anyhow::Error::from), format!("the certificate in {place} was not renewed"))
-    } else if let Some(ca_pem) = refreshed.and_then(|refreshed| refreshed.ca_pem) {
-        (
-            Ok(NodeCredentials { ca_pem, ..credentials }),
-            format!("the authorities in {place} were not updated"),
-        )
-    } else {
-        return;
-    };
-    if let Err(error) = fresh.and_then(|fresh| Ok(fresh.save(folder)?)) {
-        eprintln!("note: {what}: {error:#}");
+    let folder_name = folder.display();
+    let (new_credentials, failure_note) =
+        if is_due || refreshed.as_ref().is_some_and(|it| it.renew_now) {
+            let new_credentials = renew::renew(channel.clone(), &credentials, options).await;
+            (
+                new_credentials.map_err(anyhow::Error::from),
+                format!("the certificate in {folder_name} was not renewed"),
+            )
+        } else if let Some(ca_pem) = refreshed.and_then(|refreshed| refreshed.ca_pem) {
+            (
+                Ok(NodeCredentials { ca_pem, ..credentials }),
+                format!("the authorities in {folder_name} were not updated"),
+            )
+        } else {
+            return;
+        };
+    if let Err(error) =
+        new_credentials.and_then(|new_credentials| Ok(new_credentials.save(folder)?))
+    {
+        eprintln!("note: {failure_note}: {error:#}");
     }
 }
 
@@ -181,12 +187,12 @@ fn status_to_error(status: Status) -> anyhow::Error {
     }
 }
 
-/// Returns an error mapper like `status_to_error` for calls that older aggregators lack. `lacks` describes the missing
-/// feature.
-fn explain_unsupported(lacks: &'static str) -> impl FnOnce(Status) -> anyhow::Error {
+/// Returns an error mapper like `status_to_error` for calls that older aggregators lack. `missing_feature` describes
+/// that feature.
+fn explain_unsupported(missing_feature: &'static str) -> impl FnOnce(Status) -> anyhow::Error {
     move |status| match status.code() {
         Code::Unimplemented => anyhow::anyhow!(
-            "the aggregator {lacks}: its software is older than this client. Ask the central team for an update"
+            "the aggregator {missing_feature}: its software is older than this client. Ask the central team for an update"
         ),
         _ => status_to_error(status),
     }
@@ -210,10 +216,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_an_older_aggregator_cannot_do_is_said_and_other_words_stay() {
-        let said = |status| explain_unsupported("knows no studies")(status).to_string();
-        let older = said(Status::unimplemented("there is no such call; which side is newer?"));
+    fn only_unimplemented_status_is_explained_as_an_older_aggregator() {
+        let error_text = |status| explain_unsupported("knows no studies")(status).to_string();
+        let older =
+            error_text(Status::unimplemented("there is no such call; which side is newer?"));
         assert!(older.contains("knows no studies: its software is older"), "{older}");
-        assert!(said(Status::not_found("no job toy-1")).contains("no job toy-1"));
+        assert!(error_text(Status::not_found("no job toy-1")).contains("no job toy-1"));
     }
 }

@@ -13,7 +13,7 @@ impl Client {
     /// The aggregator's error message.
     pub async fn notifications(&mut self, change: MailChange) -> anyhow::Result<Inbox> {
         let reply = self.client.notifications(v1::NotificationsRequest::from(change)).await;
-        Ok(Inbox::from_afar(
+        Ok(Inbox::from_remote_json(
             &reply.map_err(explain_unsupported("has no notifications"))?.into_inner().json,
         )?)
     }

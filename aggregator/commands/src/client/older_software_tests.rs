@@ -18,8 +18,8 @@ const NETWORK: &str = "family = \"mlp\"\nhidden = [8]";
 const PRIVATE: &str = "mode = \"record\"\nepsilon = 2.0\ndelta = 1e-6";
 const NOT_PRIVATE: &str = "mode = \"none\"";
 
-/// The toy job with these sections and 50 rounds; everything else is open.
-fn open_job(model: &str, privacy: &str) -> JobSpec {
+/// Returns the toy job with these sections and 50 rounds. All other settings are left to their defaults.
+fn job_with_defaults(model: &str, privacy: &str) -> JobSpec {
     let (data, _) = TOY.split_once("[model]").unwrap();
     let text = format!("{data}[model]\n{model}\n[training]\nrounds = 50\n[privacy]\n{privacy}\n");
     JobSpec::from_toml(&text).unwrap()
@@ -81,20 +81,20 @@ impl Aggregator {
 async fn defaults_follow_the_oldest_agency_that_has_connected() {
     let mut aggregator = Aggregator::new().await;
     let jobs = [
-        (open_job(TREES, PRIVATE), "less accurate, and does not recalibrate"),
-        (open_job(TREES, NOT_PRIVATE), "model.method = \"random\""),
-        (open_job(NETWORK, PRIVATE), "so the job does not recalibrate"),
+        (job_with_defaults(TREES, PRIVATE), "less accurate, and does not recalibrate"),
+        (job_with_defaults(TREES, NOT_PRIVATE), "model.method = \"random\""),
+        (job_with_defaults(NETWORK, PRIVATE), "so the job does not recalibrate"),
     ];
     for version in [None, Some(12), Some(13)] {
         if let Some(version) = version {
             aggregator.store.put_manifest_version("north", version).await.unwrap();
         }
-        for (job, loss) in &jobs {
+        for (job, expected_note) in &jobs {
             let (queued, notes) = aggregator.submit(job, None).await;
             if version == Some(12) {
                 assert!(Version::minimum_for(&queued) <= Version::TWELVE, "{queued:?}");
                 assert!(notes.contains("software of north is older"), "{notes}");
-                assert!(notes.contains(loss), "{notes}");
+                assert!(notes.contains(expected_note), "{notes}");
             } else {
                 assert_eq!(Version::minimum_for(&queued), Version::THIRTEEN);
                 assert_eq!(queued, job.with_resolved_defaults(&[10_000; 5]));
@@ -108,7 +108,7 @@ async fn defaults_follow_the_oldest_agency_that_has_connected() {
 async fn evaluations_use_the_whole_budget_only_where_every_agency_charges_them_apart() {
     let mut aggregator = Aggregator::new().await;
     // A file that sets the clip norm has no calibration rounds, and runs with any software.
-    let job = open_job(NETWORK, &format!("{PRIVATE}\nclip_norm = 1.0\n[evaluation]"));
+    let job = job_with_defaults(NETWORK, &format!("{PRIVATE}\nclip_norm = 1.0\n[evaluation]"));
     let noise = |spec: &JobSpec| spec.evaluation.unwrap().noise_multiplier;
     aggregator.store.put_manifest_version("north", 11).await.unwrap();
     let (queued, notes) = aggregator.submit(&job, None).await;
@@ -116,17 +116,17 @@ async fn evaluations_use_the_whole_budget_only_where_every_agency_charges_them_a
     assert!(notes.contains("north") && notes.contains("share the budget with training"), "{notes}");
 
     let mut versions: BTreeMap<_, _> = job.agencies.iter().map(|name| (name.clone(), 12)).collect();
-    let mut kept = job.clone();
-    assert_eq!((limit_evaluations(&mut kept, &versions), &kept), (None, &job));
+    let mut limited = job.clone();
+    assert_eq!((limit_evaluations(&mut limited, &versions), &limited), (None, &job));
     versions.insert("north".to_owned(), 11);
-    assert!(limit_evaluations(&mut kept, &versions).is_some());
-    assert_eq!(noise(&kept), noise(&queued));
+    assert!(limit_evaluations(&mut limited, &versions).is_some());
+    assert_eq!(noise(&limited), noise(&queued));
 }
 
 #[test]
-fn a_job_that_waits_for_the_upgrade_or_lacks_the_older_agency_keeps_its_defaults() {
-    let named = open_job(&format!("{TREES}\nmethod = \"centred\""), PRIVATE);
-    for (job, older) in [(named, "north"), (open_job(TREES, PRIVATE), "elsewhere")] {
+fn defaults_are_kept_if_method_is_explicit_or_older_agency_is_absent() {
+    let named = job_with_defaults(&format!("{TREES}\nmethod = \"centred\""), PRIVATE);
+    for (job, older) in [(named, "north"), (job_with_defaults(TREES, PRIVATE), "elsewhere")] {
         let mut limited = job.clone();
         assert_eq!(limit_to_agencies(&mut limited, &[(older.to_owned(), 12)].into()), None);
         assert!(limited.with_resolved_defaults(&[1000; 5]).training.calibration_rounds > 0);
@@ -135,7 +135,7 @@ fn a_job_that_waits_for_the_upgrade_or_lacks_the_older_agency_keeps_its_defaults
 
 #[test]
 fn a_note_about_many_older_agencies_fits_the_protocol() {
-    let mut job = open_job(TREES, PRIVATE);
+    let mut job = job_with_defaults(TREES, PRIVATE);
     job.agencies = (0..100).map(|i| format!("agency-{i}")).collect();
     let versions = job.agencies.iter().map(|name| (name.clone(), 12)).collect();
     let note = limit_to_agencies(&mut job, &versions).unwrap();
@@ -144,10 +144,10 @@ fn a_note_about_many_older_agencies_fits_the_protocol() {
 }
 
 #[tokio::test]
-async fn a_job_settled_for_version_12_has_no_newer_key_and_is_queued_unchanged() {
+async fn job_resolved_for_version_12_omits_newer_keys_and_is_queued_unchanged() {
     let mut aggregator = Aggregator::new().await;
     for (model, privacy) in [(TREES, PRIVATE), (TREES, NOT_PRIVATE), (NETWORK, PRIVATE)] {
-        let mut job = open_job(model, privacy);
+        let mut job = job_with_defaults(model, privacy);
         assert!(limit_to_older_aggregator(&mut job).is_some());
         let job = job.with_resolved_defaults(&[1000; 5]);
         let text = job.to_full_toml().unwrap();
@@ -170,17 +170,18 @@ async fn continued_trees_keep_the_method_of_the_earlier_job() {
         ("c", 13, PRIVATE, Method::Centred),
         ("d", 13, NOT_PRIVATE, Method::Greedy),
     ] {
-        let mut earlier = open_job(TREES, privacy);
+        let mut earlier = job_with_defaults(TREES, privacy);
         earlier.limit_defaults_to(version);
         let earlier = earlier.with_resolved_defaults(&[100; 5]);
         aggregator.finish(id, &earlier).await;
         let total = 2 * earlier.model.family().forest().unwrap().trees;
-        let next = open_job(&format!("{TREES}\ntrees = {total}"), privacy);
+        let next = job_with_defaults(&format!("{TREES}\ntrees = {total}"), privacy);
         let (queued, notes) = aggregator.submit(&next, Some(id)).await;
         assert_eq!(method(&queued), expected);
         assert_eq!(notes.contains("a model of an older kind"), version == 12, "{notes}");
         if expected == Method::Centred {
-            let named = open_job(&format!("{TREES}\ntrees = 9000\nmethod = \"random\""), privacy);
+            let named =
+                job_with_defaults(&format!("{TREES}\ntrees = 9000\nmethod = \"random\""), privacy);
             let refused = aggregator.client.submit(&named, Some(id)).await.unwrap_err().to_string();
             assert!(refused.contains("set model.method = \"centred\""), "{refused}");
         }
@@ -188,11 +189,11 @@ async fn continued_trees_keep_the_method_of_the_earlier_job() {
 }
 
 #[test]
-fn room_for_the_older_default_of_trees_suffices_on_a_wide_table() {
+fn limit_of_1000_trees_suffices_for_a_wide_table() {
     let column = |i| {
         format!("[[data.features]]\nkind = \"numeric\"\ncolumn = \"c{i}\"\nmin = 0.0\nmax = 1.0\n")
     };
-    let text = open_job(&format!("{TREES}\ntrees = 1000"), PRIVATE).to_toml().unwrap();
+    let text = job_with_defaults(&format!("{TREES}\ntrees = 1000"), PRIVATE).to_toml().unwrap();
     let wide = JobSpec::from_toml(&(text + &(0..200).map(column).collect::<String>())).unwrap();
     let trees = wide.model.family().forest().unwrap();
     assert_eq!((trees.method, trees.trees, trees.trees_per_round), (Method::Centred, 1000, 20));

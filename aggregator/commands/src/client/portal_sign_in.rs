@@ -58,11 +58,12 @@ impl PortalClient {
     /// # Errors
     /// If the portal is unreachable, or the code is denied or expires.
     pub fn wait_until_allowed(&self) -> anyhow::Result<EnrolmentGrant> {
-        let begun: DeviceAuthorisation =
+        let authorisation: DeviceAuthorisation =
             self.post_form(codes::BEGIN_PATH, ("machine", &describe_machine()))?;
         // Validate the code, because it is remote input that is printed to a terminal.
-        let code = Code::parse(&begun.code).context("the portal has sent an invalid code")?;
-        let valid = Duration::from_secs(begun.valid_seconds.into()).min(MAX_WAIT);
+        let code =
+            Code::parse(&authorisation.code).context("the portal has sent an invalid code")?;
+        let valid = Duration::from_secs(authorisation.valid_seconds.into()).min(MAX_WAIT);
         let (minutes, end) = (valid.as_secs() / 60, Instant::now() + valid);
         eprintln!(
             "within {minutes} minutes, open {}{} and type this code:",
@@ -73,15 +74,15 @@ impl PortalClient {
         let mut last_error = None;
         while Instant::now() < end {
             std::thread::sleep(POLL_INTERVAL);
-            match self.post_form(codes::POLL_PATH, ("secret", &begun.secret)) {
+            match self.post_form(codes::POLL_PATH, ("secret", &authorisation.secret)) {
                 Ok(PollResponse::Waiting) => last_error = None,
                 Ok(PollResponse::Denied) => {
                     bail!("this command was denied at the portal; nothing was changed")
                 }
                 Ok(PollResponse::Over) => break,
                 Ok(PollResponse::Allowed { token, aggregator }) => {
-                    let is_plain = aggregator.bytes().all(|byte| byte.is_ascii_graphic());
-                    ensure!(is_plain, "the portal has sent an invalid address");
+                    let is_printable_ascii = aggregator.bytes().all(|byte| byte.is_ascii_graphic());
+                    ensure!(is_printable_ascii, "the portal has sent an invalid address");
                     return Ok(EnrolmentGrant { token: Zeroizing::new(token), aggregator });
                 }
                 // The code outlasts a restart of the service.

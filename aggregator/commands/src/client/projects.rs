@@ -30,13 +30,13 @@ impl Client {
     /// If the call fails, or the project is unknown or ambiguous.
     pub async fn choose_project(
         &mut self,
-        wanted: Option<&str>,
+        requested_name: Option<&str>,
         dataset: &str,
         agencies: &[String],
     ) -> anyhow::Result<Option<ProjectStatus>> {
         let all = self.projects().await?;
-        let chosen = projects::choose(&all, wanted, dataset, agencies)?;
-        if let Some(project) = chosen.filter(|_| wanted.is_none()) {
+        let chosen = projects::choose(&all, requested_name, dataset, agencies)?;
+        if let Some(project) = chosen.filter(|_| requested_name.is_none()) {
             note_default_project(project);
         }
         Ok(chosen.cloned())

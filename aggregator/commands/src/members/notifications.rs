@@ -47,7 +47,7 @@ impl Notifications {
         if let Self::List { json } = self {
             return output::print_item(json, &inbox, &[inbox.section()]);
         }
-        println_hint!("{}", inbox.mail.with_next_step());
+        println_hint!("{}", inbox.mail.describe_with_next_step());
         Ok(())
     }
 }

@@ -37,9 +37,9 @@ impl Portal {
             None => self.target.open().await?.create_portal_link().await?.link,
         };
         // Validate the link, because it is remote input that is passed to a local program.
-        let is_page = ["https://", "http://"].iter().any(|scheme| link.starts_with(scheme));
-        let is_plain = link.bytes().all(|byte| byte.is_ascii_graphic());
-        ensure!(is_page && is_plain, "the aggregator has sent an invalid link");
+        let is_http_url = ["https://", "http://"].iter().any(|scheme| link.starts_with(scheme));
+        let is_printable_ascii = link.bytes().all(|byte| byte.is_ascii_graphic());
+        ensure!(is_http_url && is_printable_ascii, "the aggregator has sent an invalid link");
         eprintln!("this sign-in link works once, within a minute:");
         println!("{}", *link);
         if self.no_open {

@@ -159,13 +159,17 @@ impl RoleCommand {
                             state = "ended";
                         }
                     }
-                    let known = accounts.get(name).map(|account| {
+                    let account_details = accounts.get(name).map(|account| {
                         let Account { display_name: shown, subject, issuer, signed_in_at, .. } =
                             account;
                         let day = format_utc_date(*signed_in_at);
                         format!("  {shown:?}, subject {subject} of {issuer}, last seen {day}")
                     });
-                    println!("{:<32} {state}{}", person.member, known.unwrap_or_default());
+                    println!(
+                        "{:<32} {state}{}",
+                        person.member,
+                        account_details.unwrap_or_default()
+                    );
                 }
                 Ok(())
             }
@@ -173,10 +177,10 @@ impl RoleCommand {
                 let dir = dir.open()?;
                 let (store, actor) = (dir.store().await?, Actor::local(&dir)?);
                 let change = Description { full_name, organisation, email };
-                let now = requesters::describe(&store, &member, change, &actor).await?;
+                let updated = requesters::describe(&store, &member, change, &actor).await?;
                 println!(
                     "data stewards see {member} with the full name {:?}, the organisation {:?} and the address {:?}",
-                    now.full_name, now.organisation, now.email
+                    updated.full_name, updated.organisation, updated.email
                 );
                 Ok(())
             }

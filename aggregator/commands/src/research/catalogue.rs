@@ -86,11 +86,11 @@ impl Catalogue {
                 } else if found.is_empty() {
                     println_hint!("{}", text::no_results_message(&words));
                 } else {
-                    let own = own_studies(&mut client).await;
+                    let studies = own_studies(&mut client).await;
                     print!(
                         "{}",
                         tributary_process::hints::spell(&format_sections(&text::list(
-                            &found, &words, &own
+                            &found, &words, &studies
                         )))
                     );
                 }
@@ -104,9 +104,9 @@ impl Catalogue {
                     (client.find_datasets(wanted).await?, client.aggregator.clone());
                 let entry = found.first().context("the aggregator found nothing")?;
                 let card = || {
-                    let none =
+                    let no_card_message =
                         "the agency has published no dataset card, which this format requires";
-                    entry.card.as_ref().context(none)
+                    entry.card.as_ref().context(no_card_message)
                 };
                 let shown = match format {
                     Format::Text => {
@@ -128,11 +128,11 @@ impl Catalogue {
                 let service = client.aggregator.clone();
                 let catalog = serde_json::to_string_pretty(&dcat::catalog(&found, &service))?;
                 tributary_files::save(&out, catalog.as_bytes(), false)?;
-                let without: Vec<String> =
+                let without_card: Vec<String> =
                     found.iter().filter(|entry| entry.card.is_none()).map(Entry::name).collect();
-                println!("{}: {} datasets", out.display(), found.len() - without.len());
-                if !without.is_empty() {
-                    println!("left out, because they have no card: {}", without.join(", "));
+                println!("{}: {} datasets", out.display(), found.len() - without_card.len());
+                if !without_card.is_empty() {
+                    println!("left out, because they have no card: {}", without_card.join(", "));
                 }
                 Ok(())
             }

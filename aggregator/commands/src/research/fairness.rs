@@ -56,8 +56,8 @@ impl FairnessCommand {
                     return Ok(());
                 }
                 print!("{}", found.fairness);
-                if let Some(todo) = blocked_model_advice(&job, &found.fairness) {
-                    println_hint!("\n{todo}");
+                if let Some(advice) = blocked_model_advice(&job, &found.fairness) {
+                    println_hint!("\n{advice}");
                 }
                 Ok(())
             }
@@ -103,8 +103,8 @@ impl JobFairness {
         })?;
         sanitize_json(&mut json);
         let fairness = serde_json::from_value::<Fairness>(json.clone());
-        let other = "cannot parse the aggregator's fairness results: is its software newer?";
-        let fairness = fairness.context(other)?;
+        let parse_hint = "cannot parse the aggregator's fairness results: is its software newer?";
+        let fairness = fairness.context(parse_hint)?;
         Ok(Self { json, fairness, specification: status.specification.unwrap_or_default() })
     }
 }
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_is_there_stays_as_it_is() {
+    fn existing_file_is_not_overwritten() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("job.toml");
         write_new(&path, "one").unwrap();

@@ -95,25 +95,25 @@ impl From<JobOptions> for DraftRequest {
 /// Prints the job file, and its notes on standard error.
 pub(super) async fn run(
     mut client: Client,
-    wish: &DraftRequest,
+    request: &DraftRequest,
     project: Option<&str>,
     study: Option<&str>,
 ) -> anyhow::Result<()> {
-    let wanted = |words: &str| CatalogueSearch::Words(Text::clipped(words));
-    let mut entries = client.find_datasets(wanted(&wish.dataset)).await?;
-    if drafting::dataset_entries(&entries, &wish.dataset).next().is_none() {
+    let search_for = |words: &str| CatalogueSearch::Words(Text::clipped(words));
+    let mut entries = client.find_datasets(search_for(&request.dataset)).await?;
+    if drafting::dataset_entries(&entries, &request.dataset).next().is_none() {
         // Fetch all datasets, to suggest one with a similar name.
-        entries = client.find_datasets(wanted("")).await?;
+        entries = client.find_datasets(search_for("")).await?;
     }
     let is_study_implied = study.is_none();
     let study = match study {
         Some(NO_PROJECT) => None,
         Some(hash) => Some(client.study(hash).await?),
-        None => newest_own_study(&mut client, &wish.dataset).await,
+        None => newest_own_study(&mut client, &request.dataset).await,
     };
-    let of_study = study.as_ref().filter(|_| !is_study_implied);
-    let project = project.or(of_study.and_then(|status| status.study.project.as_deref()));
-    let project = client.choose_project(project, &wish.dataset, &[]).await?;
+    let explicit_study = study.as_ref().filter(|_| !is_study_implied);
+    let project = project.or(explicit_study.and_then(|status| status.study.project.as_deref()));
+    let project = client.choose_project(project, &request.dataset, &[]).await?;
     let spending = match &study {
         Some(study) => client.study_spending(&study.hash).await?,
         None => None,
@@ -125,7 +125,7 @@ pub(super) async fn run(
         is_study_implied,
         spending: spending.as_ref(),
     };
-    let written = drafting::write(wish, &scope, &mut |question| {
+    let written = drafting::write(request, &scope, &mut |question| {
         tributary_process::prompt::choose(&question.text, &question.choices)
     });
     let (text, notes) = written.map_err(anyhow::Error::msg)?;

@@ -134,8 +134,8 @@ impl JobCommand {
     pub(crate) async fn run(self, target: &TargetArgs) -> anyhow::Result<()> {
         match self {
             Self::New { options, project, study } => {
-                let (client, wish) = (target.open().await?, (*options).into());
-                first_job::run(client, &wish, project.as_deref(), study.as_deref()).await
+                let (client, request) = (target.open().await?, (*options).into());
+                first_job::run(client, &request, project.as_deref(), study.as_deref()).await
             }
             Self::Submit { job, rounds, agencies, mut from_job, study, project } => {
                 let text = std::fs::read_to_string(&job)
@@ -143,18 +143,19 @@ impl JobCommand {
                 let mut spec = parse_job_file(&text, rounds, agencies)
                     .with_context(|| format!("job file {}", job.display()))?;
                 let mut client = target.open().await?;
-                let mut wanted = project.or(spec.project.take());
+                let mut project_name = project.or(spec.project.take());
                 if let Some(study) = study.or(spec.study.take()) {
                     let study = client.study(&study).await?;
-                    (spec.study, wanted) = (Some(study.hash), wanted.or(study.study.project));
+                    (spec.study, project_name) =
+                        (Some(study.hash), project_name.or(study.study.project));
                 }
-                if let Some(other) = &mut from_job {
+                if let Some(parent_job) = &mut from_job {
                     // The aggregator takes only the identifier here.
-                    let earlier = client.status(other).await?;
-                    (*other, wanted) = (earlier.id, wanted.or(earlier.project));
+                    let earlier = client.status(parent_job).await?;
+                    (*parent_job, project_name) = (earlier.id, project_name.or(earlier.project));
                 }
                 let project =
-                    client.choose_project(wanted.as_deref(), &spec.dataset, &spec.agencies);
+                    client.choose_project(project_name.as_deref(), &spec.dataset, &spec.agencies);
                 if let Some(project) = project.await? {
                     spec = spec.in_project(project.name())?;
                 }
@@ -183,10 +184,10 @@ impl JobCommand {
                 println!("job {job} is cancelled");
                 Ok(())
             }
-            Self::Hold(which) => which.arrange(target, Arrangement::Hold).await,
-            Self::Resume(which) => which.arrange(target, Arrangement::Release).await,
-            Self::First(which) => which.arrange(target, Arrangement::First).await,
-            Self::Retire(which) => which.arrange(target, Arrangement::Retire).await,
+            Self::Hold(job_arg) => job_arg.arrange(target, Arrangement::Hold).await,
+            Self::Resume(job_arg) => job_arg.arrange(target, Arrangement::Release).await,
+            Self::First(job_arg) => job_arg.arrange(target, Arrangement::First).await,
+            Self::Retire(job_arg) => job_arg.arrange(target, Arrangement::Retire).await,
             Self::Archive(archive) => archive.run(target).await,
             Self::Unarchive(unarchive) => unarchive.run(target).await,
             Self::Export { job, out } => {
@@ -200,14 +201,14 @@ impl JobCommand {
 
 /// Returns a hint if the job list is empty or truncated.
 fn list_hint(found: &JobMatches, filter: &JobFilter) -> Option<String> {
-    let JobMatches { jobs, matching: fit, total: there } = found;
-    Some(match (jobs.is_empty(), there) {
+    let JobMatches { jobs, matching, total } = found;
+    Some(match (jobs.is_empty(), total) {
         (true, 0) => {
             "there is no job yet: `aggregator query` runs a query, `aggregator job submit` trains a model".to_owned()
         }
-        (true, _) if !filter.is_empty() => format!("none of {there} jobs matches; try fewer search terms"),
-        _ if jobs.len() < *fit => format!(
-            "{} of {fit} jobs: --limit shows more; filter with search terms, --dataset, --state or --by",
+        (true, _) if !filter.is_empty() => format!("none of {total} jobs matches; try fewer search terms"),
+        _ if jobs.len() < *matching => format!(
+            "{} of {matching} jobs: --limit shows more; filter with search terms, --dataset, --state or --by",
             jobs.len()
         ),
         _ => return None,
@@ -217,8 +218,8 @@ fn list_hint(found: &JobMatches, filter: &JobFilter) -> Option<String> {
 /// Validates the value of `--state`.
 fn state(text: &str) -> Result<String, String> {
     let words = STATES.map(|(word, _)| word);
-    let is_one = text.is_empty() || words.iter().any(|word| word.eq_ignore_ascii_case(text));
-    is_one.then(|| text.to_owned()).ok_or_else(|| format!("one of {}", words.join(", ")))
+    let is_valid = text.is_empty() || words.iter().any(|word| word.eq_ignore_ascii_case(text));
+    is_valid.then(|| text.to_owned()).ok_or_else(|| format!("one of {}", words.join(", ")))
 }
 
 impl JobArg {

@@ -34,7 +34,7 @@ impl LineageArgs {
     pub(crate) async fn run(self) -> anyhow::Result<()> {
         let Self { target, what, dataset, json } = self;
         let file = what.as_deref().map(Path::new).filter(|path| path.is_file());
-        let traced = match (&what, dataset) {
+        let subject = match (&what, dataset) {
             (_, Some(dataset)) => match CatalogueSearch::parse_dataset(&dataset) {
                 Ok(CatalogueSearch::Dataset(agency, dataset)) => {
                     LineageSubject::Dataset(agency, dataset)
@@ -47,8 +47,8 @@ impl LineageArgs {
             },
             (None, None) => bail!("name a model's file or a job"),
         };
-        let is_dataset = matches!(traced, LineageSubject::Dataset(..));
-        let mut found: Value = serde_json::from_str(&target.open().await?.lineage(traced).await?)?;
+        let is_dataset = matches!(subject, LineageSubject::Dataset(..));
+        let mut found: Value = serde_json::from_str(&target.open().await?.lineage(subject).await?)?;
         sanitize_json(&mut found);
         if json {
             println!("{}", serde_json::to_string_pretty(&found)?);
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_no_model_is_called_so_once() {
+    fn non_model_file_error_states_its_cause_once() {
         let dir = tempfile::tempdir().unwrap();
         let table = dir.path().join("table.csv");
         std::fs::write(&table, "age,stay,returned\n1,2,yes\n").unwrap();

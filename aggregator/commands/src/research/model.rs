@@ -72,8 +72,8 @@ async fn export(target: &TargetArgs, job: &str, out: &Path) -> anyhow::Result<()
 /// Checks that `file` is not a folder and that its parent exists.
 fn check_output_path(file: &Path) -> anyhow::Result<()> {
     let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
-    let is_there = folder.is_none_or(Path::is_dir);
-    ensure!(is_there, "{}: there is no such folder; create it first", file.display());
+    let folder_exists = folder.is_none_or(Path::is_dir);
+    ensure!(folder_exists, "{}: there is no such folder; create it first", file.display());
     ensure!(!file.is_dir(), "{} is a folder: name a file in it", file.display());
     Ok(())
 }
@@ -91,14 +91,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_model_that_has_no_place_is_not_asked_for() {
+    fn invalid_output_path_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
-        for fine in [dir.path().join("model.safetensors"), "model.safetensors".into()] {
-            check_output_path(&fine).unwrap();
+        for valid_path in [dir.path().join("model.safetensors"), "model.safetensors".into()] {
+            check_output_path(&valid_path).unwrap();
         }
         for (out, words) in [("none/model.safetensors", "no such folder"), ("", "name a file")] {
-            let said = check_output_path(&dir.path().join(out)).unwrap_err().to_string();
-            assert!(said.contains(words), "{said}");
+            let message = check_output_path(&dir.path().join(out)).unwrap_err().to_string();
+            assert!(message.contains(words), "{message}");
         }
     }
 }

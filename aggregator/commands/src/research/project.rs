@@ -78,9 +78,9 @@ impl ProjectCommand {
             Self::Create { file: Some(file), .. } => {
                 let text = tributary_files::read_text(&file).context("reading the project")?;
                 // Validate locally so that all errors can be reported; a remote error holds only one line.
-                let asked =
+                let requester =
                     StudyRequester { by: LOCAL.to_owned(), on: format_utc_date(unix_now()) };
-                let project = Project::from_toml(&text, &asked).map_err(|problem| {
+                let project = Project::from_toml(&text, &requester).map_err(|problem| {
                     let file = file.display();
                     anyhow!("{file}: {problem}\n`aggregator project create --new` prints a project to fill in")
                 })?;
@@ -140,10 +140,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_to_fill_in_is_a_project_that_is_not_over() {
-        let asked = StudyRequester { by: LOCAL.to_owned(), on: format_utc_date(unix_now()) };
+    fn template_is_a_valid_project_with_a_future_end_date() {
+        let requester = StudyRequester { by: LOCAL.to_owned(), on: format_utc_date(unix_now()) };
         let whole = example().replace("# agencies =", "agencies =").replace("# hide", "hide");
-        let project = Project::from_toml(&whole, &asked).unwrap();
-        assert!(EXAMPLE.contains(EXAMPLE_DAY) && project.until > asked.on && project.hide_datasets);
+        let project = Project::from_toml(&whole, &requester).unwrap();
+        assert!(
+            EXAMPLE.contains(EXAMPLE_DAY) && project.until > requester.on && project.hide_datasets
+        );
     }
 }

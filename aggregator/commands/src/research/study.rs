@@ -102,8 +102,9 @@ impl StudyCommand {
 
 async fn request(target: &TargetArgs, file: &Path, project: Option<String>) -> anyhow::Result<()> {
     let (mut study, mut client) = (read_study(file)?, target.open().await?);
-    let wanted = project.or(study.project.take());
-    let project = client.choose_project(wanted.as_deref(), &study.dataset, &study.agencies).await?;
+    let project_name = project.or(study.project.take());
+    let project =
+        client.choose_project(project_name.as_deref(), &study.dataset, &study.agencies).await?;
     study.project = project.map(|status| status.project.name);
     // The aggregator fills in the requester.
     let text = toml::to_string(&Study { asked: StudyRequester::default(), ..study })?;
@@ -116,9 +117,9 @@ async fn request(target: &TargetArgs, file: &Path, project: Option<String>) -> a
 /// Reads a study file. It is validated locally so that all errors can be reported; a remote error holds only one line.
 fn read_study(file: &Path) -> anyhow::Result<Study> {
     let text = tributary_files::read_text(file).context("reading the study")?;
-    let asked = StudyRequester { by: LOCAL.to_owned(), on: format_utc_date(unix_now()) };
+    let requester = StudyRequester { by: LOCAL.to_owned(), on: format_utc_date(unix_now()) };
     let shown = file.display();
-    Study::from_toml(&text, asked).map_err(|error| {
+    Study::from_toml(&text, requester).map_err(|error| {
         anyhow!("{shown}: {error}\n`aggregator study request --new` prints a study to fill in")
     })
 }
@@ -132,27 +133,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_to_fill_in_is_a_study_that_is_not_over() {
-        let asked =
+    fn template_is_a_valid_study_with_a_future_end_date() {
+        let requester =
             StudyRequester { by: "researcher/ada".to_owned(), on: format_utc_date(unix_now()) };
-        let study = Study::from_toml(&example(), asked).unwrap();
+        let study = Study::from_toml(&example(), requester).unwrap();
         assert!(EXAMPLE.contains(EXAMPLE_DAY) && study.until > study.asked.on);
     }
 
     #[test]
-    fn what_is_no_study_is_refused_with_where_to_get_one() {
+    fn invalid_study_file_error_points_to_the_template() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("study");
-        let said = |content: &[u8]| {
+        let read_content = |content: &[u8]| {
             std::fs::write(&file, content).unwrap();
             read_study(&file).map_err(|error| format!("{error:#}"))
         };
         // As editors on Windows write it.
-        let marked = format!("\u{feff}{}", example().replace('\n', "\r\n"));
-        assert!(said(marked.as_bytes()).is_ok());
-        let table = said(b"title,purpose,dataset\nReturns,Find out,visits\n").unwrap_err();
+        let with_bom = format!("\u{feff}{}", example().replace('\n', "\r\n"));
+        assert!(read_content(with_bom.as_bytes()).is_ok());
+        let table = read_content(b"title,purpose,dataset\nReturns,Find out,visits\n").unwrap_err();
         assert!(table.contains("line 1") && table.contains("--new"), "{table}");
-        let spreadsheet = said(b"PK\x03\x04\xff").unwrap_err();
+        let spreadsheet = read_content(b"PK\x03\x04\xff").unwrap_err();
         assert!(spreadsheet.contains("is not UTF-8 text"), "{spreadsheet}");
     }
 }

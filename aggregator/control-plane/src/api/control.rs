@@ -126,21 +126,22 @@ impl Control for ControlService {
         if caller.required_owner().is_some() {
             submission::check_queue_quota(&self.store, &submitter).await?;
         }
-        let mut done = submission::submit(&self.store, &spec, from_job, &submitter, &actor).await?;
+        let mut accepted =
+            submission::submit(&self.store, &spec, from_job, &submitter, &actor).await?;
         self.location.wake_scheduler();
         // The job is queued already, so a failure to describe its status is ignored.
-        done.notes.extend(match self.location {
+        accepted.notes.extend(match self.location {
             ServiceLocation::NotRunning => {
                 vec!["note: the job waits until the service runs (`aggregator serve`)".to_owned()]
             }
-            _ => queue::initial_status(&self.view(&caller), &done.id).await.unwrap_or_default(),
+            _ => queue::initial_status(&self.view(&caller), &accepted.id).await.unwrap_or_default(),
         });
-        let job = JobName::parse("submitted.job", done.id).map_err(malformed)?;
+        let job = JobName::parse("submitted.job", accepted.id).map_err(malformed)?;
         let clip = |notes: &[String]| notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
         let (default_notes, notes) = match parsed.open_job_toml {
-            Some(_) => (Some(clip(&done.default_notes)), clip(&done.notes)),
+            Some(_) => (Some(clip(&accepted.default_notes)), clip(&accepted.notes)),
             // An older client reads only one list.
-            None => (None, clip(&[done.default_notes, done.notes].concat())),
+            None => (None, clip(&[accepted.default_notes, accepted.notes].concat())),
         };
         Ok(Response::new(SubmissionReply { job, notes, default_notes }.into()))
     }
@@ -164,9 +165,10 @@ impl Control for ControlService {
 
     async fn cancel_job(&self, request: Request<v1::JobRequest>) -> Reply<v1::CancelJobReply> {
         let (caller, id): (_, JobName) = parse_request(request)?;
-        let who = caller.member().map_or_else(|| "the operator".to_owned(), Member::to_string);
+        let caller_id =
+            caller.member().map_or_else(|| "the operator".to_owned(), Member::to_string);
         let (required_owner, actor) = (caller.required_owner(), self.actor(&caller));
-        cancellation::cancel(&self.store, id.as_str(), &who, required_owner, &actor).await?;
+        cancellation::cancel(&self.store, id.as_str(), &caller_id, required_owner, &actor).await?;
         Ok(Response::new(v1::CancelJobReply {}))
     }
 
@@ -239,8 +241,8 @@ impl Control for ControlService {
     }
 
     async fn show_lineage(&self, request: Request<v1::LineageRequest>) -> Reply<v1::LineageReport> {
-        let (caller, traced) = parse_request(request)?;
-        let json = crate::models::lineage::report_for_api(&self.view(&caller), &traced).await?;
+        let (caller, subject) = parse_request(request)?;
+        let json = crate::models::lineage::report_for_api(&self.view(&caller), &subject).await?;
         Ok(Response::new(v1::LineageReport { json }))
     }
 
@@ -263,8 +265,9 @@ impl Control for ControlService {
         request: Request<v1::WaiveModelRequest>,
     ) -> Reply<v1::WaiveModelReply> {
         let (caller, WaiveModel { job, reason }) = parse_request(request)?;
-        let (who, actor) = (caller.member(), self.actor(&caller));
-        fairness::gate::waive(&self.store, job.as_str(), reason.as_str(), who, &actor).await?;
+        let (caller_id, actor) = (caller.member(), self.actor(&caller));
+        fairness::gate::waive(&self.store, job.as_str(), reason.as_str(), caller_id, &actor)
+            .await?;
         Ok(Response::new(v1::WaiveModelReply {}))
     }
 
@@ -312,22 +315,23 @@ impl Control for ControlService {
     async fn request_access(&self, request: Request<v1::AccessRequest>) -> Reply<v1::AccessReply> {
         let (caller, parsed): (_, RequestAccess) = parse_request(request)?;
         let (submitter, actor) = (caller.submitter(), self.actor(&caller));
-        let mut done =
+        let mut accepted =
             submission::request_study(&self.store, &parsed.study_toml, &submitter, &actor).await?;
         self.location.wake_scheduler();
         if matches!(self.location, ServiceLocation::NotRunning) {
             let note =
                 "note: agencies receive the study when the service runs (`aggregator serve`)";
-            done.submission_notes.push(note.to_owned());
+            accepted.submission_notes.push(note.to_owned());
         }
-        let notes = done.submission_notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
-        Ok(Response::new(AccessRequested { study: done.hash.0, notes }.into()))
+        let notes = accepted.submission_notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
+        Ok(Response::new(AccessRequested { study: accepted.hash.0, notes }.into()))
     }
 
     async fn close_study(&self, request: Request<v1::CloseStudyRequest>) -> Reply<v1::AccessReply> {
         let (caller, CloseStudy { study }) = parse_request(request)?;
-        let (who, actor) = (caller.submitter(), self.actor(&caller));
-        let (_, notes) = studies::close(&self.store, &hex::encode(study), &who, &actor).await?;
+        let (caller_id, actor) = (caller.submitter(), self.actor(&caller));
+        let (_, notes) =
+            studies::close(&self.store, &hex::encode(study), &caller_id, &actor).await?;
         let notes = notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
         Ok(Response::new(AccessRequested { study, notes }.into()))
     }
@@ -341,7 +345,7 @@ impl Control for ControlService {
         for status in studies::all(&view).await? {
             let mut report = v1::StudyReport { json: json(&status)?, ..Default::default() };
             if status.hash == wanted {
-                let spending = Spending::of_study(&view, &wanted).await;
+                let spending = Spending::for_study(&view, &wanted).await;
                 report.spending_json = json(&spending.map_err(OperationError::from)?)?;
             }
             all.push(report);
@@ -355,7 +359,7 @@ impl Control for ControlService {
     ) -> Reply<v1::NotificationsReply> {
         let (caller, change) = parse_request(request)?;
         let (member, has_mailer) =
-            (caller.submitter(), self.dir.config().is_ok_and(|own| own.mail.is_some()));
+            (caller.submitter(), self.dir.config().is_ok_and(|config| config.mail.is_some()));
         notifications::change(&self.store, has_mailer, &member, change).await?;
         let inbox = notifications::inbox(&self.store, has_mailer, &member).await;
         Ok(Response::new(v1::NotificationsReply {
@@ -376,8 +380,8 @@ impl Control for ControlService {
         request: Request<v1::ChangeProjectRequest>,
     ) -> Reply<v1::ChangeProjectReply> {
         let (caller, change): (_, ProjectChange) = parse_request(request)?;
-        let (who, actor) = (caller.submitter(), self.actor(&caller));
-        let notes = projects::change(&self.store, change, &who, &actor).await?;
+        let (caller_id, actor) = (caller.submitter(), self.actor(&caller));
+        let notes = projects::change(&self.store, change, &caller_id, &actor).await?;
         self.location.wake_scheduler();
         let notes = notes.iter().take(MAX_NOTES).map(Text::clipped).collect();
         Ok(Response::new(ProjectChanged { notes }.into()))
@@ -394,8 +398,8 @@ impl ControlService {
     }
 
     async fn log_event(&self, caller: &Caller, event: AuditEvent) -> Result<(), Status> {
-        let noted = self.actor(caller).log_event(&self.store, event).await;
-        Ok(noted.map_err(OperationError::from)?)
+        let logged = self.actor(caller).log_event(&self.store, event).await;
+        Ok(logged.map_err(OperationError::from)?)
     }
 
     /// Returns the caller and the requested job, after checking that the caller may access its results.

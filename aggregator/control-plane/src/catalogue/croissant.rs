@@ -104,7 +104,7 @@ pub fn dataset(entry: &Entry, card: &DatasetCard) -> Value {
 }
 
 fn field(name: &str, column: &ColumnCard) -> Value {
-    let about = [column.about.clone(), column.range()];
+    let about = [column.about.clone(), column.describe_range()];
     let about: Vec<String> = about.into_iter().filter(|text| !text.is_empty()).collect();
     let kind = match (&column.number, &column.date) {
         (Some(_), _) => "sc:Float",

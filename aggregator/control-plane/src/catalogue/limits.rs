@@ -1,7 +1,7 @@
-//! Published limits in the catalogue: which of them a reader sees, and how they read.
+//! Published limits in the catalogue: their visibility to each reader, and their text form.
 //!
-//! A remaining budget falls with every job that pays from it, so it would tell when another project works and how much.
-//! It is therefore withheld from a reader if a project that they cannot see may pay from the same budget.
+//! A remaining budget falls with every job that is charged to it, so it would reveal when another project works and how
+//! much. It is therefore withheld from a reader if a project hidden from them may use the same budget.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::view::View;
 /// The limits that one reader sees.
 #[derive(Debug, Default)]
 pub(super) struct VisibleLimits {
-    /// By agency and dataset.
+    /// The limits, keyed by agency and then by dataset.
     published: BTreeMap<String, BTreeMap<String, Limits>>,
     unseen_projects: Vec<Project>,
 }
@@ -45,7 +45,10 @@ impl VisibleLimits {
             let is_shared = remaining.is_some_and(|remaining| remaining.is_shared);
             let may_pay = |project: &Project| {
                 let mut datasets = project.datasets.iter();
-                datasets.any(|own| (is_shared || own == dataset) && project.covers(agency, own))
+                datasets.any(|project_dataset| {
+                    (is_shared || project_dataset == dataset)
+                        && project.covers(agency, project_dataset)
+                })
             };
             if self.unseen_projects.iter().any(may_pay) {
                 *remaining = None;
@@ -56,7 +59,7 @@ impl VisibleLimits {
 }
 
 /// The limits as labelled lines for people.
-pub fn in_words(limits: &Limits) -> Vec<(&'static str, String)> {
+pub fn describe_limits(limits: &Limits) -> Vec<(&'static str, String)> {
     let mut lines = vec![("limits", summary(limits))];
     if !limits.allows_dataset {
         return lines;
@@ -102,7 +105,7 @@ pub fn summary(limits: &Limits) -> String {
     )
 }
 
-/// What is left of the budget, if the reader sees that.
+/// Describes the remaining budget, if it is visible to the reader.
 pub fn remaining(limits: &Limits) -> Option<String> {
     let budget = limits.budget?;
     let left = budget.remaining?;

@@ -39,12 +39,12 @@ pub struct Entry {
 ///
 /// # Errors
 /// [`OperationError::Unknown`] for a dataset that is not on offer.
-pub async fn find(view: &View, wanted: &CatalogueSearch) -> Result<Vec<Entry>, OperationError> {
+pub async fn find(view: &View, criteria: &CatalogueSearch) -> Result<Vec<Entry>, OperationError> {
     // The semaphore is never closed, so this cannot fail.
     let _permit = SEARCHES.acquire().await;
     let mut all = view.offered().await?;
     let entry = entry_reader(view).await?;
-    match wanted {
+    match criteria {
         CatalogueSearch::Words(words) => {
             let words = words.clone();
             let search = move || {
@@ -146,8 +146,8 @@ impl Entry {
     }
 
     /// Whether the entry is a possible result of this search.
-    pub fn matches(&self, wanted: &CatalogueSearch) -> bool {
-        match wanted {
+    pub fn matches(&self, criteria: &CatalogueSearch) -> bool {
+        match criteria {
             CatalogueSearch::Words(_) => true,
             CatalogueSearch::Dataset(agency, dataset) => {
                 (&self.report.agency, &self.report.dataset) == (agency, dataset)

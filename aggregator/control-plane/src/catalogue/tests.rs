@@ -24,7 +24,7 @@ fn entry(agency: &str, dataset: &str, text: Option<&str>) -> Entry {
 }
 
 #[test]
-fn another_dataset_is_no_answer() {
+fn dataset_search_matches_only_that_agency_and_dataset() {
     let entry = entry("cdc", "flights", None);
     let wanted = |name: &str| CatalogueSearch::parse_dataset(name).unwrap();
     assert!(entry.matches(&wanted("cdc/flights")));
@@ -36,7 +36,7 @@ fn names(entries: Vec<Entry>) -> Vec<String> {
 }
 
 #[test]
-fn a_title_counts_more_than_a_keyword_a_column_and_a_text() {
+fn search_ranks_title_above_keyword_column_and_description() {
     let card = |title: &str, keyword: &str, column: &str, text: &str| {
         format!(
             "title = \"{title}\"\ndescription = \"{text}\"\nkeywords = [\"{keyword}\"]\n\
@@ -62,7 +62,7 @@ fn a_title_counts_more_than_a_keyword_a_column_and_a_text() {
 }
 
 #[test]
-fn people_see_agencies_terms_and_columns_and_nothing_that_is_hidden() {
+fn listing_and_card_show_agencies_terms_and_columns() {
     let both = [entry("cdc", "flights", Some(CARD)), entry("va", "flights", None)];
     let shown = tributary_render::format_sections(&text::list(&both, "delay", &[]));
     for line in [
@@ -118,7 +118,7 @@ fn a_reader_sees_own_studies_beside_the_datasets() {
 }
 
 #[test]
-fn a_card_counts_with_its_agencys_signature_alone() {
+fn card_is_valid_only_with_its_agencys_signature() {
     let (key, other) = (Identity::generate().unwrap(), Identity::generate().unwrap());
     let (text, signature) = published_card(&key, "nih", "flights");
     let (about, public) = (("nih", "flights"), key.verifying_key());
@@ -138,7 +138,7 @@ fn a_card_counts_with_its_agencys_signature_alone() {
 }
 
 #[tokio::test]
-async fn everybody_finds_what_is_on_offer_and_nobody_else_s() {
+async fn search_finds_only_offered_datasets() {
     let key = Identity::generate().unwrap();
     let (_dir, store) = store_with_agency(&key).await;
     let (text, signature) = published_card(&key, "nih", "flights");
@@ -173,7 +173,7 @@ async fn everybody_finds_what_is_on_offer_and_nobody_else_s() {
 }
 
 #[test]
-fn other_catalogues_get_what_they_ask_for() {
+fn dcat_and_croissant_exports_have_the_required_fields() {
     let both = [entry("nih", "flights", Some(CARD)), entry("va", "flights", None)];
     let catalog = dcat::catalog(&both, "https://aggregator.example:7443");
     let datasets = catalog["dataset"].as_array().unwrap();

@@ -26,9 +26,10 @@ impl ClusterConfig {
             );
         }
         let (host, port) = self.address.rsplit_once(':').unwrap_or_default();
-        let is_any = self.address.parse::<SocketAddr>().is_ok_and(|at| at.ip().is_unspecified());
+        let is_wildcard =
+            self.address.parse::<SocketAddr>().is_ok_and(|endpoint| endpoint.ip().is_unspecified());
         let is_host = |c: char| c.is_ascii_alphanumeric() || "-._:[]".contains(c);
-        if is_any
+        if is_wildcard
             || host.is_empty()
             || !host.chars().all(is_host)
             || port.parse().unwrap_or(0_u16) == 0
@@ -47,14 +48,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_is_one_that_others_can_use() {
-        let at = |address: &str| ClusterConfig { address: address.to_owned(), listen: None };
+    fn cluster_address_must_be_reachable_by_other_processes() {
+        let endpoint = |address: &str| ClusterConfig { address: address.to_owned(), listen: None };
         for good in ["10.1.0.11:7444", "[fd00::1]:7444", "aggregator-0.internal:1"] {
-            assert_eq!(at(good).check(true), Ok(()));
-            assert!(at(good).check(false).unwrap_err().contains("PostgreSQL"));
+            assert_eq!(endpoint(good).check(true), Ok(()));
+            assert!(endpoint(good).check(false).unwrap_err().contains("PostgreSQL"));
         }
         for bad in ["0.0.0.0:7444", "[::]:1", "host", ":1", "host:0", "https://host:1", ""] {
-            assert!(at(bad).check(true).unwrap_err().contains("such as"), "{bad}");
+            assert!(endpoint(bad).check(true).unwrap_err().contains("such as"), "{bad}");
         }
     }
 }

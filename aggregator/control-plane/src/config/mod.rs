@@ -264,11 +264,11 @@ mod tests {
         Config::parse(sample).unwrap();
         let extra = format!("{sample}\nlisten_on = \"x\"\n");
         assert!(Config::parse(&extra).is_err());
-        let slip = sample.replace("step_seconds", "step_secnds");
-        let slip = Config::parse(&slip).unwrap_err();
-        let says =
+        let misspelt = sample.replace("step_seconds", "step_secnds");
+        let misspelt = Config::parse(&misspelt).unwrap_err();
+        let expected =
             "timeouts.step_secnds: unknown field `step_secnds`, did you mean `step_seconds`?";
-        assert_eq!(slip, says);
+        assert_eq!(misspelt, expected);
         let metrics = sample.replace("# metrics =", "metrics =");
         assert!(Config::parse(&metrics).unwrap().metrics.unwrap().ip().is_loopback());
         let same = metrics.replace("127.0.0.1:9443", "0.0.0.0:7443");

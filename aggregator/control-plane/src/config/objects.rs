@@ -22,11 +22,11 @@ impl StoreConfig {
     /// If a bucket has no credentials, or a file cannot be read.
     pub fn object_store(&self, data_dir: &Path) -> anyhow::Result<Option<Objects>> {
         let environment = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let Some(place) = &self.objects else { return Ok(None) };
+        let Some(location) = &self.objects else { return Ok(None) };
         if !self.names_bucket() {
-            return Ok(Some(Objects::folder(data_dir.join(place))));
+            return Ok(Some(Objects::folder(data_dir.join(location))));
         }
-        let bucket = |access| Objects::bucket(place, access).map_err(anyhow::Error::msg);
+        let bucket = |access| Objects::bucket(location, access).map_err(anyhow::Error::msg);
         self.access(data_dir, &environment).and_then(bucket).map(Some).context("store.objects")
     }
 
@@ -48,7 +48,7 @@ impl StoreConfig {
         }
         match &self.objects {
             _ if self.names_bucket() => Ok(()),
-            Some(place) if place.is_empty() || place.contains("://") => {
+            Some(location) if location.is_empty() || location.contains("://") => {
                 Err("store.objects: must be s3://BUCKET/PREFIX, or a folder".into())
             }
             _ if for_bucket => {
@@ -59,7 +59,7 @@ impl StoreConfig {
     }
 
     fn names_bucket(&self) -> bool {
-        self.objects.as_ref().is_some_and(|place| place.starts_with("s3://"))
+        self.objects.as_ref().is_some_and(|location| location.starts_with("s3://"))
     }
 
     fn access(
@@ -67,12 +67,13 @@ impl StoreConfig {
         data_dir: &Path,
         environment: Environment<'_>,
     ) -> anyhow::Result<BucketAccess> {
-        let set_or = |set: &Option<String>, variables: [&str; 2]| {
+        let setting_or_env = |set: &Option<String>, variables: [&str; 2]| {
             set.clone().or_else(|| variables.into_iter().find_map(environment))
         };
-        let region = set_or(&self.objects_region, ["AWS_REGION", "AWS_DEFAULT_REGION"]);
+        let region = setting_or_env(&self.objects_region, ["AWS_REGION", "AWS_DEFAULT_REGION"]);
         let region = region.unwrap_or_else(|| "us-east-1".to_owned());
-        let endpoint = set_or(&self.objects_endpoint, ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]);
+        let endpoint =
+            setting_or_env(&self.objects_endpoint, ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]);
         let credentials = self.credentials(data_dir, environment, endpoint.as_deref(), &region)?;
         Ok(BucketAccess {
             endpoint,
@@ -116,8 +117,9 @@ impl StoreConfig {
         Ok(CredentialSource::WebIdentity(identity))
     }
 
-    /// Other servers than Amazon's have the token service at the bucket's address, and their tokens must not go to Amazon.
-    /// A token from the environment may be one that a platform has issued for Amazon, which must not go to them.
+    /// Returns the default STS endpoint. Servers other than Amazon's provide it at the bucket's address, and their
+    /// tokens must not be sent to Amazon. Conversely, a token from the environment may have been issued for Amazon, and
+    /// must not be sent to those servers.
     fn default_token_service(
         &self,
         bucket_endpoint: Option<&str>,
@@ -155,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_win_over_variables_and_without_credentials_there_is_no_bucket() {
+    fn settings_override_the_environment_and_credentials_are_required() {
         let dir = tempfile::tempdir().unwrap();
         let error = settings("").access(dir.path(), &|_| None).unwrap_err().to_string();
         assert!(error.contains("no credentials") && error.contains("AWS_ACCESS_KEY_ID"), "{error}");
@@ -164,14 +166,14 @@ mod tests {
         assert_eq!(access.region, "aws_region");
         assert!(!format!("{access:?}").contains("aws_secret_access_key"));
         assert!(
-            matches!(access.credentials, CredentialSource::Fixed(own) if own.key == "aws_access_key_id")
+            matches!(access.credentials, CredentialSource::Fixed(configured) if configured.key == "aws_access_key_id")
         );
 
-        let own = settings("objects_region = 'here'\nobjects_credentials_file = 'key'");
-        let access = own.access(dir.path(), &variables).unwrap();
+        let configured = settings("objects_region = 'here'\nobjects_credentials_file = 'key'");
+        let access = configured.access(dir.path(), &variables).unwrap();
         assert_eq!(access.region, "here");
         assert!(
-            matches!(access.credentials, CredentialSource::File(own) if own == dir.path().join("key"))
+            matches!(access.credentials, CredentialSource::File(configured) if configured == dir.path().join("key"))
         );
     }
 
@@ -197,7 +199,7 @@ mod tests {
         ] {
             let found = settings(text).access(Path::new(""), &variables).unwrap().credentials;
             assert!(
-                matches!(&found, CredentialSource::WebIdentity(own) if own.endpoint == expected && own.role_arn == "aws_role_arn"),
+                matches!(&found, CredentialSource::WebIdentity(configured) if configured.endpoint == expected && configured.role_arn == "aws_role_arn"),
                 "{found:?}"
             );
         }
@@ -215,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_bucket_takes_no_settings_of_one() {
+    fn bucket_settings_require_an_s3_location() {
         let folder =
             StoreConfig { objects: Some("objects".into()), ..settings("objects_region = 'x'") };
         assert!(folder.check().unwrap_err().contains("require a bucket"));

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn links_begin_where_browsers_reach_the_pages() {
+    fn base_url_follows_listen_tls_and_proxy_settings() {
         assert_eq!(address("listen = \"127.0.0.1:8443\""), "http://127.0.0.1:8443");
         let tls = "certificate = \"portal.pem\"\nkey = \"portal.key\"\n";
         let open = address(&format!("listen = \"0.0.0.0:8443\"\n{tls}"));
@@ -82,22 +82,22 @@ mod tests {
     }
 
     #[test]
-    fn pages_without_tls_are_for_this_machine() {
-        let own = "listen = \"127.0.0.1:8443\"\n";
-        for (portal, says) in [
+    fn insecure_or_malformed_portal_settings_are_rejected() {
+        let loopback = "listen = \"127.0.0.1:8443\"\n";
+        for (portal, expected) in [
             ("listen = \"0.0.0.0:8443\"", "a proxy in front"),
             ("listen = \"0.0.0.0:8443\"\nkey = \"k\"", "portal.certificate"),
             ("listen = \"127.0.0.1:9443\"", "must differ from the addresses"),
-            (&format!("{own}certificate = \"c\""), "portal.key"),
-            (&format!("{own}address = \"http://portal.example.gov\""), "eavesdropper"),
-            (&format!("{own}address = \"http://localhost.example.gov\""), "eavesdropper"),
-            (&format!("{own}address = \"https://portal.example.gov/\""), "host alone"),
-            (&format!("{own}address = \"portal.example.gov\""), "host alone"),
-            (&format!("{own}address = \"javascript:alert(1)\""), "host alone"),
+            (&format!("{loopback}certificate = \"c\""), "portal.key"),
+            (&format!("{loopback}address = \"http://portal.example.gov\""), "eavesdropper"),
+            (&format!("{loopback}address = \"http://localhost.example.gov\""), "eavesdropper"),
+            (&format!("{loopback}address = \"https://portal.example.gov/\""), "host alone"),
+            (&format!("{loopback}address = \"portal.example.gov\""), "host alone"),
+            (&format!("{loopback}address = \"javascript:alert(1)\""), "host alone"),
         ] {
             let error = parse(portal).unwrap_err();
-            assert!(error.contains(says), "{portal}: {error}");
+            assert!(error.contains(expected), "{portal}: {error}");
         }
-        parse(&format!("{own}address = \"http://localhost:8443\"")).unwrap();
+        parse(&format!("{loopback}address = \"http://localhost:8443\"")).unwrap();
     }
 }

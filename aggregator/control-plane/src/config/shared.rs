@@ -83,13 +83,13 @@ impl SharedSettings {
     /// [`Self::to_json`] output.
     pub fn conflict(&self, name: &str, processes: &[(String, String)]) -> Option<String> {
         processes.iter().filter(|(other, _)| other != name).find_map(|(other, json)| {
-            let theirs: BTreeMap<String, String> = serde_json::from_str(json).ok()?;
-            let differs = |key: &&str| match (self.0.get(*key), theirs.get(*key)) {
+            let other_digests: BTreeMap<String, String> = serde_json::from_str(json).ok()?;
+            let differs = |key: &&str| match (self.0.get(*key), other_digests.get(*key)) {
                 // Not every process has to serve the portal.
                 (None, _) | (_, None) if key.starts_with("portal.") => false,
                 (own, their) => own != their,
             };
-            let keys = self.0.keys().chain(theirs.keys()).map(String::as_str);
+            let keys = self.0.keys().chain(other_digests.keys()).map(String::as_str);
             let keys = Vec::from_iter(keys.filter(differs).collect::<BTreeSet<_>>());
             (!keys.is_empty()).then(|| {
                 format!(
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_one_machine_may_differ_and_all_others_are_named() {
+    fn only_shared_settings_are_reported_as_conflicts() {
         for (old, new) in [
             ("127.0.0.1:7443", "0.0.0.0:8000"),
             ("10.0.0.1", "10.0.0.2"),
@@ -141,8 +141,8 @@ mod tests {
             ("hosts =", "certificate_lifetime = '2d'\nhosts =", "certificate_lifetime"),
             ("hosts =", "notices = { waits_seconds = 7 }\nhosts =", "notices.waits_seconds"),
         ] {
-            let said = conflict(&FIRST.replace(old, new)).unwrap();
-            assert!(said.contains(&format!("process a: {key}. ")), "{said}");
+            let message = conflict(&FIRST.replace(old, new)).unwrap();
+            assert!(message.contains(&format!("process a: {key}. ")), "{message}");
         }
     }
 }

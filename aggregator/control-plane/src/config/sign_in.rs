@@ -127,8 +127,12 @@ impl SignInConfig {
 
     /// Returns the roles that these groups grant, most privileged first.
     pub fn roles_of(&self, groups: &[String]) -> Vec<Role> {
-        let given: Vec<&String> = groups.iter().filter_map(|group| self.roles.get(group)).collect();
-        Role::ALL.into_iter().filter(|role| given.iter().any(|one| *one == role.as_str())).collect()
+        let granted: Vec<&String> =
+            groups.iter().filter_map(|group| self.roles.get(group)).collect();
+        Role::ALL
+            .into_iter()
+            .filter(|role| granted.iter().any(|one| *one == role.as_str()))
+            .collect()
     }
 
     /// The roles of a person by their groups and by `people`, most privileged first. `email` is a verified address,
@@ -137,7 +141,7 @@ impl SignInConfig {
         let is_assigned = |role: &Role| {
             self.people
                 .iter()
-                .any(|(key, given)| names_person(key, subject, email) && given == role.as_str())
+                .any(|(key, granted)| names_person(key, subject, email) && granted == role.as_str())
         };
         let by_groups = self.roles_of(groups);
         Role::ALL.into_iter().filter(|role| by_groups.contains(role) || is_assigned(role)).collect()
@@ -149,8 +153,8 @@ impl SignInConfig {
     }
 
     /// Whether `people` gives this role to an email address.
-    pub(crate) fn gives_by_email(&self, role: Role) -> bool {
-        self.people.iter().any(|(key, given)| is_email_key(key) && given == role.as_str())
+    pub(crate) fn grants_by_email(&self, role: Role) -> bool {
+        self.people.iter().any(|(key, granted)| is_email_key(key) && granted == role.as_str())
     }
 
     /// How long a certificate is valid, seconds.
@@ -205,7 +209,7 @@ mod tests {
     #[test]
     fn mistakes_in_the_section_are_named() {
         assert_eq!(Config::parse(GOOD).unwrap().sign_in.unwrap().certificate_hours, 12);
-        for (from, to, says) in [
+        for (from, to, expected) in [
             ("[portal]\nlisten = \"127.0.0.1:8443\"\n", "", "add a section [portal]"),
             ("https://login", "http://login", "sign_in.issuer: https"),
             ("login.example", "login.example/.well-known/openid-configuration", "address alone"),
@@ -222,7 +226,7 @@ mod tests {
             ("client", "people = { ada = \"admin\" }\nclient", "people: ada: a role is one of"),
         ] {
             let error = Config::parse(&GOOD.replace(from, to)).unwrap_err();
-            assert!(error.contains(says), "{to}: {error}");
+            assert!(error.contains(expected), "{to}: {error}");
         }
     }
 }

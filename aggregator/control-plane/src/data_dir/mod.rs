@@ -117,13 +117,13 @@ impl DataDir {
     /// # Errors
     /// As [`Config::load`].
     pub fn store_settings(&self) -> anyhow::Result<StoreConfig> {
-        let names_none = match std::fs::read_to_string(self.config_file()) {
+        let has_no_store_section = match std::fs::read_to_string(self.config_file()) {
             Ok(text) => !text
                 .lines()
                 .any(|line| line.split('#').next().is_some_and(|set| set.contains("store"))),
             Err(error) => error.kind() == std::io::ErrorKind::NotFound,
         };
-        Ok(if names_none { StoreConfig::default() } else { self.config()?.store })
+        Ok(if has_no_store_section { StoreConfig::default() } else { self.config()?.store })
     }
 
     /// Opens the store that the configuration names.
@@ -142,7 +142,10 @@ impl DataDir {
         let store = self.open_database(settings).await?;
         // Most commands need no object, and so no credentials.
         let objects = settings.object_store(self.path()).unwrap_or_else(|why| {
-            settings.objects.as_ref().map(|place| Objects::unusable(place, format!("{why:#}")))
+            settings
+                .objects
+                .as_ref()
+                .map(|location| Objects::unusable(location, format!("{why:#}")))
         });
         let Some(objects) = objects else { return Ok(store) };
         Ok(store.with_objects(objects).await?)
@@ -247,10 +250,10 @@ impl DataDir {
 /// Tests whether a folder is writable, and returns the error if not. SQLite reports only that it cannot open its file.
 pub fn probe_write_error(folder: &Path) -> Option<std::io::Error> {
     let probe = folder.join(format!(".write-probe-{}", std::process::id()));
-    let made = std::fs::OpenOptions::new().write(true).create_new(true).open(&probe);
+    let created = std::fs::OpenOptions::new().write(true).create_new(true).open(&probe);
     // A leftover probe file is harmless.
     let _ = std::fs::remove_file(&probe);
-    made.err()
+    created.err()
 }
 
 /// Loads the portal's certificate and key. Returns `None` if the portal does not use TLS.

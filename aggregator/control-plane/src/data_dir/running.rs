@@ -62,15 +62,17 @@ impl ServiceLock {
 /// If the lock cannot be inspected.
 pub fn find_service(dir: &DataDir) -> anyhow::Result<Option<Service>> {
     let path = path(dir);
-    let at = || format!("lock file {}", path.display());
+    let error_context = || format!("lock file {}", path.display());
     let mut tries = 0;
     loop {
-        let Some(description) = lock::read_holder(&path).with_context(at)? else { return Ok(None) };
+        let Some(description) = lock::read_holder(&path).with_context(error_context)? else {
+            return Ok(None);
+        };
         match serde_json::from_slice(&description) {
             Ok(service) => return Ok(Some(service)),
             // The service has the lock but has not written its description yet.
             Err(_) if tries < MAX_ATTEMPTS => tries += 1,
-            Err(error) => return Err(error).with_context(at),
+            Err(error) => return Err(error).with_context(error_context),
         }
         std::thread::sleep(RETRY_INTERVAL);
     }
@@ -80,7 +82,8 @@ fn path(dir: &DataDir) -> PathBuf {
     dir.path().join(FILE)
 }
 
-/// The keys in which the processes of a cluster differ although they must be equal, each with the remedy.
+/// Returns a warning, with the remedy, for each certificate authority or release key that differs between the processes
+/// of a cluster.
 pub fn cluster_warnings(processes: &[Process]) -> Vec<String> {
     let Some(oldest) = processes.iter().min_by_key(|process| process.since) else {
         return Vec::new();
@@ -107,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_service_is_seen_while_it_runs_and_keeps_a_second_one_out() {
+    fn lock_reveals_the_running_service_and_excludes_a_second() {
         let folder = tempfile::tempdir().unwrap();
         let dir = DataDir::new_unchecked(folder.path());
         let listen: SocketAddr = "127.0.0.1:7443".parse().unwrap();

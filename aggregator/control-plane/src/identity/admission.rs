@@ -202,13 +202,13 @@ fn describe_affected_work(affected: &OrphanedWork, keep_jobs: bool) -> Vec<Text>
         _ => id.clone(),
     };
     let study = |hash: &[u8; 32]| format!("{:.SHORT_HASH_DIGITS$}", hex::encode(hash));
-    let (which, next) = if keep_jobs {
+    let (fate, next) = if keep_jobs {
         ("go on", "`aggregator job cancel` ends one")
     } else {
         ("have ended", "`aggregator job submit --from-job` continues from a model")
     };
     let jobs = join_truncated(affected.jobs.iter().map(job), MAX_NAMES_PER_NOTE);
-    let jobs = jobs.map(|jobs| format!("jobs that {which}: {jobs}; {next}"));
+    let jobs = jobs.map(|jobs| format!("jobs that {fate}: {jobs}; {next}"));
     let studies = join_truncated(affected.studies.iter().map(study), MAX_NAMES_PER_NOTE);
     let studies = studies.map(|studies| format!("studies that have ended: {studies}"));
     jobs.iter().chain(&studies).map(Text::clipped).collect()
@@ -236,7 +236,7 @@ mod tests {
         Member::Person(tributary_transport::Role::Researcher, PersonName::new(name).unwrap())
     }
 
-    fn said(notes: &[Text]) -> String {
+    fn join_notes(notes: &[Text]) -> String {
         notes.iter().map(|note| format!("{note}\n")).collect()
     }
 
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_gets_a_name_later_has_no_part_in_what_was_submitted_under_it() {
+    async fn reused_name_does_not_inherit_a_revoked_users_work() {
         let key = Identity::generate().unwrap();
         let (_dir, store) = crate::fixtures::catalogue::store_with_agency(&key).await;
         offer_toys(&store).await;
@@ -254,7 +254,7 @@ mod tests {
         let (ada, name) = (person("ada"), "researcher/ada");
         assert!(name_reuse_warnings(&store, &ada).await.unwrap().is_empty());
         store.admit_person(name, unix_now()).await.unwrap();
-        let notes = said(&name_reuse_warnings(&store, &ada).await.unwrap());
+        let notes = join_notes(&name_reuse_warnings(&store, &ada).await.unwrap());
         assert!(
             notes.contains("takes over that identity") && notes.contains("role revoke"),
             "{notes}"
@@ -266,34 +266,39 @@ mod tests {
         let plain = JobSpec::from_toml(toy).unwrap();
         let own = submit(&store, &plain, None, name, &actor).await.unwrap().id;
         let what = Revoke::Member { member: ada.clone(), keep_jobs: false };
-        let notes = said(&revoke(&store, &what, &actor).await.unwrap().notes);
+        let notes = join_notes(&revoke(&store, &what, &actor).await.unwrap().notes);
         assert!(notes.contains(&own) && notes.contains(&study[..SHORT_HASH_DIGITS]), "{notes}");
         let status = queue::status(&crate::view::View::whole(&store), &own).await.unwrap();
         assert!(status.reason.contains("researcher/ada, who had submitted it"), "{status:?}");
-        let record = store.audit_log().await.unwrap().join("\n");
-        assert!(record.contains("job-cancelled") && record.contains("access-ended"), "{record}");
+        let audit_log = store.audit_log().await.unwrap().join("\n");
+        assert!(
+            audit_log.contains("job-cancelled") && audit_log.contains("access-ended"),
+            "{audit_log}"
+        );
 
-        let notes = said(&name_reuse_warnings(&store, &ada).await.unwrap());
+        let notes = join_notes(&name_reuse_warnings(&store, &ada).await.unwrap());
         assert!(notes.contains("starts afresh"), "{notes}");
         store.admit_person(name, unix_now()).await.unwrap();
         let shown = studies::status(&crate::view::View::whole(&store), &study).await.unwrap();
         assert!(shown.is_over && shown.summary().contains("with its requester's access"));
-        let mine = |problem: OperationError| problem.to_string();
-        let mut under = plain.clone();
-        under.study = Some(study.clone());
+        let to_message = |problem: OperationError| problem.to_string();
+        let mut spec_with_study = plain.clone();
+        spec_with_study.study = Some(study.clone());
         let kinds = [Operation::Training];
-        let refused = studies::check_job(&store, &under, &kinds, name).await.map_err(mine);
+        let refused =
+            studies::check_job(&store, &spec_with_study, &kinds, name).await.map_err(to_message);
         assert!(refused.unwrap_err().contains("ended on"));
-        let refused = cancel(&store, &own, name, Some(&ada), &actor).await.map_err(mine);
+        let refused = cancel(&store, &own, name, Some(&ada), &actor).await.map_err(to_message);
         assert!(refused.unwrap_err().contains("was submitted by researcher/ada (revoked "));
         // The same text on the same day gives the same study.
-        let refused = submission::request_study(&store, STUDY, name, &actor).await.map_err(mine);
+        let refused =
+            submission::request_study(&store, STUDY, name, &actor).await.map_err(to_message);
         assert!(refused.unwrap_err().contains("change the title"));
 
         // An operator can keep the revoked member's jobs running.
         let next = submit(&store, &plain, None, name, &actor).await.unwrap().id;
         let what = Revoke::Member { member: ada, keep_jobs: true };
-        let notes = said(&revoke(&store, &what, &actor).await.unwrap().notes);
+        let notes = join_notes(&revoke(&store, &what, &actor).await.unwrap().notes);
         assert!(notes.contains("jobs that go on") && notes.contains(&next), "{notes}");
         assert_eq!(store.job_state(&next).await.unwrap().unwrap().0, JobState::Waiting);
     }

@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn one_authority_follows_another() {
+    fn rotate_then_retire_replaces_the_authority() {
         let (_root, dir, first) = directory();
         let at_first = Authorities::load(&dir).unwrap();
         assert_eq!(at_first.issuing().fingerprint(), first);
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_retirement_that_is_cut_off_leaves_one_state_or_the_other() {
+    fn interrupted_retirement_is_atomic() {
         let (_root, dir, first) = directory();
         let second = rotate(&dir, "test", SystemTime::now()).unwrap();
         let (next, key) = NEXT.load(&dir).unwrap().unwrap();

@@ -93,7 +93,7 @@ impl KeyBundle {
         checks.into_iter().find(|(_, is_valid)| !is_valid).map(|(name, _)| name)
     }
 
-    /// The document.
+    /// Serialises the bundle as JSON.
     ///
     /// # Errors
     /// If it cannot be written as JSON.

@@ -23,7 +23,7 @@ pub struct Description {
     pub email: Option<String>,
 }
 
-/// A member with those of the `known` details that describe them.
+/// Builds a member's requester record from the entries of `known` that describe them.
 pub fn requester(member: &str, known: &[PersonDetails]) -> Requester {
     let for_wire = |details: &PersonDetails| session::PersonDetails {
         provider: Text::clipped(if details.source == OPERATOR { "" } else { &details.source }),
@@ -31,15 +31,16 @@ pub fn requester(member: &str, known: &[PersonDetails]) -> Requester {
         organisation: Text::clipped(&details.organisation),
         email: Text::clipped(&details.email),
     };
-    let own = known.iter().filter(|details| details.describes(member)).take(MAX_PERSON_DETAILS);
-    Requester { member: Text::clipped(member), details: own.map(for_wire).collect() }
+    let matching =
+        known.iter().filter(|details| details.describes(member)).take(MAX_PERSON_DETAILS);
+    Requester { member: Text::clipped(member), details: matching.map(for_wire).collect() }
 }
 
 /// The submitter of a job; `None` if there is no such job.
 ///
 /// # Errors
 /// From the store.
-pub async fn of_job(store: &Store, job: &str) -> Result<Option<Requester>, StoreError> {
+pub async fn job_requester(store: &Store, job: &str) -> Result<Option<Requester>, StoreError> {
     let Some(submitter) = store.job_submitter(job).await? else { return Ok(None) };
     Ok(Some(requester(&submitter, &store.details_of(&submitter).await?)))
 }
@@ -67,10 +68,10 @@ pub async fn describe(
     let details = PersonDetails {
         subject: member.to_owned(),
         source: OPERATOR.to_owned(),
-        full_name: checked("--full-name", change.full_name)?.unwrap_or(earlier.full_name),
-        organisation: checked("--organisation", change.organisation)?
+        full_name: validate_line("--full-name", change.full_name)?.unwrap_or(earlier.full_name),
+        organisation: validate_line("--organisation", change.organisation)?
             .unwrap_or(earlier.organisation),
-        email: checked("--email", change.email)?.unwrap_or(earlier.email),
+        email: validate_line("--email", change.email)?.unwrap_or(earlier.email),
     };
     if !details.email.is_empty() && !is_email_address(&details.email) {
         return Err(OperationError::Invalid(
@@ -85,7 +86,7 @@ pub async fn describe(
     Ok(details)
 }
 
-fn checked(option: &str, text: Option<String>) -> Result<Option<String>, OperationError> {
+fn validate_line(option: &str, text: Option<String>) -> Result<Option<String>, OperationError> {
     let Some(text) = text else { return Ok(None) };
     if text.chars().count() > MAX_TEXT_CHARS || !text.chars().all(is_printable) {
         return Err(OperationError::Invalid(format!(
@@ -127,10 +128,12 @@ mod tests {
         assert!(matches!(stranger, Err(OperationError::Unknown(_))));
 
         store.submit("j", "toy", "", LOCAL, 1, None).await.unwrap();
-        let details = of_job(&store, "j").await.unwrap().unwrap().details;
-        let [said] = &details[..] else { panic!("{details:?}") };
-        let said = [&said.provider, &said.full_name, &said.email].map(Text::as_str);
-        assert_eq!(said, ["", "Central team", "team@example.gov"]);
+        let details = job_requester(&store, "j").await.unwrap().unwrap().details;
+        let [shown_details] = &details[..] else { panic!("{details:?}") };
+        let shown_details =
+            [&shown_details.provider, &shown_details.full_name, &shown_details.email]
+                .map(Text::as_str);
+        assert_eq!(shown_details, ["", "Central team", "team@example.gov"]);
         // A person who is called `local` does not get the machine's description.
         assert_eq!(store.details_of("researcher/local").await.unwrap(), []);
     }

@@ -90,11 +90,11 @@ impl Trust {
         });
         trust.report_expiries(&current)?;
         // Use a separate task, so that a file on a hung mount cannot delay a revocation.
-        let (revocation_set, known) = (trust.clone(), store.clone());
+        let (revocation_set, polled_store) = (trust.clone(), store.clone());
         tokio::spawn(async move {
             loop {
                 tokio::time::sleep(POLL_INTERVAL).await;
-                revocation_set.refresh(&known).await;
+                revocation_set.refresh(&polled_store).await;
             }
         });
         let task = tokio::spawn(trust.clone().watch(current));
@@ -142,8 +142,8 @@ impl Trust {
             let files = read_file_stamps(&self.dir, &self.config);
             let now = SystemTime::now();
             let due = now >= current.due;
-            let list_ended = current.first_crl_expiry.is_some_and(|end| now >= end);
-            if files == current.files && !due && !list_ended {
+            let crl_expired = current.first_crl_expiry.is_some_and(|end| now >= end);
+            if files == current.files && !due && !crl_expired {
                 continue;
             }
             match self.reload(&current, files.clone(), due) {
@@ -269,7 +269,7 @@ fn load_foreign_authority(
     let text_of = |path: &PathBuf| {
         let path = dir.path().join(path);
         // Reading a named pipe could block forever.
-        if std::fs::metadata(&path).is_ok_and(|about| !about.is_file()) {
+        if std::fs::metadata(&path).is_ok_and(|metadata| !metadata.is_file()) {
             Err(format!("{} is not a file", path.display()))
         } else {
             tributary_files::read_text(&path).map_err(|error| error.to_string())
@@ -351,7 +351,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn sessions_end_that_a_revoked_certificate_may_have_begun() {
+    async fn revoking_a_certificate_ends_sessions_begun_before_it() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         store.put_token(&[1; 32], "auditor/ada", 100).await.unwrap();

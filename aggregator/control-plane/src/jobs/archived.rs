@@ -20,7 +20,7 @@ pub struct ArchiveSummary {
     pub head: Option<Head>,
     /// The certified rounds behind its model or answer.
     pub rounds: u32,
-    /// For each agency, the first and last round of every unbroken run of those in which it took part.
+    /// For each agency, the inclusive ranges of consecutive rounds in which it took part.
     pub attendance: BTreeMap<String, Vec<(u32, u32)>>,
 }
 

@@ -58,10 +58,10 @@ mod tests {
     const JOB: &str = include_str!("../../../../simulations/scenarios/toy-job.toml");
 
     #[tokio::test]
-    async fn a_job_is_found_by_the_beginning_of_its_hash_if_only_one_begins_so() {
+    async fn job_is_resolved_by_a_unique_hash_prefix() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
-        // Two have one manifest, and so one hash.
+        // Two of the jobs share a manifest, and therefore a hash.
         for (id, manifest) in [("toy-1", "one"), ("toy-2", "two"), ("toy-3", "two")] {
             store.submit(id, "toy", JOB, LOCAL, 1, None).await.unwrap();
             let manifest = Some(manifest.to_owned());

@@ -232,23 +232,24 @@ mod tests {
         ] {
             store.submit(id, "toy", text, submitter, at, None).await.unwrap();
         }
-        let over = Some((JobState::Done, "all rounds are certified".to_owned()));
-        store.commit("toy-3", &Commit { state: over, ..Commit::default() }).await.unwrap();
-        let no = JobFilter::default;
-        assert_eq!(ids(&store, &no()).await, ["toy-4", "toy-3", "toy-2", "toy-1"]);
+        let finished = Some((JobState::Done, "all rounds are certified".to_owned()));
+        store.commit("toy-3", &Commit { state: finished, ..Commit::default() }).await.unwrap();
+        let no_filter = JobFilter::default;
+        assert_eq!(ids(&store, &no_filter()).await, ["toy-4", "toy-3", "toy-2", "toy-1"]);
         for (filter, expected) in [
-            (JobFilter { dataset: "stays".into(), ..no() }, &["toy-3", "toy-2"][..]),
-            (JobFilter { state: "Done".into(), ..no() }, &["toy-3"]),
-            (JobFilter { state: "open".into(), ..no() }, &["toy-4", "toy-2", "toy-1"]),
-            (JobFilter { by: "ada".into(), ..no() }, &["toy-2", "toy-1"]),
-            (JobFilter { by: "researcher/bob".into(), ..no() }, &[]),
-            (JobFilter { words: "DAYS back".into(), ..no() }, &["toy-3", "toy-2"]),
-            (JobFilter { words: "back ada".into(), ..no() }, &["toy-2"]),
+            (JobFilter { dataset: "stays".into(), ..no_filter() }, &["toy-3", "toy-2"][..]),
+            (JobFilter { state: "Done".into(), ..no_filter() }, &["toy-3"]),
+            (JobFilter { state: "open".into(), ..no_filter() }, &["toy-4", "toy-2", "toy-1"]),
+            (JobFilter { by: "ada".into(), ..no_filter() }, &["toy-2", "toy-1"]),
+            (JobFilter { by: "researcher/bob".into(), ..no_filter() }, &[]),
+            (JobFilter { words: "DAYS back".into(), ..no_filter() }, &["toy-3", "toy-2"]),
+            (JobFilter { words: "back ada".into(), ..no_filter() }, &["toy-2"]),
         ] {
             assert_eq!(ids(&store, &filter).await, expected, "{filter:?}");
         }
         let view = View::whole(&store);
-        let second = find(&view, &list_jobs(&view).await.unwrap(), &no(), 1, 1).await.unwrap();
+        let second =
+            find(&view, &list_jobs(&view).await.unwrap(), &no_filter(), 1, 1).await.unwrap();
         assert_eq!((second.jobs.len(), second.matching, second.total), (1, 4, 4));
         let text = format_entry(&second.jobs[0]);
         assert!(
@@ -259,10 +260,13 @@ mod tests {
 
         // A revoked user's jobs are still found by the former name.
         store.revoke("researcher/ada", None, 1_800_090_000).await.unwrap();
-        assert_eq!(ids(&store, &JobFilter { by: "ada".into(), ..no() }).await, ["toy-2", "toy-1"]);
+        assert_eq!(
+            ids(&store, &JobFilter { by: "ada".into(), ..no_filter() }).await,
+            ["toy-2", "toy-1"]
+        );
         assert!(store.retire("toy-3", 5).await.unwrap());
-        assert!(ids(&store, &JobFilter { state: "done".into(), ..no() }).await.is_empty());
-        let away = JobFilter { state: "done".into(), retired: true, ..no() };
-        assert_eq!(ids(&store, &away).await, ["toy-3"]);
+        assert!(ids(&store, &JobFilter { state: "done".into(), ..no_filter() }).await.is_empty());
+        let with_retired = JobFilter { state: "done".into(), retired: true, ..no_filter() };
+        assert_eq!(ids(&store, &with_retired).await, ["toy-3"]);
     }
 }

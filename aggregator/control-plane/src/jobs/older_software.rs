@@ -1,7 +1,7 @@
 //! Defaults for jobs that involve older software: an agency's node, the aggregator, or the job that is continued.
 //!
-//! A job file that names no newer setting runs with the defaults that all of them know. Each function changes only open
-//! settings, and returns a note for the submitter if the job loses a newer default.
+//! A job file that names no newer setting runs with the defaults that all of them support. Each function changes only
+//! settings that the file omits, and returns a note for the submitter if the job loses a newer default.
 
 use std::collections::BTreeMap;
 
@@ -49,8 +49,8 @@ pub fn limit_evaluations(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) -
     })
 }
 
-/// Makes a job pay for dropouts and spare attempts in advance if one of its agencies knows no other way, so that the plan
-/// which its submitter is shown is the one that runs.
+/// Charges a job for dropouts and spare attempts in advance if one of its agencies supports only that accounting, so
+/// that the plan shown to the submitter is the one that runs.
 pub fn limit_attempts(spec: &mut JobSpec, versions: &BTreeMap<String, u32>) {
     let mut known = spec.agencies.iter().filter_map(|name| versions.get(name));
     let needs_upgrade = Version::minimum_for(spec).adapts_attempts();
@@ -71,7 +71,7 @@ pub fn specification_as_run(job: &StoredJob) -> String {
     as_run().unwrap_or_else(|| job.specification.clone())
 }
 
-/// Limits the defaults to what an aggregator knows that does not choose them itself: manifest version 12 at most.
+/// Limits the defaults to manifest version 12, for an older aggregator that does not choose defaults itself.
 pub fn limit_to_older_aggregator(spec: &mut JobSpec) -> Option<String> {
     let before = spec.clone();
     spec.limit_defaults_to(Version::TWELVE.number());
@@ -80,7 +80,7 @@ pub fn limit_to_older_aggregator(spec: &mut JobSpec) -> Option<String> {
     loss_note("the aggregator's software is older", &before, spec)
 }
 
-/// Takes the open settings of trees from the job that is continued.
+/// Copies the omitted tree settings from the job that is continued.
 pub fn inherit(spec: &mut JobSpec, earlier: &JobSpec) -> Option<String> {
     let before = spec.clone();
     spec.inherit_defaults_from(earlier);

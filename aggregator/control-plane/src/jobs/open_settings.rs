@@ -74,15 +74,15 @@ mod tests {
 
     const JOB: &str = include_str!("../../../../simulations/scenarios/toy-job.toml");
 
-    fn open() -> JobSpec {
+    fn job_without_training_section() -> JobSpec {
         let (before, rest) = JOB.split_once("[training]").unwrap();
         let (_, after) = rest.split_once("[privacy]").unwrap();
         JobSpec::from_toml(&format!("{before}[privacy]{after}")).unwrap()
     }
 
     #[test]
-    fn counts_are_those_of_the_jobs_own_dataset_and_the_others_are_assumed() {
-        let spec = open();
+    fn defaults_use_the_datasets_counts_and_assume_missing_ones() {
+        let spec = job_without_training_section();
         let (dataset, agencies) = (spec.dataset.clone(), spec.agencies.clone());
         let offer =
             |agency: &String, dataset: &str, records| (agency.clone(), dataset.to_owned(), records);
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_says_everything_is_left_alone() {
+    fn fully_specified_job_is_unchanged() {
         let mut spec = JobSpec::from_toml(JOB).unwrap();
         let before = spec.clone();
         assert!(choose_defaults(&mut spec, []).is_empty());

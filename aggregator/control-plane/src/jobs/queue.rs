@@ -23,7 +23,7 @@ const INITIAL_STATUS_POLLS: (u32, Duration) = (15, Duration::from_millis(100));
 pub struct QueuePositions {
     queue: Vec<QueuedJob>,
     retired: BTreeSet<String>,
-    /// By job, the values of which an object is lost.
+    /// For each job, the names of its stored values (model or sums) that have a lost object.
     lost: BTreeMap<String, Vec<String>>,
     /// Jobs that cannot store a round now, with the cause.
     stalled: BTreeMap<String, String>,
@@ -41,9 +41,10 @@ impl QueuePositions {
         let store = view.store();
         let retired = store.retired_jobs().await?.into_iter().collect();
         let mut queue = store.queue().await?;
-        let trains = queue.iter().any(|queued| queued.state == JobState::Training);
-        let stalled = if trains { store.stalled_jobs().await? } else { BTreeMap::new() };
-        let away = if trains { store.outdated_ledgers().await? } else { BTreeMap::new() };
+        let any_training = queue.iter().any(|queued| queued.state == JobState::Training);
+        let stalled = if any_training { store.stalled_jobs().await? } else { BTreeMap::new() };
+        let refusing_since =
+            if any_training { store.outdated_ledgers().await? } else { BTreeMap::new() };
         let visibility = view.job_visibility().await?;
         queue.retain(|queued| visibility.is_visible(&queued.id));
         let mut lost = BTreeMap::<_, Vec<_>>::new();
@@ -53,7 +54,7 @@ impl QueuePositions {
                 values.push(what);
             }
         }
-        Ok(Self { queue, retired, lost, stalled, refusing_since: away, visibility })
+        Ok(Self { queue, retired, lost, stalled, refusing_since, visibility })
     }
 
     /// Returns a job's status with its queue position, but without its project.
@@ -185,13 +186,13 @@ pub async fn arrange_job(
         Arrangement::Retire => store.retire(id, unix_now()).await?,
     };
     if !done {
-        let wanted = match arrangement {
+        let requirement = match arrangement {
             Arrangement::Retire => {
                 "only a job that has ended can be retired (`aggregator job cancel` ends one)"
             }
             _ => "only a waiting job has a place in the queue",
         };
-        return Err(OperationError::Refused(format!("job {id} is {}: {wanted}", job.state)));
+        return Err(OperationError::Refused(format!("job {id} is {}: {requirement}", job.state)));
     }
     // The audit log keeps the value that earlier releases wrote.
     let how = if arrangement == Arrangement::Release {
@@ -221,7 +222,7 @@ mod tests {
     use tributary_store::{Commit, Store};
 
     #[tokio::test]
-    async fn a_status_says_who_goes_first_and_each_does_what_it_may() {
+    async fn status_lists_jobs_ahead_and_rearranging_checks_permissions() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         for (id, submitter, at) in
@@ -237,32 +238,34 @@ mod tests {
         assert!(before("a").await.is_empty(), "it runs");
 
         let ada: Member = "researcher/ada".parse().unwrap();
-        let own = async |id: &str, how| arrange_job(&store, id, how, Some(&ada), &actor).await;
-        own("b", Arrangement::Hold).await.unwrap();
-        let refused = own("c", Arrangement::Hold).await.unwrap_err().to_string();
+        let arrange_as_ada =
+            async |id: &str, how| arrange_job(&store, id, how, Some(&ada), &actor).await;
+        arrange_as_ada("b", Arrangement::Hold).await.unwrap();
+        let refused = arrange_as_ada("c", Arrangement::Hold).await.unwrap_err().to_string();
         assert!(refused.contains("researcher/bob"), "{refused}");
-        let refused = own("b", Arrangement::First).await.unwrap_err().to_string();
+        let refused = arrange_as_ada("b", Arrangement::First).await.unwrap_err().to_string();
         assert!(refused.contains("operator"), "{refused}");
         assert!(status(&View::whole(&store), "b").await.unwrap().held);
         assert_eq!(before("c").await, ["a"]);
 
-        let any = async |id: &str, how| arrange_job(&store, id, how, None, &actor).await;
-        any("b", Arrangement::Release).await.unwrap();
-        any("c", Arrangement::First).await.unwrap();
+        let arrange_as_operator =
+            async |id: &str, how| arrange_job(&store, id, how, None, &actor).await;
+        arrange_as_operator("b", Arrangement::Release).await.unwrap();
+        arrange_as_operator("c", Arrangement::First).await.unwrap();
         assert_eq!(before("b").await, ["a", "c"]);
-        let refused = any("a", Arrangement::Hold).await.unwrap_err().to_string();
+        let refused = arrange_as_operator("a", Arrangement::Hold).await.unwrap_err().to_string();
         assert!(refused.contains("a is training"), "{refused}");
-        assert!(any("c", Arrangement::Retire).await.is_err(), "it is not over");
+        assert!(arrange_as_operator("c", Arrangement::Retire).await.is_err(), "it is not over");
         let over = Some((JobState::Done, String::new()));
         store.commit("a", &Commit { state: over, ..Commit::default() }).await.unwrap();
-        any("a", Arrangement::Retire).await.unwrap();
+        arrange_as_operator("a", Arrangement::Retire).await.unwrap();
         let retired: Vec<_> =
             statuses(&View::whole(&store)).await.unwrap().iter().map(|s| s.retired).collect();
         assert_eq!(retired, [true, false, false]);
     }
 
     #[tokio::test]
-    async fn a_job_stands_still_while_its_process_reports_an_outage() {
+    async fn job_is_stalled_while_its_process_reports_an_outage() {
         use tributary_store::{Outage, OutageKind};
         use tributary_wire::reasons::PauseReason;
 

@@ -62,7 +62,7 @@ mod tests {
 
     /// Returns the bytes of memory and disk per parameter for the largest possible model. Disk excludes sums and
     /// uploads.
-    fn of_the_largest(training: &str, uploads: usize) -> (u64, u64) {
+    fn bytes_per_parameter(training: &str, uploads: usize) -> (u64, u64) {
         let job = JOB.replace("[training]\n", &format!("[training]\n{training}\n"));
         let mut spec = JobSpec::from_toml(&job).unwrap();
         spec.model = ModelSpec::Mlp(Mlp { hidden: vec![16_384, 16_370] });
@@ -81,19 +81,21 @@ mod tests {
     }
 
     #[test]
-    fn the_guide_says_what_a_large_model_takes() {
+    fn guide_matches_the_estimate_for_the_largest_model() {
         let guide = include_str!("../../../../docs/central/jobs.md");
-        let (plain, adam) = (of_the_largest("", 4), of_the_largest("optimiser = \"adam\"", 4));
+        let (plain, adam) =
+            (bytes_per_parameter("", 4), bytes_per_parameter("optimiser = \"adam\"", 4));
         let words = format!("| memory at a restart | {} bytes ({} with Adam", plain.0, adam.0);
         assert!(guide.contains(&words), "{words}");
-        // Twice the sum on its way into the database, and four for each of the uploads, as the table goes on.
+        // The guide's disk figure includes 8 bytes for two copies of the sum on its way into the database. It lists
+        // the 4 bytes per upload separately.
         let words = format!("| disk | {} bytes ({} with Adam", plain.1 + 8, adam.1 + 8);
         assert!(guide.contains(&words), "{words}");
-        assert_eq!(of_the_largest("", 12), plain, "uploads take disk alone");
+        assert_eq!(bytes_per_parameter("", 12), plain, "uploads take disk alone");
     }
 
     #[test]
-    fn small_jobs_need_no_word() {
+    fn only_large_jobs_get_a_resource_note() {
         let estimate = |memory, disk| ResourceEstimate { memory, disk }.to_note();
         assert_eq!(estimate(1 << 20, 1 << 29), None);
         let words = estimate(11_800_000_000, 5_000_000_000).unwrap();

@@ -25,7 +25,7 @@ async fn stored(commit: Commit) -> JobStatus {
     JobStatus::from_job(&StoredJob::new(store.job("a").await.unwrap().unwrap()))
 }
 
-/// A status as a client reads it that knows none of these fields.
+/// Returns a status as parsed by a client that lacks the `unknown` fields.
 fn read_without(status: &JobStatus, unknown: &[&str]) -> JobStatus {
     let mut sent = status.to_wire().unwrap();
     sent.as_object_mut().unwrap().retain(|name, _| !unknown.contains(&name.as_str()));
@@ -58,7 +58,7 @@ fn refusal(code: RefusalCode, detail: Option<RefusalDetail>) -> AgencyRefusal {
 }
 
 #[tokio::test]
-async fn a_question_goes_on_alike_from_an_old_row_and_from_a_reworded_one() {
+async fn query_driver_decides_alike_for_legacy_and_reworded_reasons() {
     let agencies = || vec!["wn".to_owned(), "dl".to_owned()];
     let waits = |reason: WaitReason| (JobState::Waiting, reasons::encode(&reason));
     let failed = |reason: EndReason| (JobState::Failed, reasons::encode(&reason));
@@ -107,7 +107,7 @@ async fn a_question_goes_on_alike_from_an_old_row_and_from_a_reworded_one() {
 }
 
 #[tokio::test]
-async fn a_code_overrules_a_sentence_that_looks_like_another_reason() {
+async fn reason_code_overrides_the_reason_text() {
     let state = Some((JobState::Failed, "ua refuses the job: budget-spent".to_owned()));
     let reason_code = reasons::encode(&EndReason::Other);
     let status = stored(Commit { state, reason_code, ..Commit::default() }).await;
@@ -127,7 +127,7 @@ async fn a_reworded_step_still_names_who_waits_for_a_steward() {
 }
 
 #[test]
-fn a_reworded_cancellation_is_still_one_in_the_record() {
+fn reworded_cancellation_is_recognised_in_the_job_log() {
     let code = reasons::encode(&EndReason::Cancelled);
     let text = |text: &str| reasons::record_text(text.to_owned(), code.as_deref());
     assert_eq!(text("cancelled by ada"), "cancelled by ada");
@@ -135,7 +135,7 @@ fn a_reworded_cancellation_is_still_one_in_the_record() {
 }
 
 #[tokio::test]
-async fn reasons_of_a_newer_aggregator_are_harmless() {
+async fn unknown_reason_codes_are_tolerated() {
     let state = Some((JobState::Failed, REWORDED.to_owned()));
     let mut sent = stored(Commit { state, ..Commit::default() }).await.to_wire().unwrap();
     sent["end_reason"] = json!({"code": "eclipse", "minutes": 7});

@@ -30,12 +30,12 @@ const MOVED_TEXTS: [(&str, &str); 2] = [("reason", "reason_text"), ("step", "ste
 /// A job, as `job status --json` prints it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct JobStatus {
-    /// Identifier.
+    /// The job's identifier.
     pub id: String,
-    /// The hash by which agencies know it, hex; none before it begins.
+    /// The manifest hash in hex, by which agencies identify the job; `None` before the job starts.
     #[serde(default)]
     pub hash: Option<String>,
-    /// Name.
+    /// The name from the job file.
     pub name: String,
     /// The dataset that it uses.
     #[serde(default)]
@@ -55,10 +55,10 @@ pub struct JobStatus {
     pub state: JobState,
     /// The failure or wait reason, for display only. Programs use `wait_reason` and `end_reason`.
     pub reason: String,
-    /// Why it waits in the queue, once the service has looked at it.
+    /// The reason why the job is queued, once the scheduler has examined it.
     #[serde(default, deserialize_with = "ignore_unknown", skip_serializing_if = "Option::is_none")]
     pub wait_reason: Option<WaitReason>,
-    /// Why it runs no round at the moment, once it has begun.
+    /// The reason why a started job is not running a round.
     #[serde(default, deserialize_with = "ignore_unknown", skip_serializing_if = "Option::is_none")]
     pub pause_reason: Option<PauseReason>,
     /// Why it ended, if it is done or has failed.
@@ -72,7 +72,7 @@ pub struct JobStatus {
     pub attempt: u16,
     /// The running step in words.
     pub step: String,
-    /// Agencies that keep it waiting because they take no part yet, such as for an approval.
+    /// The agencies that have deferred the job, for example until a steward approves it.
     #[serde(default)]
     pub deferrals: Vec<AgencyRefusal>,
     /// Whether the job is stalled because the aggregator cannot read or write its state.
@@ -101,7 +101,7 @@ pub struct JobStatus {
     /// When the job's log, sums and model were moved to an archive, if they were.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archived_at: Option<String>,
-    /// Its stored values of which an object is missing or changed, such as `sum of round 3`.
+    /// The job's stored values that have a missing or changed object, such as `sum of round 3`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_objects: Vec<String>,
     /// The job whose model this job continues.
@@ -218,8 +218,10 @@ impl JobStatus {
             for ((name, moved), text) in
                 MOVED_TEXTS.into_iter().zip([reason, step].map(Value::from))
             {
-                let own = fields.insert(name.to_owned(), text.clone()).filter(|own| *own != text);
-                fields.extend(own.map(|own| (moved.to_owned(), own)));
+                let original_text = fields
+                    .insert(name.to_owned(), text.clone())
+                    .filter(|original_text| *original_text != text);
+                fields.extend(original_text.map(|original_text| (moved.to_owned(), original_text)));
             }
         }
         Ok(status)
@@ -227,8 +229,8 @@ impl JobStatus {
 
     /// Moves agencies whose nodes refuse to connect from `missing` to `sits_out`, because their absence is not a
     /// network failure.
-    pub fn mark_refusing_agencies(&mut self, away: &BTreeMap<String, i64>) {
-        for (agency, since) in away {
+    pub fn mark_refusing_agencies(&mut self, refusing_since: &BTreeMap<String, i64>) {
+        for (agency, since) in refusing_since {
             if self.missing.contains(agency) {
                 self.missing.retain(|missing| missing != agency);
                 self.sits_out.insert(agency.clone(), describe_stale_ledger(*since));
@@ -246,8 +248,8 @@ impl JobStatus {
         self.pause_reason = Some(PauseReason::StoreUnavailable);
         self.stalled = true;
         self.deferrals.clear();
-        for blamed in [&mut self.waiting_for, &mut self.missing, &mut self.asked] {
-            blamed.clear();
+        for agency_list in [&mut self.waiting_for, &mut self.missing, &mut self.asked] {
+            agency_list.clear();
         }
         self.sits_out.clear();
     }
@@ -271,8 +273,8 @@ impl JobStatus {
             read.stalled = released::parse_stalled(&read.step);
         }
         for ((_, moved), text) in MOVED_TEXTS.into_iter().zip([&mut read.reason, &mut read.step]) {
-            if let Some(own) = status.get(moved).and_then(Value::as_str) {
-                own.clone_into(text);
+            if let Some(original_text) = status.get(moved).and_then(Value::as_str) {
+                original_text.clone_into(text);
             }
         }
         Ok(read)
@@ -396,7 +398,7 @@ mod tests {
         "waiting_for":[],"missing":[],"sits_out":{},"survivors_last":[]}"#;
 
     #[test]
-    fn an_older_aggregator_is_understood_and_places_are_said() {
+    fn older_status_parses_and_queue_position_is_shown() {
         let mut status: JobStatus = serde_json::from_str(OLDER).unwrap();
         assert_eq!(status.section().to_string().lines().next(), Some("toy-1  toy  waiting"));
         assert!(!status.section().to_string().contains("before it"));
@@ -418,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn people_read_cancelled_and_programs_failed() {
+    fn cancelled_job_is_cancelled_in_text_and_failed_in_json() {
         let ended = |reason: &str| {
             let json = OLDER.replace(r#""waiting""#, r#""failed""#);
             JobStatus::from_remote_json(&json.replace("waiting for agencies", reason)).unwrap()
@@ -430,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_from_afar_moves_no_cursor() {
+    fn remote_status_is_stripped_of_control_characters() {
         let status = OLDER
             .replace("toy: nih", r"toy: \u001b[2Jnih\u202e")
             .replace(r#""sits_out":{}"#, r#""sits_out":{"va\u0007":"late\r"}"#);

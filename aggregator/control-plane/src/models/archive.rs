@@ -61,7 +61,7 @@ pub async fn archive(
     let folder = std::path::absolute(out.join(&job.id))?;
     tributary_files::create_folder(&folder)?;
     let record_length = store.job_log_length(&job.id).await?;
-    check_earlier_record(store, job, &folder).await?;
+    check_archived_job_log(store, job, &folder).await?;
     let mut summary = ArchiveSummary {
         at: unix_now(),
         folder: folder.display().to_string(),
@@ -77,7 +77,8 @@ pub async fn archive(
         }
         let attendance = lineage::attendance_to_archive(store, job).await;
         let (rounds, by_agency) = attendance.context("its lineage could not be kept")?;
-        let runs = |(agency, own): (_, Vec<u32>)| (agency, ArchiveSummary::runs(&own));
+        let runs =
+            |(agency, agency_rounds): (_, Vec<u32>)| (agency, ArchiveSummary::runs(&agency_rounds));
         (summary.rounds, summary.attendance) = (rounds, by_agency.into_iter().map(runs).collect());
     }
     let status =
@@ -148,14 +149,18 @@ pub async fn unarchive(
         let lines = tributary_files::read_text(&run.record())?;
         let record = (0..).zip(lines.lines().map(str::to_owned)).collect();
         let certified = final_state(&replay)?;
-        store.commit(id, &Commit { record, certified, ..Commit::default() }).await?;
+        store.commit(id, &Commit { log_entries: record, certified, ..Commit::default() }).await?;
     }
     store.finish_unarchive(id).await?;
     Ok(actor.log_event(store, AuditEvent::JobUnarchived { job: id.clone() }).await?)
 }
 
 /// Refuses a folder whose job log has entries that the state lacks, as after the restore of an older backup.
-async fn check_earlier_record(store: &Store, job: &StoredJob, folder: &Path) -> anyhow::Result<()> {
+async fn check_archived_job_log(
+    store: &Store,
+    job: &StoredJob,
+    folder: &Path,
+) -> anyhow::Result<()> {
     let path = folder.join(RECORD);
     let earlier = tributary_files::if_exists(fs::read(&path));
     let Some(earlier) = earlier.with_context(|| format!("reading {}", path.display()))? else {
@@ -310,7 +315,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_to_read_is_no_defect_of_the_evidence() {
+    fn temporary_read_failure_is_not_an_evidence_defect() {
         let is_defect = |error: anyhow::Error| split_defect::<()>(Err(error)).is_ok();
         let io = |kind: ErrorKind| EvidenceError::Io { path: "sums".into(), source: kind.into() };
         assert!(is_defect(io(ErrorKind::NotFound).into()));

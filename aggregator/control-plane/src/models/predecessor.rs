@@ -126,7 +126,7 @@ mod tests {
     const JOB: &str = include_str!("../../../../simulations/scenarios/toy-job.toml");
 
     #[tokio::test]
-    async fn only_a_job_that_is_over_and_has_a_fitting_model_is_gone_on_from() {
+    async fn only_a_finished_job_with_a_compatible_model_can_be_continued() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         let spec = JobSpec::from_toml(JOB).unwrap();

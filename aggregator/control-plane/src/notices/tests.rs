@@ -11,7 +11,7 @@ use crate::audit::AuditEvent;
 
 const DAY: i64 = 24 * 3600;
 
-struct Scene {
+struct Fixture {
     folder: tempfile::TempDir,
     store: Store,
     service: Actor,
@@ -19,7 +19,7 @@ struct Scene {
     read: u64,
 }
 
-impl Scene {
+impl Fixture {
     async fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let store = Store::open(&folder.path().join("a.db")).await.unwrap();
@@ -67,27 +67,27 @@ impl Scene {
     }
 
     /// Kind and text of the entries since the last call.
-    async fn news(&mut self) -> Vec<String> {
+    async fn new_notifications(&mut self) -> Vec<String> {
         let lines = self.store.audit_entries_from(self.read, 100).await.unwrap();
         self.read = self.store.audit_log_length().await.unwrap();
-        let told = |line: &String| {
+        let describe_line = |line: &String| {
             let EventSummary { kind, text } =
                 meaning::describe_event(&serde_json::from_str(line).unwrap());
             assert!(NOTICE_KINDS.contains(&kind.unwrap()));
             format!("{}: {text}", kind.unwrap())
         };
-        lines.iter().map(told).collect()
+        lines.iter().map(describe_line).collect()
     }
 }
 
 #[tokio::test]
-async fn what_a_crash_left_without_an_entry_gets_one_and_nothing_gets_two() {
-    let mut scene = Scene::new().await;
-    scene.job("a", JobState::Done, "").await;
-    scene.job("b", JobState::Failed, "no quorum").await;
-    scene.job("c", JobState::Failed, "cancelled by ada").await;
-    scene.job("d", JobState::Training, "").await;
-    let store = scene.store.clone();
+async fn unlogged_events_are_appended_exactly_once() {
+    let mut fixture = Fixture::new().await;
+    fixture.job("a", JobState::Done, "").await;
+    fixture.job("b", JobState::Failed, "no quorum").await;
+    fixture.job("c", JobState::Failed, "cancelled by ada").await;
+    fixture.job("d", JobState::Training, "").await;
+    let store = fixture.store.clone();
     let (text, submitter) = (String::new(), "local".to_owned());
     store
         .put_study(&StoredStudy { hash: [7; 32], text, submitter, at: 1, ended_at: None })
@@ -113,13 +113,13 @@ async fn what_a_crash_left_without_an_entry_gets_one_and_nothing_gets_two() {
     let ended =
         |job: &str| AuditEvent::JobEnded { job: job.into(), complete: true, reason: String::new() };
     // The hub logs one event before the watcher does, and another after it.
-    scene.service.log_event(&store, ended("a")).await.unwrap();
-    let (one, other) = (scene.watch(), scene.watch());
+    fixture.service.log_event(&store, ended("a")).await.unwrap();
+    let (one, other) = (fixture.watch(), fixture.watch());
     tokio::try_join!(one.log_events(), other.log_events()).unwrap();
-    scene.service.log_event(&store, ended("b")).await.unwrap();
-    let news = scene.news().await;
+    fixture.service.log_event(&store, ended("b")).await.unwrap();
+    let notifications = fixture.new_notifications().await;
     assert_eq!(
-        news[..4],
+        notifications[..4],
         [
             "ended: job a is done",
             "failed: job b has failed: no quorum",
@@ -128,70 +128,78 @@ async fn what_a_crash_left_without_an_entry_gets_one_and_nothing_gets_two() {
         ]
     );
     assert!(
-        news.len() == 5 && news[4].starts_with("withdrawn: nih has withdrawn stays"),
-        "{news:?}"
+        notifications.len() == 5
+            && notifications[4].starts_with("withdrawn: nih has withdrawn stays"),
+        "{notifications:?}"
     );
     answer("nih", "refused").await;
     one.log_events().await.unwrap();
-    let news = scene.news().await;
-    assert!(news.len() == 1 && news[0].starts_with("study-declined: nih"), "{news:?}");
+    let notifications = fixture.new_notifications().await;
+    assert!(
+        notifications.len() == 1 && notifications[0].starts_with("study-declined: nih"),
+        "{notifications:?}"
+    );
 }
 
 #[tokio::test]
-async fn what_lasts_is_noted_once_after_its_time_and_a_short_absence_never() {
-    let mut scene = Scene::new().await;
-    scene.enrol("nih", 1, 30 * DAY).await;
-    scene.enrol("nasa", 2, 365 * DAY).await;
-    scene.enrol("researcher/ada", 3, 7 * DAY).await;
-    scene.job("a", JobState::Waiting, "not connected: nih").await;
-    scene.job("held", JobState::Waiting, "").await;
-    scene.store.hold("held", true).await.unwrap();
+async fn conditions_are_logged_once_and_only_after_their_delay() {
+    let mut fixture = Fixture::new().await;
+    fixture.enrol("nih", 1, 30 * DAY).await;
+    fixture.enrol("nasa", 2, 365 * DAY).await;
+    fixture.enrol("researcher/ada", 3, 7 * DAY).await;
+    fixture.job("a", JobState::Waiting, "not connected: nih").await;
+    fixture.job("held", JobState::Waiting, "").await;
+    fixture.store.hold("held", true).await.unwrap();
     let start = Instant::now();
-    let look = async |watch: &mut EventWatcher, seconds: i64| {
+    let poll = async |watch: &mut EventWatcher, seconds: i64| {
         let now = start + Duration::from_secs(seconds.unsigned_abs());
         watch.log_conditions(now, seconds).await.unwrap();
     };
-    let mut watch = scene.watch();
-    look(&mut watch, 0).await;
-    scene.connect(&["nasa"]).await;
-    look(&mut watch, 299).await;
-    assert_eq!(scene.news().await, [""; 0]);
-    scene.connect(&[]).await;
-    look(&mut watch, 300).await;
-    assert_eq!(scene.news().await, ["waits: job a waits: not connected: nih"]);
-    look(&mut watch, 600).await;
+    let mut watch = fixture.watch();
+    poll(&mut watch, 0).await;
+    fixture.connect(&["nasa"]).await;
+    poll(&mut watch, 299).await;
+    assert_eq!(fixture.new_notifications().await, [""; 0]);
+    fixture.connect(&[]).await;
+    poll(&mut watch, 300).await;
+    assert_eq!(fixture.new_notifications().await, ["waits: job a waits: not connected: nih"]);
+    poll(&mut watch, 600).await;
     assert_eq!(
-        scene.news().await,
+        fixture.new_notifications().await,
         ["agency-away: nih has been disconnected since 1970-01-01T00:00:00Z"]
     );
-    scene.connect(&["nasa"]).await;
-    let mut watch = scene.watch();
-    look(&mut watch, 700).await;
-    look(&mut watch, 6 * DAY).await;
-    assert_eq!(scene.news().await, [""; 0], "nothing twice, and nothing of a certificate for days");
-    scene.connect(&["nasa", "nih"]).await;
-    look(&mut watch, 24 * DAY).await;
-    look(&mut watch, 25 * DAY).await;
+    fixture.connect(&["nasa"]).await;
+    let mut watch = fixture.watch();
+    poll(&mut watch, 700).await;
+    poll(&mut watch, 6 * DAY).await;
+    assert_eq!(
+        fixture.new_notifications().await,
+        [""; 0],
+        "nothing twice, and nothing of a certificate for days"
+    );
+    fixture.connect(&["nasa", "nih"]).await;
+    poll(&mut watch, 24 * DAY).await;
+    poll(&mut watch, 25 * DAY).await;
     let ends = "certificate-ends: the certificate of nih expires at 1970-01-31T00:00:00Z";
-    assert_eq!(scene.news().await, [ends, "agency-back: nih has reconnected"]);
+    assert_eq!(fixture.new_notifications().await, [ends, "agency-back: nih has reconnected"]);
     // Finished jobs are no longer tracked.
     let state = Some((JobState::Done, String::new()));
-    scene.store.commit("a", &Commit { state, ..Commit::default() }).await.unwrap();
-    look(&mut watch, 31 * DAY).await;
-    assert!(scene.store.active_conditions().await.unwrap().is_empty());
+    fixture.store.commit("a", &Commit { state, ..Commit::default() }).await.unwrap();
+    poll(&mut watch, 31 * DAY).await;
+    assert!(fixture.store.active_conditions().await.unwrap().is_empty());
 }
 
 #[tokio::test]
-async fn a_job_is_said_to_wait_only_without_new_rounds_and_with_its_real_cause() {
+async fn wait_event_requires_no_progress_and_gives_the_cause() {
     use tributary_coordinator::{JobPhase, Progress};
     use tributary_store::{Outage, OutageKind};
     use tributary_wire::reasons::PauseReason;
 
-    let mut scene = Scene::new().await;
-    scene.job("a", JobState::Training, "").await;
-    let (store, mut watch, mut now) = (scene.store.clone(), scene.watch(), Instant::now());
+    let mut fixture = Fixture::new().await;
+    fixture.job("a", JobState::Training, "").await;
+    let (store, mut watch, mut now) = (fixture.store.clone(), fixture.watch(), Instant::now());
     // Looks three times, ten minutes apart, while the job has these rounds.
-    let mut look = async |pause: PauseReason, rounds: [u32; 3]| {
+    let mut poll = async |pause: PauseReason, rounds: [u32; 3]| {
         for round in rounds {
             let (phase, pause) = (JobPhase::Waiting, Some(pause.clone()));
             let progress = Progress { phase, pause, round, ..Progress::default() };
@@ -202,15 +210,18 @@ async fn a_job_is_said_to_wait_only_without_new_rounds_and_with_its_real_cause()
         }
     };
     let too_few = PauseReason::TooFewAgencies { agencies: Vec::new() };
-    look(PauseReason::Turn, [1, 1, 1]).await;
-    look(too_few.clone(), [2, 3, 4]).await;
-    assert_eq!(scene.news().await, [""; 0]);
-    look(too_few, [4, 4, 4]).await;
-    assert_eq!(scene.news().await, ["waits: job a waits: too few agencies take part"]);
+    poll(PauseReason::Turn, [1, 1, 1]).await;
+    poll(too_few.clone(), [2, 3, 4]).await;
+    assert_eq!(fixture.new_notifications().await, [""; 0]);
+    poll(too_few, [4, 4, 4]).await;
+    assert_eq!(
+        fixture.new_notifications().await,
+        ["waits: job a waits: too few agencies take part"]
+    );
     let outage =
         Outage { process: String::new(), kind: OutageKind::ObjectStore, problem: "x".into() };
-    scene.store.report_outage(&outage, Duration::from_secs(600)).await.unwrap();
-    look(PauseReason::Turn, [5, 5, 5]).await;
+    fixture.store.report_outage(&outage, Duration::from_secs(600)).await.unwrap();
+    poll(PauseReason::Turn, [5, 5, 5]).await;
     let cause = "the aggregator cannot write its state, its object store accepts nothing";
-    assert_eq!(scene.news().await, [format!("waits: job a waits: {cause}")]);
+    assert_eq!(fixture.new_notifications().await, [format!("waits: job a waits: {cause}")]);
 }

@@ -112,7 +112,7 @@ impl EventWatcher {
         let mut ended = self.store.active_conditions().await?;
         let (mut seen, mut due) = (BTreeMap::new(), Vec::new());
         for event in current {
-            let Some(PendingEvent::ConditionStart(subject)) = event.occasion() else { continue };
+            let Some(PendingEvent::ConditionStart(subject)) = event.dedup_key() else { continue };
             if ended.remove(&subject) {
                 continue;
             }

@@ -13,7 +13,7 @@ use crate::unix_now;
 use crate::view::View;
 
 /// A query that finishes within this many seconds is not mailed, because its author is still waiting for it.
-const QUICK_QUESTION_SECONDS: i64 = 60;
+const QUICK_QUERY_SECONDS: i64 = 60;
 
 /// The answers that decide a study.
 const DECISIONS: [StudyAnswer; 3] =
@@ -26,9 +26,9 @@ pub(super) async fn collect(store: &Store, config: &Config) -> Result<(), StoreE
         let view = View::for_submitter(store, submitter);
         let found = match &event {
             _ if !has_access(store, config, submitter).await? => None,
-            Event::JobEnded { job, .. } => about_job(&view, job).await?,
+            Event::JobEnded { job, .. } => job_notification(&view, job).await?,
             Event::StudyAnswered { study, agency, answer, .. } => {
-                about_study(&view, &hex::encode(study), agency, answer).await?
+                study_notification(&view, &hex::encode(study), agency, answer).await?
             }
         };
         let notification = found.map(|found| {
@@ -43,7 +43,7 @@ pub(super) async fn collect(store: &Store, config: &Config) -> Result<(), StoreE
     Ok(())
 }
 
-async fn about_job(view: &View, id: &str) -> Result<Option<Notification>, StoreError> {
+async fn job_notification(view: &View, id: &str) -> Result<Option<Notification>, StoreError> {
     let Some(job) = view.job(id).await? else { return Ok(None) };
     let (status, is_question) = (JobStatus::from_job(&job), job.is_known_query());
     let noun = if is_question { "question" } else { "job" };
@@ -60,12 +60,12 @@ async fn about_job(view: &View, id: &str) -> Result<Option<Notification>, StoreE
         project: view.store().project_of(id).await?.unwrap_or_default(),
         text: format!("Your {noun} {id} {outcome}"),
         dataset: status.dataset,
-        mail_due: !is_question || unix_now() - job.submitted_at > QUICK_QUESTION_SECONDS,
+        mail_due: !is_question || unix_now() - job.submitted_at > QUICK_QUERY_SECONDS,
         ..Notification::default()
     }))
 }
 
-async fn about_study(
+async fn study_notification(
     view: &View,
     hash: &str,
     agency: &str,

@@ -26,7 +26,7 @@ const GIVE_UP_SECONDS: i64 = 3 * SECONDS_PER_DAY;
 /// Random bytes of a confirmation code: too many to guess, so wrong codes need no counter.
 const CODE_BYTES: usize = 10;
 
-/// Sends what is due.
+/// Sends the mail that is due.
 pub(super) struct Delivery<'a> {
     store: &'a Store,
     config: &'a Config,
@@ -51,7 +51,8 @@ impl<'a> Delivery<'a> {
         Ok(())
     }
 
-    /// The code is made only now, so that the store never holds more than its hash.
+    /// Mails a confirmation code to a member's pending address. The code is generated only now, so that the store never
+    /// holds more than its hash.
     async fn send_code(&mut self, member: &str) -> anyhow::Result<()> {
         let setting = self.store.mail_setting(member).await?;
         let Some(address) = setting.pending_address.filter(|_| !setting.has_code) else {
@@ -106,7 +107,7 @@ impl<'a> Delivery<'a> {
             }
             self.paused.insert(member.to_owned(), Instant::now() + PAUSE);
         }
-        Ok(self.store.settle_mail(&due).await?)
+        Ok(self.store.clear_mail_due(&due).await?)
     }
 
     fn footer(&self) -> String {

@@ -22,9 +22,9 @@ const MAX_ADDRESSES_PER_DAY: u32 = 5;
 /// What `notifications list --json` prints.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inbox {
-    /// Whether and where they are mailed.
+    /// The user's mail settings.
     pub mail: MailStatus,
-    /// The newest first.
+    /// The notifications, newest first.
     pub notifications: Vec<Item>,
 }
 
@@ -39,7 +39,7 @@ pub struct Item {
     pub job: Option<String>,
     /// The study's hash, if it is about a study.
     pub study: Option<String>,
-    /// What has happened. It may quote other people.
+    /// A description of the event. It may quote untrusted text from other people.
     pub text: String,
 }
 
@@ -48,9 +48,9 @@ pub struct Item {
 pub struct MailStatus {
     /// Whether the aggregator has a mail server.
     pub is_available: bool,
-    /// False after they have opted out.
+    /// False after the user has opted out.
     pub wants_mail: bool,
-    /// Their verified address.
+    /// The user's verified address.
     pub address: Option<String>,
     /// Whether their organisation's sign-in gives that address. Then they cannot change it here.
     pub is_from_sign_in: bool,
@@ -84,24 +84,24 @@ pub async fn change(
     MailChange { address, code, wants_mail }: MailChange,
 ) -> Result<(), OperationError> {
     let (member, now) = (recipient(member), unix_now());
-    let wrong = |field, problem: &str| {
+    let invalid_field = |field, problem: &str| {
         Err(OperationError::InvalidField { field, problem: problem.to_owned(), option: None })
     };
     if let Some(address) = address.as_ref().map(|address| address.as_str().trim()) {
         if !has_mailer {
-            return wrong(
+            return invalid_field(
                 "address",
                 "this aggregator sends no mail: ask its operator to set up [mail]",
             );
         }
         if mail_status(store, has_mailer, member).await?.is_from_sign_in {
-            return wrong(
+            return invalid_field(
                 "address",
                 "your address comes from your organisation's sign-in: change it there",
             );
         }
         if !is_mail_address(address) {
-            return wrong("address", "enter one plain address, such as ada@example.gov");
+            return invalid_field("address", "enter one plain address, such as ada@example.gov");
         }
         if !store
             .request_address(member, address, now, (now - SECONDS_PER_DAY, MAX_ADDRESSES_PER_DAY))
@@ -110,13 +110,13 @@ pub async fn change(
             let problem = format!(
                 "you have given {MAX_ADDRESSES_PER_DAY} addresses within a day: try again tomorrow"
             );
-            return wrong("address", &problem);
+            return invalid_field("address", &problem);
         }
     }
     if let Some(code) = code
         && !store.confirm_address(member, code_hash(code.as_str()), now - CODE_SECONDS).await?
     {
-        return wrong(
+        return invalid_field(
             "code",
             "it is wrong, used or older than a day: give your address again for a new one",
         );
@@ -152,7 +152,7 @@ pub(super) fn code_hash(code: &str) -> [u8; 32] {
 
 impl MailStatus {
     /// Where mail goes, in a sentence or two.
-    pub fn in_words(&self) -> String {
+    pub fn describe(&self) -> String {
         let state = match &self.address {
             _ if !self.is_available => "This aggregator sends no mail.".to_owned(),
             _ if !self.wants_mail => "You have turned mail off.".to_owned(),
@@ -166,34 +166,34 @@ impl MailStatus {
     }
 
     /// The same with the command that the person most likely needs next.
-    pub fn with_next_step(&self) -> String {
+    pub fn describe_with_next_step(&self) -> String {
         let command = match (&self.pending_address, &self.address) {
-            _ if !self.is_available => return self.in_words(),
+            _ if !self.is_available => return self.describe(),
             (Some(_), _) => "confirm CODE` confirms it",
             _ if !self.wants_mail => "on` turns it on",
             (None, None) => "address ADDRESS` sets one",
             (None, Some(_)) => "off` stops it",
         };
-        format!("{} `aggregator notifications {command}.", self.in_words())
+        format!("{} `aggregator notifications {command}.", self.describe())
     }
 }
 
 impl Inbox {
-    /// For a terminal.
+    /// Builds the section that shows the inbox on a terminal.
     pub fn section(&self) -> Section {
         let lines = self.notifications.iter().map(|item| (item.at.clone(), item.text.clone()));
         let none = self.notifications.is_empty().then_some("You have no notifications yet.");
         Section::new("Notifications")
             .facts(lines)
             .paragraphs(none)
-            .paragraph(self.mail.with_next_step())
+            .paragraph(self.mail.describe_with_next_step())
     }
 
-    /// From an aggregator elsewhere, with control characters replaced by blanks.
+    /// Parses an inbox from a remote aggregator, replacing control characters with spaces.
     ///
     /// # Errors
     /// If this is not an inbox.
-    pub fn from_afar(json: &str) -> Result<Self, serde_json::Error> {
+    pub fn from_remote_json(json: &str) -> Result<Self, serde_json::Error> {
         let mut inbox = serde_json::from_str(json)?;
         sanitize_json(&mut inbox);
         serde_json::from_value(inbox)

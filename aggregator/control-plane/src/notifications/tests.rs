@@ -1,4 +1,4 @@
-//! Who is notified and who is not, with a mock SMTP server written from RFC 5321.
+//! Tests of notification recipients, with a mock SMTP server written from RFC 5321.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -22,7 +22,7 @@ struct Mailbox {
     refusal: Option<&'static str>,
 }
 
-struct Scene {
+struct Fixture {
     _dir: tempfile::TempDir,
     store: Store,
     config: Config,
@@ -51,7 +51,7 @@ fn serve(listener: &TcpListener, mailbox: &Mutex<Mailbox>) {
     }
 }
 
-impl Scene {
+impl Fixture {
     async fn new() -> Self {
         let (dir, store) = store_with_agency(&Identity::generate().unwrap()).await;
         let offer = |dataset: &str| Offer { dataset: dataset.into(), records: 300, card: None };
@@ -110,71 +110,75 @@ impl Scene {
 
 #[tokio::test]
 async fn mail_goes_only_to_a_confirmed_address_and_not_after_opting_out() {
-    let scene = Scene::new().await;
-    let confirmation = scene.give_address(ADA, "ada@example.gov").await;
-    scene.fail_job("first", ADA, None, "no luck").await;
-    assert_eq!(scene.mail().await, [""; 0]);
-    assert!(scene.change(EVE, confirmation.clone()).await.unwrap_err().contains("wrong"));
-    scene.change(ADA, confirmation.clone()).await.unwrap();
-    assert!(scene.change(ADA, confirmation).await.is_err(), "a code works once");
+    let fixture = Fixture::new().await;
+    let confirmation = fixture.give_address(ADA, "ada@example.gov").await;
+    fixture.fail_job("first", ADA, None, "no luck").await;
+    assert_eq!(fixture.mail().await, [""; 0]);
+    assert!(fixture.change(EVE, confirmation.clone()).await.unwrap_err().contains("wrong"));
+    fixture.change(ADA, confirmation.clone()).await.unwrap();
+    assert!(fixture.change(ADA, confirmation).await.is_err(), "a code works once");
 
-    scene.fail_job("second", ADA, None, "no luck").await;
-    scene.mailbox.lock().unwrap().refusal = Some("450 try later");
-    assert_eq!(scene.mail().await, [""; 0]);
-    scene.mailbox.lock().unwrap().refusal = None;
-    let mail = scene.mail().await.concat();
+    fixture.fail_job("second", ADA, None, "no luck").await;
+    fixture.mailbox.lock().unwrap().refusal = Some("450 try later");
+    assert_eq!(fixture.mail().await, [""; 0]);
+    fixture.mailbox.lock().unwrap().refusal = None;
+    let mail = fixture.mail().await.concat();
     assert!(
         mail.contains("To: ada@example.gov") && mail.contains("second has failed: no luck"),
         "{mail}"
     );
-    assert!(!mail.contains("first") && scene.mail().await.is_empty(), "{mail}");
+    assert!(!mail.contains("first") && fixture.mail().await.is_empty(), "{mail}");
 
-    scene.change(ADA, MailChange { wants_mail: Some(false), ..Default::default() }).await.unwrap();
-    scene.fail_job("third", ADA, None, "no luck").await;
-    assert_eq!(scene.mail().await, [""; 0]);
-    assert_eq!((scene.listed(ADA).await.len(), scene.listed(EVE).await.len()), (3, 0));
+    fixture
+        .change(ADA, MailChange { wants_mail: Some(false), ..Default::default() })
+        .await
+        .unwrap();
+    fixture.fail_job("third", ADA, None, "no luck").await;
+    assert_eq!(fixture.mail().await, [""; 0]);
+    assert_eq!((fixture.listed(ADA).await.len(), fixture.listed(EVE).await.len()), (3, 0));
 }
 
 #[tokio::test]
-async fn a_stewards_reason_reaches_the_requester_as_text() {
-    let scene = Scene::new().await;
-    scene.confirmed(ADA, "ada@example.gov").await;
-    let study = crate::submission::request_study(&scene.store, FILE, ADA, &actor()).await.unwrap();
+async fn stewards_reason_is_mailed_without_header_or_link_injection() {
+    let fixture = Fixture::new().await;
+    fixture.confirmed(ADA, "ada@example.gov").await;
+    let study =
+        crate::submission::request_study(&fixture.store, FILE, ADA, &actor()).await.unwrap();
     let message = "No\r\nBcc: eve@example.gov =?utf-8?q?=0A?= https://evil.example".to_owned();
     for (answer, mails) in [("waits", 0), ("refused", 1)] {
         let (agency, answer, message) = ("nih".to_owned(), answer.to_owned(), message.clone());
         let answer = StoredAnswer { agency, answer, until: 0, at: 5, message };
-        scene.store.put_answer(&study.hash.0, &answer).await.unwrap();
-        let all = scene.mail().await;
+        fixture.store.put_answer(&study.hash.0, &answer).await.unwrap();
+        let all = fixture.mail().await;
         assert_eq!(all.len(), mails);
         for mail in all {
             assert!(mail.contains("Bcc: eve@") && mail.contains("https[:]//evil"), "{mail}");
             assert!(!mail.lines().any(|line| line.starts_with("Bcc")), "{mail}");
         }
     }
-    assert!(scene.listed(ADA).await.concat().contains("at nih: refused"));
+    assert!(fixture.listed(ADA).await.concat().contains("at nih: refused"));
 }
 
 #[tokio::test]
-async fn a_person_who_has_left_a_project_hears_nothing_of_it() {
-    let scene = Scene::new().await;
-    scene.confirmed(ADA, "ada@example.gov").await;
-    create(&scene.store, "delays", "").await.unwrap();
-    scene.fail_job("secret-1", ADA, Some("delays"), "no luck").await;
-    scene.fail_job("outside", EVE, None, "it waited for secret-1").await;
+async fn removed_member_gets_no_notifications_about_the_project() {
+    let fixture = Fixture::new().await;
+    fixture.confirmed(ADA, "ada@example.gov").await;
+    create(&fixture.store, "delays", "").await.unwrap();
+    fixture.fail_job("secret-1", ADA, Some("delays"), "no luck").await;
+    fixture.fail_job("outside", EVE, None, "it waited for secret-1").await;
     // The notification is made, and its mail is still due when she leaves.
-    collector::collect(&scene.store, &scene.config).await.unwrap();
-    assert_eq!(scene.listed(ADA).await, ["Your job secret-1 has failed: no luck"]);
+    collector::collect(&fixture.store, &fixture.config).await.unwrap();
+    assert_eq!(fixture.listed(ADA).await, ["Your job secret-1 has failed: no luck"]);
     assert_eq!(
-        scene.listed(EVE).await,
+        fixture.listed(EVE).await,
         ["Your job outside has failed: it waited for (of a project)"]
     );
     let (project, remove) = (Text::clipped("delays"), vec![Text::clipped(ADA)]);
-    changed(&scene.store, ProjectChange::Members { project, add: Vec::new(), remove })
+    changed(&fixture.store, ProjectChange::Members { project, add: Vec::new(), remove })
         .await
         .unwrap();
-    scene.fail_job("secret-2", ADA, Some("delays"), "no luck").await;
-    assert_eq!(scene.mail().await, [""; 0]);
-    assert_eq!(scene.listed(ADA).await, [""; 0]);
-    assert!(scene.store.members_with_mail_due().await.unwrap().is_empty());
+    fixture.fail_job("secret-2", ADA, Some("delays"), "no luck").await;
+    assert_eq!(fixture.mail().await, [""; 0]);
+    assert_eq!(fixture.listed(ADA).await, [""; 0]);
+    assert!(fixture.store.members_with_mail_due().await.unwrap().is_empty());
 }

@@ -44,10 +44,10 @@ async fn create(
     actor: &Actor,
 ) -> Result<Vec<String>, OperationError> {
     let at = unix_now();
-    let asked = StudyRequester { by: who.to_owned(), on: format_utc_date(at) };
-    let mut project = Project::from_toml(file, &asked).map_err(OperationError::Invalid)?;
+    let requester = StudyRequester { by: who.to_owned(), on: format_utc_date(at) };
+    let mut project = Project::from_toml(file, &requester).map_err(OperationError::Invalid)?;
     let (name, members) = (project.name.clone(), std::mem::take(&mut project.members));
-    let mut definition = ProjectDefinition { project, asked };
+    let mut definition = ProjectDefinition { project, asked: requester };
     let text =
         serde_json::to_string(&definition).map_err(|_| StoreError::Corrupt("project.text"))?;
     let mut notes = Vec::new();

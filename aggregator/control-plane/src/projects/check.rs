@@ -93,9 +93,9 @@ async fn covering_project(
         let problem = format!("project {name} has ended ({}): ask an operator", status.summary());
         return Err(OperationError::Refused(problem));
     }
-    if !project.datasets.iter().any(|own| own == dataset) {
-        let own = project.datasets.join(", ");
-        let problem = format!("project {name} covers only {own}");
+    if !project.datasets.iter().any(|covered| covered == dataset) {
+        let covered = project.datasets.join(", ");
+        let problem = format!("project {name} covers only {covered}");
         return Err(OperationError::InvalidField { field: "dataset", problem, option: None });
     }
     if let Some(other) = agencies.iter().find(|agency| !project.covers(agency, dataset)) {

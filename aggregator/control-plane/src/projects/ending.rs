@@ -51,8 +51,8 @@ pub(super) async fn end_work(
     let (at, mut ended) = (unix_now(), EndedWork::default());
     for job in queue {
         let is_open = matches!(job.state, JobState::Waiting | JobState::Training);
-        let is_own = projects.get(&job.id).is_some_and(|project| project == name);
-        if is_open && is_own && is_affected(store, leaving, &job.submitter).await? {
+        let is_in_project = projects.get(&job.id).is_some_and(|project| project == name);
+        if is_open && is_in_project && is_affected(store, leaving, &job.submitter).await? {
             match cancellation::cancel(store, &job.id, who, None, actor).await {
                 Ok(()) => ended.jobs.push(job.id),
                 // It has ended by itself meanwhile.

@@ -117,10 +117,10 @@ pub fn find_by_name<'a>(
     name: &str,
 ) -> Result<&'a ProjectStatus, OperationError> {
     all.iter().find(|project| project.name() == name).ok_or_else(|| {
-        let meant = nearest(name, all.iter().map(ProjectStatus::name));
-        let meant = meant.map(|meant| format!("; did you mean {meant}?")).unwrap_or_default();
+        let suggestion = nearest(name, all.iter().map(ProjectStatus::name));
+        let suggestion = suggestion.map(|suggestion| format!("; did you mean {suggestion}?")).unwrap_or_default();
         OperationError::Unknown(format!(
-            "no project {name}{meant}. `aggregator project list` shows yours, and an operator adds members"
+            "no project {name}{suggestion}. `aggregator project list` shows yours, and an operator adds members"
         ))
     })
 }
@@ -144,8 +144,9 @@ pub fn choose<'a>(
     }
     let is_own = |status: &&ProjectStatus| {
         // SQL table names are case-insensitive.
-        let has_it = status.project.datasets.iter().any(|own| own.eq_ignore_ascii_case(dataset));
-        status.is_member && !status.is_over && has_it
+        let has_dataset =
+            status.project.datasets.iter().any(|own| own.eq_ignore_ascii_case(dataset));
+        status.is_member && !status.is_over && has_dataset
     };
     let outside = |status: &ProjectStatus| {
         let own = &status.project.agencies;

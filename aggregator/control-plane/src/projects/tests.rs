@@ -23,7 +23,7 @@ pub(super) async fn members(
     changed(store, ProjectChange::Members { project: Text::clipped("cardio"), add, remove }).await
 }
 
-pub(super) async fn scene() -> (tempfile::TempDir, Store) {
+pub(super) async fn store_with_flights() -> (tempfile::TempDir, Store) {
     let (dir, store) = store_with_agency(&Identity::generate().unwrap()).await;
     let offer = Offer { dataset: "flights".into(), records: 300, card: None };
     store.put_offers("nih", &[offer]).await.unwrap();
@@ -45,8 +45,8 @@ pub(super) fn job(project: &str) -> JobSpec {
 }
 
 #[tokio::test]
-async fn a_project_is_made_once_and_a_mistake_is_named() {
-    let (_dir, store) = scene().await;
+async fn project_creation_is_idempotent_and_reports_invalid_fields() {
+    let (_dir, store) = store_with_flights().await;
     let notes = create(&store, "cardio", "").await.unwrap().join("\n");
     assert!(notes.contains("as researcher/ada") && notes.contains("offers toy yet"), "{notes}");
     assert!(create(&store, "cardio", "").await.unwrap()[0].contains("already exists"));
@@ -63,8 +63,8 @@ async fn a_project_is_made_once_and_a_mistake_is_named() {
         ("\"flights\", \"toy\"", "", "datasets: 1 to"),
     ] {
         let text = file("cardio", "").replace(from, to);
-        let said = changed(&store, ProjectChange::Create(text)).await.unwrap_err();
-        assert!(said.contains(words), "{to}: {said}");
+        let response = changed(&store, ProjectChange::Create(text)).await.unwrap_err();
+        assert!(response.contains(words), "{to}: {response}");
     }
     join(&store, "cardio", &["nih"]).await;
     let status = status(&View::whole(&store), "cardio").await.unwrap();
@@ -78,8 +78,8 @@ async fn a_project_is_made_once_and_a_mistake_is_named() {
 }
 
 #[tokio::test]
-async fn members_come_and_go_and_nobody_inherits_a_place() {
-    let (_dir, store) = scene().await;
+async fn access_follows_membership_and_a_reused_name_inherits_none() {
+    let (_dir, store) = store_with_flights().await;
     create(&store, "cardio", "").await.unwrap();
     for (who, sees) in [(ADA, 1), ("operator/joe", 1), ("auditor/bob", 1), (EVE, 0), ("no name", 0)]
     {
@@ -96,17 +96,20 @@ async fn members_come_and_go_and_nobody_inherits_a_place() {
     store.revoke(EVE, None, 2).await.unwrap();
     store.admit_person(EVE, 3).await.unwrap();
     assert!(!sees(EVE).await, "somebody else has the name now");
-    let record = store.audit_log().await.unwrap().join("\n");
-    assert!(record.contains("project-created") && record.contains("project-changed"), "{record}");
+    let audit_log = store.audit_log().await.unwrap().join("\n");
+    assert!(
+        audit_log.contains("project-created") && audit_log.contains("project-changed"),
+        "{audit_log}"
+    );
 }
 
 #[tokio::test]
-async fn a_group_makes_members_of_those_who_were_in_it_at_their_last_sign_in() {
-    let (_dir, store) = scene().await;
+async fn group_membership_follows_the_last_sign_in() {
+    let (_dir, store) = store_with_flights().await;
     create(&store, "cardio", "").await.unwrap();
     members(&store, &["group:hearts"], &[]).await.unwrap();
     for (group, sees) in [("hearts", 1), ("lungs", 0), (ADA, 0)] {
-        let said = ProviderClaims {
+        let response = ProviderClaims {
             issuer: "https://login.example.gov",
             subject: "1",
             display_name: "Eve",
@@ -114,17 +117,17 @@ async fn a_group_makes_members_of_those_who_were_in_it_at_their_last_sign_in() {
             email: "",
             group_roles: Some(&["researcher"]),
             roles: &["researcher"],
-            enters_as: Some("researcher"),
+            sign_in_role: Some("researcher"),
             names: &["eve".to_owned()],
         };
-        store.record_sign_in(&said, 1).await.unwrap().unwrap();
+        store.record_sign_in(&response, 1).await.unwrap().unwrap();
         assert_eq!(names(&store, EVE).await.len(), sees, "{group}");
     }
 }
 
 #[tokio::test]
 async fn a_job_or_a_study_names_an_open_project_of_its_submitter_that_covers_it() {
-    let (_dir, store) = scene().await;
+    let (_dir, store) = store_with_flights().await;
     let absent = submit(&store, &job("cardio"), EVE).await.unwrap_err();
     create(&store, "cardio", "").await.unwrap();
     create(&store, "narrow", "agencies = [\"nih\", \"north\"]").await.unwrap();
@@ -134,16 +137,16 @@ async fn a_job_or_a_study_names_an_open_project_of_its_submitter_that_covers_it(
     let request = async |who| submission::request_study(&store, text, who, &actor()).await;
     assert!(request(EVE).await.unwrap_err().to_string().contains("no project narrow"));
     let study = request(ADA).await.unwrap().hash.to_string();
-    let kept = studies::status(&View::whole(&store), &study).await.unwrap();
-    assert_eq!(kept.study.agencies, ["nih", "north"], "no other agency hears of it");
+    let stored_study = studies::status(&View::whole(&store), &study).await.unwrap();
+    assert_eq!(stored_study.study.agencies, ["nih", "north"], "no other agency hears of it");
     let of_study = JobSpec { study: Some(study), project: None, ..job("cardio") };
     for (spec, words) in [
         (job("narrow"), "east is not in project narrow"),
         (JobSpec { dataset: "other".into(), ..job("cardio") }, "covers only flights, toy"),
         (of_study, "only for jobs of project narrow"),
     ] {
-        let said = submit(&store, &spec, ADA).await.unwrap_err();
-        assert!(said.contains(words), "{said}");
+        let response = submit(&store, &spec, ADA).await.unwrap_err();
+        assert!(response.contains(words), "{response}");
     }
 
     let (id, other) = (submit(&store, &job("cardio"), ADA).await.unwrap(), "other");
@@ -161,7 +164,7 @@ async fn a_job_or_a_study_names_an_open_project_of_its_submitter_that_covers_it(
 
 #[tokio::test]
 async fn the_one_project_that_fits_is_chosen() {
-    let (_dir, store) = scene().await;
+    let (_dir, store) = store_with_flights().await;
     create(&store, "narrow", "agencies = [\"nih\"]").await.unwrap();
     let chosen = async |who, wanted, dataset, agency: &str| {
         let all = all(&View::for_submitter(&store, who)).await.unwrap();
@@ -183,10 +186,10 @@ async fn the_one_project_that_fits_is_chosen() {
 }
 
 #[tokio::test]
-async fn a_hidden_dataset_is_as_one_that_is_not_there() {
-    let (_dir, store) = scene().await;
+async fn hidden_dataset_is_indistinguishable_from_a_missing_one() {
+    let (_dir, store) = store_with_flights().await;
     create(&store, "cardio", "hide_datasets = true").await.unwrap();
-    let said = async |who: &str| {
+    let response = async |who: &str| {
         let view = View::for_submitter(&store, who);
         let study = "title = \"a\"\npurpose = \"b\"\ndataset = \"flights\"\nepsilon = 2\nuntil = \"2999-01-01\"";
         let mut spec = JobSpec { dataset: "flights".into(), project: None, ..job("cardio") };
@@ -203,8 +206,8 @@ async fn a_hidden_dataset_is_as_one_that_is_not_there() {
             submit(&store, &spec, who).await,
         )
     };
-    let (hidden, shown) = (said(EVE).await, said(ADA).await);
+    let (hidden, shown) = (response(EVE).await, response(ADA).await);
     assert!(!shown.contains("Err(") && hidden.matches("Err(").count() == 4, "{shown}\n{hidden}");
     store.put_offers("nih", &[]).await.unwrap();
-    assert_eq!(said(EVE).await, hidden);
+    assert_eq!(response(EVE).await, hidden);
 }

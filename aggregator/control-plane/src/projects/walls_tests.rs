@@ -4,7 +4,7 @@ use tributary_store::access::accounts::ProviderClaims;
 use tributary_store::{JobState, NewCertificate, Offer, Store};
 use tributary_wire::control::ProjectChange;
 
-use super::tests::{job, members, scene, submit};
+use super::tests::{job, members, store_with_flights, submit};
 use crate::fixtures::projects::{ADA, EVE, actor, changed, create, file, join};
 use crate::studies::{self, ApprovalState, StudyStatus, SubmittedStudy};
 use crate::submission;
@@ -17,17 +17,17 @@ async fn request(store: &Store, more: &str, who: &str) -> Result<SubmittedStudy,
     submission::request_study(store, &text, who, &actor()).await.map_err(|error| error.to_string())
 }
 
-async fn kept(store: &Store, study: &SubmittedStudy) -> StudyStatus {
+async fn study_status(store: &Store, study: &SubmittedStudy) -> StudyStatus {
     studies::status(&View::whole(store), &study.hash.to_string()).await.unwrap()
 }
 
 #[tokio::test]
-async fn whoever_is_removed_leaves_no_open_job_or_study_in_the_project() {
-    let (_dir, store) = scene().await;
+async fn removing_a_member_ends_their_open_jobs_and_studies() {
+    let (_dir, store) = store_with_flights().await;
     create(&store, "cardio", "").await.unwrap();
     create(&store, "other", "").await.unwrap();
     for name in ["bob", "cy"] {
-        let said = ProviderClaims {
+        let response = ProviderClaims {
             issuer: "here",
             subject: name,
             display_name: name,
@@ -35,10 +35,10 @@ async fn whoever_is_removed_leaves_no_open_job_or_study_in_the_project() {
             email: "",
             group_roles: Some(&["researcher"]),
             roles: &["researcher"],
-            enters_as: Some("researcher"),
+            sign_in_role: Some("researcher"),
             names: &[name.to_owned()],
         };
-        store.record_sign_in(&said, 1).await.unwrap().unwrap();
+        store.record_sign_in(&response, 1).await.unwrap().unwrap();
     }
     members(&store, &["group:hearts", "researcher/cy", EVE], &[]).await.unwrap();
     let mut all = Vec::new();
@@ -54,7 +54,8 @@ async fn whoever_is_removed_leaves_no_open_job_or_study_in_the_project() {
     }
     let notes = members(&store, &[], &[ADA, "group:hearts"]).await.unwrap().join("\n");
     for (id, study, ends) in all {
-        let (job, study) = (store.job(&id).await.unwrap().unwrap(), kept(&store, &study).await);
+        let (job, study) =
+            (store.job(&id).await.unwrap().unwrap(), study_status(&store, &study).await);
         let (is_failed, named) =
             (job.state == JobState::Failed, notes.contains(study.short_hash()));
         assert_eq!([is_failed, study.is_over, notes.contains(&id), named], [ends; 4], "{study:?}");
@@ -62,24 +63,24 @@ async fn whoever_is_removed_leaves_no_open_job_or_study_in_the_project() {
 }
 
 #[tokio::test]
-async fn a_study_is_said_to_go_where_its_project_is_joined() {
-    let (_dir, store) = scene().await;
+async fn study_waits_until_the_agency_joins_its_project() {
+    let (_dir, store) = store_with_flights().await;
     create(&store, "cardio", "").await.unwrap();
     let study = request(&store, "project = \"cardio\"", ADA).await.unwrap();
     assert_eq!(
         study.submission_notes,
         ["note: it goes to these when they have joined its project: nih"]
     );
-    assert_eq!(kept(&store, &study).await.agencies[0].standing, ApprovalState::NotJoined);
+    assert_eq!(study_status(&store, &study).await.agencies[0].standing, ApprovalState::NotJoined);
     join(&store, "cardio", &["nih"]).await;
     let study = request(&store, "project = \"cardio\"", ADA).await.unwrap();
     assert_eq!(study.submission_notes, ["note: it goes to these when they are connected: nih"]);
-    assert_eq!(kept(&store, &study).await.agencies[0].standing, ApprovalState::Away);
+    assert_eq!(study_status(&store, &study).await.agencies[0].standing, ApprovalState::Away);
 }
 
 #[tokio::test]
-async fn no_study_of_a_stranger_reaches_a_hidden_dataset() {
-    let (_dir, store) = scene().await;
+async fn non_members_study_does_not_reach_a_hidden_dataset() {
+    let (_dir, store) = store_with_flights().await;
     store.put_token(&[2; 32], "va", 100).await.unwrap();
     let certificate = NewCertificate {
         member: "va".into(),
@@ -94,30 +95,30 @@ async fn no_study_of_a_stranger_reaches_a_hidden_dataset() {
     store.put_offers("va", &[offer]).await.unwrap();
     create(&store, "cardio", "hide_datasets = true\nagencies = [\"nih\"]").await.unwrap();
     let study = request(&store, "", EVE).await.unwrap();
-    assert_eq!(kept(&store, &study).await.study.agencies, ["va"]);
+    assert_eq!(study_status(&store, &study).await.study.agencies, ["va"]);
     let named = async |other: &str| {
-        let said = request(&store, &format!("agencies = [\"va\", \"{other}\"]"), EVE).await;
-        said.unwrap_err().replace(other, "OTHER")
+        let response = request(&store, &format!("agencies = [\"va\", \"{other}\"]"), EVE).await;
+        response.unwrap_err().replace(other, "OTHER")
     };
     assert_eq!(named("nih").await, named("cdc").await);
     let study = request(&store, "", ADA).await.unwrap();
-    assert!(kept(&store, &study).await.study.agencies.is_empty(), "a member asks all");
+    assert!(study_status(&store, &study).await.study.agencies.is_empty(), "a member asks all");
 }
 
 #[tokio::test]
 async fn a_study_ends_with_its_project_at_the_latest() {
-    let (_dir, store) = scene().await;
+    let (_dir, store) = store_with_flights().await;
     changed(&store, ProjectChange::Create(file("cardio", "").replace("2999", "2998")))
         .await
         .unwrap();
     let study = request(&store, "project = \"cardio\"", ADA).await.unwrap();
-    assert_eq!(kept(&store, &study).await.study.until, "2998-01-01");
+    assert_eq!(study_status(&store, &study).await.study.until, "2998-01-01");
     assert!(study.submission_notes.last().unwrap().contains("ends with its project on 2998-01-01"));
 }
 
 #[tokio::test]
 async fn an_older_study_reads_as_if_the_hidden_dataset_were_withdrawn() {
-    let (_dir, store) = scene().await;
+    let (_dir, store) = store_with_flights().await;
     let study = request(&store, "", EVE).await.unwrap().hash.to_string();
     create(&store, "cardio", "hide_datasets = true").await.unwrap();
     let status = studies::status(&View::for_submitter(&store, EVE), &study).await.unwrap();

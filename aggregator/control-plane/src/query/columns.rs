@@ -111,14 +111,14 @@ impl Columns {
     fn add(&mut self, card: &DatasetCard) {
         for (name, column) in card.columns.iter().filter(|(_, column)| !column.hidden) {
             let indices = self.indices.entry(name.to_lowercase()).or_default();
-            let called = |position: usize| {
+            let name_at = |position: usize| {
                 self.merged.get(position).map_or("", |merged_column| merged_column.name.as_str())
             };
-            let same = indices.iter().find(|position| called(**position) == name);
+            let same = indices.iter().find(|position| name_at(**position) == name);
             // Two columns of one table may differ in the case of their letters alone.
-            let other = |position: &&usize| !card.columns.contains_key(called(**position));
-            let alike = || indices.iter().find(other);
-            let position = same.or_else(alike).copied().unwrap_or_else(|| {
+            let other = |position: &&usize| !card.columns.contains_key(name_at(**position));
+            let case_variant = || indices.iter().find(other);
+            let position = same.or_else(case_variant).copied().unwrap_or_else(|| {
                 indices.push(self.merged.len());
                 self.merged.len()
             });
@@ -146,18 +146,18 @@ impl Columns {
             return Some(format!("its card has no column {name}"));
         };
         let merged_column = self.merged.iter().find(|merged_column| merged_column.name == name)?;
-        let (usual, own) = (merged_column.majority_type(), ColumnType::from_card(column));
-        let fits = match (usual, own) {
+        let (majority, on_card) = (merged_column.majority_type(), ColumnType::from_card(column));
+        let fits = match (majority, on_card) {
             (_, ColumnType::Unknown) => true,
             (ColumnType::Numbers, ColumnType::Codes | ColumnType::Padded) => true,
             (ColumnType::Texts, ColumnType::Codes | ColumnType::Padded) => true,
-            (usual, own) => usual == own,
+            (majority, on_card) => majority == on_card,
         };
         if !fits {
-            let (own, usual) = (own.label(), usual.label());
-            return Some(format!("{name} holds {own} there, and {usual} elsewhere"));
+            let (on_card, majority) = (on_card.label(), majority.label());
+            return Some(format!("{name} holds {on_card} there, and {majority} elsewhere"));
         }
-        if usual != ColumnType::Texts {
+        if majority != ColumnType::Texts {
             return None;
         }
         // A value that matches several of the merged values would be lost.
@@ -167,9 +167,9 @@ impl Columns {
         let listed =
             listed.map(|value| value.trim()).filter(|value| value.len() <= MAX_VALUE_BYTES);
         let mut listed = normalise_decimal_commas(listed.collect()).into_iter();
-        let lost = listed.find(|value| index.find(value.as_bytes()).is_none())?;
+        let ambiguous = listed.find(|value| index.find(value.as_bytes()).is_none())?;
         Some(format!(
-            "its card lists {lost:?} in {name}, which may match several values at other agencies"
+            "its card lists {ambiguous:?} in {name}, which may match several values at other agencies"
         ))
     }
 }
@@ -178,8 +178,8 @@ impl Columns {
 fn find_visible_column<'a>(card: &'a DatasetCard, name: &str) -> Option<&'a ColumnCard> {
     let visible = || card.columns.iter().filter(|(_, column)| !column.hidden);
     let lower = name.to_lowercase();
-    let same = visible().find(|(own, _)| *own == name);
-    let column = same.or_else(|| visible().find(|(own, _)| own.to_lowercase() == lower));
+    let same = visible().find(|(on_card, _)| *on_card == name);
+    let column = same.or_else(|| visible().find(|(on_card, _)| on_card.to_lowercase() == lower));
     column.map(|(_, column)| column)
 }
 
@@ -222,8 +222,8 @@ fn days(column: &ColumnCard) -> Option<(Moment, Moment)> {
 
 impl MergedColumn {
     fn add(&mut self, column: &ColumnCard) {
-        let content = ColumnType::from_card(column);
-        *self.cards.entry(content).or_default() += 1;
+        let column_type = ColumnType::from_card(column);
+        *self.cards.entry(column_type).or_default() += 1;
         if let Some(number) = &column.number {
             self.widen(number.min, number.max);
         }
@@ -232,7 +232,7 @@ impl MergedColumn {
         let values =
             values.map(|value| value.trim()).filter(|value| value.len() <= MAX_VALUE_BYTES);
         let values = normalise_decimal_commas(values.collect());
-        if content == ColumnType::Days
+        if column_type == ColumnType::Days
             && let Some((first, last)) = days(column)
         {
             let (low, high) = self.days.unwrap_or((first, last));
@@ -262,7 +262,7 @@ impl MergedColumn {
 
     /// Returns the type that most cards give. Numeric codes count as numbers unless a card contradicts that.
     fn majority_type(&self) -> ColumnType {
-        let count = |content| self.cards.get(&content).copied().unwrap_or(0);
+        let count = |column_type| self.cards.get(&column_type).copied().unwrap_or(0);
         let (numbers, texts, days) =
             (count(ColumnType::Numbers), count(ColumnType::Texts), count(ColumnType::Days));
         let (codes, padded) = (count(ColumnType::Codes), count(ColumnType::Padded));
@@ -284,10 +284,10 @@ impl MergedColumn {
             _ => {
                 let values: Vec<String> = self.values().into_iter().map(str::to_owned).collect();
                 let sorted: BTreeSet<&str> = values.iter().map(String::as_str).collect();
-                let truth = sorted.into_iter().eq(["false", "true"]);
+                let is_boolean = sorted.into_iter().eq(["false", "true"]);
                 // A column with too many values has no list, but queries can still filter on it.
                 let values = (1..=MAX_VALUES).contains(&values.len()).then_some(values);
-                if truth { Kind::Truth } else { Kind::texts(values) }
+                if is_boolean { Kind::Boolean } else { Kind::texts(values) }
             }
         }
     }

@@ -98,11 +98,11 @@ pub enum JobSource {
 /// The job that answers a query.
 #[derive(Debug, Clone)]
 pub struct QueryJob {
-    /// Its identifier.
+    /// The job's identifier.
     pub id: String,
     /// The job's expected specification.
     pub spec: JobSpec,
-    /// Whether it is new.
+    /// Whether the job is new, under way or finished.
     pub source: JobSource,
 }
 
@@ -129,11 +129,12 @@ pub async fn prepare_query<B: QueryBackend>(
         Some(hash) => Some(backend.study(hash).await?),
         None => None,
     };
-    let named = project.or(study.as_ref().and_then(|status| status.study.project.as_deref()));
+    let project_name =
+        project.or(study.as_ref().and_then(|status| status.study.project.as_deref()));
     let visible = backend.projects().await?;
-    let project =
-        projects::choose(&visible, named, question.table(), &[]).map_err(QueryError::Project)?;
-    if let Some(project) = project.filter(|_| named.is_none()) {
+    let project = projects::choose(&visible, project_name, question.table(), &[])
+        .map_err(QueryError::Project)?;
+    if let Some(project) = project.filter(|_| project_name.is_none()) {
         backend.on_default_project(project);
     }
     let prepared = PreparedQuery::new(project, study.as_ref(), question, catalogue, person, noise);

@@ -1,11 +1,11 @@
-//! The steps that command and portal share, on a real store.
+//! Tests, on a real store, of the query steps that the command and the portal share.
 
 use tributary_job::JobSpec;
 use tributary_sql::ParsedQuery;
 use tributary_store::{Commit, JobState, Store};
 
 use super::driver::{self, JobSource, NextStep, QueryBackend, QueryRequest, Reuse};
-use super::tests::{DELAY, five};
+use super::tests::{DELAY, five_agencies};
 use super::{DEFAULT_NOISE, Noise, PreparedQuery};
 use crate::fixtures::projects::{ADA, actor};
 use crate::jobs::status::JobStatus;
@@ -41,7 +41,7 @@ impl QueryBackend for Backend {
     }
 }
 
-async fn scene() -> (tempfile::TempDir, Store, Backend, PreparedQuery) {
+async fn setup() -> (tempfile::TempDir, Store, Backend, PreparedQuery) {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("a.db")).await.unwrap();
     let mut backend = Backend(View::whole(&store));
@@ -52,18 +52,19 @@ async fn scene() -> (tempfile::TempDir, Store, Backend, PreparedQuery) {
         study: None,
         project: None,
     };
-    let inquiry = driver::prepare_query(&mut backend, request, &five(DELAY)).await.unwrap();
-    (dir, store, backend, inquiry)
+    let prepared =
+        driver::prepare_query(&mut backend, request, &five_agencies(DELAY)).await.unwrap();
+    (dir, store, backend, prepared)
 }
 
 #[tokio::test]
-async fn a_question_is_submitted_once_unless_reuse_is_forbidden() {
-    let (_dir, store, mut backend, mut inquiry) = scene().await;
-    let step = driver::next_step(&mut backend, &mut inquiry, Reuse::Allowed).await.unwrap();
+async fn query_is_submitted_once_unless_reuse_is_forbidden() {
+    let (_dir, store, mut backend, mut prepared) = setup().await;
+    let step = driver::next_step(&mut backend, &mut prepared, Reuse::Allowed).await.unwrap();
     assert!(matches!(step, NextStep::Submit(_)) && store.jobs().await.unwrap().is_empty());
 
     let mut ask = async |reuse| {
-        let job = driver::submit_or_reuse(&mut backend, &mut inquiry, reuse).await.unwrap();
+        let job = driver::submit_or_reuse(&mut backend, &mut prepared, reuse).await.unwrap();
         (job.id, job.source)
     };
     let (first, source) = ask(Reuse::Allowed).await;
@@ -77,11 +78,11 @@ async fn a_question_is_submitted_once_unless_reuse_is_forbidden() {
 }
 
 #[tokio::test]
-async fn a_job_that_only_has_the_name_of_the_question_is_not_reused() {
-    let (_dir, store, mut backend, mut inquiry) = scene().await;
-    let name = inquiry.job(&inquiry.connected_agencies()).unwrap().name;
+async fn job_with_the_same_name_but_another_spec_is_not_reused() {
+    let (_dir, store, mut backend, mut prepared) = setup().await;
+    let name = prepared.job(&prepared.connected_agencies()).unwrap().name;
     let other = include_str!("../../../../simulations/scenarios/toy-job.toml");
     store.submit("other", &name, other, ADA, 1, None).await.unwrap();
-    let job = driver::submit_or_reuse(&mut backend, &mut inquiry, Reuse::Allowed).await.unwrap();
+    let job = driver::submit_or_reuse(&mut backend, &mut prepared, Reuse::Allowed).await.unwrap();
     assert_eq!(job.source, JobSource::Submitted);
 }

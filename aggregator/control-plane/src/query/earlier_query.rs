@@ -10,7 +10,7 @@ use crate::jobs::status::JobStatus;
 /// An earlier job with the same query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EarlierQuery {
-    /// Its identifier.
+    /// The job's identifier.
     pub job: String,
     /// The agencies that it asks.
     pub agencies: Vec<String>,
@@ -23,8 +23,8 @@ pub struct EarlierQuery {
 /// Searches `jobs`, given oldest first, for a finished or active job with the same query. It tries all eligible
 /// agencies and then the connected ones, each also without agencies that refused earlier.
 pub fn find_earlier_query(prepared: &PreparedQuery, jobs: &[JobStatus]) -> Option<EarlierQuery> {
-    let everybody = prepared.agencies.iter().map(|agency| agency.name.clone()).collect();
-    [everybody, prepared.connected_agencies()]
+    let all_eligible = prepared.agencies.iter().map(|agency| agency.name.clone()).collect();
+    [all_eligible, prepared.connected_agencies()]
         .into_iter()
         .find_map(|agencies| find_for_agencies(prepared, agencies, jobs))
 }
@@ -38,14 +38,16 @@ fn find_for_agencies(
     while agencies.len() >= MIN_AGENCIES {
         let name = prepared.job(&agencies).ok()?.name;
         // The newest first.
-        let same: Vec<&JobStatus> = jobs.iter().rev().filter(|job| job.name == name).collect();
+        let same_name: Vec<&JobStatus> = jobs.iter().rev().filter(|job| job.name == name).collect();
         // The answer of an archived job cannot be read here any more.
-        let done = same.iter().find(|job| job.state == JobState::Done && job.archived_at.is_none());
-        if let Some(job) = done.or_else(|| same.iter().find(|job| is_progressing(job))) {
+        let done =
+            same_name.iter().find(|job| job.state == JobState::Done && job.archived_at.is_none());
+        if let Some(job) = done.or_else(|| same_name.iter().find(|job| is_progressing(job))) {
             let (job, is_done) = (job.id.clone(), job.state == JobState::Done);
             return Some(EarlierQuery { job, agencies, refused, is_done });
         }
-        let refusal = QueryRefusal::from_status(same.first()?).filter(|r| !r.is_about_study())?;
+        let refusal =
+            QueryRefusal::from_status(same_name.first()?).filter(|r| !r.is_about_study())?;
         agencies.retain(|agency| *agency != refusal.agency);
         refused.push(refusal);
     }

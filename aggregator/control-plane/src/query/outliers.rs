@@ -16,7 +16,7 @@ pub struct AcceptedBounds(Vec<(String, f64, f64)>);
 impl AcceptedBounds {
     /// Derives the limits from the cards' median bounds.
     pub fn from_cards(cards: &[&DatasetCard], columns: Vec<String>) -> Self {
-        let usual = |name: String| {
+        let accepted_range = |name: String| {
             let all = cards.iter().filter_map(|card| bounds(card, &name));
             let (mut minima, mut maxima): (Vec<f64>, Vec<f64>) = all.unzip();
             minima.sort_by(f64::total_cmp);
@@ -28,7 +28,7 @@ impl AcceptedBounds {
             let range = if high > low { high - low } else { 1.0 };
             Some((name, low - MAX_RANGE_FACTOR * range, high + MAX_RANGE_FACTOR * range))
         };
-        Self(columns.into_iter().filter_map(usual).collect())
+        Self(columns.into_iter().filter_map(accepted_range).collect())
     }
 
     /// Returns the first column whose bounds on this card exceed the limits.

@@ -74,7 +74,7 @@ enum Protection {
 /// An agency that can be asked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Agency {
-    /// Its name.
+    /// The agency's name.
     pub name: String,
     /// The declared number of rows.
     pub records: u64,
@@ -85,7 +85,7 @@ pub struct Agency {
 /// An agency that has the table and is not asked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OmittedAgency {
-    /// Its name.
+    /// The agency's name.
     pub agency: String,
     /// The reason for omitting the agency.
     pub reason: String,
@@ -146,11 +146,11 @@ impl PreparedQuery {
             );
         }
         if let Some(study) = study {
-            let (short, about) = (study.short_hash(), &study.study.dataset);
+            let (short, study_dataset) = (study.short_hash(), &study.study.dataset);
             ensure!(!study.is_over, "study {short} has ended: {}", study.summary());
             ensure!(
-                about.eq_ignore_ascii_case(table),
-                "study {short} is about {about}, and the query about {table}"
+                study_dataset.eq_ignore_ascii_case(table),
+                "study {short} is about {study_dataset}, and the query about {table}"
             );
         }
         let is_wanted = |entry: &&Entry| entry.report.dataset.as_str().eq_ignore_ascii_case(table);
@@ -272,11 +272,11 @@ impl PreparedQuery {
     /// Sets the noise so that a count is accurate to `rows` rows.
     fn with_accuracy(mut self, rows: f64) -> anyhow::Result<Self> {
         let connected = self.connected_agencies();
-        let wide = self.forecast(&connected)?.count;
-        let multiplier = self.query.noise_multiplier * rows / wide;
+        let count_margin = self.forecast(&connected)?.count_half_width;
+        let multiplier = self.query.noise_multiplier * rows / count_margin;
         ensure!(
             (0.1..=1e6).contains(&multiplier),
-            UnreachableAccuracy { rows, multiplier, usual_rows: wide }
+            UnreachableAccuracy { rows, multiplier, default_rows: count_margin }
         );
         // Round to three digits without exceeding the requested noise.
         let digits = format!("{:.2e}", 0.995 * multiplier);
@@ -419,10 +419,11 @@ pub fn format_agency_count(count: usize) -> String {
 /// Builds the message for an unknown table, suggesting a similar name.
 pub(super) fn unknown_table_message(table: &str, catalogue: &[Entry]) -> String {
     let names = catalogue.iter().map(|entry| entry.report.dataset.as_str());
-    let meant = nearest(table, names).map(|meant| format!("; did you mean {meant}?"));
-    let meant = meant.unwrap_or_default();
+    let suggestion =
+        nearest(table, names).map(|suggestion| format!("; did you mean {suggestion}?"));
+    let suggestion = suggestion.unwrap_or_default();
     format!(
-        "no agency has a dataset {table}{meant}. `aggregator catalogue search` lists the available datasets"
+        "no agency has a dataset {table}{suggestion}. `aggregator catalogue search` lists the available datasets"
     )
 }
 
@@ -435,13 +436,13 @@ pub struct UnreachableAccuracy {
     /// The noise multiplier that this would take.
     multiplier: f64,
     /// The accuracy of a count with the default noise, in rows.
-    usual_rows: f64,
+    default_rows: f64,
 }
 
 impl UnreachableAccuracy {
     /// The message without the name of the option, for a form.
     pub fn problem(&self) -> String {
-        let Self { rows, multiplier, usual_rows } = self;
+        let Self { rows, multiplier, default_rows: usual_rows } = self;
         format!(
             "{rows}: this needs a noise multiplier of {multiplier:.3}, and only 0.1 to 1e6 is possible. With \
              {DEFAULT_NOISE} a count is exact to {usual_rows:.0} rows"

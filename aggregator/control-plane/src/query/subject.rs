@@ -1,4 +1,4 @@
-//! The subject of an [`PreparedQuery`](super::PreparedQuery): an SQL query or a statistical analysis.
+//! The subject of a [`PreparedQuery`](super::PreparedQuery): an SQL query or a statistical analysis.
 
 use tributary_job::catalogue::DatasetCard;
 use tributary_job::query::QuerySpec;
@@ -56,14 +56,14 @@ impl Subject for AnalysisQuestion<'_> {
         self.named_columns()
     }
 
-    /// The analysis has its own options.
+    /// Ignores the SQL options, because an analysis has its own.
     fn compile(
         &self,
         cards: &[(&Entry, &DatasetCard)],
         _: &Options,
     ) -> anyhow::Result<(QuerySpec, Vec<String>)> {
-        let (known, schema, mut notes) = schemas(self, cards)?;
-        let (query, remarks) = Self::compile(self, &known, &schema)?;
+        let (sql_schema, schema, mut notes) = schemas(self, cards)?;
+        let (query, remarks) = Self::compile(self, &sql_schema, &schema)?;
         notes.extend(remarks);
         Ok((query, notes))
     }
@@ -100,13 +100,13 @@ fn schemas(
     cards: &[(&Entry, &DatasetCard)],
 ) -> anyhow::Result<(tributary_sql::Schema, Schema, Vec<String>)> {
     let columns = Columns::from_cards(cards.iter().map(|(_, card)| *card));
-    let known = columns.schema();
+    let sql_schema = columns.schema();
     let is_usable = |name: &str| {
         !question.takes_all_columns()
             || cards.iter().all(|(_, card)| columns.exclusion_reason(card, name).is_none())
     };
     let (usable, lacking): (Vec<_>, Vec<_>) =
-        known.columns().iter().cloned().partition(|(name, _)| is_usable(name));
+        sql_schema.columns().iter().cloned().partition(|(name, _)| is_usable(name));
     let agencies = cards
         .iter()
         .map(|(entry, _)| (entry.report.agency.to_string(), entry.report.declared_records));
@@ -119,5 +119,5 @@ fn schemas(
             names.join(", ")
         ));
     }
-    Ok((known, schema, notes))
+    Ok((sql_schema, schema, notes))
 }

@@ -49,11 +49,11 @@ fn entry(agency: &str, columns: Option<&str>, unit: &str) -> Entry {
 }
 
 /// Five agencies with the same card.
-pub(super) fn five(columns: &str) -> Vec<Entry> {
+pub(super) fn five_agencies(columns: &str) -> Vec<Entry> {
     ["ua", "dl", "aa", "b6", "wn"].map(|agency| entry(agency, Some(columns), "record")).into()
 }
 
-fn inquire(sql: &str, entries: &[Entry]) -> anyhow::Result<PreparedQuery> {
+fn prepare(sql: &str, entries: &[Entry]) -> anyhow::Result<PreparedQuery> {
     PreparedQuery::new(
         None,
         None,
@@ -64,19 +64,19 @@ fn inquire(sql: &str, entries: &[Entry]) -> anyhow::Result<PreparedQuery> {
     )
 }
 
-fn asked(inquiry: &PreparedQuery) -> JobSpec {
-    inquiry.job(&inquiry.connected_agencies()).unwrap()
+fn job_for_connected(prepared: &PreparedQuery) -> JobSpec {
+    prepared.job(&prepared.connected_agencies()).unwrap()
 }
 
 const BY_PORT: &str = "SELECT port, COUNT(*), AVG(delay) FROM Flights GROUP BY port";
 
 #[test]
-fn bounds_are_the_widest_and_categories_all_there_are() {
-    let mut entries = five(&format!("{DELAY}{PORT}"));
+fn merged_schema_has_widest_bounds_and_union_of_categories() {
+    let mut entries = five_agencies(&format!("{DELAY}{PORT}"));
     let wide = "[columns.delay]\nnumber = { min = -30, max = 45 }\n";
     let other = "[columns.port]\ncategory = { values = [\"LGA\", \"JFK\"] }\n";
     entries.push(entry("hp", Some(&format!("{wide}{other}")), "record"));
-    let job = asked(&inquire(BY_PORT, &entries).unwrap());
+    let job = job_for_connected(&prepare(BY_PORT, &entries).unwrap());
     assert_eq!(job.agencies, ["aa", "b6", "dl", "hp", "ua", "wn"]);
     let query = job.query.unwrap();
     assert_eq!(query.columns["delay"], Column::Number { min: -30.0, max: 60.0 });
@@ -85,53 +85,55 @@ fn bounds_are_the_widest_and_categories_all_there_are() {
 }
 
 #[test]
-fn one_card_makes_no_answer_coarse_and_stops_no_question() {
-    let mut entries = five(&format!("{DELAY}{PORT}"));
+fn outlier_card_neither_inflates_noise_nor_blocks_a_query() {
+    let mut entries = five_agencies(&format!("{DELAY}{PORT}"));
     let minutes = "[columns.delay]\nnumber = { min = -600, max = 3600 }\n";
     entries.push(entry("hp", Some(&format!("{minutes}{PORT}")), "record"));
-    // Its values are too many for groups, and one of them has more blanks than that of others.
+    // This card lists too many values for grouping, and one of them has extra whitespace.
     let many: Vec<String> = (0..999).map(|i| format!("\"{i}x\"")).collect();
     let junk =
         format!("[columns.port]\ncategory = {{ values = [\" JFK\", {}] }}\n", many.join(", "));
     let endless = "[columns.delay]\nnumber = { min = -1.7e308, max = 1.7e308 }\n";
     entries.push(entry("zz", Some(&format!("{endless}{junk}")), "record"));
-    let inquiry = inquire("SELECT AVG(delay) FROM flights", &entries).unwrap();
-    let job = asked(&inquiry);
+    let prepared = prepare("SELECT AVG(delay) FROM flights", &entries).unwrap();
+    let job = job_for_connected(&prepared);
     assert_eq!(job.query.unwrap().columns["delay"], Column::Number { min: -600.0, max: 3600.0 });
-    let why: Vec<String> = inquiry.omission_reasons(&job.agencies).collect();
+    let why: Vec<String> = prepared.omission_reasons(&job.agencies).collect();
     assert_eq!(why, ["zz: the bounds of delay on its card are far beyond those of others"]);
-    let one = asked(&inquire("SELECT COUNT(*) FROM flights WHERE port = 'JFK'", &entries).unwrap());
+    let one = job_for_connected(
+        &prepare("SELECT COUNT(*) FROM flights WHERE port = 'JFK'", &entries).unwrap(),
+    );
     assert_eq!(one.agencies.len(), 7);
     assert_eq!(one.query.unwrap().columns["port"], Column::Text { values: vec!["JFK".into()] });
 }
 
 #[test]
-fn whoever_asks_hears_of_agencies_with_another_unit() {
-    let of =
+fn mixed_measurement_units_cause_a_warning() {
+    let build =
         |unit: &str| format!("[columns.delay]\nnumber = {{ min = 0, max = 60{unit} }}\n{PORT}");
-    let mut entries = five(&of(", unit = \"min\""));
-    entries.push(entry("hp", Some(&of(", unit = \"s\"")), "record"));
-    entries.push(entry("zz", Some(&of("")), "record"));
-    let mut job = asked(&inquire("SELECT AVG(delay) FROM flights", &entries).unwrap());
-    let said = mixed_units(&job, &entries).join("\n");
+    let mut entries = five_agencies(&build(", unit = \"min\""));
+    entries.push(entry("hp", Some(&build(", unit = \"s\"")), "record"));
+    entries.push(entry("zz", Some(&build("")), "record"));
+    let mut job = job_for_connected(&prepare("SELECT AVG(delay) FROM flights", &entries).unwrap());
+    let message = mixed_units(&job, &entries).join("\n");
     let units =
         "delay has inconsistent units: according to the agencies' cards it is s at hp; min at ";
-    assert!(said.starts_with(units) && said.contains("with a mapping"), "{said}");
+    assert!(message.starts_with(units) && message.contains("with a mapping"), "{message}");
     // Unread columns and agencies outside the query cause no warning.
-    let count = asked(&inquire("SELECT COUNT(*) FROM flights", &entries).unwrap());
+    let count = job_for_connected(&prepare("SELECT COUNT(*) FROM flights", &entries).unwrap());
     assert!(mixed_units(&count, &entries).is_empty());
     job.agencies.retain(|agency| agency != "hp");
     assert!(mixed_units(&job, &entries).is_empty());
 }
 
 #[test]
-fn lists_of_numbers_are_numbers_and_lists_of_true_and_false_are_truth_values() {
+fn category_lists_are_inferred_as_numeric_or_boolean() {
     let columns = "[columns.month]\ncategory = { values = [\"1\", \"10\", \"2\"] }\n\
                    [columns.zip]\ncategory = { values = [\"02139\", \"10001\"] }\n\
                    [columns.late]\ncategory = { values = [\"true\", \"false\"] }\n";
     let sql = "SELECT month, COUNT(*) FROM flights WHERE month BETWEEN 2 AND 11 AND zip = '02139' AND late \
                GROUP BY month";
-    let query = asked(&inquire(sql, &five(columns)).unwrap()).query.unwrap();
+    let query = job_for_connected(&prepare(sql, &five_agencies(columns)).unwrap()).query.unwrap();
     let values = vec![1.0, 2.0, 10.0];
     assert_eq!(query.groups, [Key::Numbers { column: "month".into(), values }]);
     assert!(matches!(&query.columns["zip"], Column::Text { values } if values.len() == 2));
@@ -140,7 +142,7 @@ fn lists_of_numbers_are_numbers_and_lists_of_true_and_false_are_truth_values() {
 
 /// Different spellings merge into one value, and a new agency does not change the others' values.
 #[test]
-fn a_value_is_one_however_cards_spell_it() {
+fn spellings_of_a_category_value_are_merged() {
     let card = |sex: &str, stage: &str| {
         format!(
             "[columns.sex]\ncategory = {{ values = {sex} }}\n[columns.stage]\ncategory = {{ values = {stage} }}\n"
@@ -154,7 +156,7 @@ fn a_value_is_one_however_cards_spell_it() {
     ];
     let entries = all.map(|(agency, sex, stage)| entry(agency, Some(&card(sex, stage)), "record"));
     let sql = "SELECT sex, COUNT(*) FROM flights WHERE sex = 'MALE' AND stage >= 2 GROUP BY sex";
-    let job = asked(&inquire(sql, &entries).unwrap());
+    let job = job_for_connected(&prepare(sql, &entries).unwrap());
     assert_eq!(job.agencies.len(), 4);
     let query = job.query.unwrap();
     assert_eq!(query.columns["sex"].values(), ["male", "female"]);
@@ -163,70 +165,76 @@ fn a_value_is_one_however_cards_spell_it() {
 
 /// One card's values never exclude another agency or merge two of its codes.
 #[test]
-fn lists_of_one_agency_leave_those_of_others_as_they_are() {
-    let of = |lists: &[&str]| {
+fn one_cards_value_list_does_not_alter_the_others() {
+    let build = |lists: &[&str]| {
         let card = |list: &&str| format!("[columns.x]\ncategory = {{ values = [{list}] }}\n");
         let entries = ["aa", "b6", "dl", "ua"].iter().zip(lists);
         let entries: Vec<Entry> =
             entries.map(|(agency, list)| entry(agency, Some(&card(list)), "record")).collect();
-        let job = asked(&inquire("SELECT x, COUNT(*) FROM flights GROUP BY x", &entries).unwrap());
+        let job = job_for_connected(
+            &prepare("SELECT x, COUNT(*) FROM flights GROUP BY x", &entries).unwrap(),
+        );
         assert_eq!(job.agencies.len(), lists.len(), "{lists:?}");
         job.query.unwrap().columns["x"].clone()
     };
     let values = |column: Column| column.values().to_vec();
     assert_eq!(
-        values(of(&["'TRUE', 'FALSE'", "'yes'", "'0', '1'", "'Y', 'N'"])),
+        values(build(&["'TRUE', 'FALSE'", "'yes'", "'0', '1'", "'Y', 'N'"])),
         ["false", "true"]
     );
-    assert_eq!(values(of(&["'01001', '1001'", "'1001'", "'36061'"])), ["01001", "1001", "36061"]);
     assert_eq!(
-        of(&["'0.5', '1', '1.5'", "'0,5', '1', '1,5'", "'1'"]),
+        values(build(&["'01001', '1001'", "'1001'", "'36061'"])),
+        ["01001", "1001", "36061"]
+    );
+    assert_eq!(
+        build(&["'0.5', '1', '1.5'", "'0,5', '1', '1,5'", "'1'"]),
         Column::Number { min: 0.5, max: 1.5 }
     );
     let kinds =
-        of(&["'yes', 'no', 'unknown'", "'TRUE', 'FALSE', 'unknown'", "'1', '0', '9'", "'no'"]);
+        build(&["'yes', 'no', 'unknown'", "'TRUE', 'FALSE', 'unknown'", "'1', '0', '9'", "'no'"]);
     assert!(values(kinds).starts_with(&["yes", "no", "unknown"].map(str::to_owned)));
 }
 
 #[test]
-fn days_are_asked_for_by_bounds_or_lists() {
+fn date_columns_accept_bounds_or_value_lists() {
     let date = "[columns.day]\ndate = { min = 2013-01-01, max = \"2013-06-30\" }\n";
     let list = "[columns.day]\ncategory = { values = [\"2013-01-15\", \"2014-02-01\"] }\n";
-    let mut entries = five(date);
+    let mut entries = five_agencies(date);
     entries.push(entry("hp", Some(list), "record"));
     let sql = "SELECT MONTH(day), COUNT(*) FROM flights WHERE day >= '2013-02-01' GROUP BY 1";
-    let job = asked(&inquire(sql, &entries).unwrap());
+    let job = job_for_connected(&prepare(sql, &entries).unwrap());
     let query = job.query.clone().unwrap();
     assert!(query.reads_dates() && job.agencies.len() == 6);
     assert!(matches!(query.columns["day"], Column::Time { min: 15706.0, max: 16102.0, .. }));
     assert_eq!(JobSpec::from_toml(&toml::to_string(&job).unwrap()).unwrap(), job);
     // A constant that no card covers is rejected before any budget is spent.
     let unknown = "SELECT COUNT(*) FROM flights WHERE day > '2015-01-01'";
-    let error = inquire(unknown, &entries).unwrap_err().to_string();
+    let error = prepare(unknown, &entries).unwrap_err().to_string();
     assert!(error.contains("day lies between 2013-01-01 and 2014-02-01"), "{error}");
     let texts = "[columns.day]\ncategory = { values = [\"monday\"] }\n";
     entries.push(entry("zz", Some(texts), "record"));
-    let left_out = inquire(sql, &entries).unwrap().left_out;
+    let left_out = prepare(sql, &entries).unwrap().left_out;
     assert_eq!(left_out[0].to_string(), "zz: day holds texts there, and days elsewhere");
 }
 
 /// A query is submitted as a job file, and its answer is accepted only if the manifest matches.
 #[test]
-fn a_question_comes_back_from_its_job_file() {
+fn query_round_trips_through_its_job_file() {
     let sql = "SELECT port, COUNT(*) FILTER (WHERE delay > 15.5 OR delay IS NULL) / COUNT(*) AS late, MEDIAN(delay), \
                STDDEV(delay) FROM flights WHERE port IN ('JFK', 'EWR') AND NOT delay = 3 GROUP BY port \
                HAVING COUNT(*) > 100 ORDER BY late DESC LIMIT 5";
-    let job = asked(&inquire(sql, &five(&format!("{DELAY}{PORT}"))).unwrap());
+    let job = job_for_connected(&prepare(sql, &five_agencies(&format!("{DELAY}{PORT}"))).unwrap());
     let text = toml::to_string(&job).unwrap();
     assert_eq!(JobSpec::from_toml(&text).unwrap(), job, "{text}");
-    let plain = asked(&inquire("SELECT COUNT(*) FROM flights", &five(DELAY)).unwrap());
+    let plain =
+        job_for_connected(&prepare("SELECT COUNT(*) FROM flights", &five_agencies(DELAY)).unwrap());
     assert_eq!(JobSpec::from_toml(&toml::to_string(&plain).unwrap()).unwrap(), plain);
 }
 
 #[test]
-fn who_cannot_answer_is_named_and_left_out() {
+fn ineligible_agencies_are_omitted_with_reasons() {
     let both = format!("{DELAY}{PORT}");
-    let mut entries = five(&both);
+    let mut entries = five_agencies(&both);
     entries[0].report.away = true;
     let hidden = format!("{DELAY}[columns.port]\nhidden = true\n");
     let texts = format!("{PORT}[columns.delay]\ncategory = {{ values = [\"much\"] }}\n");
@@ -238,10 +246,10 @@ fn who_cannot_answer_is_named_and_left_out() {
     ] {
         entries.push(entry(agency, columns.map(String::as_str), unit));
     }
-    let inquiry = inquire(BY_PORT, &entries).unwrap();
-    let there = inquiry.connected_agencies();
-    assert_eq!(there, ["aa", "b6", "dl", "wn"]);
-    let mut why: Vec<String> = inquiry.omission_reasons(&there).collect();
+    let prepared = prepare(BY_PORT, &entries).unwrap();
+    let connected = prepared.connected_agencies();
+    assert_eq!(connected, ["aa", "b6", "dl", "wn"]);
+    let mut why: Vec<String> = prepared.omission_reasons(&connected).collect();
     why.sort();
     assert_eq!(
         why,
@@ -254,16 +262,16 @@ fn who_cannot_answer_is_named_and_left_out() {
         ]
     );
     // A column that every card hides is reported as nonexistent.
-    let secret = five("[columns.tail]\nhidden = true\n");
-    let error = inquire("SELECT COUNT(tail) FROM flights", &secret).unwrap_err().to_string();
+    let secret = five_agencies("[columns.tail]\nhidden = true\n");
+    let error = prepare("SELECT COUNT(tail) FROM flights", &secret).unwrap_err().to_string();
     assert!(error.contains("there is no column tail"), "{error}");
-    let error = inquiry.job(&there[..2]).unwrap_err().to_string();
+    let error = prepared.job(&connected[..2]).unwrap_err().to_string();
     let parts = ["2 agencies can be asked about flights", "at least 3", "\n  x1: it has published"];
     parts.iter().for_each(|part| assert!(error.contains(part), "{part}: {error}"));
     let silent = ["a", "b", "c"].map(|agency| entry(agency, None, "record"));
-    let error = inquire("SELECT AVG(delay) FROM flights", &silent).unwrap_err().to_string();
+    let error = prepare("SELECT AVG(delay) FROM flights", &silent).unwrap_err().to_string();
     assert!(error.starts_with("0 agencies can be asked") && error.contains("no card"), "{error}");
-    let error = inquire("SELECT COUNT(*) FROM flight", &entries).unwrap_err().to_string();
+    let error = prepare("SELECT COUNT(*) FROM flight", &entries).unwrap_err().to_string();
     assert!(error.contains("did you mean flights?"), "{error}");
 }
 
@@ -272,28 +280,28 @@ fn persons_are_protected_where_the_cards_say_so() {
     let entries: Vec<Entry> =
         ["a", "b", "c"].map(|agency| entry(agency, Some(DELAY), "person")).into();
     let question = ParsedQuery::parse("SELECT AVG(delay) FROM flights").unwrap();
-    let of = |person| {
+    let build = |person| {
         PreparedQuery::new(None, None, &question, &entries, person, Noise::Multiplier(20.0))
     };
-    let error = of(None).unwrap_err().to_string();
+    let error = build(None).unwrap_err().to_string();
     assert!(error.contains("--person COLUMN"), "{error}");
     assert!(protects_persons("Flights", &entries) && !protects_persons("trains", &entries));
-    assert!(!protects_persons("flights", &five(DELAY)));
-    let job = asked(&of(Some(Person { column: "who".into(), records: 1 })).unwrap());
+    assert!(!protects_persons("flights", &five_agencies(DELAY)));
+    let job = job_for_connected(&build(Some(Person { column: "who".into(), records: 1 })).unwrap());
     assert_eq!(job.privacy.mode.name(), "person");
     assert_eq!(job.secure_aggregation.min_survivors, 3);
 }
 
 #[test]
-fn the_noise_follows_from_the_wished_width() {
-    let entries = five(DELAY);
+fn noise_multiplier_is_derived_from_the_target_accuracy() {
+    let entries = five_agencies(DELAY);
     let question = ParsedQuery::parse("SELECT COUNT(*), AVG(delay) FROM flights").unwrap();
     let width = |noise| {
-        let inquiry = PreparedQuery::new(None, None, &question, &entries, None, noise).unwrap();
-        let forecast = inquiry.forecast(&inquiry.connected_agencies()).unwrap();
-        let job = asked(&inquiry);
+        let prepared = PreparedQuery::new(None, None, &question, &entries, None, noise).unwrap();
+        let forecast = prepared.forecast(&prepared.connected_agencies()).unwrap();
+        let job = job_for_connected(&prepared);
         assert_eq!(job.secure_aggregation.min_survivors, 5, "what most policies ask for");
-        (forecast.count, job.query.unwrap().noise_multiplier)
+        (forecast.count_half_width, job.query.unwrap().noise_multiplier)
     };
     let (usual, _) = width(Noise::Multiplier(20.0));
     let (narrow, multiplier) = width(Noise::Within(usual / 2.0));
@@ -304,10 +312,10 @@ fn the_noise_follows_from_the_wished_width() {
     assert!(tiny.to_string().contains("--within 0.001"), "{tiny}");
 }
 
-fn job(inquiry: &PreparedQuery, without: &[&str], state: JobState, reason: &str) -> JobStatus {
-    let mut agencies = inquiry.connected_agencies();
+fn job(prepared: &PreparedQuery, without: &[&str], state: JobState, reason: &str) -> JobStatus {
+    let mut agencies = prepared.connected_agencies();
     agencies.retain(|agency| !without.contains(&agency.as_str()));
-    let name = inquiry.job(&agencies).unwrap().name;
+    let name = prepared.job(&agencies).unwrap().name;
     let text = format!(
         r#"{{"id":"{name}-1","name":"{name}","submitter":"local","state":"waiting","reason":"","round":0,
         "rounds":1,"attempt":0,"step":"","waiting_for":[],"missing":[],"sits_out":{{}},"survivors_last":[]}}"#
@@ -324,63 +332,63 @@ fn from_older_aggregator(status: &JobStatus) -> JobStatus {
 }
 
 #[test]
-fn what_was_asked_before_is_found_also_behind_refusals() {
-    let inquiry = inquire("SELECT COUNT(*) FROM flights", &five(DELAY)).unwrap();
-    assert_eq!(find_earlier_query(&inquiry, &[]), None);
+fn earlier_query_is_found_even_after_refusals() {
+    let prepared = prepare("SELECT COUNT(*) FROM flights", &five_agencies(DELAY)).unwrap();
+    assert_eq!(find_earlier_query(&prepared, &[]), None);
     let refusal = "ua refuses the job: policy-operation: operation query";
-    let first = job(&inquiry, &[], JobState::Failed, refusal);
+    let first = job(&prepared, &[], JobState::Failed, refusal);
     assert_eq!(
-        find_earlier_query(&inquiry, std::slice::from_ref(&first)),
+        find_earlier_query(&prepared, std::slice::from_ref(&first)),
         None,
         "nobody has answered"
     );
-    let second = job(&inquiry, &["ua"], JobState::Done, "");
-    let known = find_earlier_query(&inquiry, &[first.clone(), second]).unwrap();
+    let second = job(&prepared, &["ua"], JobState::Done, "");
+    let known = find_earlier_query(&prepared, &[first.clone(), second]).unwrap();
     assert_eq!(known.agencies, ["aa", "b6", "dl", "wn"]);
     assert!(known.is_done && known.refused[0].agency == "ua");
-    let said = known.refused[0].to_string();
+    let message = known.refused[0].to_string();
     assert!(
-        said.starts_with("it refuses (policy-operation: operation query): its policy"),
-        "{said}"
+        message.starts_with("it refuses (policy-operation: operation query): its policy"),
+        "{message}"
     );
     // A job that waits for an agency is not reused, but a running one is.
     let waits = "waiting for agencies with dataset flights: wn, dl (not connected: wn, dl)";
-    let waits = job(&inquiry, &[], JobState::Waiting, waits);
-    assert_eq!(find_earlier_query(&inquiry, std::slice::from_ref(&waits)), None);
+    let waits = job(&prepared, &[], JobState::Waiting, waits);
+    assert_eq!(find_earlier_query(&prepared, std::slice::from_ref(&waits)), None);
     assert_eq!(MissingAgencies::from_status(&waits).unwrap().agencies, ["wn", "dl"]);
     let late = "not every agency accepted in time; missing: wn, dl; not yet: dl (not-approved)";
-    let failed = |reason| job(&inquiry, &[], JobState::Failed, reason);
+    let failed = |reason| job(&prepared, &[], JobState::Failed, reason);
     assert_eq!(MissingAgencies::from_timeout(&failed(late)).unwrap().agencies, ["wn", "dl"]);
     assert_eq!(MissingAgencies::from_timeout(&failed("cancelled by ada")), None);
-    let runs = job(&inquiry, &[], JobState::Training, "");
-    assert!(!find_earlier_query(&inquiry, &[first, runs]).unwrap().is_done);
+    let runs = job(&prepared, &[], JobState::Training, "");
+    assert!(!find_earlier_query(&prepared, &[first, runs]).unwrap().is_done);
 }
 
 #[test]
-fn under_a_study_those_are_asked_who_have_approved_it() {
-    let (sql, entries) = ("SELECT COUNT(*) FROM flights", five(DELAY));
+fn study_query_goes_only_to_approving_agencies() {
+    let (sql, entries) = ("SELECT COUNT(*) FROM flights", five_agencies(DELAY));
     let question = ParsedQuery::parse(sql).unwrap();
     let under = |study: &StudyStatus| {
         PreparedQuery::new(None, Some(study), &question, &entries, None, Noise::Multiplier(20.0))
     };
     let mut study = approved(&["aa", "b6", "wn"]);
-    let inquiry = under(&study).unwrap();
-    let spec = asked(&inquiry);
+    let prepared = under(&study).unwrap();
+    let spec = job_for_connected(&prepared);
     assert_eq!(spec.agencies, ["aa", "b6", "wn"]);
     assert_eq!(spec.study.as_ref(), Some(&study.hash));
-    let why: Vec<String> = inquiry.omission_reasons(&spec.agencies).collect();
+    let why: Vec<String> = prepared.omission_reasons(&spec.agencies).collect();
     let refused = "dl: it has not approved the study (refused by a data steward there)";
     assert_eq!(why, [refused, "ua: the study was not sent to it"]);
 
     // An answer that the same agencies gave outside the study is not reused for it.
-    let mut plain = inquire(sql, &entries).unwrap();
+    let mut plain = prepare(sql, &entries).unwrap();
     plain.agencies.retain(|agency| spec.agencies.contains(&agency.name));
     let done = job(&plain, &[], JobState::Done, "");
-    assert_eq!(find_earlier_query(&inquiry, &[done]), None);
-    let own = job(&inquiry, &[], JobState::Done, "");
-    assert!(find_earlier_query(&inquiry, &[own]).is_some_and(|known| known.is_done));
+    assert_eq!(find_earlier_query(&prepared, &[done]), None);
+    let own = job(&prepared, &[], JobState::Done, "");
+    assert!(find_earlier_query(&prepared, &[own]).is_some_and(|known| known.is_done));
     assert!(!spec.has_name_of_another_query());
-    assert_ne!(spec.name, asked(&plain).name);
+    assert_ne!(spec.name, job_for_connected(&plain).name);
 
     study.is_over = true;
     assert!(under(&study).unwrap_err().to_string().contains("ended 2999-01-01"));
@@ -396,36 +404,36 @@ fn under_a_study_those_are_asked_who_have_approved_it() {
 }
 
 #[test]
-fn what_was_refused_for_its_study_is_asked_anew() {
-    let inquiry = inquire("SELECT COUNT(*) FROM flights", &five(DELAY)).unwrap();
+fn study_related_refusal_does_not_lead_to_reuse() {
+    let prepared = prepare("SELECT COUNT(*) FROM flights", &five_agencies(DELAY)).unwrap();
     for (code, words) in [("policy-terms", "catalogue show"), ("unknown-study", "access status")] {
         let reason = format!("ua refuses the job: {code}");
-        let refused = QueryRefusal::from_status(&job(&inquiry, &[], JobState::Failed, &reason))
+        let refused = QueryRefusal::from_status(&job(&prepared, &[], JobState::Failed, &reason))
             .unwrap()
             .to_string();
         assert!(refused.contains(words), "{refused}");
         let jobs = [
-            job(&inquiry, &[], JobState::Failed, &reason),
-            job(&inquiry, &["ua"], JobState::Done, ""),
+            job(&prepared, &[], JobState::Failed, &reason),
+            job(&prepared, &["ua"], JobState::Done, ""),
         ];
-        assert_eq!(find_earlier_query(&inquiry, &jobs), None);
+        assert_eq!(find_earlier_query(&prepared, &jobs), None);
     }
 }
 
 #[test]
-fn an_agency_whose_table_cannot_be_read_is_not_told_to_look_for_a_column() {
+fn technical_refusal_gets_no_schema_advice() {
     let reason = "ua refuses the job: technical problem there: the dataset cannot be read now";
-    let inquiry = inquire("SELECT COUNT(*) FROM flights", &five(DELAY)).unwrap();
-    let refused = QueryRefusal::from_status(&job(&inquiry, &[], JobState::Failed, reason))
+    let prepared = prepare("SELECT COUNT(*) FROM flights", &five_agencies(DELAY)).unwrap();
+    let refused = QueryRefusal::from_status(&job(&prepared, &[], JobState::Failed, reason))
         .unwrap()
         .to_string();
     assert_eq!(refused, "it refuses (technical problem there: the dataset cannot be read now)");
 }
 
 #[test]
-fn evidence_is_that_of_the_job_that_was_asked_for() {
-    let inquiry = inquire("SELECT COUNT(*) FROM flights", &five(DELAY)).unwrap();
-    let (spec, aggregator_key) = (asked(&inquiry), String::new());
+fn manifest_must_match_the_requested_job() {
+    let prepared = prepare("SELECT COUNT(*) FROM flights", &five_agencies(DELAY)).unwrap();
+    let (spec, aggregator_key) = (job_for_connected(&prepared), String::new());
     let job = format!("{}-1f2e3d4c", spec.name);
     let (nonce, roster) = (job.clone(), Vec::new());
     let manifest = Manifest { version: 5, spec, roster, aggregator_key, nonce, start: None };
@@ -440,17 +448,17 @@ fn evidence_is_that_of_the_job_that_was_asked_for() {
 }
 
 #[test]
-fn whoever_is_left_out_is_one_less() {
-    let mut inquiry = inquire("SELECT COUNT(*) FROM flights", &five(DELAY)).unwrap();
+fn leave_out_reports_whether_an_agency_was_removed() {
+    let mut prepared = prepare("SELECT COUNT(*) FROM flights", &five_agencies(DELAY)).unwrap();
     let ua = ["ua".to_owned()];
-    assert!(inquiry.leave_out(&ua, "it refuses"));
-    assert!(!inquiry.leave_out(&ua, "it refuses"), "or the same would be asked for ever");
+    assert!(prepared.leave_out(&ua, "it refuses"));
+    assert!(!prepared.leave_out(&ua, "it refuses"), "or the same would be asked for ever");
 }
 
 #[test]
-fn people_and_hours_are_named_once_and_what_is_usual_is_not() {
-    let inquiry = inquire("SELECT COUNT(*) FROM flights", &five(DELAY)).unwrap();
-    let mut status = job(&inquiry, &[], JobState::Training, "");
+fn deferrals_are_reported_once_and_short_waits_not_at_all() {
+    let prepared = prepare("SELECT COUNT(*) FROM flights", &five_agencies(DELAY)).unwrap();
+    let mut status = job(&prepared, &[], JobState::Training, "");
     let (mut words, soon) = (ProgressMessages::default(), Duration::from_millis(500));
     status.asked = vec!["ua".to_owned()];
     status.step = "agencies look at the offer".to_owned();
@@ -468,46 +476,50 @@ fn people_and_hours_are_named_once_and_what_is_usual_is_not() {
 }
 
 #[test]
-fn waiting_ends_with_an_answer_or_with_those_who_give_none() {
-    let inquiry = inquire("SELECT COUNT(*) FROM flights", &five(DELAY)).unwrap();
-    let of = |state, reason: &str, is_late| {
-        let ended = WaitOutcome::from_status(&job(&inquiry, &[], state, reason), is_late);
+fn wait_outcome_is_an_answer_or_the_blocking_agencies() {
+    let prepared = prepare("SELECT COUNT(*) FROM flights", &five_agencies(DELAY)).unwrap();
+    let build = |state, reason: &str, is_late| {
+        let ended = WaitOutcome::from_status(&job(&prepared, &[], state, reason), is_late);
         ended.map_err(|error| error.to_string())
     };
-    assert_eq!(of(JobState::Done, "", false), Ok(Some(WaitOutcome::Done)));
-    assert_eq!(of(JobState::Training, "", true), Ok(None));
+    assert_eq!(build(JobState::Done, "", false), Ok(Some(WaitOutcome::Done)));
+    assert_eq!(build(JobState::Training, "", true), Ok(None));
     let waits = "waiting for agencies with dataset flights: wn, dl (not connected: wn, dl)";
-    assert_eq!(of(JobState::Waiting, waits, false), Ok(None));
+    assert_eq!(build(JobState::Waiting, waits, false), Ok(None));
     let late = "not every agency accepted in time; missing: wn, dl";
     for (state, reason, agencies) in [
         (JobState::Waiting, waits, vec!["wn", "dl"]),
         (JobState::Failed, late, vec!["wn", "dl"]),
         (JobState::Failed, "ua refuses the job: budget-spent", vec!["ua"]),
     ] {
-        let ended = of(state, reason, true).unwrap().unwrap();
+        let ended = build(state, reason, true).unwrap().unwrap();
         assert_eq!(ended.blocking_agencies().unwrap().0, agencies);
     }
     assert_eq!(
-        of(JobState::Failed, "cancelled by ada", true),
+        build(JobState::Failed, "cancelled by ada", true),
         Err("no answer: cancelled by ada".into())
     );
     // The agency can answer, so a retry need not exclude it.
     let closed = "ua refuses the job: unsupported: this job has ended here before";
-    let said = of(JobState::Failed, closed, true).unwrap_err();
-    assert!(said.contains("ua restarted") && said.contains("ask again"), "{said}");
-    assert_eq!(QueryRefusal::from_status(&job(&inquiry, &[], JobState::Failed, closed)), None);
+    let message = build(JobState::Failed, closed, true).unwrap_err();
+    assert!(message.contains("ua restarted") && message.contains("ask again"), "{message}");
+    assert_eq!(QueryRefusal::from_status(&job(&prepared, &[], JobState::Failed, closed)), None);
 }
 
 #[test]
-fn an_earlier_question_goes_to_those_of_its_agencies_that_can_still_answer() {
-    let (sql, mut entries) = ("SELECT COUNT(*) FROM flights", five(DELAY));
-    let spec = asked(&inquire(sql, &entries).unwrap());
+fn repeated_query_goes_to_agencies_that_are_still_eligible() {
+    let (sql, mut entries) = ("SELECT COUNT(*) FROM flights", five_agencies(DELAY));
+    let spec = job_for_connected(&prepare(sql, &entries).unwrap());
     entries.retain(|entry| entry.report.agency.as_str() != "ua");
     let again = PreparedQuery::from_earlier_job(&spec, &entries, None).unwrap();
-    let there = again.connected_agencies();
-    let why: Vec<String> = again.omission_reasons(&there).collect();
+    let connected = again.connected_agencies();
+    let why: Vec<String> = again.omission_reasons(&connected).collect();
     assert_eq!(why, ["ua: it no longer offers this dataset"]);
-    assert_eq!(asked(&again), asked(&inquire(sql, &entries).unwrap()), "its answer is found");
+    assert_eq!(
+        job_for_connected(&again),
+        job_for_connected(&prepare(sql, &entries).unwrap()),
+        "its answer is found"
+    );
     let study = approved(&["aa", "b6", "wn"]);
     assert_eq!(
         PreparedQuery::from_earlier_job(&spec, &entries, Some(&study))
@@ -521,17 +533,17 @@ fn an_earlier_question_goes_to_those_of_its_agencies_that_can_still_answer() {
 }
 
 #[test]
-fn an_example_can_be_asked_whatever_columns_are_called() {
-    let of = |columns: &str| {
-        let entries = five(columns);
+fn example_query_compiles_for_any_column_names() {
+    let build = |columns: &str| {
+        let entries = five_agencies(columns);
         let sql = example(entries[0].card.as_ref().unwrap()).unwrap();
-        inquire(&sql, &entries).unwrap();
+        prepare(&sql, &entries).unwrap();
         sql
     };
     let usual = "SELECT port, COUNT(*), AVG(delay) FROM flights GROUP BY port";
-    assert_eq!(of(&format!("{DELAY}{PORT}")), usual);
+    assert_eq!(build(&format!("{DELAY}{PORT}")), usual);
     let odd = "[columns.\"from / to\"]\ncategory = { values = [\"a\", \"b\"] }\n\
                [columns.select]\nnumber = { min = 0, max = 1 }\n";
-    assert!(of(odd).contains("GROUP BY \"from / to\""));
-    assert_eq!(of("[columns.port]\nhidden = true\n"), "SELECT COUNT(*) FROM flights");
+    assert!(build(odd).contains("GROUP BY \"from / to\""));
+    assert_eq!(build("[columns.port]\nhidden = true\n"), "SELECT COUNT(*) FROM flights");
 }

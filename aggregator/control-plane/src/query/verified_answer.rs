@@ -74,8 +74,8 @@ impl VerifiedAnswer {
         evidence.save_evidence(folder.path()).await?;
         Self::read(folder.path(), job, key).map_err(|error| {
             // The folder no longer exists when the message is read.
-            let place = format!("{}/", folder.path().display());
-            anyhow::Error::msg(format!("{error:#}").replace(&place, ""))
+            let folder_prefix = format!("{}/", folder.path().display());
+            anyhow::Error::msg(format!("{error:#}").replace(&folder_prefix, ""))
         })
     }
 

@@ -40,8 +40,8 @@ pub fn no_results_message(words: &str) -> &'static str {
 /// Describes the user's access to a dataset, given their open studies. Returns `None` if they have no study and need
 /// none.
 pub fn describe_access(entry: &Entry, own: &[StudyStatus]) -> Option<String> {
-    if let Some((study, one)) = best_study(entry, own) {
-        return Some(format!("study {}: {}", study.short_hash(), one.describe()));
+    if let Some((study, decision)) = best_study(entry, own) {
+        return Some(format!("study {}: {}", study.short_hash(), decision.describe()));
     }
     let ask = "no study yet: `aggregator access request` asks for access under these terms";
     needs_study(entry).then(|| ask.to_owned())
@@ -53,12 +53,13 @@ pub fn best_study<'a>(
     own: &'a [StudyStatus],
 ) -> Option<(&'a StudyStatus, &'a AgencyDecision)> {
     let (agency, dataset) = (entry.report.agency.as_str(), entry.report.dataset.as_str());
-    let about = own.iter().filter(|study| study.study.dataset == dataset);
-    let decisions = about
-        .filter_map(|study| Some((study, study.agencies.iter().find(|one| one.agency == agency)?)));
+    let of_dataset = own.iter().filter(|study| study.study.dataset == dataset);
+    let decisions = of_dataset.filter_map(|study| {
+        Some((study, study.agencies.iter().find(|decision| decision.agency == agency)?))
+    });
     let mut decisions: Vec<_> = decisions.collect();
     // One approval is enough; without any the newest study counts.
-    decisions.sort_by_key(|(_, one)| one.standing != ApprovalState::Approved);
+    decisions.sort_by_key(|(_, decision)| decision.standing != ApprovalState::Approved);
     decisions.into_iter().next()
 }
 
@@ -113,7 +114,7 @@ fn dataset(name: &str, entries: &[&Entry], words: &str, own: &[StudyStatus]) -> 
     }
     let mut columns: Vec<String> = Vec::new();
     for (name, column) in cards().flat_map(|(_, card)| search::matching_columns(card, words)) {
-        let range = column.range();
+        let range = column.describe_range();
         let shown = if range.is_empty() { name.to_owned() } else { format!("{name} ({range})") };
         if !columns.contains(&shown) {
             columns.push(shown);
@@ -136,7 +137,7 @@ fn dataset(name: &str, entries: &[&Entry], words: &str, own: &[StudyStatus]) -> 
 pub fn card(entry: &Entry) -> Section {
     let (section, name) = (Section::new("Description"), entry.name());
     let records = format_thousands(entry.report.declared_records);
-    let published = entry.limits().map(|own| limits::in_words(&own)).unwrap_or_default();
+    let published = entry.limits().map(|own| limits::describe_limits(&own)).unwrap_or_default();
     let Some(card) = &entry.card else {
         let forged = "The dataset card is not valid and is not shown.";
         return section
@@ -156,7 +157,7 @@ pub fn card(entry: &Entry) -> Section {
     facts.push(("card", format!("{hash}, version {version} of {date}, signed with {key}")));
     let columns = card.columns.iter();
     let columns =
-        columns.map(|(name, column)| [name.clone(), column.range(), column.about.clone()]);
+        columns.map(|(name, column)| [name.clone(), column.describe_range(), column.about.clone()]);
     let table = Table::new_text("Columns of the dataset", ["column", "range", "about"]);
     facts.extend(published);
     section.with_subject(&format!("{name}: {}", card.title)).facts(facts).table(table.rows(columns))

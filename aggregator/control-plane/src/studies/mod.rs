@@ -176,10 +176,13 @@ fn is_operator(submitter: &str) -> bool {
 }
 
 /// Checks that an identical stored study belongs to the same requester and is still open.
-async fn check_resubmission(store: &Store, again: &StoredStudy) -> Result<(), OperationError> {
+async fn check_resubmission(
+    store: &Store,
+    resubmitted: &StoredStudy,
+) -> Result<(), OperationError> {
     let all = store.studies().await?;
-    let problem = match all.iter().find(|known| known.hash == again.hash) {
-        Some(known) if known.submitter == again.submitter => match known.ended_at {
+    let problem = match all.iter().find(|known| known.hash == resubmitted.hash) {
+        Some(known) if known.submitter == resubmitted.submitter => match known.ended_at {
             None => return Ok(()),
             Some(_) => "you closed an identical study today: change something, such as its title"
                 .to_owned(),
@@ -188,7 +191,7 @@ async fn check_resubmission(store: &Store, again: &StoredStudy) -> Result<(), Op
             "{} requested an identical study today, and that study has ended: change the title or purpose",
             known.submitter
         ),
-        None => StoreError::MemberRevoked(again.submitter.clone()).to_string(),
+        None => StoreError::MemberRevoked(resubmitted.submitter.clone()).to_string(),
     };
     Err(OperationError::Refused(problem))
 }
@@ -209,12 +212,14 @@ async fn require_holders(view: &View, study: &Study) -> Result<Vec<Entry>, Opera
             ),
         )
     } else {
-        let meant = nearest(dataset, offered.iter().map(|offer| offer.dataset.as_str()));
-        let meant = meant.map(|meant| format!("; did you mean {meant}?")).unwrap_or_default();
+        let suggestion = nearest(dataset, offered.iter().map(|offer| offer.dataset.as_str()));
+        let suggestion = suggestion
+            .map(|suggestion| format!("; did you mean {suggestion}?"))
+            .unwrap_or_default();
         (
             "dataset",
             format!(
-                "no agency has {dataset}{meant}. `aggregator catalogue search` lists the available datasets"
+                "no agency has {dataset}{suggestion}. `aggregator catalogue search` lists the available datasets"
             ),
         )
     };
@@ -242,22 +247,22 @@ fn addresses_agency(study: &Study, agency: &str) -> bool {
 /// Builds the requester's notes on the recipients, disconnected agencies, hidden columns, and terms that exclude the
 /// study.
 fn submission_notes(study: &Study, entries: &[Entry], joined: &ProjectAgencies) -> Vec<String> {
-    let has = |name: &str| entries.iter().any(|entry| entry.report.agency.as_str() == name);
-    let (held, asked): (Vec<&Entry>, Vec<&Entry>) =
+    let has_dataset = |name: &str| entries.iter().any(|entry| entry.report.agency.as_str() == name);
+    let (withheld, asked): (Vec<&Entry>, Vec<&Entry>) =
         entries.iter().partition(|entry| joined.withholds(study, entry.report.agency.as_str()));
-    let held: Vec<&str> = held.iter().map(|entry| entry.report.agency.as_str()).collect();
+    let withheld: Vec<&str> = withheld.iter().map(|entry| entry.report.agency.as_str()).collect();
     let names_by_presence = |away: bool| {
         let some = asked.iter().filter(|entry| entry.report.away == away);
         some.map(|entry| entry.report.agency.as_str()).collect::<Vec<_>>()
     };
-    let without: Vec<&str> =
-        study.agencies.iter().map(String::as_str).filter(|name| !has(name)).collect();
+    let without_dataset: Vec<&str> =
+        study.agencies.iter().map(String::as_str).filter(|name| !has_dataset(name)).collect();
     let mut notes = Vec::new();
     for (what, agencies) in [
         ("it goes to", names_by_presence(false)),
         ("it goes to these when they are connected:", names_by_presence(true)),
-        ("it goes to these when they have joined its project:", held),
-        ("these have no such dataset:", without),
+        ("it goes to these when they have joined its project:", withheld),
+        ("these have no such dataset:", without_dataset),
     ] {
         if !agencies.is_empty() {
             notes.push(format!("note: {what} {}", agencies.join(", ")));
@@ -331,7 +336,7 @@ impl AgencySnapshot {
         let mut answers = store.answers(&stored.hash).await?;
         answers.retain(|answer| !self.hidden.contains(&answer.agency, &study.dataset));
         let offered = self.offered.get(&study.dataset);
-        let has = |agency: &str| offered.is_some_and(|agencies| agencies.contains(agency));
+        let has_dataset = |agency: &str| offered.is_some_and(|agencies| agencies.contains(agency));
         let concerned =
             offered.into_iter().flatten().filter(|agency| addresses_agency(&study, agency));
         let answered = answers.iter().map(|answer| &answer.agency);
@@ -345,15 +350,15 @@ impl AgencySnapshot {
                 Some((answer, ApprovalState::Approved)) if answer.until <= self.at => {
                     (ApprovalState::Ended, Some(answer.until))
                 }
-                // It has withdrawn the dataset, or offers it no more: no job can run there.
-                Some((_, ApprovalState::Approved)) if !has(agency) => {
+                // The agency has withdrawn the dataset or no longer offers it, so no job can run there.
+                Some((_, ApprovalState::Approved)) if !has_dataset(agency) => {
                     (ApprovalState::UnknownDataset, None)
                 }
                 Some((answer, ApprovalState::Approved)) => {
                     (ApprovalState::Approved, Some(answer.until))
                 }
                 Some((_, standing)) => (standing, None),
-                None if !has(agency) => (ApprovalState::UnknownDataset, None),
+                None if !has_dataset(agency) => (ApprovalState::UnknownDataset, None),
                 None if self.joined.withholds(&study, agency) => (ApprovalState::NotJoined, None),
                 None if self.connected.contains(agency) => (ApprovalState::Unanswered, None),
                 None => (ApprovalState::Away, None),

@@ -25,15 +25,17 @@ pub(super) async fn check(store: &Store, submitter: &str, at: i64) -> Result<(),
         study.ended_at.is_none()
             && Study::from_canonical(&study.text).is_ok_and(|study| !is_over(&study, at))
     };
-    let mut own = store.studies().await?;
-    own.retain(|study| study.submitter == submitter);
-    if own.iter().filter(|study| study.at > at - SECONDS_PER_DAY).count() >= MAX_STUDIES_PER_DAY {
+    let mut user_studies = store.studies().await?;
+    user_studies.retain(|study| study.submitter == submitter);
+    if user_studies.iter().filter(|study| study.at > at - SECONDS_PER_DAY).count()
+        >= MAX_STUDIES_PER_DAY
+    {
         return Err(OperationError::Refused(format!(
             "{submitter} has requested {MAX_STUDIES_PER_DAY} studies within a day, including closed ones: use an \
              open study (`aggregator access list`), or ask again tomorrow"
         )));
     }
-    if own.iter().filter(is_open).count() < MAX_OPEN_STUDIES {
+    if user_studies.iter().filter(is_open).count() < MAX_OPEN_STUDIES {
         return Ok(());
     }
     Err(OperationError::Refused(format!(
@@ -51,8 +53,9 @@ pub(super) async fn prune_closed(store: &Store, submitter: &str) -> Result<(), O
         return Ok(());
     }
     let jobs = store.jobs().await?;
-    let named: BTreeSet<&str> = jobs.iter().flat_map(|job| hashes_in(&job.specification)).collect();
-    closed.retain(|study| !named.contains(hex::encode(study.hash).as_str()));
+    let referenced: BTreeSet<&str> =
+        jobs.iter().flat_map(|job| hashes_in(&job.specification)).collect();
+    closed.retain(|study| !referenced.contains(hex::encode(study.hash).as_str()));
     closed.sort_by_key(|study| std::cmp::Reverse(study.ended_at));
     let oldest: Vec<[u8; 32]> =
         closed.iter().skip(MAX_STUDIES_PER_DAY).map(|study| study.hash).collect();

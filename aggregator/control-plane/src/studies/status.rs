@@ -40,7 +40,7 @@ pub struct StudyStatus {
 pub struct AgencyDecision {
     /// The agency.
     pub agency: String,
-    /// Its newest answer, or why there is none.
+    /// The agency's latest decision, or the reason why there is none.
     pub standing: ApprovalState,
     /// Until when it has approved the study, Unix seconds.
     pub until: Option<i64>,
@@ -160,15 +160,18 @@ impl StudyStatus {
 
     /// Agencies where its jobs may run.
     pub fn approved(&self) -> Vec<&str> {
-        let approved = self.agencies.iter().filter(|one| one.standing == ApprovalState::Approved);
-        approved.map(|one| one.agency.as_str()).collect()
+        let approved =
+            self.agencies.iter().filter(|decision| decision.standing == ApprovalState::Approved);
+        approved.map(|decision| decision.agency.as_str()).collect()
     }
 
     /// Why its jobs may not run at an agency; `None` if they may.
     pub fn exclusion_reason(&self, agency: &str) -> Option<String> {
-        match self.agencies.iter().find(|one| one.agency == agency) {
-            Some(one) if one.standing == ApprovalState::Approved => None,
-            Some(one) => Some(format!("it has not approved the study ({})", one.describe())),
+        match self.agencies.iter().find(|decision| decision.agency == agency) {
+            Some(decision) if decision.standing == ApprovalState::Approved => None,
+            Some(decision) => {
+                Some(format!("it has not approved the study ({})", decision.describe()))
+            }
             None => Some("the study was not sent to it".to_owned()),
         }
     }
@@ -195,8 +198,8 @@ impl StudyStatus {
     /// Formats the study's line in lists.
     pub fn to_line(&self) -> String {
         let Study { title, dataset, .. } = &self.study;
-        let (short, stands) = (self.short_hash(), self.summary());
-        format!("{short}  {dataset}  {stands}  {}  {title}", self.submitter)
+        let (short, summary) = (self.short_hash(), self.summary());
+        format!("{short}  {dataset}  {summary}  {}  {title}", self.submitter)
     }
 
     /// Builds the sections on the request and on the agencies' decisions.
@@ -227,8 +230,12 @@ impl StudyStatus {
             ),
             ("stands", self.summary()),
         ];
-        let row = |one: &AgencyDecision| {
-            [one.agency.clone(), one.describe(), one.since.map(format_utc_date).unwrap_or_default()]
+        let row = |decision: &AgencyDecision| {
+            [
+                decision.agency.clone(),
+                decision.describe(),
+                decision.since.map(format_utc_date).unwrap_or_default(),
+            ]
         };
         let answers = Table::new_text("Each agency's decision", ["agency", "says", "since"]);
         let subject = format!("{}: {}", self.short_hash(), study.title);

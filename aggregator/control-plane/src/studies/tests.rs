@@ -14,13 +14,13 @@ use crate::fixtures::catalogue::{published_card, store_with_agency};
 use crate::fixtures::studies::*;
 use crate::submission;
 
-struct Scene {
+struct Fixture {
     _dir: tempfile::TempDir,
     store: Store,
     actor: Actor,
 }
 
-impl Scene {
+impl Fixture {
     /// The card of `nih` permits no commercial use.
     async fn new() -> Self {
         let key = Identity::generate().unwrap();
@@ -39,86 +39,89 @@ impl Scene {
         submission::request_study(&self.store, file, who, &self.actor).await
     }
 
-    async fn refuses(&self, file: &str, who: &str) -> String {
+    async fn request_error(&self, file: &str, who: &str) -> String {
         self.request(file, who).await.unwrap_err().to_string()
     }
 
-    async fn say(&self, study: &Digest, agency: &str, answer: &str, until: i64) {
+    async fn store_answer(&self, study: &Digest, agency: &str, answer: &str, until: i64) {
         let (agency, answer) = (agency.to_owned(), answer.to_owned());
         let answer = StoredAnswer { agency, answer, until, at: 5, message: String::new() };
         assert!(self.store.put_answer(&study.0, &answer).await.unwrap());
     }
 
     /// Returns each agency's approval state.
-    async fn standings(&self, study: &Digest) -> Vec<(String, ApprovalState)> {
+    async fn approval_states(&self, study: &Digest) -> Vec<(String, ApprovalState)> {
         let status = status(&View::whole(&self.store), &study.to_string()).await.unwrap();
         status.agencies.into_iter().map(|one| (one.agency, one.standing)).collect()
     }
 }
 
 #[tokio::test]
-async fn a_requester_hears_who_gets_it_who_is_away_and_whose_terms_exclude_it() {
-    let scene = Scene::new().await;
-    let done = scene.request(FILE, "researcher/ada").await.unwrap();
+async fn submission_notes_list_recipients_absentees_and_excluding_terms() {
+    let fixture = Fixture::new().await;
+    let done = fixture.request(FILE, "researcher/ada").await.unwrap();
     assert_eq!(done.submission_notes, ["note: it goes to these when they are connected: nih"]);
     let session = ConnectedAgency { agency: "nih".into(), since: 1, software: "0.1.0".into() };
-    scene.store.change_connected("", &[session], None).await.unwrap();
+    fixture.store.change_connected("", &[session], None).await.unwrap();
     let file = format!("agencies = [\"va\", \"nih\"]\ncommercial = true\n{FILE}");
-    let other = scene.request(&file, "researcher/ada").await.unwrap();
+    let other = fixture.request(&file, "researcher/ada").await.unwrap();
     let expected = [
         "note: it goes to nih",
         "note: these have no such dataset: va",
         "note: the terms of nih exclude it: NCU: no commercial use",
     ];
     assert_eq!(other.submission_notes, expected);
-    let same = scene.request(FILE, "researcher/ada").await.unwrap();
-    assert_eq!((same.hash, all(&View::whole(&scene.store)).await.unwrap().len()), (done.hash, 2));
-    let record = scene.store.audit_log().await.unwrap();
+    let same = fixture.request(FILE, "researcher/ada").await.unwrap();
+    assert_eq!((same.hash, all(&View::whole(&fixture.store)).await.unwrap().len()), (done.hash, 2));
+    let record = fixture.store.audit_log().await.unwrap();
     assert!(record.len() == 2 && record[0].contains("access-requested"), "{record:?}");
 }
 
 #[tokio::test]
-async fn what_nobody_could_answer_is_refused_with_what_to_do() {
-    let scene = Scene::new().await;
+async fn invalid_study_is_refused_with_a_remedy() {
+    let fixture = Fixture::new().await;
     let ada = "researcher/ada";
-    let said = scene.refuses(&FILE.replace("flights", "flight"), ada).await;
-    assert!(said.contains("no agency has flight; did you mean flights?"), "{said}");
-    let said = scene.refuses(&format!("agencies = [\"va\"]\n{FILE}"), ada).await;
-    assert!(said.contains("none of them has a dataset flights"), "{said}");
+    let message = fixture.request_error(&FILE.replace("flights", "flight"), ada).await;
+    assert!(message.contains("no agency has flight; did you mean flights?"), "{message}");
+    let message = fixture.request_error(&format!("agencies = [\"va\"]\n{FILE}"), ada).await;
+    assert!(message.contains("none of them has a dataset flights"), "{message}");
     let wrong = FILE.replace("epsilon = 2", "epsilon = 0").replace("2999", "2001");
-    let said = scene.refuses(&wrong, ada).await;
-    assert!(said.contains("epsilon: above 0") && said.contains("until: is in the past"), "{said}");
+    let message = fixture.request_error(&wrong, ada).await;
+    assert!(
+        message.contains("epsilon: above 0") && message.contains("until: is in the past"),
+        "{message}"
+    );
     let agencies: Vec<String> = (0..1000).map(|i| format!("\"{i:063}\"")).collect();
     let long = format!("agencies = [\"nih\", {}]\n{FILE}", agencies[1..].join(", "));
-    let said = scene.refuses(&long, ada).await;
-    assert!(said.contains("name fewer agencies"), "{said}");
-    assert_eq!(scene.store.study_changes().await.unwrap(), (0, 0));
+    let message = fixture.request_error(&long, ada).await;
+    assert!(message.contains("name fewer agencies"), "{message}");
+    assert_eq!(fixture.store.study_changes().await.unwrap(), (0, 0));
 }
 
 #[tokio::test]
-async fn one_person_has_so_many_open_studies_and_who_runs_the_service_any() {
-    let scene = Scene::new().await;
+async fn open_study_quota_applies_per_researcher_and_not_to_operators() {
+    let fixture = Fixture::new().await;
     for i in 0..MAX_OPEN_STUDIES {
         let study = Study { title: i.to_string(), ..study() };
         let text = study.to_canonical().unwrap();
         let (hash, submitter) = (study_digest(text.as_bytes()).0, "researcher/ada".to_owned());
-        scene
+        fixture
             .store
             .put_study(&StoredStudy { hash, text, submitter, at: 1, ended_at: None })
             .await
             .unwrap();
     }
-    let said = scene.refuses(FILE, "researcher/ada").await;
-    assert!(said.contains("100 studies of researcher/ada"), "{said}");
+    let message = fixture.request_error(FILE, "researcher/ada").await;
+    assert!(message.contains("100 studies of researcher/ada"), "{message}");
     for other in ["researcher/bob", "operator/joe", LOCAL] {
-        scene.request(FILE, other).await.unwrap();
+        fixture.request(FILE, other).await.unwrap();
     }
 }
 
 /// A user opens and closes studies in a loop. Agencies receive each one, and all are retained at first.
 #[tokio::test]
-async fn studies_that_were_closed_count_for_a_day_and_the_longest_closed_make_room() {
-    let scene = Scene::new().await;
+async fn closed_studies_count_towards_daily_quota_and_oldest_are_pruned() {
+    let fixture = Fixture::new().await;
     let now = unix_now();
     let closed = async |from: usize, to: usize, at: i64| {
         for i in from..to {
@@ -126,19 +129,19 @@ async fn studies_that_were_closed_count_for_a_day_and_the_longest_closed_make_ro
             let text = study.to_canonical().unwrap();
             let (hash, submitter) = (study_digest(text.as_bytes()).0, "researcher/ada".to_owned());
             let stored = StoredStudy { hash, text, submitter, at, ended_at: None };
-            assert!(scene.store.put_study(&stored).await.unwrap());
-            assert!(scene.store.close_study(&hash, at + i as i64).await.unwrap());
+            assert!(fixture.store.put_study(&stored).await.unwrap());
+            assert!(fixture.store.close_study(&hash, at + i as i64).await.unwrap());
             if i == 0 {
                 let spec = format!("study = \"{}\"\n", hex::encode(hash));
-                scene.store.submit("j", "toy", &spec, &stored.submitter, at, None).await.unwrap();
+                fixture.store.submit("j", "toy", &spec, &stored.submitter, at, None).await.unwrap();
             }
         }
     };
     closed(0, MAX_STUDIES_PER_DAY + 5, 1).await;
-    let before = scene.store.study_changes().await.unwrap();
-    scene.request(FILE, "researcher/ada").await.unwrap();
-    assert!(scene.store.study_changes().await.unwrap().0 > before.0, "agencies are asked");
-    let left = scene.store.studies().await.unwrap();
+    let before = fixture.store.study_changes().await.unwrap();
+    fixture.request(FILE, "researcher/ada").await.unwrap();
+    assert!(fixture.store.study_changes().await.unwrap().0 > before.0, "agencies are asked");
+    let left = fixture.store.studies().await.unwrap();
     let titles: BTreeSet<String> =
         left.iter().map(|study| Study::from_canonical(&study.text).unwrap().title).collect();
     assert_eq!(titles.len(), MAX_STUDIES_PER_DAY + 2);
@@ -149,31 +152,31 @@ async fn studies_that_were_closed_count_for_a_day_and_the_longest_closed_make_ro
     );
 
     closed(1000, 1000 + MAX_STUDIES_PER_DAY - 1, now).await;
-    let said = scene.refuses(&FILE.replace("hour", "day"), "researcher/ada").await;
-    assert!(said.contains("200 studies within a day"), "{said}");
-    scene.request(FILE, "researcher/bob").await.unwrap();
+    let message = fixture.request_error(&FILE.replace("hour", "day"), "researcher/ada").await;
+    assert!(message.contains("200 studies within a day"), "{message}");
+    fixture.request(FILE, "researcher/bob").await.unwrap();
 }
 
 #[tokio::test]
-async fn each_agency_stands_where_its_newest_answer_says() {
+async fn approval_state_follows_each_agencys_latest_answer() {
     use ApprovalState::{Approved, Away, Ended, Refused, UnknownDataset};
-    let scene = Scene::new().await;
+    let fixture = Fixture::new().await;
     let file = format!("agencies = [\"cdc\", \"nih\", \"va\"]\n{FILE}");
-    let asked = scene.request(&file, "researcher/ada").await.unwrap().hash;
+    let study_hash = fixture.request(&file, "researcher/ada").await.unwrap().hash;
     let named = |all: &[(&str, ApprovalState)]| -> Vec<(String, ApprovalState)> {
         all.iter().map(|(agency, standing)| ((*agency).to_owned(), *standing)).collect()
     };
     let expected = [("cdc", UnknownDataset), ("nih", Away), ("va", UnknownDataset)];
-    assert_eq!(scene.standings(&asked).await, named(&expected));
-    // Midnight: the day before is the last one.
+    assert_eq!(fixture.approval_states(&study_hash).await, named(&expected));
+    // An approval that expires at midnight is shown as lasting until the previous day.
     let later = (unix_now() / 86_400 + 2) * 86_400;
-    scene.say(&asked, "nih", "approved", later).await;
-    scene.say(&asked, "cdc", "approved", 10).await;
-    scene.say(&asked, "va", "refused", 0).await;
+    fixture.store_answer(&study_hash, "nih", "approved", later).await;
+    fixture.store_answer(&study_hash, "cdc", "approved", 10).await;
+    fixture.store_answer(&study_hash, "va", "refused", 0).await;
     let expected = [("cdc", Ended), ("nih", Approved), ("va", Refused)];
-    assert_eq!(scene.standings(&asked).await, named(&expected));
+    assert_eq!(fixture.approval_states(&study_hash).await, named(&expected));
 
-    let status = status(&View::whole(&scene.store), &asked.to_string()).await.unwrap();
+    let status = status(&View::whole(&fixture.store), &study_hash.to_string()).await.unwrap();
     assert_eq!((status.approved(), status.is_over), (vec!["nih"], false));
     assert_eq!(status.exclusion_reason("nih"), None);
     let why = status.exclusion_reason("cdc").unwrap();
@@ -181,8 +184,8 @@ async fn each_agency_stands_where_its_newest_answer_says() {
     assert!(status.exclusion_reason("doe").unwrap().contains("not sent"));
     let text = tributary_render::format_sections(&status.sections());
     for line in [
-        format!("{}: Delays by hour\n", &asked.to_string()[..12]),
-        format!("  hash      {asked}\n"),
+        format!("{}: Delays by hour\n", &study_hash.to_string()[..12]),
+        format!("  hash      {study_hash}\n"),
         format!("  nih     approved until {}  ", format_utc_date(later - 1)),
         "  va      refused by a data steward there  ".to_owned(),
         "  stands    approved by 1 of 3; ends 2999-01-01\n".to_owned(),
@@ -195,15 +198,19 @@ async fn each_agency_stands_where_its_newest_answer_says() {
     assert_eq!(StudyStatus::from_remote_json(&json).unwrap(), status);
     let other = StudyStatus::from_remote_json(&json.replace("Delays by hour", "Delays by name"));
     assert!(other.unwrap_err().to_string().contains("another study"));
-    scene.store.put_offers("nih", &[]).await.unwrap();
+    fixture.store.put_offers("nih", &[]).await.unwrap();
     let expected = [("cdc", Ended), ("nih", UnknownDataset), ("va", Refused)];
-    assert_eq!(scene.standings(&asked).await, named(&expected), "nothing can run there");
-    assert!(scene.store.revoke("nih", None, 9).await.unwrap().is_some());
-    assert!(scene.standings(&asked).await.len() == 2);
+    assert_eq!(
+        fixture.approval_states(&study_hash).await,
+        named(&expected),
+        "nothing can run there"
+    );
+    assert!(fixture.store.revoke("nih", None, 9).await.unwrap().is_some());
+    assert!(fixture.approval_states(&study_hash).await.len() == 2);
 }
 
 #[test]
-fn a_study_is_named_by_the_beginning_of_its_hash() {
+fn study_is_resolved_by_a_hash_prefix() {
     let find = |wanted: &str| {
         let all = vec!["77ab90c2", "77ab0000", "1f2e3d4c"];
         find_by_prefix(all, wanted, |hash| (*hash).to_owned()).map_err(|error| error.to_string())
@@ -215,17 +222,17 @@ fn a_study_is_named_by_the_beginning_of_its_hash() {
         ("0000", "no study 0000; `aggregator access list`"),
         ("", "at least 4 digits"),
     ] {
-        let said = find(wanted).unwrap_err();
-        assert!(said.contains(words), "{said}");
+        let message = find(wanted).unwrap_err();
+        assert!(message.contains(words), "{message}");
     }
 }
 
 #[tokio::test]
 async fn a_job_names_an_open_study_of_its_submitter_about_its_dataset() {
-    let scene = Scene::new().await;
+    let fixture = Fixture::new().await;
     let limited = format!("operations = [\"training\"]\n{FILE}");
-    let whole = scene.request(FILE, "researcher/ada").await.unwrap().hash.to_string();
-    let narrow = scene.request(&limited, "researcher/ada").await.unwrap().hash.to_string();
+    let whole = fixture.request(FILE, "researcher/ada").await.unwrap().hash.to_string();
+    let narrow = fixture.request(&limited, "researcher/ada").await.unwrap().hash.to_string();
     let job = include_str!("../../../../simulations/scenarios/toy-job.toml");
     let spec = |study: &str, dataset: &str| JobSpec {
         study: Some(study.to_owned()),
@@ -233,14 +240,14 @@ async fn a_job_names_an_open_study_of_its_submitter_about_its_dataset() {
         ..JobSpec::from_toml(job).unwrap()
     };
     let submit = async |spec: &JobSpec, who: &str| {
-        let done = submission::submit(&scene.store, spec, None, who, &scene.actor).await;
+        let done = submission::submit(&fixture.store, spec, None, who, &fixture.actor).await;
         done.map(|done| done.notes).map_err(|error| error.to_string())
     };
     let flights = spec(&whole, "flights");
     for who in ["researcher/ada", "operator/joe", LOCAL] {
         let notes = submit(&flights, who).await.unwrap();
-        let said = notes.iter().any(|note| note.contains("not approved at north, east, south"));
-        assert!(said, "{notes:?}");
+        let message = notes.iter().any(|note| note.contains("not approved at north, east, south"));
+        assert!(message, "{notes:?}");
     }
     for (spec, who, words) in [
         (flights.clone(), "researcher/bob", "belongs to researcher/ada"),
@@ -248,65 +255,66 @@ async fn a_job_names_an_open_study_of_its_submitter_about_its_dataset() {
         (spec(&narrow, "flights"), "researcher/ada", "does not allow statistics"),
         (spec(&"00".repeat(32), "flights"), "researcher/ada", "no study 0000"),
     ] {
-        let said = submit(&spec, who).await.unwrap_err();
-        assert!(said.contains(words), "{said}");
+        let message = submit(&spec, who).await.unwrap_err();
+        assert!(message.contains(words), "{message}");
     }
     let over = Study { until: study().asked.on, ..study() };
     let text = over.to_canonical().unwrap();
     let (hash, submitter) = (study_digest(text.as_bytes()), "researcher/ada".to_owned());
     let stored = StoredStudy { hash: hash.0, text, submitter, at: 1, ended_at: None };
-    scene.store.put_study(&stored).await.unwrap();
-    let said = submit(&spec(&hash.to_string(), "flights"), "researcher/ada").await.unwrap_err();
-    assert!(said.contains("until 2026-01-01"), "{said}");
+    fixture.store.put_study(&stored).await.unwrap();
+    let message = submit(&spec(&hash.to_string(), "flights"), "researcher/ada").await.unwrap_err();
+    assert!(message.contains("until 2026-01-01"), "{message}");
     let kinds = [Operation::Training];
     let mut exact = flights;
     exact.privacy.mode = tributary_job::spec::PrivacyMode::None;
-    let said = check_job(&scene.store, &exact, &kinds, LOCAL).await.unwrap_err().to_string();
-    assert!(said.contains("mode \"none\""), "{said}");
+    let message = check_job(&fixture.store, &exact, &kinds, LOCAL).await.unwrap_err().to_string();
+    assert!(message.contains("mode \"none\""), "{message}");
 }
 
 #[tokio::test]
-async fn what_a_study_finds_is_for_the_one_who_asked() {
-    let scene = Scene::new().await;
-    let study = scene.request(FILE, "researcher/ada").await.unwrap().hash.to_string();
+async fn study_results_are_withheld_from_other_researchers() {
+    let fixture = Fixture::new().await;
+    let study = fixture.request(FILE, "researcher/ada").await.unwrap().hash.to_string();
     let job = include_str!("../../../../simulations/scenarios/toy-job.toml");
     let mut spec = JobSpec::from_toml(job).unwrap();
-    let gets = async |id: &str, spec: &JobSpec, who: &str| {
+    let check_access = async |id: &str, spec: &JobSpec, who: &str| {
         let text = toml::to_string(spec).unwrap();
-        scene.store.submit(id, "toy", &text, "operator/joe", 1, None).await.unwrap();
-        let job = scene.store.job(id).await.unwrap().unwrap();
-        check_results(&scene.store, &crate::jobs::StoredJob::new(job), &who.parse().unwrap()).await
+        fixture.store.submit(id, "toy", &text, "operator/joe", 1, None).await.unwrap();
+        let job = fixture.store.job(id).await.unwrap().unwrap();
+        check_results(&fixture.store, &crate::jobs::StoredJob::new(job), &who.parse().unwrap())
+            .await
     };
-    gets("plain", &spec, "researcher/eve").await.unwrap();
+    check_access("plain", &spec, "researcher/eve").await.unwrap();
     spec.study = Some(study);
     for (id, who) in [("a", "researcher/ada"), ("b", "auditor/bob"), ("c", "operator/jane")] {
-        gets(id, &spec, who).await.unwrap();
+        check_access(id, &spec, who).await.unwrap();
     }
-    let refused = gets("d", &spec, "researcher/eve").await.unwrap_err().to_string();
+    let refused = check_access("d", &spec, "researcher/eve").await.unwrap_err().to_string();
     assert!(refused.contains("a study of researcher/ada"), "{refused}");
 }
 
 #[tokio::test]
-async fn whoever_asked_closes_a_study_and_no_job_names_it_any_more() {
-    let scene = Scene::new().await;
-    let study = scene.request(FILE, "researcher/ada").await.unwrap().hash.to_string();
+async fn requester_can_close_a_study_which_then_accepts_no_jobs() {
+    let fixture = Fixture::new().await;
+    let study = fixture.request(FILE, "researcher/ada").await.unwrap().hash.to_string();
     let job = include_str!("../../../../simulations/scenarios/toy-job.toml");
     let dataset = "flights".to_owned();
     let spec = JobSpec { study: Some(study.clone()), dataset, ..JobSpec::from_toml(job).unwrap() };
     let submit = async || {
-        submission::submit(&scene.store, &spec, None, "researcher/ada", &scene.actor).await
+        submission::submit(&fixture.store, &spec, None, "researcher/ada", &fixture.actor).await
     };
     let running = submit().await.unwrap().id;
     let close = async |who: &str| {
-        let done = close(&scene.store, &study[..8], who, &scene.actor).await;
+        let done = close(&fixture.store, &study[..8], who, &fixture.actor).await;
         done.map(|(_, notes)| notes).map_err(|error| error.to_string())
     };
     assert!(close("researcher/eve").await.unwrap_err().contains("belongs to researcher/ada"));
     let notes = close("researcher/ada").await.unwrap();
     assert!(notes.len() == 1 && notes[0].contains(&running), "{notes:?}");
     assert!(close("researcher/ada").await.unwrap_err().contains("closed on "));
-    let said = submit().await.unwrap_err().to_string();
-    assert!(said.contains("closed on "), "{said}");
-    let said = scene.refuses(FILE, "researcher/ada").await;
-    assert!(said.contains("closed an identical study today"), "{said}");
+    let message = submit().await.unwrap_err().to_string();
+    assert!(message.contains("closed on "), "{message}");
+    let message = fixture.request_error(FILE, "researcher/ada").await;
+    assert!(message.contains("closed an identical study today"), "{message}");
 }

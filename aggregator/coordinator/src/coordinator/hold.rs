@@ -48,7 +48,7 @@ impl Coordinator {
         }
     }
 
-    /// Whether it is held.
+    /// Whether the job is on hold.
     pub fn is_held(&self) -> bool {
         self.on_hold
     }
@@ -73,7 +73,7 @@ impl Coordinator {
             Stage::Keying { .. } | Stage::Running(_) => TurnReadiness::Running,
             Stage::Ended { .. } => TurnReadiness::Blocked,
             _ if self.halted.is_some() => TurnReadiness::Blocked,
-            Stage::Offering { .. } if self.everybody_accepted() => TurnReadiness::Ready,
+            Stage::Offering { .. } if self.all_accepted() => TurnReadiness::Ready,
             Stage::Waiting { .. } if self.cohort().len() >= u_min => TurnReadiness::Ready,
             _ if self.members.iter().any(is_away) => TurnReadiness::Blocked,
             _ => TurnReadiness::AwaitingReplies,
@@ -89,7 +89,7 @@ impl Coordinator {
     pub(super) fn is_blocked_by_hold(&self) -> bool {
         self.on_hold
             && match &self.stage {
-                Stage::Offering { .. } => self.everybody_accepted(),
+                Stage::Offering { .. } => self.all_accepted(),
                 Stage::Waiting { not_before, .. } => *not_before == u64::MAX,
                 _ => false,
             }

@@ -142,7 +142,7 @@ impl Coordinator {
         }
         effects.push(Effect::Note(format!("epoch {}: key agreement failed: {abort}", self.epoch)));
         self.stage = Stage::Offering { deadline: now.millis + self.timeouts.gather };
-        if self.everybody_accepted() {
+        if self.all_accepted() {
             self.start_epoch(now, effects);
         } else {
             effects.push(self.persist(DurableUpdate::default()));

@@ -49,14 +49,15 @@ impl Coordinator {
             return;
         }
         // At its first round a node cannot say whether it has the model that the job starts from.
-        let unsure = self.job.manifest().start.is_some() && resume.completed == Some(0);
+        let start_state_unknown =
+            self.job.manifest().start.is_some() && resume.completed == Some(0);
         if let Some(member) = self.member_mut(node) {
             member.connected = true;
             member.accepted = false;
             member.deferral = None;
             member.busy = None;
             member.resume = resume;
-            member.resume.completed = resume.completed.filter(|_| !unsure);
+            member.resume.completed = resume.completed.filter(|_| !start_state_unknown);
             effects.push(Effect::Offer(node));
         }
         if let Some(reason) = self.rollback_reason() {
@@ -101,12 +102,12 @@ impl Coordinator {
         member.deferral = None;
         match &self.stage {
             Stage::Offering { .. } => {
-                if self.everybody_accepted() {
+                if self.all_accepted() {
                     self.start_epoch(now, effects);
                 }
             }
             Stage::Waiting { not_before, .. }
-                if now.millis < *not_before && !self.everybody_is_back() =>
+                if now.millis < *not_before && !self.all_reconnected() =>
             {
                 self.shorten_rejoin_wait(now);
             }
@@ -124,13 +125,13 @@ impl Coordinator {
         }
     }
 
-    /// Whether every agency that may take part does.
-    pub(super) fn everybody_accepted(&self) -> bool {
+    /// Whether every agency that is not excluded has accepted the job.
+    pub(super) fn all_accepted(&self) -> bool {
         self.members.iter().all(|m| m.accepted || m.excluded.is_some())
     }
 
     /// Whether all eligible key holders have reconnected and accepted, so that waiting is pointless.
-    fn everybody_is_back(&self) -> bool {
+    fn all_reconnected(&self) -> bool {
         let back = |m: &Member| m.excluded.is_some() || (m.connected && m.accepted);
         self.epoch_members().iter().all(|n| self.member(n).is_some_and(back))
     }
@@ -141,9 +142,9 @@ impl Coordinator {
         if self.cohort().len() < usize::from(self.job.plan().thresholds.u_min) {
             return;
         }
-        let moment = now.millis + self.timeouts.step / 10;
+        let shortened_deadline = now.millis + self.timeouts.step / 10;
         if let Stage::Waiting { not_before, .. } = &mut self.stage {
-            *not_before = moment.min(*not_before);
+            *not_before = shortened_deadline.min(*not_before);
         }
     }
 
@@ -265,7 +266,7 @@ impl Coordinator {
         }
         self.exclude(node, format!("it refused the job: {reason}"));
         self.log_incident(now, node, "refused", (reason, None), effects);
-        if matches!(self.stage, Stage::Offering { .. }) && self.everybody_accepted() {
+        if matches!(self.stage, Stage::Offering { .. }) && self.all_accepted() {
             self.start_epoch(now, effects);
         }
     }

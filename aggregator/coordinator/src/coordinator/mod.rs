@@ -254,7 +254,7 @@ impl Coordinator {
         &self.job
     }
 
-    /// Its manifest.
+    /// Returns the job's manifest.
     pub fn manifest(&self) -> &Manifest {
         self.job.manifest()
     }
@@ -442,7 +442,7 @@ impl Coordinator {
         }
         let members = || (0_u16..).zip(&self.members);
         let excluded = members().filter_map(|(i, m)| Some((i, m.excluded.clone()?)));
-        let struck = members().filter(|(_, m)| m.strikes > 0);
+        let with_strikes = members().filter(|(_, m)| m.strikes > 0);
         let snapshot = Snapshot {
             epoch: self.epoch,
             transcript: self.epoch_facts.as_ref().map(|facts| facts.transcript.to_string()),
@@ -455,7 +455,7 @@ impl Coordinator {
             head: self.chain.head().clone(),
             checkpoint: self.checkpoint.clone(),
             excluded: excluded.collect(),
-            evictions: struck.map(|(i, m)| (i, m.strikes)).collect(),
+            evictions: with_strikes.map(|(i, m)| (i, m.strikes)).collect(),
         };
         update.snapshot = serde_json::to_vec(&snapshot).ok();
         update.progress = Some(self.progress());

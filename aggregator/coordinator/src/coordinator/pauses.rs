@@ -65,10 +65,14 @@ impl Coordinator {
     pub(super) fn expire_pauses(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let Stage::Running(attempt) = &mut self.stage else { return };
         let uploading = attempt.round.phase() == ServerPhase::Uploading;
-        let over = |until: &u64| !uploading || now.millis >= *until;
-        let over: Vec<_> =
-            attempt.paused.iter().filter(|(_, until)| over(until)).map(|(node, _)| *node).collect();
-        for node in over {
+        let expired = |until: &u64| !uploading || now.millis >= *until;
+        let expired: Vec<_> = attempt
+            .paused
+            .iter()
+            .filter(|(_, until)| expired(until))
+            .map(|(node, _)| *node)
+            .collect();
+        for node in expired {
             if let Stage::Running(attempt) = &mut self.stage {
                 attempt.paused.remove(&node);
                 self.leave_attempt(now, node, effects);

@@ -81,7 +81,7 @@ impl Coordinator {
         let config = self.config.clone().with_uploads(uploads);
         let config = config.with_min_survivors(operation.min_survivors());
         let opened = ServerRound::open(&config, &facts, view, cohort.clone());
-        let (machine, outputs) = match opened {
+        let (server_round, outputs) = match opened {
             Ok(opened) => opened,
             Err(fault) => return self.end(now, EndReason::Other, fault.to_string(), effects),
         };
@@ -92,7 +92,7 @@ impl Coordinator {
         }
         let roster = self.job.roster().size();
         self.stage = Stage::Running(Box::new(Attempt {
-            round: machine,
+            round: server_round,
             attempt,
             kind,
             cohort: cohort.clone(),
@@ -140,14 +140,14 @@ impl Coordinator {
             return "all rounds are certified but those that explain a gap between groups: the verdict on fairness left none"
                 .into();
         }
-        if !self.job.plan().stops(self.state.outline()) {
+        if !self.job.plan().stops_early(self.state.outline()) {
             return "all rounds are certified".into();
         }
         let (rules, evaluations) =
             (self.job.plan().rules, self.state.outline().evaluations.as_ref());
         let stale = rules.zip(evaluations).map_or(0, |(rules, e)| rules.evaluate(&e.sums).stale);
         let metric = rules.map_or("the metric", |rules| rules.metric_name());
-        let choice = self.job.plan().choice(self.state.outline());
+        let choice = self.job.plan().model_selection(self.state.outline());
         format!(
             "stopped early after {} of {} rounds: {metric} has not improved in {stale} evaluations; the \
              released model is that of {} training rounds",
@@ -193,9 +193,9 @@ impl Coordinator {
         }
         // Upload progress extends the deadline up to a hard limit, so that slow links are not cut off. A repeated
         // chunk is not progress.
-        let due = attempt.round.upload_progress(node);
+        let next_chunk = attempt.round.upload_progress(node);
         let handled = attempt.round.handle(node, message);
-        if due.is_some() && attempt.round.upload_progress(node) != due {
+        if next_chunk.is_some() && attempt.round.upload_progress(node) != next_chunk {
             attempt.on_chunk_received(now, node, self.timeouts);
         }
         match handled {
@@ -308,7 +308,7 @@ impl Coordinator {
             gone: self.names(&attempt.left_after_grant),
         };
         self.suspend(&attempt.late.union(&attempt.left_after_grant));
-        self.attempt_policy.certified(attempt.kind, !entry.dropped.is_empty());
+        self.attempt_policy.record_certified(attempt.kind, !entry.dropped.is_empty());
         if attempt.kind == AttemptKind::Empty {
             let text = format!("round {round} stays empty: its paid attempt was lost");
             effects.push(Effect::Note(text));
@@ -348,7 +348,7 @@ impl Coordinator {
         if !attempt.granted && !is_empty {
             self.total_attempts = self.total_attempts.saturating_sub(1);
         }
-        self.attempt_policy.aborted(attempt.kind, attempt.granted);
+        self.attempt_policy.record_abort(attempt.kind, attempt.granted);
         self.suspend(&attempt.late.union(&attempt.left_after_grant));
         let entry = AbortEntry {
             round: self.state.completed,
@@ -405,7 +405,7 @@ impl Coordinator {
         if certificate.is_none() && self.job.manifest().start.is_none() {
             return;
         }
-        // One copy of the state for all of them.
+        // Encode the state once and share it among all recipients.
         let mut encoded = None;
         for node in cohort.iter() {
             let Some(member) = self.members.get_mut(usize::from(node.0)) else { continue };

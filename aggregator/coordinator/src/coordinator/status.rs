@@ -14,7 +14,7 @@ impl Coordinator {
     /// Progress as of now.
     pub fn progress(&self) -> Progress {
         let pause = self.pause();
-        let between = || pause.as_ref().map(|pause| self.describe(pause)).unwrap_or_default();
+        let pause_text = || pause.as_ref().map(|pause| self.describe(pause)).unwrap_or_default();
         let blamed = match &pause {
             Some(
                 PauseReason::NotAccepted { agencies }
@@ -33,7 +33,7 @@ impl Coordinator {
         let waits_for_agencies = blamed.is_some() || ended_by_agencies;
         let (phase, step, waiting_for, attempt) = match &self.stage {
             Stage::Offering { .. } => {
-                (JobPhase::Offering, between(), blamed.unwrap_or_default(), 0)
+                (JobPhase::Offering, pause_text(), blamed.unwrap_or_default(), 0)
             }
             Stage::Keying { epoch, .. } => {
                 let waiting = self.names(&epoch.waiting_for());
@@ -43,7 +43,9 @@ impl Coordinator {
                 let waiting = self.names(&a.round.waiting_for());
                 (JobPhase::Round, a.round.phase().to_string(), waiting, a.attempt)
             }
-            Stage::Waiting { .. } => (JobPhase::Waiting, between(), blamed.unwrap_or_default(), 0),
+            Stage::Waiting { .. } => {
+                (JobPhase::Waiting, pause_text(), blamed.unwrap_or_default(), 0)
+            }
             Stage::Ended { reason, .. } => (JobPhase::Ended, reason.clone(), Vec::new(), 0),
         };
         Progress {
@@ -69,7 +71,7 @@ impl Coordinator {
         Some(match &self.stage {
             Stage::Keying { .. } | Stage::Running(_) | Stage::Ended { .. } => return None,
             _ if self.halted.is_some() => PauseReason::Halted,
-            Stage::Offering { .. } if self.everybody_accepted() => PauseReason::Turn,
+            Stage::Offering { .. } if self.all_accepted() => PauseReason::Turn,
             Stage::Offering { .. } => {
                 let agencies = self.members_where(is_absent);
                 if self.members.iter().all(|m| !is_absent(m) || m.busy.is_some()) {
@@ -96,16 +98,16 @@ impl Coordinator {
     }
 
     /// The rank for this job's offers, given that of its position in the queue; `None` once it is past the offer.
-    pub fn offer_rank(&self, in_queue: u64) -> Option<u64> {
+    pub fn offer_rank(&self, queue_rank: u64) -> Option<u64> {
         let is_ranked = self.is_offered() && !self.job.spec().is_query();
-        is_ranked.then_some(if self.epoch > 0 { FIRST_RANK } else { in_queue })
+        is_ranked.then_some(if self.epoch > 0 { FIRST_RANK } else { queue_rank })
     }
 
-    /// What this job holds at its agencies and what it waits for there, given the rank of its position in the queue.
-    pub fn claim(&self, in_queue: u64) -> Claim {
+    /// Returns the agencies at which this job holds or awaits resources, given the rank of its queue position.
+    pub fn claim(&self, queue_rank: u64) -> Claim {
         let is_offered = self.is_offered();
         Claim {
-            order: (self.offer_rank(in_queue).unwrap_or(FIRST_RANK), self.job.hash().0),
+            order: (self.offer_rank(queue_rank).unwrap_or(FIRST_RANK), self.job.hash().0),
             agencies: self.job.spec().agencies.clone(),
             has_begun: !is_offered,
             accepted: self.members_where(|m| is_offered && m.accepted),

@@ -60,17 +60,17 @@ impl Seek for Disk {
 }
 
 /// An allocator that records in a trailing byte whether each block is counted.
-struct Marking;
+struct CountingAllocator;
 
-fn marked(layout: Layout) -> Layout {
+fn with_marker_byte(layout: Layout) -> Layout {
     Layout::from_size_align(layout.size() + 1, layout.align()).unwrap()
 }
 
 // SAFETY: every block is one of the system's allocator, a byte longer than asked for, and goes back as such.
-unsafe impl GlobalAlloc for Marking {
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the size is not zero.
-        let block = unsafe { System.alloc(marked(layout)) };
+        let block = unsafe { System.alloc(with_marker_byte(layout)) };
         if !block.is_null() {
             // SAFETY: the last byte of the block.
             unsafe { block.add(layout.size()).write(u8::from(COUNTS.get())) };
@@ -85,9 +85,9 @@ unsafe impl GlobalAlloc for Marking {
         let counts = unsafe { block.add(layout.size()).read() };
         HELD.set(HELD.get().saturating_sub(usize::from(counts) * layout.size()));
         // SAFETY: as above.
-        unsafe { System.dealloc(block, marked(layout)) };
+        unsafe { System.dealloc(block, with_marker_byte(layout)) };
     }
 }
 
 #[global_allocator]
-static ALLOCATOR: Marking = Marking;
+static ALLOCATOR: CountingAllocator = CountingAllocator;

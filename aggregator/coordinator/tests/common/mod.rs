@@ -57,7 +57,7 @@ min_survivors = 4
 spare_attempts = 3
 "#;
 
-const QUESTION: &str = r#"
+const QUERY_JOB: &str = r#"
 name = "query-toy"
 description = "How many rows there are."
 agencies = ["a", "b", "c", "d", "e"]
@@ -100,7 +100,7 @@ pub struct Node {
     pub refuses: bool,
     /// Takes frames and never answers.
     pub mute: bool,
-    /// Which of its messages wait in `held` for the test to send them.
+    /// Selects the node's messages that wait in `held` until the test sends them.
     pub hold: Option<fn(&NodeMessage) -> bool>,
     pub held: VecDeque<NodeMessage>,
 }
@@ -110,7 +110,7 @@ pub struct Federation {
     pub identity: Arc<Identity>,
     pub job: Job,
     pub nodes: Vec<Node>,
-    pub steps: Vec<DurableUpdate>,
+    pub durable_updates: Vec<DurableUpdate>,
     pub finished: Option<(bool, String)>,
     /// The coordinator's log lines.
     pub notes: Vec<String>,
@@ -119,7 +119,7 @@ pub struct Federation {
     /// The predecessor's model.
     pub start: Option<StartModel>,
     /// The nodes that were sent that model.
-    pub started: Vec<NodeIndex>,
+    pub sent_start_model: Vec<NodeIndex>,
     /// The nodes that were notified of the job's end.
     pub notified_of_end: Vec<NodeIndex>,
     pub now: Now,
@@ -156,7 +156,7 @@ impl Federation {
 
     /// Creates a federation that runs a query job.
     pub fn for_query() -> Self {
-        Self::with_version(QUESTION, MANIFEST_VERSION)
+        Self::with_version(QUERY_JOB, MANIFEST_VERSION)
     }
 
     // In later manifest versions a job without noise waits for all agencies, but most tests need dropouts.
@@ -232,12 +232,12 @@ impl Federation {
             identity,
             job,
             nodes,
-            steps: Vec::new(),
+            durable_updates: Vec::new(),
             finished: None,
             notes: Vec::new(),
             states: Vec::new(),
             start,
-            started: Vec::new(),
+            sent_start_model: Vec::new(),
             notified_of_end: Vec::new(),
             now,
             queue: VecDeque::new(),
@@ -359,9 +359,9 @@ impl Federation {
 
     /// Throws the coordinator away and restores it from what was persisted.
     pub fn restart(&mut self) {
-        let snapshot = self.steps.iter().rev().find_map(|s| s.snapshot.as_ref()).unwrap();
+        let snapshot = self.durable_updates.iter().rev().find_map(|s| s.snapshot.as_ref()).unwrap();
         let snapshot: Snapshot = serde_json::from_slice(snapshot).unwrap();
-        let certified = self.steps.iter().rev().find_map(|s| s.certified.as_ref());
+        let certified = self.durable_updates.iter().rev().find_map(|s| s.certified.as_ref());
         let certified = certified.map(|c| (c.state.to_vec().unwrap(), c.certificate.clone()));
         self.queue.clear();
         self.coordinator = Coordinator::restore(
@@ -378,7 +378,7 @@ impl Federation {
 
     /// Bodies of the job log's entries of one kind.
     pub fn entries(&self, kind: &str) -> Vec<serde_json::Value> {
-        let entries = self.steps.iter().flat_map(|s| &s.entries);
+        let entries = self.durable_updates.iter().flat_map(|s| &s.entries);
         entries.filter(|e| e.kind == kind).map(|e| e.body.clone()).collect()
     }
 
@@ -391,7 +391,7 @@ impl Federation {
                         let bytes = std::mem::take(blob).to_vec().unwrap();
                         blob.push_bytes(bytes);
                     }
-                    self.steps.push(*step);
+                    self.durable_updates.push(*step);
                 }
                 Effect::Offer(n) => {
                     let node = &mut self.nodes[usize::from(n.0)];
@@ -417,7 +417,7 @@ impl Federation {
                 Effect::Start(n) => {
                     let first = self.job.first_state(self.start.clone()).unwrap();
                     self.nodes[usize::from(n.0)].state = first;
-                    self.started.push(n);
+                    self.sent_start_model.push(n);
                 }
                 Effect::Finished { complete, reason } => self.finished = Some((complete, reason)),
                 Effect::Note(text) => self.notes.push(text),
@@ -433,7 +433,7 @@ impl Federation {
         // No node may receive a certificate before the certified state is durable. Otherwise a crash would leave the
         // nodes permanently one round ahead of the coordinator.
         if let ServerMessage::ResultQc(qc) = &message {
-            let durable = self.steps.iter().filter_map(|s| s.certified.as_ref());
+            let durable = self.durable_updates.iter().filter_map(|s| s.certified.as_ref());
             assert!(durable.into_iter().any(|c| c.certificate == qc.encode()));
         }
         let node = &mut self.nodes[usize::from(n.0)];

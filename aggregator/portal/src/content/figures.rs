@@ -87,10 +87,10 @@ impl JobFigures {
                 ..Self::default()
             }
         };
-        let by_record = job_logs.with_log(store, (&job.id, &planned), figures).await?;
+        let from_job_log = job_logs.with_log(store, (&job.id, &planned), figures).await?;
         let sums = sums.iter().map(|(round, sum)| (*round, &sum[..]));
         let reserved = plan.epsilon()?;
-        Ok(Self { reserved, evaluations: planned.evaluation_points(sums), ..by_record })
+        Ok(Self { reserved, evaluations: planned.evaluation_points(sums), ..from_job_log })
     }
 
     fn planned(plan: &Plan) -> anyhow::Result<Self> {
@@ -113,13 +113,13 @@ pub(crate) mod tests {
     const JOB: &str = include_str!("../../../../simulations/scenarios/toy-job.toml");
 
     /// Adds a job that waits.
-    pub(crate) async fn queued(store: &Store, id: &str) {
+    pub(crate) async fn add_queued_job(store: &Store, id: &str) {
         store.submit(id, "toy", JOB, "researcher/ada", 1, None).await.unwrap();
     }
 
     /// Adds a job that has seen two secure rounds.
-    pub(crate) async fn begun(store: &Store, id: &str, state: JobState) {
-        queued(store, id).await;
+    pub(crate) async fn add_started_job(store: &Store, id: &str, state: JobState) {
+        add_queued_job(store, id).await;
         let key = Identity::generate().unwrap();
         let manifest = manifest(JobSpec::from_toml(JOB).unwrap());
         let manifest = manifest.replace(&"63".repeat(32), &key.verifying_key().to_string());
@@ -146,15 +146,15 @@ pub(crate) mod tests {
         let step = Commit {
             state: Some((state, String::new())),
             manifest: Some(manifest),
-            record: lines.collect(),
+            log_entries: lines.collect(),
             certified: Some(CertifiedState { round: 1, bytes, certificate: vec![3] }),
             ..Commit::default()
         };
         store.commit(id, &step).await.unwrap();
     }
 
-    /// Publishes the sum of such a job's statistics, by which no column has any spread.
-    pub(crate) async fn without_spread(store: &Store, id: &str) {
+    /// Publishes a statistics sum for such a job in which every column has zero variance.
+    pub(crate) async fn publish_zero_variance_sum(store: &Store, id: &str) {
         let manifest = store.job(id).await.unwrap().unwrap().manifest.unwrap();
         let planned = tributary_job::Job::from_canonical(&manifest).unwrap();
         let operation = planned.plan().operation(0).unwrap();
@@ -163,11 +163,11 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn a_job_says_what_it_will_cost_and_what_it_has_cost() {
+    async fn figures_show_reserved_and_spent_epsilon() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
-        queued(&store, "waits").await;
-        begun(&store, "runs", JobState::Training).await;
+        add_queued_job(&store, "waits").await;
+        add_started_job(&store, "runs", JobState::Training).await;
         let figures = async |id: &str| {
             let job = store.job(id).await.unwrap().unwrap();
             JobFigures::load(&store, &JobLogCache::default(), &StoredJob::new(job)).await.unwrap()

@@ -94,8 +94,8 @@ impl JobLogCache {
 
     fn take(&self, id: &str) -> Option<VerifiedLog> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let place = all.iter().position(|(other, _)| other == id)?;
-        all.remove(place).map(|(_, cached)| cached)
+        let index = all.iter().position(|(other, _)| other == id)?;
+        all.remove(index).map(|(_, cached)| cached)
     }
 }
 
@@ -104,41 +104,41 @@ mod tests {
     use tributary_store::{Commit, JobState};
 
     use super::*;
-    use crate::content::figures::tests::{begun, queued};
+    use crate::content::figures::tests::{add_queued_job, add_started_job};
 
     #[tokio::test]
     async fn a_line_is_verified_once_and_a_later_change_is_still_seen() {
         let dir = tempfile::tempdir().unwrap();
         let whole = Store::open(&dir.path().join("whole.db")).await.unwrap();
-        begun(&whole, "runs", JobState::Training).await;
+        add_started_job(&whole, "runs", JobState::Training).await;
         let manifest = whole.job("runs").await.unwrap().unwrap().manifest.unwrap();
         let job = Job::from_canonical(&manifest).unwrap();
         let lines: Vec<(u64, String)> = (0..).zip(whole.job_log("runs").await.unwrap()).collect();
-        let spent = async |records: &JobLogCache, lines: &[(u64, String)]| {
+        let spent = async |cache: &JobLogCache, lines: &[(u64, String)]| {
             let dir = tempfile::tempdir().unwrap();
             let store = Store::open(&dir.path().join("part.db")).await.unwrap();
-            queued(&store, "runs").await;
-            let commit = Commit { record: lines.to_vec(), ..Commit::default() };
+            add_queued_job(&store, "runs").await;
+            let commit = Commit { log_entries: lines.to_vec(), ..Commit::default() };
             store.commit("runs", &commit).await.unwrap();
-            records
+            cache
                 .with_log(&store, ("runs", &job), |cached| (cached.spent.clone(), cached.new_lines))
                 .await
         };
         let (all, _) = spent(&JobLogCache::default(), &lines).await.unwrap();
-        let records = JobLogCache::default();
-        let (first, new) = spent(&records, &lines[..3]).await.unwrap();
+        let cache = JobLogCache::default();
+        let (first, new) = spent(&cache, &lines[..3]).await.unwrap();
         assert_eq!((first.len(), all.len(), new), (1, 2, 3));
-        assert_eq!(spent(&records, &lines).await.unwrap(), (all.clone(), 1));
-        assert_eq!(spent(&records, &lines).await.unwrap(), (all, 0));
-        assert_eq!(spent(&records, &lines[..3]).await.unwrap(), (first, 3), "its end is gone");
-        // A line that was verified, and a new one.
-        for place in [2, 3] {
-            spent(&records, &lines[..3]).await.unwrap();
+        assert_eq!(spent(&cache, &lines).await.unwrap(), (all.clone(), 1));
+        assert_eq!(spent(&cache, &lines).await.unwrap(), (all, 0));
+        assert_eq!(spent(&cache, &lines[..3]).await.unwrap(), (first, 3), "its end is gone");
+        // Tamper with a line that was verified already, and then with a new one.
+        for index in [2, 3] {
+            spent(&cache, &lines[..3]).await.unwrap();
             let mut changed = lines.clone();
-            changed[place].1 = lines[place].1.replace("\"millis\":0", "\"millis\":1");
-            let error = spent(&records, &changed).await.unwrap_err().to_string();
+            changed[index].1 = lines[index].1.replace("\"millis\":0", "\"millis\":1");
+            let error = spent(&cache, &changed).await.unwrap_err().to_string();
             assert!(
-                error.contains(&format!("line {}: content does not match", place + 1)),
+                error.contains(&format!("line {}: content does not match", index + 1)),
                 "{error}"
             );
         }

@@ -45,9 +45,9 @@ pub struct Operations {
 /// An agency and its node.
 #[derive(Debug)]
 pub struct AgencyState {
-    /// Its name, key and newest valid certificate.
+    /// The agency's name, signing key and newest valid certificate.
     pub report: AgencyReport,
-    /// Its node's open session.
+    /// The node's open session, if it is connected.
     pub session: Option<ConnectedAgency>,
     /// The time since which the node has stayed disconnected because its budget ledger is outdated, in Unix seconds.
     pub away_since: Option<i64>,

@@ -54,31 +54,33 @@ impl Overview {
     /// From the store.
     pub async fn load(visitor: &Visitor) -> Result<Self, OperationError> {
         let view = &visitor.view();
-        let has = |role| matches!(visitor.member(), Some(Member::Person(own, _)) if *own == role);
-        let owner = visitor.member().filter(|_| has(Role::Researcher)).map(Member::to_string);
+        let has_role =
+            |role| matches!(visitor.member(), Some(Member::Person(held, _)) if *held == role);
+        let owner = visitor.member().filter(|_| has_role(Role::Researcher)).map(Member::to_string);
         let is_selected = |submitter: &str| owner.is_none() || visitor.owns(submitter);
         let by = owner.clone().unwrap_or_default();
         let all = job_list::list_jobs(view).await?;
-        let fitting = |state: &str, by: &str| {
+        let jobs_matching = |state: &str, by: &str| {
             let (state, by) = (state.to_owned(), by.to_owned());
             let filter = JobFilter { state, by, ..JobFilter::default() };
             all.iter().filter(|job| filter.matches_listed(job)).collect::<Vec<_>>()
         };
         let [runs, waits, done, failed] =
-            ["running", "waiting", "done", "failed"].map(|state| fitting(state, &by));
+            ["running", "waiting", "done", "failed"].map(|state| jobs_matching(state, &by));
         let mut ended = [done, failed].concat();
         // Exclude the jobs of an earlier user with the same name.
         ended.retain(|job| is_selected(&job.submitter));
         ended.sort_by_key(|job| Reverse(job.submitted_at));
         let shown = [&runs, &waits, &ended]
-            .map(|some| some.get(..MAX_JOBS_PER_STATE).unwrap_or(some))
+            .map(|subset| subset.get(..MAX_JOBS_PER_STATE).unwrap_or(subset))
             .concat();
         let [mut running, mut waiting] = [runs.len(), waits.len()].map(|matching| JobMatches {
             jobs: Vec::new(),
             matching,
             total: all.len(),
         });
-        let others = fitting("open", "").len().saturating_sub(running.matching + waiting.matching);
+        let others =
+            jobs_matching("open", "").len().saturating_sub(running.matching + waiting.matching);
         let mut finished = Vec::new();
         for (status, job) in job_list::with_statuses(view, &shown).await? {
             match status.state {
@@ -93,9 +95,11 @@ impl Overview {
         let mut studies = studies::all(view).await?;
         studies.retain(|study| is_selected(&study.submitter));
         let mut projects = projects::all(view).await?;
-        projects.retain(|project| !project.is_over && (project.is_member || has(Role::Operator)));
+        projects
+            .retain(|project| !project.is_over && (project.is_member || has_role(Role::Operator)));
         let datasets = catalogue::all(view).await?;
-        let agencies = if has(Role::Operator) { Some(agencies(view.store()).await?) } else { None };
+        let agencies =
+            if has_role(Role::Operator) { Some(agencies(view.store()).await?) } else { None };
         let withdrawals = view.withdrawals().await?;
         Ok(Self {
             owner,

@@ -73,7 +73,7 @@ impl StudyForm {
     ///
     /// # Errors
     /// All mistakes, by field.
-    pub fn to_toml(&self, asked: StudyRequester) -> Result<String, Vec<Mistake>> {
+    pub fn to_toml(&self, requester: StudyRequester) -> Result<String, Vec<Mistake>> {
         let research = match self.research.as_str() {
             "disease" => format!("disease:{}", self.disease.trim()),
             other => other.to_owned(),
@@ -106,7 +106,7 @@ impl StudyForm {
         let text = toml::to_string(&file).map_err(|error| {
             vec![Mistake { field: "the file".to_owned(), problem: error.to_string() }]
         })?;
-        Study::from_toml(&text, asked).map_err(|error| error.mistakes)?;
+        Study::from_toml(&text, requester).map_err(|error| error.mistakes)?;
         Ok(text)
     }
 }
@@ -120,7 +120,7 @@ fn one_line(text: &str) -> String {
 mod tests {
     use super::*;
 
-    fn asked() -> StudyRequester {
+    fn test_requester() -> StudyRequester {
         StudyRequester { by: "researcher/ada".to_owned(), on: "2026-01-01".to_owned() }
     }
 
@@ -145,9 +145,9 @@ mod tests {
             field("until", "2999-12-31"),
             field("token", "secret"),
         ]);
-        let file = draft.to_toml(asked()).unwrap();
+        let file = draft.to_toml(test_requester()).unwrap();
         assert!(!file.contains("secret"), "{file}");
-        let study = Study::from_toml(&file, asked()).unwrap();
+        let study = Study::from_toml(&file, test_requester()).unwrap();
         assert_eq!(study.purpose, "Find out when delays begin, for a \"public\" report.");
         assert_eq!(study.agencies, ["nih", "cdc", "va"]);
         assert_eq!((study.research.as_str(), study.commercial), ("disease:MONDO:0005148", true));
@@ -157,10 +157,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_usual_needs_a_title_and_a_purpose() {
+    fn default_form_lacks_only_title_and_purpose() {
         let draft = StudyForm::for_dataset("flights".to_owned());
         let fields = |draft: &StudyForm| -> Vec<String> {
-            let mistakes = draft.to_toml(asked()).err().unwrap_or_default();
+            let mistakes = draft.to_toml(test_requester()).err().unwrap_or_default();
             mistakes.into_iter().map(|mistake| mistake.field).collect()
         };
         assert_eq!(fields(&draft), ["title", "purpose"]);

@@ -57,14 +57,14 @@ pub async fn page(
 ) -> Result<PageContent, ErrorPage> {
     let (member, token) = require_recent_sign_in(&visitor, MAX_AGE_TO_OPEN_SECONDS)?;
     let (store, settings) = (&visitor.portal.store, organisation.sign_in.settings());
-    let mut others = match store.account_of(&member.to_string()).await? {
+    let mut other_roles = match store.account_of(&member.to_string()).await? {
         Some(account) => membership::current_roles(store, Some(settings), &account).await?,
         None => Vec::new(),
     };
-    others.retain(|other| Some(*other) != role(member));
+    other_roles.retain(|other| Some(*other) != role(member));
     let main = html! {
         (code_form(token, ""))
-        @for other in others {
+        @for other in other_roles {
             p { a href=(sign_in_url(PAGE_PATH, Some(other))) { "Connect as " (other.as_str()) " instead" } }
         }
     };
@@ -78,7 +78,7 @@ pub async fn submit_code(
     Form(typed): Form<CodeForm>,
 ) -> Result<PageContent, ErrorPage> {
     let (member, token) = require_recent_sign_in(&visitor, MAX_AGE_TO_POST_SECONDS)?;
-    let again = |status, text: &str| {
+    let retry_page = |status, text: &str| {
         ErrorPage::with_content(
             status,
             TITLE,
@@ -86,31 +86,34 @@ pub async fn submit_code(
         )
     };
     let Some(code) = Code::parse(&typed.code) else {
-        return Err(again(StatusCode::BAD_REQUEST, "A code has eight letters, as in BCDF-GHJK."));
+        return Err(retry_page(
+            StatusCode::BAD_REQUEST,
+            "A code has eight letters, as in BCDF-GHJK.",
+        ));
     };
     let (settings, name, now) = (organisation.sign_in.settings(), member.to_string(), unix_now());
     let ends_at = now + settings.certificate_seconds();
-    let what = match typed.decision.as_str() {
+    let code_use = match typed.decision.as_str() {
         "allow" => CodeUse::Allow { ends_at },
         "deny" => CodeUse::Deny,
         _ => CodeUse::Inspect,
     };
-    let command = match visitor.portal.store.use_code(&code.hash(), &name, what, now).await? {
+    let command = match visitor.portal.store.use_code(&code.hash(), &name, code_use, now).await? {
         Ok(command) => command,
         Err(CodeRefusal::Unknown) => {
             let text =
                 "No command is waiting with this code: it is mistyped, was used, or has expired.";
-            return Err(again(StatusCode::NOT_FOUND, text));
+            return Err(retry_page(StatusCode::NOT_FOUND, text));
         }
         Err(CodeRefusal::TooMany) => {
             tracing::warn!(%member, "too many wrong codes");
             let minutes = WRONG_CODE_WINDOW_SECONDS / 60;
             let text = format!("You have typed too many wrong codes. Wait for {minutes} minutes.");
-            return Err(again(StatusCode::TOO_MANY_REQUESTS, &text));
+            return Err(retry_page(StatusCode::TOO_MANY_REQUESTS, &text));
         }
     };
     let machine = command.machine.clone();
-    let (event, title, text) = match what {
+    let (event, title, text) = match code_use {
         CodeUse::Inspect => {
             return Ok(confirmation_page(
                 member,
@@ -164,14 +167,14 @@ fn json(body: anyhow::Result<impl Serialize>) -> Result<Response, ErrorPage> {
 /// Returns the user and the CSRF token if the user signed in at the provider within `seconds`.
 fn require_recent_sign_in(visitor: &Visitor, seconds: u64) -> Result<(&Member, &str), ErrorPage> {
     let fresh = visitor.session.as_ref().filter(|session| {
-        session.user.is_vouched
+        session.user.is_single_sign_on
             && session.user.since.elapsed().unwrap_or_default().as_secs() <= seconds
     });
     if fresh.is_some() {
         return visitor.require_member();
     }
     // Keep the current role, in case the user chose a less privileged one.
-    let current_role = visitor.session.as_ref().filter(|session| session.user.is_vouched);
+    let current_role = visitor.session.as_ref().filter(|session| session.user.is_single_sign_on);
     let current_role = current_role.and_then(|session| role(&session.user.member));
     let main = html! {
         p { "To approve a command's certificate, you must have just signed in." }
@@ -201,7 +204,7 @@ fn confirmation_page(
     command: &WaitingCommand,
     hours: u32,
 ) -> PageContent {
-    let may = match role(member) {
+    let permissions = match role(member) {
         Some(Role::Operator) => {
             "enrol and revoke agencies and users, submit and end any job, and download models"
         }
@@ -221,7 +224,7 @@ fn confirmation_page(
         p {
             "The command with the code " strong { (code.as_str()) } " gets a certificate as "
             strong { (member.to_string()) } " for " (hours) @if hours == 1 { " hour" } @else { " hours" }
-            ". With it, it can " (may) ", all in your name."
+            ". With it, it can " (permissions) ", all in your name."
         }
         p {
             "It began " ((unix_now() - command.begun_at).max(0)) " seconds ago, and says that it is run by "

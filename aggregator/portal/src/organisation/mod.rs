@@ -10,8 +10,8 @@ use std::sync::Arc;
 use axum::routing::{get, post};
 use axum::{Extension, Router};
 use maud::{Markup, html};
-use tributary_control_plane::identity::sign_in::{BACK, SignIn, codes};
-pub use tributary_daemon::sign_in::{BACK_CHANNEL_LOGOUT, BEGIN};
+use tributary_control_plane::identity::sign_in::{CALLBACK_PATH, SignIn, codes};
+pub use tributary_daemon::sign_in::{BACK_CHANNEL_LOGOUT, SIGN_IN_PATH};
 use tributary_daemon::web::Cookie;
 use tributary_transport::{Fingerprint, Role};
 
@@ -21,18 +21,19 @@ const SIGN_OUT: &str = "/sign-out";
 /// The state of the sign-in pages.
 pub struct Organisation {
     sign_in: SignIn,
-    /// Holds a sign-in that has begun. Lax: it has to come back from the provider's site.
+    /// The cookie for a pending sign-in. It is `SameSite=Lax`, so that it is sent on the redirect from the provider.
     pending_sign_in: Cookie,
     /// Holds the ID token of the session, which the provider wants to see at a sign-out. It signs no one in.
     id_token: Cookie,
-    /// Marks a browser in which the last person signed out. Lax: it has to count when another site links to the sign-in.
+    /// The cookie that marks a browser whose last user signed out. It is `SameSite=Lax`, so that it is sent when
+    /// another site links to the sign-in.
     signed_out: Cookie,
     /// Returns the current issuer of the service's certificate.
     authority: Box<dyn Fn() -> Fingerprint + Send + Sync>,
 }
 
 impl Organisation {
-    /// `is_secure`: browsers reach the pages by TLS alone.
+    /// Creates the state. `is_secure` states whether browsers reach the pages only through TLS.
     pub fn new(
         sign_in: SignIn,
         is_secure: bool,
@@ -49,8 +50,8 @@ impl Organisation {
 pub fn routes(organisation: Option<Arc<Organisation>>) -> Router {
     let Some(organisation) = organisation else { return Router::new() };
     Router::new()
-        .route(BEGIN, get(sign_in_flow::begin))
-        .route(BACK, get(sign_in_flow::callback))
+        .route(SIGN_IN_PATH, get(sign_in_flow::begin))
+        .route(CALLBACK_PATH, get(sign_in_flow::callback))
         .route(SIGN_OUT, get(sign_out::page))
         .route(BACK_CHANNEL_LOGOUT, post(sign_out::back_channel_logout))
         .route(codes::PAGE_PATH, get(connect::page).post(connect::submit_code))
@@ -68,13 +69,13 @@ pub fn sign_in_link(next: &str, role: Option<Role>) -> Markup {
 /// Returns the URL that starts a sign-in and returns to `next`.
 fn sign_in_url(next: &str, role: Option<Role>) -> String {
     let role = role.map(|role| format!("&role={role}")).unwrap_or_default();
-    format!("{BEGIN}?next={}{role}", safe_return_path(next))
+    format!("{SIGN_IN_PATH}?next={}{role}", safe_return_path(next))
 }
 
 /// Returns `next` if it is a local path that needs no escaping, and `/` for anything else, including the sign-in and
 /// sign-out pages.
 fn safe_return_path(next: &str) -> &str {
-    if next == SIGN_OUT { "/" } else { tributary_daemon::sign_in::own_page(next) }
+    if next == SIGN_OUT { "/" } else { tributary_daemon::sign_in::safe_return_path(next) }
 }
 
 #[cfg(test)]

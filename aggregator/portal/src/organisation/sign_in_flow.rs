@@ -67,7 +67,7 @@ pub async fn callback(
         .pending_sign_in
         .read(&headers)
         .map(Secret::new)
-        .filter(|own| own.has_state(&returned.state));
+        .filter(|pending| pending.has_state(&returned.state));
     let cookie =
         cookie.ok_or_else(|| refusal_page(&organisation, &Refusal::UnknownSignIn, None, "/"))?;
     let (role, next) = parse_cookie(&cookie);
@@ -89,9 +89,9 @@ pub async fn callback(
         Err(refusal) => return Ok(refuse(refusal, Some(&claims.subject))),
     };
     tracing::info!(member = %entered.member, "signed in by the provider");
-    let by = SignInMethod::Provider(settings.certificate_seconds());
+    let method = SignInMethod::Provider(settings.certificate_seconds());
     let page = welcome(&entered, &next);
-    let response = visitor.portal.sessions.sign_in(&headers, &entered.member, by, page).await?;
+    let response = visitor.portal.sessions.sign_in(&headers, &entered.member, method, page).await?;
     let response = organisation.pending_sign_in.clear(response);
     Ok(organisation.after_sign_in(&headers, &id_token, settings.certificate_seconds(), response))
 }
@@ -105,16 +105,16 @@ fn parse_cookie(cookie: &Secret) -> (Option<Role>, String) {
 
 /// Renders a page that refreshes to `next`, unless it has a warning to show. After an HTTP redirect, the browser would
 /// treat the next request as cross-site and omit the session cookie.
-fn welcome(entered: &SignedInUser, next: &str) -> Response {
+fn welcome(user: &SignedInUser, next: &str) -> Response {
     let main = html! {
-        p { "You are signed in as " (entered.member.to_string()) "." }
-        @if let Some(why) = &entered.operator_refusal {
+        p { "You are signed in as " (user.member.to_string()) "." }
+        @if let Some(why) = &user.operator_refusal {
             p.problem { "You do not have the operator role in this session. " (why.to_string()) }
         }
         p { a href=(next) { "Go on" } }
     };
     let page = PageContent::new("Signed in", main);
-    match entered.operator_refusal {
+    match user.operator_refusal {
         Some(_) => page.into_response(),
         None => ([(REFRESH, format!("0; url={next}"))], page).into_response(),
     }

@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_column_that_some_agencies_lack_says_so() {
+    fn column_summary_counts_agencies_for_partial_columns() {
         assert_eq!(
             summarise_columns(["age", "ward", "ward"].into_iter(), 2),
             "ward, age (at 1 of 2)"

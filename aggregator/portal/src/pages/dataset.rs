@@ -59,25 +59,26 @@ pub async fn file(
     Path((agency, dataset, format)): Path<(String, String, String)>,
 ) -> Result<Response, ErrorPage> {
     let entry = entry(&visitor.view(), &agency, &dataset).await?;
-    let none = || ErrorPage::not_found("The dataset's page has links to the available formats.");
-    let card = || entry.card.as_ref().ok_or_else(none);
+    let not_found =
+        || ErrorPage::not_found("The dataset's page has links to the available formats.");
+    let card = || entry.card.as_ref().ok_or_else(not_found);
     let (kind, value) = match format.as_str() {
         "card.json" => ("application/json", entry.to_json()),
         "dcat-us.json" => {
             ("application/json", dcat::dataset(&entry, card()?, &visitor.portal.service))
         }
         "croissant.json" => ("application/ld+json", croissant::dataset(&entry, card()?)),
-        _ => return Err(none()),
+        _ => return Err(not_found()),
     };
     Ok(page_content::file(kind, value.to_string()))
 }
 
 async fn entry(view: &View, agency: &str, dataset: &str) -> Result<Entry, ErrorPage> {
-    let none = || ErrorPage::not_found("No agency offers this dataset: check the catalogue.");
+    let not_found = || ErrorPage::not_found("No agency offers this dataset: check the catalogue.");
     let wanted =
-        CatalogueSearch::parse_dataset(&format!("{agency}/{dataset}")).map_err(|_| none())?;
+        CatalogueSearch::parse_dataset(&format!("{agency}/{dataset}")).map_err(|_| not_found())?;
     let found = catalogue::find(view, &wanted).await?;
-    found.into_iter().next().ok_or_else(none)
+    found.into_iter().next().ok_or_else(not_found)
 }
 
 /// Renders the visitor's access to a dataset, with links to request access, train or query. Empty for visitors who may
@@ -86,16 +87,16 @@ async fn access(visitor: &Visitor, entry: &Entry) -> Result<Markup, ErrorPage> {
     if !visitor.may_open("/studies/new") {
         return Ok(Markup::default());
     }
-    let mut own = studies::all(&visitor.view()).await?;
-    own.retain(|study| !study.is_over && visitor.owns(&study.submitter));
-    let standing = text::best_study(entry, &own);
+    let mut own_studies = studies::all(&visitor.view()).await?;
+    own_studies.retain(|study| !study.is_over && visitor.owns(&study.submitter));
+    let best_study = text::best_study(entry, &own_studies);
     let example = entry.card.as_ref().and_then(query::example);
     let example = example.filter(|_| visitor.may_open("/ask"));
     Ok(html! {
         section {
             h2 { "What you can do with it" }
             p {
-                @if let Some((study, one)) = standing {
+                @if let Some((study, one)) = best_study {
                     "Your " a href={ "/studies/" (study.hash) } { "study " (study.short_hash()) } ": " (one.describe()) "."
                 } @else if text::needs_study(entry) {
                     "You have no study yet. The dataset's terms require one: a data steward approves it once, for many jobs."

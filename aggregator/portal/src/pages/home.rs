@@ -34,9 +34,10 @@ pub async fn page(visitor: Visitor) -> Result<PageContent, ErrorPage> {
     let attention = home_items::attention(&overview, now, |submitter| visitor.owns(submitter));
     let (undecided, new) =
         (home_items::pending_studies(&overview), home_items::recent_changes(&overview, now));
-    let Overview { running, waiting, finished: over, others, .. } = &overview;
-    let over: Vec<Item> = over.iter().map(|(job, asks)| Item::job(job, asks.as_deref())).collect();
-    let whose = if overview.owner.is_some() { " of yours" } else { "" };
+    let Overview { running, waiting, finished, others, .. } = &overview;
+    let finished: Vec<Item> =
+        finished.iter().map(|(job, query_title)| Item::job(job, query_title.as_deref())).collect();
+    let owner_suffix = if overview.owner.is_some() { " of yours" } else { "" };
     let main = html! {
         (summary_tiles(&overview, undecided.len()))
         @if !attention.is_empty() {
@@ -44,7 +45,7 @@ pub async fn page(visitor: Visitor) -> Result<PageContent, ErrorPage> {
         }
         section {
             h2 { "Running and waiting" }
-            @if running.matching + waiting.matching + undecided.len() == 0 { p { "No jobs or studies" (whose) "." } }
+            @if running.matching + waiting.matching + undecided.len() == 0 { p { "No jobs or studies" (owner_suffix) "." } }
             @for (found, state) in [(running, "running"), (waiting, "waiting")] {
                 (jobs(found, &job_list_url(&overview, state)))
             }
@@ -52,7 +53,7 @@ pub async fn page(visitor: Visitor) -> Result<PageContent, ErrorPage> {
             (list(&home_items::pending_projects(&overview), MAX_ITEMS, "/projects"))
             @if *others > 0 { p.note { a href="/jobs?state=open" { "Other users' running or waiting jobs: " (others) } } }
         }
-        @if !over.is_empty() { section { h2 { "Latest results" (whose) } (list(&over, MAX_ITEMS, "")) } }
+        @if !finished.is_empty() { section { h2 { "Latest results" (owner_suffix) } (list(&finished, MAX_ITEMS, "")) } }
         @if !new.is_empty() { section { h2 { "New in the last " (RECENT_DAYS) " days" } (list(&new, MAX_ITEMS, "")) } }
         (site_sections(&visitor))
     };
@@ -66,14 +67,14 @@ fn job_list_url(overview: &Overview, state: &str) -> String {
 }
 
 fn summary_tiles(overview: &Overview, undecided: usize) -> Markup {
-    let whose = if overview.owner.is_some() { " of yours" } else { "" };
-    let tile = |count: usize, thing: &str, words: &str, address: String| {
-        let thing = match (count, thing.strip_suffix('y')) {
-            (1, _) => thing.to_owned(),
+    let owner_suffix = if overview.owner.is_some() { " of yours" } else { "" };
+    let tile = |count: usize, noun: &str, words: &str, address: String| {
+        let noun = match (count, noun.strip_suffix('y')) {
+            (1, _) => noun.to_owned(),
             (_, Some(stem)) => format!("{stem}ies"),
-            (_, None) => format!("{thing}s"),
+            (_, None) => format!("{noun}s"),
         };
-        Tile { number: format_thousands(count), words: format!("{thing}{words}"), address }
+        Tile { number: format_thousands(count), words: format!("{noun}{words}"), address }
     };
     let datasets: BTreeSet<&str> =
         overview.datasets.iter().map(|entry| entry.report.dataset.as_str()).collect();
@@ -81,16 +82,16 @@ fn summary_tiles(overview: &Overview, undecided: usize) -> Markup {
         tile(
             overview.running.matching,
             "job",
-            &format!("{whose} running"),
+            &format!("{owner_suffix} running"),
             job_list_url(overview, "running"),
         ),
         tile(
             overview.waiting.matching,
             "job",
-            &format!("{whose} waiting"),
+            &format!("{owner_suffix} waiting"),
             job_list_url(overview, "waiting"),
         ),
-        tile(undecided, "study", &format!("{whose} waiting"), "/studies".to_owned()),
+        tile(undecided, "study", &format!("{owner_suffix} waiting"), "/studies".to_owned()),
         tile(datasets.len(), "dataset", " on offer", "/catalogue".to_owned()),
     ];
     all.extend(overview.agencies.as_ref().map(|agencies| {

@@ -101,10 +101,10 @@ fn delay_reason(job: &JobStatus) -> Option<String> {
     if job.stalled {
         return Some(job.step.clone());
     }
-    if let Some(why) = job.deferrals.first().map(|first| &first.reason) {
-        let alike = job.deferrals.iter().filter(|other| other.reason == *why);
-        let alike = alike.map(|other| other.agency.as_str());
-        return Some(format!("{} at {}", progress::describe_deferral(why), names(alike)?));
+    if let Some(why) = job.deferrals.first().map(|earliest| &earliest.reason) {
+        let same_reason = job.deferrals.iter().filter(|other| other.reason == *why);
+        let same_reason = same_reason.map(|other| other.agency.as_str());
+        return Some(format!("{} at {}", progress::describe_deferral(why), names(same_reason)?));
     }
     let without = names(job.missing.iter().chain(job.sits_out.keys()).map(String::as_str))?;
     Some(format!("without {without}"))
@@ -117,8 +117,8 @@ fn names<'a>(all: impl Iterator<Item = &'a str>) -> Option<String> {
 
 /// Names the agencies at which a study has one of these states.
 fn agencies_in_states(status: &StudyStatus, states: &[ApprovalState]) -> Option<String> {
-    let meant = status.agencies.iter().filter(|one| states.contains(&one.standing));
-    names(meant.map(|one| one.agency.as_str()))
+    let matching = status.agencies.iter().filter(|one| states.contains(&one.standing));
+    names(matching.map(|one| one.agency.as_str()))
 }
 
 /// Returns the items that need the visitor's action: agencies and stalled jobs for an operator, and expiries for a
@@ -198,7 +198,7 @@ pub fn pending_projects(overview: &Overview) -> Vec<Item> {
 
 /// Returns the agencies' decisions, publications and withdrawals of the last [`RECENT_DAYS`] days, newest first.
 pub fn recent_changes(overview: &Overview, now: i64) -> Vec<Item> {
-    let first = format_utc_date(now - RECENT_DAYS * SECONDS_PER_DAY);
+    let earliest = format_utc_date(now - RECENT_DAYS * SECONDS_PER_DAY);
     let mut all: Vec<(String, Item)> = Vec::new();
     for status in &overview.studies {
         for (kind, states) in [
@@ -208,7 +208,7 @@ pub fn recent_changes(overview: &Overview, now: i64) -> Vec<Item> {
             let decisions = status.agencies.iter().filter(|one| states.contains(&one.standing));
             let decisions = decisions
                 .filter_map(|one| Some((format_utc_date(one.since?), one.agency.as_str())));
-            let Some((day, by)) = summarise_since(decisions, &first) else { continue };
+            let Some((day, by)) = summarise_since(decisions, &earliest) else { continue };
             all.push((day.clone(), Item::study(kind, status, format!("By {by}, on {day}."))));
         }
     }
@@ -217,13 +217,13 @@ pub fn recent_changes(overview: &Overview, now: i64) -> Vec<Item> {
         cards.entry(&facts.dataset).or_default().push((facts.date.clone(), &facts.agency));
     }
     for (dataset, published) in cards {
-        let Some((day, by)) = summarise_since(published.into_iter(), &first) else { continue };
+        let Some((day, by)) = summarise_since(published.into_iter(), &earliest) else { continue };
         let note = escape_markdown(&format!("New or changed cards of {by}, on {day}."));
         let item = Item::plain((Tone::Plain, "dataset"), dataset.to_owned(), &note);
         all.push((day, Item { address: format!("/catalogue?words={dataset}"), ..item }));
     }
     for withdrawal in
-        overview.withdrawals.iter().filter(|withdrawal| format_utc_date(withdrawal.at) >= first)
+        overview.withdrawals.iter().filter(|withdrawal| format_utc_date(withdrawal.at) >= earliest)
     {
         let (day, name) = (
             format_utc_date(withdrawal.at),
@@ -237,12 +237,12 @@ pub fn recent_changes(overview: &Overview, now: i64) -> Vec<Item> {
     all.into_iter().map(|(_, item)| item).collect()
 }
 
-/// Returns the latest date and the agencies among the `(date, agency)` pairs from `first` on.
+/// Returns the latest date and the agencies among the `(date, agency)` pairs from `earliest` on.
 fn summarise_since<'a>(
     all: impl Iterator<Item = (String, &'a str)>,
-    first: &str,
+    earliest: &str,
 ) -> Option<(String, String)> {
     let (days, agencies): (Vec<String>, Vec<&str>) =
-        all.filter(|(day, _)| day.as_str() >= first).unzip();
+        all.filter(|(day, _)| day.as_str() >= earliest).unzip();
     days.into_iter().max().zip(names(agencies.into_iter()))
 }

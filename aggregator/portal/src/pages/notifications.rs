@@ -18,7 +18,7 @@ use crate::request::visitor::Visitor;
 /// Where the page is, and where its forms go.
 pub const PATH: &str = "/notifications";
 
-/// The field of whichever form was sent.
+/// The submitted form's field. Each of the page's forms sets only one.
 #[derive(Debug, Default, Deserialize)]
 pub struct SettingsForm {
     address: Option<String>,
@@ -26,7 +26,7 @@ pub struct SettingsForm {
     wants_mail: Option<bool>,
 }
 
-/// The list and the settings.
+/// Renders the notification list and the mail settings.
 ///
 /// # Errors
 /// From the store.
@@ -40,19 +40,19 @@ pub async fn page(visitor: Visitor) -> Result<PageContent, ErrorPage> {
 /// From the store.
 pub async fn change(
     visitor: Visitor,
-    Form(typed): Form<SettingsForm>,
+    Form(submitted): Form<SettingsForm>,
 ) -> Result<Response, ErrorPage> {
     let (portal, member) = (&visitor.portal, visitor.require_member()?.0.to_string());
     let change = MailChange {
-        address: typed.address.as_ref().map(Text::clipped),
-        code: typed.code.as_ref().map(Text::clipped),
-        wants_mail: typed.wants_mail,
+        address: submitted.address.as_ref().map(Text::clipped),
+        code: submitted.code.as_ref().map(Text::clipped),
+        wants_mail: submitted.wants_mail,
     };
     match notifications::change(&portal.store, portal.config.mail.is_some(), &member, change).await
     {
         Ok(()) => Ok(Redirect::to(PATH).into_response()),
         Err(OperationError::InvalidField { field, problem, .. }) => {
-            let page = render(&visitor, &typed, Some((field, &problem))).await?;
+            let page = render(&visitor, &submitted, Some((field, &problem))).await?;
             Ok(PageContent { status: StatusCode::BAD_REQUEST, ..page }.into_response())
         }
         Err(error) => Err(error.into()),
@@ -61,7 +61,7 @@ pub async fn change(
 
 async fn render(
     visitor: &Visitor,
-    typed: &SettingsForm,
+    submitted: &SettingsForm,
     mistake: Option<(&str, &str)>,
 ) -> Result<PageContent, ErrorPage> {
     let (portal, (member, token)) = (&visitor.portal, visitor.require_member()?);
@@ -80,8 +80,8 @@ async fn render(
         }
         section {
             h2 { "Mail" }
-            p { (inbox.mail.in_words()) }
-            @if inbox.mail.is_available { (settings(&inbox.mail, token, typed, mistake)) }
+            p { (inbox.mail.describe()) }
+            @if inbox.mail.is_available { (settings(&inbox.mail, token, submitted, mistake)) }
         }
     };
     Ok(PageContent::new("Notifications", main))
@@ -99,7 +99,7 @@ fn entry(item: &Item) -> Markup {
 fn settings(
     mail: &MailStatus,
     token: &str,
-    typed: &SettingsForm,
+    submitted: &SettingsForm,
     mistake: Option<(&str, &str)>,
 ) -> Markup {
     let form = |field: Field<'_>, button| {
@@ -121,7 +121,7 @@ fn settings(
         name: "address",
         label: "New address",
         hint: "A confirmation code will be sent to this address.",
-        value: typed.address.as_deref().unwrap_or_default(),
+        value: submitted.address.as_deref().unwrap_or_default(),
     };
     let switch =
         html! { input type="hidden" name="wants_mail" value=((!mail.wants_mail).to_string()); };

@@ -54,9 +54,10 @@ pub async fn redeem(
 /// # Errors
 /// If the store cannot be written: then the session continues.
 pub async fn sign_out(visitor: Visitor, headers: HeaderMap) -> Result<Response, ErrorPage> {
-    let is_vouched = visitor.session.as_ref().is_some_and(|session| session.user.is_vouched);
+    let is_single_sign_on =
+        visitor.session.as_ref().is_some_and(|session| session.user.is_single_sign_on);
     let response = match &visitor.portal.organisation {
-        Some(organisation) if is_vouched => organisation.after_sign_out(),
+        Some(organisation) if is_single_sign_on => organisation.after_sign_out(),
         _ => redirect_home(),
     };
     visitor.portal.sessions.sign_out(&headers, response).await

@@ -27,7 +27,7 @@ pub struct Rule {
 /// An entry in the site's navigation.
 #[derive(Debug, Clone, Copy)]
 pub struct Section {
-    /// Its name.
+    /// The section's title.
     pub title: &'static str,
     /// A description of the section.
     pub about: &'static str,
@@ -171,7 +171,7 @@ mod tests {
     use tributary_transport::Role;
 
     #[test]
-    fn a_page_is_for_those_who_may_make_its_call() {
+    fn page_access_matches_the_permissions_of_its_grpc_call() {
         let admits =
             |path: &str, caller, public| Rule::for_path(path).unwrap().admits(caller, public);
         for rule in PAGES {

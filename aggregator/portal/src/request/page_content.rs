@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_says_that_jobs_stand_still_and_not_where_the_database_is() {
+    fn outage_page_reports_stalled_jobs_without_the_database_address() {
         let page = |cause| {
             let (database, error) = ("at db.example".to_owned(), "no answer".to_owned());
             ErrorPage::from(StoreError::Server { database, cause, error }).0.main.into_string()

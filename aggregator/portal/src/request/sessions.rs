@@ -32,7 +32,7 @@ pub struct SessionUser {
     /// When the session began.
     pub since: SystemTime,
     /// Whether it began at the organisation's provider, and not by a link.
-    pub is_vouched: bool,
+    pub is_single_sign_on: bool,
 }
 
 impl SessionUser {
@@ -83,7 +83,11 @@ impl Sessions {
         Ok(stored.and_then(
             |StoredSession { member, since, is_single_sign_on: is_vouched, .. }| {
                 let since = SystemTime::UNIX_EPOCH + Duration::from_secs(since.try_into().ok()?);
-                let who = SessionUser { member: member.parse().ok()?, since, is_vouched };
+                let who = SessionUser {
+                    member: member.parse().ok()?,
+                    since,
+                    is_single_sign_on: is_vouched,
+                };
                 Some(Session { user: who, form_token: hex::encode(secret.hash("form")) })
             },
         ))
@@ -147,16 +151,19 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_download_ends_with_the_role_of_its_reader() {
+    async fn download_fails_once_its_user_is_revoked() {
         let member: Member = "researcher/ada".parse().unwrap();
-        let who =
-            SessionUser { member: member.clone(), since: SystemTime::now(), is_vouched: false };
+        let who = SessionUser {
+            member: member.clone(),
+            since: SystemTime::now(),
+            is_single_sign_on: false,
+        };
         let revocations = Revocations::new(RevocationSet::default());
         let chunks = tokio_stream::iter([1, 2].map(Ok));
         let mut chunks = pin!(who.until_revoked(revocations.list(), chunks));
         assert!(chunks.next().await.unwrap().is_ok());
-        let gone = RevocationSet { members: [member].into(), ..RevocationSet::default() };
-        assert!(revocations.replace(gone));
+        let revoked = RevocationSet { members: [member].into(), ..RevocationSet::default() };
+        assert!(revocations.replace(revoked));
         assert!(chunks.next().await.unwrap().is_err());
     }
 }

@@ -21,7 +21,7 @@ const MAX_BODY_BYTES: usize = 2 * MAX_JOB_BYTES + 64 * 1024;
 /// A larger body is read and discarded up to this size: a browser that is cut off while it sends shows no error page.
 const MAX_DISCARDED_BYTES: usize = 256 << 20;
 
-/// Most fields of a form; a card has at most 500 columns, each with a checkbox.
+/// Maximum number of fields in a form. A card has at most 500 columns, each with a checkbox.
 const MAX_FIELDS: usize = 10_000;
 
 /// The fields of a form whose token the gate has checked.
@@ -40,7 +40,7 @@ pub fn form(action: &str, token: &str, fields: &Markup, button: &str) -> Markup 
 }
 
 /// The size limit of a job file, for people.
-pub fn limit_in_words() -> String {
+pub fn format_size_limit() -> String {
     format!("{} MiB", MAX_JOB_BYTES >> 20)
 }
 
@@ -51,12 +51,12 @@ impl Upload {
     /// `413` for a body that is too large, and `403` for one that is malformed or lacks the session's token.
     pub async fn attach<T>(session: &Session<T>, request: Request) -> Result<Request, ErrorPage> {
         let (parts, body) = request.into_parts();
-        let (mut chunks, mut kept, mut total) = (body.into_data_stream(), Vec::new(), 0_usize);
+        let (mut chunks, mut buffered, mut total) = (body.into_data_stream(), Vec::new(), 0_usize);
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk.map_err(|_| not_from_this_session())?;
             total += chunk.len();
             if total <= MAX_BODY_BYTES {
-                kept.extend_from_slice(&chunk);
+                buffered.extend_from_slice(&chunk);
             } else if total > MAX_DISCARDED_BYTES {
                 break;
             }
@@ -73,7 +73,7 @@ impl Upload {
             ));
         }
         let kind = parts.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
-        let upload = Self::parse(kind.unwrap_or_default(), kept).await;
+        let upload = Self::parse(kind.unwrap_or_default(), buffered).await;
         let upload = upload.filter(|upload| session.has_form_token(&upload.text("token")));
         let mut request = Request::from_parts(parts, axum::body::Body::empty());
         request.extensions_mut().insert(upload.ok_or_else(not_from_this_session)?);
@@ -95,7 +95,7 @@ impl Upload {
 
     /// The content of the first field of this name; empty if there is none.
     pub fn bytes(&self, name: &str) -> &[u8] {
-        self.0.iter().find(|(own, _)| own == name).map_or(&[], |(_, content)| content)
+        self.0.iter().find(|(field_name, _)| field_name == name).map_or(&[], |(_, content)| content)
     }
 
     /// The same as text. Browsers send what was typed as UTF-8.
@@ -154,7 +154,7 @@ pub fn decode_job_file(bytes: &[u8]) -> Result<String, String> {
 fn too_large() -> String {
     format!(
         "a job file has at most {}. It describes the job in TOML and holds no data",
-        limit_in_words()
+        format_size_limit()
     )
 }
 

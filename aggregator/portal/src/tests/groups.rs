@@ -6,10 +6,10 @@ use super::*;
 use crate::fixtures::fairness::{actor, add_finished_job};
 
 #[tokio::test]
-async fn pages_show_why_a_model_stays_and_who_let_it_out() {
+async fn pages_show_a_failed_fairness_gate_and_its_waiver() {
     let site = Site::start("").await;
     add_finished_job(&site.store, "unfair", "researcher/ada", Some([0.5, 0.8])).await;
-    let ada = site.enter("researcher/ada").await;
+    let ada = site.sign_in("researcher/ada").await;
     let files = ["/models/unfair/model.safetensors", "/models/unfair/release.tar"];
     for path in files {
         let refused = site.get(path, &ada).await;

@@ -24,7 +24,7 @@ use tributary_transport::access::Caller;
 use tributary_transport::{Member, RevocationSet, Revocations, Role};
 
 use super::*;
-use crate::content::figures::tests::{begun, queued, without_spread};
+use crate::content::figures::tests::{add_queued_job, add_started_job, publish_zero_variance_sum};
 use crate::fixtures::catalogue::{card_with_title, store_with_agency};
 use crate::request::access::PAGES;
 
@@ -33,12 +33,12 @@ const SCRIPT: &str = "<script>alert(1)</script>";
 struct Site {
     address: SocketAddr,
     store: Store,
-    refused: Revocations,
+    revocations: Revocations,
     actor: Actor,
     /// The aggregator's signing key.
     key: Arc<Identity>,
     /// The job of an answered query by `researcher/bob`.
-    asked: String,
+    answered_query: String,
     /// A study of `researcher/ada`.
     study: String,
     /// The permits for downloads of signed releases.
@@ -56,9 +56,9 @@ impl Site {
         let asked = scene::answered(&store, &key).await;
         let actor = Actor::new(key.clone(), "test");
         let study = scene::study(&store, &actor).await;
-        begun(&store, "over", JobState::Done).await;
-        begun(&store, "runs", JobState::Training).await;
-        queued(&store, "waits").await;
+        add_started_job(&store, "over", JobState::Done).await;
+        add_started_job(&store, "runs", JobState::Training).await;
+        add_queued_job(&store, "waits").await;
 
         let config = format!(
             "listen = \"127.0.0.1:7443\"\nhosts = [\"x.example\"]\n[portal]\nlisten = \"127.0.0.1:8443\"\n{settings}"
@@ -73,7 +73,17 @@ impl Site {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(PortalListener { listener, tls: None }.serve(portal));
-        Self { address, store, refused, actor, key, asked, study, releases, _folder: folder }
+        Self {
+            address,
+            store,
+            revocations: refused,
+            actor,
+            key,
+            answered_query: asked,
+            study,
+            releases,
+            _folder: folder,
+        }
     }
 
     async fn send(&self, method: &str, path: &str, cookie: &str, form: &str) -> String {
@@ -125,7 +135,7 @@ impl Site {
     }
 
     /// Signs `member` in and returns the session cookie.
-    async fn enter(&self, member: &str) -> String {
+    async fn sign_in(&self, member: &str) -> String {
         let answer = self.send("POST", &self.link(member).await, "", "").await;
         assert_eq!((status(&answer), header(&answer, "location")), (303, "/"), "{answer}");
         header(&answer, "set-cookie").split(';').next().unwrap().to_owned()
@@ -142,13 +152,13 @@ fn header<'a>(answer: &'a str, name: &str) -> &'a str {
 }
 
 #[tokio::test]
-async fn each_page_is_for_those_whom_the_table_names() {
+async fn every_page_enforces_its_access_rule() {
     for public in [false, true] {
         let site = Site::start(&format!("public_catalogue = {public}")).await;
         fixtures::projects::create(&site.store, "ours", "").await.unwrap();
         let mut visitors = vec![(Caller::Anonymous, String::new())];
         for role in Role::ALL {
-            visitors.push((Caller::Person(role), site.enter(&format!("{role}/ada")).await));
+            visitors.push((Caller::Person(role), site.sign_in(&format!("{role}/ada")).await));
         }
         // The sign-out route accepts only form submissions.
         for rule in PAGES.iter().filter(|rule| rule.path != SIGN_OUT_FORM_PATH) {
@@ -156,7 +166,7 @@ async fn each_page_is_for_those_whom_the_table_names() {
                 .path
                 .replace("{agency}/{dataset}", "nih/flights")
                 .replace("{format}", "card.json")
-                .replace("/answers/{job}", &format!("/answers/{}", site.asked))
+                .replace("/answers/{job}", &format!("/answers/{}", site.answered_query))
                 .replace("{file}", "answer.csv")
                 .replace("{project}", "ours")
                 .replace("{study}", &site.study)
@@ -181,7 +191,7 @@ async fn each_page_is_for_those_whom_the_table_names() {
 }
 
 #[tokio::test]
-async fn a_link_signs_in_once_and_looking_at_it_does_not_use_it_up() {
+async fn sign_in_link_is_single_use_and_not_consumed_by_get() {
     let site = Site::start("").await;
     let link = site.link("auditor/joe").await;
     for _ in 0..2 {
@@ -193,21 +203,21 @@ async fn a_link_signs_in_once_and_looking_at_it_does_not_use_it_up() {
     assert!(status(&second) == 403 && second.contains("was used before"), "{second}");
     assert_eq!(header(&second, "set-cookie"), "");
     assert_eq!(status(&site.send("POST", "/enter/00", "", "").await), 403);
-    let record = site.store.audit_log().await.unwrap().join("\n");
-    assert!(record.contains("link-issued") && record.contains("signed-in"), "{record}");
+    let audit_log = site.store.audit_log().await.unwrap().join("\n");
+    assert!(audit_log.contains("link-issued") && audit_log.contains("signed-in"), "{audit_log}");
     let secret = link.rsplit('/').next().unwrap();
-    assert!(secret.len() == 64 && !record.contains(secret));
+    assert!(secret.len() == 64 && !audit_log.contains(secret));
 }
 
 #[tokio::test]
-async fn a_session_ends_with_its_role_and_nobody_revoked_gets_in() {
+async fn revocation_ends_sessions_and_invalidates_links() {
     let site = Site::start("").await;
-    let (ada, bob) = (site.enter("researcher/ada").await, site.enter("researcher/bob").await);
+    let (ada, bob) = (site.sign_in("researcher/ada").await, site.sign_in("researcher/bob").await);
     assert!(site.get("/jobs", &ada).await.contains("Signed in as researcher/ada"));
     let late = site.link("researcher/ada").await;
-    let gone: Member = "researcher/ada".parse().unwrap();
-    let refused = RevocationSet { members: [gone].into(), ..RevocationSet::default() };
-    assert!(site.refused.replace(refused));
+    let revoked: Member = "researcher/ada".parse().unwrap();
+    let refused = RevocationSet { members: [revoked].into(), ..RevocationSet::default() };
+    assert!(site.revocations.replace(refused));
     assert_eq!(status(&site.get("/jobs", &ada).await), 401);
     assert_eq!(status(&site.get("/jobs", &bob).await), 200);
     let answer = site.send("POST", &late, "", "").await;
@@ -217,7 +227,7 @@ async fn a_session_ends_with_its_role_and_nobody_revoked_gets_in() {
 #[tokio::test]
 async fn a_form_needs_the_token_of_its_session() {
     let site = Site::start("").await;
-    let (ada, eve) = (site.enter("researcher/ada").await, site.enter("researcher/eve").await);
+    let (ada, eve) = (site.sign_in("researcher/ada").await, site.sign_in("researcher/eve").await);
     let foreign = format!("token={}", site.token(&eve).await);
     for wrong in [String::new(), "token=".to_owned(), foreign] {
         let answer = site.send("POST", SIGN_OUT_FORM_PATH, &ada, &wrong).await;
@@ -239,9 +249,9 @@ async fn a_form_needs_the_token_of_its_session() {
 }
 
 #[tokio::test]
-async fn what_others_have_written_stays_text() {
+async fn untrusted_text_is_html_escaped() {
     let site = Site::start("").await;
-    let ada = site.enter("researcher/ada").await;
+    let ada = site.sign_in("researcher/ada").await;
     for path in [
         "/catalogue",
         "/catalogue/nih/flights",
@@ -257,14 +267,14 @@ async fn what_others_have_written_stays_text() {
 }
 
 #[tokio::test]
-async fn jobs_and_models_say_how_they_stand() {
+async fn job_and_model_pages_show_their_status() {
     let site = Site::start("").await;
-    let ada = site.enter("researcher/ada").await;
+    let ada = site.sign_in("researcher/ada").await;
     let list = site.get("/jobs", &ada).await;
     let places = ["waits", "runs", "over"].map(|id| list.find(&format!("/jobs/{id}\"")).unwrap());
     assert!(places.is_sorted(), "the newest first: {list}");
     // The list shows the day, dataset and query, and the search finds the job by each.
-    let question = format!("/jobs/{}\"", site.asked);
+    let question = format!("/jobs/{}\"", site.answered_query);
     for part in ["1970-01-01 00:00", ">flights</span>", "Of all rows: ", &question] {
         assert!(list.contains(part), "{part}: {list}");
     }
@@ -289,7 +299,7 @@ async fn jobs_and_models_say_how_they_stand() {
     assert_eq!(status(&site.get("/jobs/none", &ada).await), 404);
     // The warning about the statistics appears whether or not the job evaluates its model.
     assert!(!runs.contains("Model quality"), "{runs}");
-    without_spread(&site.store, "runs").await;
+    publish_zero_variance_sum(&site.store, "runs").await;
     let runs = site.get("/jobs/runs", &ada).await;
     let remark = "the values of x1, x2, x3, x4 lie so close together";
     assert!(runs.contains("Model quality") && runs.contains(remark), "{runs}");
@@ -298,19 +308,19 @@ async fn jobs_and_models_say_how_they_stand() {
     let over = site.get("/models/over", &ada).await;
     let file = "/models/over/model.safetensors";
     assert!(over.contains("Learn a made-up rule") && over.contains(file), "{over}");
-    let auditor = site.enter("auditor/joe").await;
+    let auditor = site.sign_in("auditor/joe").await;
     assert!(!site.get("/models/over", &auditor).await.contains(file));
     let model = site.get(file, &ada).await;
     assert!(header(&model, "content-disposition").contains("model.safetensors"));
-    let record = site.store.audit_log().await.unwrap();
-    assert!(record.last().unwrap().contains("model-released"), "{record:?}");
+    let audit_log = site.store.audit_log().await.unwrap();
+    assert!(audit_log.last().unwrap().contains("model-released"), "{audit_log:?}");
     let waits = site.get("/models/waits", &ada).await;
     assert!(waits.contains("does not leave the aggregator"), "{waits}");
     assert_eq!(status(&site.get("/models/waits/model.safetensors", &ada).await), 409);
 }
 
 #[tokio::test]
-async fn without_pages_there_are_no_links() {
+async fn sign_in_links_require_a_configured_portal() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("a.db")).await.unwrap();
     let actor = Actor::new(Arc::new(Identity::generate().unwrap()), "test");

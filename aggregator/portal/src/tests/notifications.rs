@@ -7,7 +7,7 @@ use super::*;
 #[tokio::test]
 async fn the_page_shows_own_notifications_as_text() {
     let site = Site::start("").await;
-    let (bob, eve) = (site.enter("researcher/bob").await, site.enter("researcher/eve").await);
+    let (bob, eve) = (site.sign_in("researcher/bob").await, site.sign_in("researcher/eve").await);
     let event = site.store.unnotified_events().await.unwrap().remove(0);
     let (member, text) = ("researcher/bob".to_owned(), "refused: <script>no</script>".to_owned());
     site.store

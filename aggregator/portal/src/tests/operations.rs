@@ -37,16 +37,16 @@ async fn only_operators_see_the_page_or_a_link_to_it() {
     let site = Site::start("public_catalogue = true").await;
     assert_eq!(status(&site.get("/operations", "").await), 401);
     for (member, code) in [("operator/bob", 200), ("researcher/ada", 403), ("auditor/joe", 403)] {
-        let cookie = site.enter(member).await;
+        let cookie = site.sign_in(member).await;
         assert_eq!(status(&site.get("/operations", &cookie).await), code, "{member}");
         assert_eq!(site.get("/", &cookie).await.contains("/operations"), code == 200, "{member}");
     }
 }
 
 #[tokio::test]
-async fn it_shows_absent_agencies_expiring_certificates_versions_people_and_projects() {
+async fn page_shows_absent_agencies_expiries_versions_people_and_projects() {
     let site = Site::start("").await;
-    let (bob, now) = (site.enter("operator/bob").await, unix_now());
+    let (bob, now) = (site.sign_in("operator/bob").await, unix_now());
     for member in ["operator/bob", "researcher/ada"] {
         site.store.admit_person(member, now).await.unwrap();
     }

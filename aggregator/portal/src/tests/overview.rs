@@ -27,7 +27,7 @@ async fn store_answer(site: &Site, agency: &str, answer: &str, ago: i64, days: i
 }
 
 #[tokio::test]
-async fn the_first_page_has_what_runs_waits_and_is_new_for_whoever_looks() {
+async fn home_page_shows_open_work_and_recent_changes_for_each_role() {
     let site = Site::start("public_catalogue = true").await;
     store_answer(&site, "nih", "approved", 1, 3).await;
     store_answer(&site, "cdc", "approved", 40, 300).await;
@@ -35,16 +35,16 @@ async fn the_first_page_has_what_runs_waits_and_is_new_for_whoever_looks() {
     let mut connected = site.store.connected().await.unwrap();
     connected.retain(|one| one.agency != "hud");
     site.store.change_connected("", &connected, None).await.unwrap();
-    queued(&site.store, "broke").await;
+    add_queued_job(&site.store, "broke").await;
     let state = Some((JobState::Failed, SCRIPT.to_owned()));
     site.store.commit("broke", &Commit { state, ..Commit::default() }).await.unwrap();
     let (agency, dataset) = ("doe".to_owned(), "stays".to_owned());
-    let gone = StoredWithdrawal { agency, dataset, at: unix_now(), signature: [0; 64] };
-    site.store.put_withdrawal(&gone).await.unwrap();
-    let first = async |who: &str| site.get("/", &site.enter(who).await).await;
-    let answer = format!("/answers/{}", site.asked);
+    let withdrawal = StoredWithdrawal { agency, dataset, at: unix_now(), signature: [0; 64] };
+    site.store.put_withdrawal(&withdrawal).await.unwrap();
+    let home_page = async |who: &str| site.get("/", &site.sign_in(who).await).await;
+    let answer = format!("/answers/{}", site.answered_query);
 
-    let ada = first("researcher/ada").await;
+    let ada = home_page("researcher/ada").await;
     for (heading, words) in [
         ("What needs attention", "Approvals end within 14 days at nih:"),
         ("Running and waiting", "href=\"/jobs/runs\""),
@@ -62,7 +62,7 @@ async fn the_first_page_has_what_runs_waits_and_is_new_for_whoever_looks() {
         assert!(!ada.contains(never), "{never}: {ada}");
     }
 
-    let bob = first("researcher/bob").await;
+    let bob = home_page("researcher/bob").await;
     assert!(part(&bob, "Latest results").contains(&answer), "{bob}");
     assert!(
         bob.contains("No jobs or studies of yours") && bob.contains("running or waiting jobs: 2"),
@@ -70,7 +70,7 @@ async fn the_first_page_has_what_runs_waits_and_is_new_for_whoever_looks() {
     );
     assert!(!bob.contains("Delays by hour") && !bob.contains("needs attention"), "{bob}");
 
-    let (operator, auditor) = (first("operator/joe").await, first("auditor/eve").await);
+    let (operator, auditor) = (home_page("operator/joe").await, home_page("auditor/eve").await);
     for page in [&operator, &auditor] {
         for words in [answer.as_str(), "/jobs/runs", "/models/over", "Delays by hour"] {
             assert!(page.contains(words), "{words}: {page}");
@@ -84,14 +84,14 @@ async fn the_first_page_has_what_runs_waits_and_is_new_for_whoever_looks() {
     assert!(stranger.contains("href=\"/catalogue\"") && !stranger.contains("/jobs"), "{stranger}");
     assert!(!site.get("/catalogue", "").await.contains("not connected"));
     assert!(
-        site.get("/catalogue", &site.enter("auditor/eve").await).await.contains("not connected")
+        site.get("/catalogue", &site.sign_in("auditor/eve").await).await.contains("not connected")
     );
 }
 
 #[tokio::test]
 async fn a_table_that_many_agencies_have_is_one_entry_of_the_catalogue() {
     let site = Site::start("").await;
-    let page = site.get("/catalogue?words=minutes", &site.enter("researcher/ada").await).await;
+    let page = site.get("/catalogue?words=minutes", &site.sign_in("researcher/ada").await).await;
     assert_eq!(page.matches("<h2>").count(), 1, "{page}");
     let entry = part(&page, "flights");
     for words in [
@@ -104,15 +104,15 @@ async fn a_table_that_many_agencies_have_is_one_entry_of_the_catalogue() {
     }
     assert!(!page.contains("tail_number"), "it is hidden");
     let auditor =
-        site.get("/catalogue?words=departures+2013", &site.enter("auditor/eve").await).await;
+        site.get("/catalogue?words=departures+2013", &site.sign_in("auditor/eve").await).await;
     assert!(auditor.contains("5 agencies, 1,500 records: Departures of 2013"), "{auditor}");
     assert!(!auditor.contains("Ask ") && !auditor.contains("Run a query on"), "{auditor}");
 }
 
 #[tokio::test]
-async fn whoever_asks_without_a_study_is_told_of_the_one_that_they_have_or_need() {
+async fn query_without_a_study_gets_a_study_suggestion() {
     let site = Site::start("").await;
-    let (ada, bob) = (site.enter("researcher/ada").await, site.enter("researcher/bob").await);
+    let (ada, bob) = (site.sign_in("researcher/ada").await, site.sign_in("researcher/bob").await);
     let fields = "sql=SELECT+COUNT(*)+FROM+flights&study=";
     let offer = async |cookie: &str, study: &str| {
         let page = site.get(&format!("/ask?{fields}{study}"), cookie).await;
@@ -128,7 +128,7 @@ async fn whoever_asks_without_a_study_is_told_of_the_one_that_they_have_or_need(
     assert_eq!(offer(&ada, &site.study).await, "");
 
     let asked = site.post("/ask", &ada, fields).await;
-    let place = header(&asked, "location");
+    let answer_url = header(&asked, "location");
     let step = "offering; not yet: va (not-approved)".to_owned();
     let progress = tributary_coordinator::Progress { step, ..Default::default() };
     let waits = Commit {
@@ -136,7 +136,7 @@ async fn whoever_asks_without_a_study_is_told_of_the_one_that_they_have_or_need(
         progress: Some(serde_json::to_string(&progress).unwrap()),
         ..Commit::default()
     };
-    site.store.commit(place.trim_start_matches("/answers/"), &waits).await.unwrap();
-    assert!(site.get(place, &ada).await.contains(&format!("/ask?study={}", site.study)));
-    assert!(!site.get(place, &bob).await.contains("names no study"));
+    site.store.commit(answer_url.trim_start_matches("/answers/"), &waits).await.unwrap();
+    assert!(site.get(answer_url, &ada).await.contains(&format!("/ask?study={}", site.study)));
+    assert!(!site.get(answer_url, &bob).await.contains("names no study"));
 }

@@ -27,12 +27,12 @@ async fn site_with_project() -> (Site, String) {
     let store = &site.store;
     create(store, "cardio", "").await.unwrap();
     join(store, "cardio", &["cdc", "doe", "ed", "hud", "nih", "va"]).await;
-    for job in [site.asked.as_str(), "hidden-model", "hidden-runs"] {
+    for job in [site.answered_query.as_str(), "hidden-model", "hidden-runs"] {
         store.put_in_project(job, "cardio").await.unwrap();
     }
-    begun(store, "hidden-model", JobState::Done).await;
-    begun(store, "hidden-runs", JobState::Training).await;
-    queued(store, "open").await;
+    add_started_job(store, "hidden-model", JobState::Done).await;
+    add_started_job(store, "hidden-runs", JobState::Training).await;
+    add_queued_job(store, "open").await;
     let state = Some((JobState::Waiting, "job hidden-runs runs first".to_owned()));
     store.commit("open", &Commit { state, ..Commit::default() }).await.unwrap();
     let file = format!("project = \"cardio\"\n{STUDY}");
@@ -44,17 +44,17 @@ async fn site_with_project() -> (Site, String) {
 
 /// Whether a text reveals anything about the project.
 fn reveals_project(text: &str, site: &Site, study: &str) -> bool {
-    let words = ["cardio", "hidden-", "Hidden study", &site.asked, &study[..12]];
+    let words = ["cardio", "hidden-", "Hidden study", &site.answered_query, &study[..12]];
     words.iter().any(|word| text.contains(word))
 }
 
 #[tokio::test]
-async fn no_page_tells_a_stranger_of_a_project_and_what_is_hidden_looks_absent() {
+async fn no_page_reveals_a_project_to_a_non_member() {
     let (site, study) = site_with_project().await;
-    let eve = site.enter(EVE).await;
+    let eve = site.sign_in(EVE).await;
     let mut insiders = Vec::new();
     for who in INSIDERS {
-        insiders.push((who.parse::<Member>().unwrap(), site.enter(who).await));
+        insiders.push((who.parse::<Member>().unwrap(), site.sign_in(who).await));
     }
     let absent_study = "0".repeat(64);
     for rule in PAGES
@@ -62,7 +62,7 @@ async fn no_page_tells_a_stranger_of_a_project_and_what_is_hidden_looks_absent()
         .filter(|rule| rule.path != SIGN_OUT_FORM_PATH && !rule.path.contains("{secret}"))
     {
         let job = match rule.path {
-            path if path.starts_with("/answers") => site.asked.as_str(),
+            path if path.starts_with("/answers") => site.answered_query.as_str(),
             path if path.ends_with("cancel") => "hidden-runs",
             _ => "hidden-model",
         };
@@ -82,17 +82,20 @@ async fn no_page_tells_a_stranger_of_a_project_and_what_is_hidden_looks_absent()
             }
             continue;
         };
-        let [there, not_there] = [hidden, absent].map(|name| address.replace(place, name));
+        let [hidden_url, absent_url] = [hidden, absent].map(|name| address.replace(place, name));
         let body = |answer: &str| answer.split_once("\r\n\r\n").unwrap().1.to_owned();
-        let (page, other) = (site.get(&there, &eve).await, site.get(&not_there, &eve).await);
-        assert_eq!((status(&page), status(&other)), (404, 404), "{there}: {page}");
-        assert_eq!(body(&page).replace(hidden, absent), body(&other), "{there}");
-        assert!([404, 405].contains(&status(&site.post(&there, &eve, "").await)), "{there}");
+        let (page, other) = (site.get(&hidden_url, &eve).await, site.get(&absent_url, &eve).await);
+        assert_eq!((status(&page), status(&other)), (404, 404), "{hidden_url}: {page}");
+        assert_eq!(body(&page).replace(hidden, absent), body(&other), "{hidden_url}");
+        assert!(
+            [404, 405].contains(&status(&site.post(&hidden_url, &eve, "").await)),
+            "{hidden_url}"
+        );
         for (member, cookie) in &insiders {
             let caller = Caller::from_identity(&PeerIdentity::Member(member.clone()));
             let expected = if rule.admits(caller, true) { 200 } else { 403 };
-            let page = site.get(&there, cookie).await;
-            assert_eq!(status(&page), expected, "{member}, {there}: {page}");
+            let page = site.get(&hidden_url, cookie).await;
+            assert_eq!(status(&page), expected, "{member}, {hidden_url}: {page}");
         }
     }
     // Lists, a job that waits for a hidden job, and a repeated query.
@@ -113,11 +116,11 @@ async fn no_page_tells_a_stranger_of_a_project_and_what_is_hidden_looks_absent()
 }
 
 #[tokio::test]
-async fn the_first_page_has_a_project_while_it_waits_for_agencies() {
+async fn home_page_lists_a_project_until_its_agencies_join() {
     let site = Site::start("").await;
     create(&site.store, "cardio", "").await.unwrap();
     let shows = async |who: &str| {
-        site.get("/", &site.enter(who).await).await.contains("href=\"/projects/cardio\"")
+        site.get("/", &site.sign_in(who).await).await.contains("href=\"/projects/cardio\"")
     };
     assert_eq!((shows(ADA).await, shows("operator/joe").await), (true, true));
     assert!(!shows(EVE).await);
@@ -126,9 +129,9 @@ async fn the_first_page_has_a_project_while_it_waits_for_agencies() {
 }
 
 #[tokio::test]
-async fn what_a_member_asks_by_a_form_is_the_projects() {
+async fn members_queries_and_studies_default_to_their_project() {
     let (site, _) = site_with_project().await;
-    let ada = site.enter(ADA).await;
+    let ada = site.sign_in(ADA).await;
     let question = pages::questions::ask::form_url(scene::SQL);
     assert!(site.get(&question, &ada).await.contains("It is asked in project cardio"));
     let asked = site.post("/ask", &ada, question.split_once('?').unwrap().1).await;
@@ -225,7 +228,7 @@ async fn call(
 }
 
 #[tokio::test]
-async fn no_call_tells_a_stranger_of_a_project_and_what_is_hidden_looks_absent() {
+async fn no_grpc_call_reveals_a_project_to_a_non_member() {
     let (site, study) = site_with_project().await;
     let service = ControlService {
         dir: DataDir::new_unchecked(site._folder.path()),
@@ -245,8 +248,11 @@ async fn no_call_tells_a_stranger_of_a_project_and_what_is_hidden_looks_absent()
         for who in INSIDERS {
             if callers.contains(&Caller::from_identity(&PeerIdentity::Member(who.parse().unwrap())))
             {
-                let said = call(&service, (name, who), job, &study).await.unwrap();
-                assert!(said != hidden && !said.contains("NotFound"), "{name}, {who}: {said}");
+                let response = call(&service, (name, who), job, &study).await.unwrap();
+                assert!(
+                    response != hidden && !response.contains("NotFound"),
+                    "{name}, {who}: {response}"
+                );
             }
         }
     }
@@ -255,7 +261,7 @@ async fn no_call_tells_a_stranger_of_a_project_and_what_is_hidden_looks_absent()
 /// The types ensure that lookups of jobs, studies and datasets take a view. This test ensures that no page or call
 /// reads the store directly, or creates a view other than the visitor's.
 #[test]
-fn pages_and_calls_read_nothing_around_the_view() {
+fn pages_and_calls_never_bypass_the_view() {
     // Store calls that bypass project isolation: parts of a job that a view returned, connected agencies, and sign-in
     // data.
     const EXEMPT_FROM_ISOLATION: &[&str] = &[
@@ -286,7 +292,7 @@ fn pages_and_calls_read_nothing_around_the_view() {
             found.push((name, code.flat_map(str::split_whitespace).collect()));
         }
     }
-    let around = |code: &str| {
+    let find_bypass = |code: &str| {
         let calls = ["store.", "store()."].into_iter().flat_map(|mark| code.split(mark).skip(1));
         let calls = calls.map(|rest| rest.split('(').next().unwrap_or_default());
         let is_name = |call: &&str| call.chars().all(|c| c.is_ascii_lowercase() || c == '_');
@@ -295,7 +301,7 @@ fn pages_and_calls_read_nothing_around_the_view() {
         calls.next().or(other).map(str::to_owned)
     };
     for code in ["portal.store.jobs().await", "view.store().job(id)", "View::whole(&store)"] {
-        assert!(around(code).is_some(), "{code}");
+        assert!(find_bypass(code).is_some(), "{code}");
     }
     let (root, mut found) = (Path::new(env!("CARGO_MANIFEST_DIR")), Vec::new());
     for name in
@@ -307,7 +313,7 @@ fn pages_and_calls_read_nothing_around_the_view() {
     // Only operators get that page, and they see every project; `tests::operations` checks the first.
     found.retain(|(file, _)| !Path::new(file).ends_with("content/operations.rs"));
     let wrong: Vec<_> =
-        found.iter().filter_map(|(file, code)| Some((file, around(code)?))).collect();
+        found.iter().filter_map(|(file, code)| Some((file, find_bypass(code)?))).collect();
     assert!(
         wrong.is_empty(),
         "read it by the view, or say here why no wall goes through it: {wrong:?}"

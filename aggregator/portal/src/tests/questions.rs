@@ -16,9 +16,9 @@ fn fields(sql: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_question_says_what_it_costs_and_is_asked_once() {
+async fn query_preview_shows_the_cost_and_submission_is_idempotent() {
     let site = Site::start("").await;
-    let ada = site.enter("researcher/ada").await;
+    let ada = site.sign_in("researcher/ada").await;
     let before = site.store.jobs().await.unwrap().len();
     let plan = site.get(&form_url(COUNT), &ada).await;
     for part in [
@@ -44,9 +44,9 @@ async fn a_question_says_what_it_costs_and_is_asked_once() {
 }
 
 #[tokio::test]
-async fn who_refuses_is_named_and_the_others_can_be_asked() {
+async fn refused_query_can_be_repeated_without_the_refusing_agency() {
     let site = Site::start("").await;
-    let ada = site.enter("researcher/ada").await;
+    let ada = site.sign_in("researcher/ada").await;
     let asked = site.post("/ask", &ada, &fields(COUNT)).await;
     let first = header(&asked, "location").to_owned();
     let reason = "va refuses the job: policy-operation: operation query".to_owned();
@@ -66,9 +66,9 @@ async fn who_refuses_is_named_and_the_others_can_be_asked() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_stands_beside_what_was_typed() {
+async fn validation_errors_appear_beside_their_fields() {
     let site = Site::start("").await;
-    let ada = site.enter("researcher/ada").await;
+    let ada = site.sign_in("researcher/ada").await;
     let page = site.get(&form_url("SELECT AVG(dep_delya) FROM flights"), &ada).await;
     let marked = "SELECT AVG(<mark>dep_delya</mark>) FROM flights";
     for part in [marked, "line 1, column 12: there is no column dep_delya"] {
@@ -81,14 +81,14 @@ async fn what_is_wrong_stands_beside_what_was_typed() {
         assert!(page.contains("SELECT &lt;script&gt;alert(1)&lt;/script&gt; FROM"), "{page}");
         assert!(!page.contains("<script"), "{page}");
     }
-    for (more, says) in [
+    for (more, expected) in [
         ("&noise=0", "from 0.1 to 1e6"),
         ("&within=much", "a number of rows above 0"),
         ("&within=20&noise=5", "fill in only one of them"),
         ("&study=0000", "no study 0000"),
     ] {
         let page = site.get(&(form_url(COUNT) + more), &ada).await;
-        assert!(page.contains(says) && !page.contains("Ask 6 agencies"), "{says}: {page}");
+        assert!(page.contains(expected) && !page.contains("Ask 6 agencies"), "{expected}: {page}");
     }
     let wrong = site.post("/ask", &ada, "sql=SELECT").await;
     assert_eq!(status(&wrong), 400, "{wrong}");
@@ -97,61 +97,61 @@ async fn what_is_wrong_stands_beside_what_was_typed() {
 #[tokio::test]
 async fn people_with_a_role_see_the_answers_to_the_questions_of_others() {
     let site = Site::start("").await;
-    let job = site.store.job(&site.asked).await.unwrap().unwrap();
+    let job = site.store.job(&site.answered_query).await.unwrap().unwrap();
     let planned = tributary_job::Job::from_canonical(&job.manifest.unwrap()).unwrap();
-    let sum = site.store.sum(&site.asked, 0).await.unwrap().unwrap();
+    let sum = site.store.sum(&site.answered_query, 0).await.unwrap().unwrap();
     let answer = planned.answer(&sum, 6).unwrap();
     let cells = show::cells(&answer);
     assert!(!cells.rows.is_empty(), "the answer says something");
-    let place = format!("/answers/{}", site.asked);
+    let answer_url = format!("/answers/{}", site.answered_query);
     for (who, asks) in [("researcher/ada", true), ("operator/joe", true), ("auditor/eve", false)] {
-        let cookie = site.enter(who).await;
-        let page = site.get(&place, &cookie).await;
+        let cookie = site.sign_in(who).await;
+        let page = site.get(&answer_url, &cookie).await;
         assert_eq!((status(&page), header(&page, "refresh")), (200, ""), "{page}");
         for cell in cells.rows.iter().flatten() {
             assert!(page.contains(&format!(">{cell}</td>")), "{cell}: {page}");
         }
         assert!(page.contains("6 agencies, on 2026-12-01. Cost to each agency: "), "{page}");
         assert_eq!(page.contains("Ask again"), asks, "{who}");
-        let csv = site.get(&format!("{place}/answer.csv"), &cookie).await;
+        let csv = site.get(&format!("{answer_url}/answer.csv"), &cookie).await;
         assert!(csv.ends_with(&show::csv(&answer)), "{csv}");
-        assert!(header(&csv, "content-disposition").contains(&site.asked));
-        assert_eq!(status(&site.get(&format!("{place}/answer.exe"), &cookie).await), 404);
+        assert!(header(&csv, "content-disposition").contains(&site.answered_query));
+        assert_eq!(status(&site.get(&format!("{answer_url}/answer.exe"), &cookie).await), 404);
         assert_eq!(status(&site.get("/answers/over", &cookie).await), 404, "it trains a model");
     }
-    let record = site.store.audit_log().await.unwrap();
-    assert!(record.last().unwrap().contains("evidence-given"), "{record:?}");
+    let audit_log = site.store.audit_log().await.unwrap();
+    assert!(audit_log.last().unwrap().contains("evidence-given"), "{audit_log:?}");
 
     // A repeated query reuses the stored answer. A fresh answer costs as much as the first.
-    let ada = site.enter("researcher/ada").await;
+    let ada = site.sign_in("researcher/ada").await;
     let known = site.get(&form_url(SQL), &ada).await;
-    assert!(known.contains("at no further cost") && known.contains(&place), "{known}");
-    let anew = site.post(&format!("{place}/again"), &ada, "").await;
+    assert!(known.contains("at no further cost") && known.contains(&answer_url), "{known}");
+    let anew = site.post(&format!("{answer_url}/again"), &ada, "").await;
     let new = header(&anew, "location");
-    assert!(new.starts_with("/answers/query-") && new != place, "{anew}");
+    assert!(new.starts_with("/answers/query-") && new != answer_url, "{anew}");
 }
 
 #[tokio::test]
 async fn agencies_with_another_unit_are_named_before_and_beside_the_answer() {
     let site = Site::start("").await;
-    let ada = site.enter("researcher/ada").await;
-    let place = format!("/answers/{}", site.asked);
-    let said = "cards it is s at cdc; min at doe, ed, hud, nih, va";
-    assert!(!site.get(&place, &ada).await.contains(said));
+    let ada = site.sign_in("researcher/ada").await;
+    let answer_url = format!("/answers/{}", site.answered_query);
+    let warning = "cards it is s at cdc; min at doe, ed, hud, nih, va";
+    assert!(!site.get(&answer_url, &ada).await.contains(warning));
     scene::offer(&site.store, "cdc", card_in_seconds(&scene::key(2), "cdc")).await;
-    let file = format!("{place}/answer.json");
-    for path in [&form_url(COUNT), &place, &file] {
+    let file = format!("{answer_url}/answer.json");
+    for path in [&form_url(COUNT), &answer_url, &file] {
         let page = site.get(path, &ada).await;
-        assert!(page.contains(said), "{path}: {page}");
+        assert!(page.contains(warning), "{path}: {page}");
     }
 }
 
 #[tokio::test]
-async fn evidence_that_does_not_hold_gives_no_answer() {
+async fn invalid_evidence_gives_no_answer() {
     let site = Site::start("").await;
-    let ada = site.enter("researcher/ada").await;
-    let more = Commit { record: vec![(4, "{}".to_owned())], ..Commit::default() };
-    site.store.commit(&site.asked, &more).await.unwrap();
-    let page = site.get(&format!("/answers/{}", site.asked), &ada).await;
+    let ada = site.sign_in("researcher/ada").await;
+    let more = Commit { log_entries: vec![(4, "{}".to_owned())], ..Commit::default() };
+    site.store.commit(&site.answered_query, &more).await.unwrap();
+    let page = site.get(&format!("/answers/{}", site.answered_query), &ada).await;
     assert!(status(&page) == 409 && page.contains("NOT VERIFIED: rounds.jsonl: "), "{page}");
 }

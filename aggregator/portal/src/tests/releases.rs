@@ -16,9 +16,9 @@ fn parts(answer: &[u8]) -> (String, &[u8]) {
 }
 
 #[tokio::test]
-async fn a_signed_release_is_one_file_and_notes_who_has_it() {
+async fn signed_release_downloads_as_one_tar_and_records_the_recipient() {
     let site = Site::start("").await;
-    let ada = site.enter("researcher/ada").await;
+    let ada = site.sign_in("researcher/ada").await;
     let page = site.get("/models/over", &ada).await;
     assert!(page.contains("/models/over/release.tar") && page.contains("Where it comes from"));
     assert!(page.contains("north/toy"), "{page}");
@@ -51,17 +51,17 @@ async fn a_signed_release_is_one_file_and_notes_who_has_it() {
 
     let answer = site.exchange("GET", "/models/over/model.safetensors", &ada, "").await;
     assert!(parts(&answer).1 == model, "the same model");
-    let given = site.store.exports(Some("over")).await.unwrap().into_iter();
-    let given: Vec<_> = given.map(|one| (one.member, hex::encode(one.sha256))).collect();
+    let exports = site.store.exports(Some("over")).await.unwrap().into_iter();
+    let exports: Vec<_> = exports.map(|one| (one.member, hex::encode(one.sha256))).collect();
     let expected = ("researcher/ada".to_owned(), sha256(&model));
-    assert_eq!(given, [expected.clone(), expected]);
+    assert_eq!(exports, [expected.clone(), expected]);
     assert_eq!(status(&site.get("/models/runs/release.tar", &ada).await), 409);
 }
 
 #[tokio::test]
-async fn a_job_is_ended_by_its_submitter_or_an_operator_after_a_question() {
+async fn submitter_or_operator_can_cancel_a_job_after_confirmation() {
     let site = Site::start("").await;
-    let (ada, bob) = (site.enter("researcher/ada").await, site.enter("researcher/bob").await);
+    let (ada, bob) = (site.sign_in("researcher/ada").await, site.sign_in("researcher/bob").await);
     let cancel = "/jobs/runs/cancel";
     assert!(site.get("/jobs/runs", &ada).await.contains("Cancel this job"));
     assert!(!site.get("/jobs/runs", &bob).await.contains("Cancel this job"));
@@ -73,7 +73,7 @@ async fn a_job_is_ended_by_its_submitter_or_an_operator_after_a_question() {
     assert_eq!(state("runs").await, JobState::Training, "a look ends nothing");
     assert_eq!(header(&site.post(cancel, &ada, "").await, "location"), "/jobs/runs");
     assert_eq!(state("runs").await, JobState::Failed);
-    let joe = site.enter("operator/joe").await;
+    let joe = site.sign_in("operator/joe").await;
     assert_eq!(status(&site.post("/jobs/waits/cancel", &joe, "").await), 303);
     assert_eq!(state("waits").await, JobState::Failed);
     assert_eq!(status(&site.get(cancel, &joe).await), 409, "it is over");

@@ -22,15 +22,15 @@ use crate::fixtures::catalogue::published_card;
 /// The answered query.
 pub(super) const SQL: &str = "SELECT COUNT(*) AS n, AVG(dep_delay) AS late FROM flights";
 
-/// Agencies beside `nih`.
-const OTHERS: [&str; 5] = ["cdc", "doe", "ed", "hud", "va"];
+/// The agencies other than `nih`.
+const OTHER_AGENCIES: [&str; 5] = ["cdc", "doe", "ed", "hud", "va"];
 
 /// The key of the agency with this number, from 1.
 pub(super) fn key(seed: u8) -> Identity {
     Identity::from_seed(&[seed; 32]).unwrap()
 }
 
-/// Puts an agency's flights on offer, with this card.
+/// Advertises an agency's `flights` dataset with this card.
 pub(super) async fn offer(store: &Store, agency: &str, card: (Vec<u8>, [u8; 64])) {
     let (text, signature) = card;
     let hash = card_digest(&text).0;
@@ -40,9 +40,9 @@ pub(super) async fn offer(store: &Store, agency: &str, card: (Vec<u8>, [u8; 64])
     assert!(store.put_card(agency, "flights", &hash, &card).await.unwrap());
 }
 
-/// Five more agencies have the same columns, and all are connected.
+/// Enrols five more agencies with the same columns, and marks all six as connected.
 pub(super) async fn join(store: &Store) {
-    for (agency, i) in OTHERS.into_iter().zip(2_u8..) {
+    for (agency, i) in OTHER_AGENCIES.into_iter().zip(2_u8..) {
         store.put_token(&[i; 32], agency, 100).await.unwrap();
         let certificate = NewCertificate {
             member: agency.into(),
@@ -61,7 +61,8 @@ pub(super) async fn join(store: &Store) {
         since: 1,
         software: "0.1.0".into(),
     };
-    let all: Vec<ConnectedAgency> = OTHERS.into_iter().chain(["nih"]).map(session).collect();
+    let all: Vec<ConnectedAgency> =
+        OTHER_AGENCIES.into_iter().chain(["nih"]).map(session).collect();
     store.change_connected("", &all, None).await.unwrap();
 }
 
@@ -79,9 +80,9 @@ pub(super) async fn answered_to(store: &Store, aggregator: &Identity, sql: &str)
     )
     .await
     .unwrap();
-    let inquiry =
+    let prepared_query =
         PreparedQuery::new(None, None, &question, &entries, None, Noise::Multiplier(20.0)).unwrap();
-    let spec = inquiry.job(&inquiry.connected_agencies()).unwrap();
+    let spec = prepared_query.job(&prepared_query.connected_agencies()).unwrap();
     let id = format!("{}-1f2e3d4c", spec.name);
     let text = toml::to_string(&spec).unwrap();
     store.submit(&id, &spec.name, &text, "researcher/bob", 1, None).await.unwrap();
@@ -120,10 +121,10 @@ fn certified(job: &Planned, members: &[Identity], aggregator: &Identity) -> Comm
         previous: Digest::ZERO,
     };
     let ctx = context(job.roster(), &Digest::ZERO, &view, &everybody);
-    // As much as one agency can add.
+    // The maximum contribution of one agency.
     let sum = operation.to_lanes(&vec![operation.clamp(); operation.vector_len as usize]);
     let next = job.apply(&state, &operation.from_lanes(&sum), members.len()).unwrap();
-    let said = ResultAck {
+    let ack = ResultAck {
         context: ctx,
         manifest: Digest::ZERO,
         sum_root: vector_root(VectorKind::Sum, &ctx, operation.lanes(), &sum),
@@ -132,13 +133,13 @@ fn certified(job: &Planned, members: &[Identity], aggregator: &Identity) -> Comm
         signature: [0; 64],
     };
     let signed =
-        |(i, member): (u16, &Identity)| (NodeIndex(i), said.clone().signed_by(member).signature);
+        |(i, member): (u16, &Identity)| (NodeIndex(i), ack.clone().signed_by(member).signature);
     let quorum = usize::from(job.plan().thresholds.quorum);
     let certificate = ResultQc {
         context: ctx,
-        manifest_hash: said.manifest,
-        sum_root: said.sum_root,
-        state_hash: said.state_hash,
+        manifest_hash: ack.manifest,
+        sum_root: ack.sum_root,
+        state_hash: ack.state_hash,
         survivors: everybody,
         signatures: (0..).zip(members).take(quorum).map(signed).collect(),
     };
@@ -151,8 +152,8 @@ fn certified(job: &Planned, members: &[Identity], aggregator: &Identity) -> Comm
         survivors: job.spec().agencies.clone(),
         dropped: Vec::new(),
         ctx: ctx.to_string(),
-        sum_root: said.sum_root.to_string(),
-        state_hash: said.state_hash.to_string(),
+        sum_root: ack.sum_root.to_string(),
+        state_hash: ack.state_hash.to_string(),
         certificate: hex::encode(certificate.encode()),
         bytes_up: 0,
         millis: 0,
@@ -176,7 +177,7 @@ fn certified(job: &Planned, members: &[Identity], aggregator: &Identity) -> Comm
     Commit {
         state: Some((JobState::Done, String::new())),
         manifest: Some(job.text().to_owned()),
-        record: lines.collect(),
+        log_entries: lines.collect(),
         sum: Some((0, operation.pack(&sum))),
         certified: Some(CertifiedState {
             round: 0,

@@ -12,7 +12,7 @@ const FORM: &str = "title=Delays+by+day&purpose=Find+out%0D%0Amore.&dataset=flig
 #[tokio::test]
 async fn a_study_goes_from_the_form_to_the_agencies() {
     let site = Site::start("").await;
-    let bob = site.enter("researcher/bob").await;
+    let bob = site.sign_in("researcher/bob").await;
     let dataset = site.get("/catalogue/nih/flights", &bob).await;
     assert!(dataset.contains("You have no study yet") && dataset.contains("/ask?sql=SELECT"));
     let form = site.get("/studies/new?dataset=flights", &bob).await;
@@ -41,14 +41,14 @@ async fn a_study_goes_from_the_form_to_the_agencies() {
         assert!(page.contains(part), "{part}: {page}");
     }
     assert!(site.get("/catalogue/nih/flights", &bob).await.contains(&address));
-    let auditor = site.enter("auditor/joe").await;
+    let auditor = site.sign_in("auditor/joe").await;
     assert!(!site.get("/studies", &auditor).await.contains("/studies/new"));
 }
 
 #[tokio::test]
-async fn what_is_wrong_with_a_study_is_said_beside_its_fields_and_nothing_is_lost() {
+async fn invalid_study_shows_field_errors_and_keeps_the_input() {
     let site = Site::start("").await;
-    let ada = site.enter("researcher/ada").await;
+    let ada = site.sign_in("researcher/ada").await;
     let before = site.store.study_changes().await.unwrap();
     let wrong = FORM
         .replace("Delays+by+day", "%22%3E%3Cscript%3E")
@@ -75,9 +75,9 @@ async fn what_is_wrong_with_a_study_is_said_beside_its_fields_and_nothing_is_los
 
 /// Otherwise the study's owner would wait for data stewards who have already decided.
 #[tokio::test]
-async fn the_study_that_covers_a_question_is_chosen_already_until_it_is_closed() {
+async fn covering_study_is_preselected_until_it_is_closed() {
     let site = Site::start("").await;
-    let ada = site.enter("researcher/ada").await;
+    let ada = site.sign_in("researcher/ada").await;
     let mut hash = [0; 32];
     hex::decode_to_slice(&site.study, &mut hash).unwrap();
     for agency in ["nih", "va", "doe", "hud"] {
@@ -99,14 +99,14 @@ async fn the_study_that_covers_a_question_is_chosen_already_until_it_is_closed()
     }
     let none = site.get(&format!("{sql}&study="), &ada).await;
     assert!(is_chosen(&none, "") && none.contains("Ask 6 agencies"), "{none}");
-    let bob = site.enter("researcher/bob").await;
+    let bob = site.sign_in("researcher/bob").await;
     assert!(site.get(sql, &bob).await.contains("Ask 6 agencies"));
 
-    let place = format!("/studies/{}/close", site.study);
-    assert_eq!(status(&site.get(&place, &bob).await), 409);
-    assert!(site.get(&place, &ada).await.contains("Leave it open"));
-    assert_eq!(status(&site.post(&place, &bob, "").await), 409);
-    assert_eq!(status(&site.post(&place, &ada, "").await), 303);
+    let close_url = format!("/studies/{}/close", site.study);
+    assert_eq!(status(&site.get(&close_url, &bob).await), 409);
+    assert!(site.get(&close_url, &ada).await.contains("Leave it open"));
+    assert_eq!(status(&site.post(&close_url, &bob, "").await), 409);
+    assert_eq!(status(&site.post(&close_url, &ada, "").await), 303);
     let page = site.get(&format!("/studies/{}", site.study), &ada).await;
     assert!(page.contains("closed on ") && !page.contains("Close this study"), "{page}");
     assert!(site.get(sql, &ada).await.contains("Ask 6 agencies"));

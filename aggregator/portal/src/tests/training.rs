@@ -41,7 +41,7 @@ impl Site {
         self.multipart("/train/file", cookie, &[("token", token.as_bytes()), ("file", file)]).await
     }
 
-    /// Presses the button of a review, with the line ends that a browser sends.
+    /// Submits the form of a review page, with the line endings that a browser sends.
     async fn press_submit(&self, cookie: &str, review: &str) -> String {
         let form = review.split("action=\"/train/submit\"").nth(1).expect(review);
         let value = |name: &str| {
@@ -55,7 +55,7 @@ impl Site {
         self.multipart("/train/submit", cookie, &fields).await
     }
 
-    /// The job to which a submission has led.
+    /// Returns the job that a submission's response redirects to.
     async fn submitted(&self, answer: &str) -> JobSpec {
         let id = header(answer, "location").strip_prefix("/jobs/").expect(answer);
         let stored = self.store.job(id).await.unwrap().unwrap();
@@ -71,7 +71,7 @@ impl Site {
 #[tokio::test]
 async fn the_form_shows_the_cost_and_submits_that_job_once() {
     let site = Site::start("").await;
-    let ada = site.enter("researcher/ada").await;
+    let ada = site.sign_in("researcher/ada").await;
     for path in ["/catalogue/nih/flights", "/jobs/over"] {
         assert!(site.get(path, &ada).await.contains("action=\"/train\""), "{path}");
     }
@@ -113,9 +113,9 @@ async fn the_form_shows_the_cost_and_submits_that_job_once() {
 }
 
 #[tokio::test]
-async fn a_mistake_stands_beside_its_field_and_the_choices_are_kept() {
+async fn invalid_form_shows_field_errors_and_keeps_the_choices() {
     let site = Site::start("").await;
-    let ada = site.enter("researcher/ada").await;
+    let ada = site.sign_in("researcher/ada").await;
     for (address, problem) in [
         (format!("{CHOICES}&epsilon=0,5"), "Not possible: enter a positive number"),
         (format!("{CHOICES}&epsilon=NaN"), "Not possible: enter a positive number"),
@@ -141,7 +141,7 @@ async fn a_mistake_stands_beside_its_field_and_the_choices_are_kept() {
 #[tokio::test]
 async fn a_job_stays_within_its_project_and_study() {
     let site = Site::start("").await;
-    let (ada, eve) = (site.enter("researcher/ada").await, site.enter("researcher/eve").await);
+    let (ada, eve) = (site.sign_in("researcher/ada").await, site.sign_in("researcher/eve").await);
     let choices = format!("{CHOICES}&epsilon=1&study={}", site.study);
     let review = site.get(&choices, &ada).await;
     assert_eq!(
@@ -166,11 +166,11 @@ async fn a_job_stays_within_its_project_and_study() {
 #[tokio::test]
 async fn a_refusal_that_arises_after_the_review_keeps_the_job_file() {
     let site = Site::start("").await;
-    let ada = site.enter("researcher/ada").await;
+    let ada = site.sign_in("researcher/ada").await;
     let choices = format!("{CHOICES}&epsilon=1");
     let review = site.get(&choices, &ada).await;
     for number in 0..100 {
-        queued(&site.store, &format!("toy-{number}")).await;
+        add_queued_job(&site.store, &format!("toy-{number}")).await;
     }
     let before = site.job_count().await;
     let refused = site.press_submit(&ada, &review).await;
@@ -185,9 +185,9 @@ async fn a_refusal_that_arises_after_the_review_keeps_the_job_file() {
 }
 
 #[tokio::test]
-async fn a_file_from_windows_is_the_same_job() {
+async fn utf16_file_with_crlf_gives_the_same_job() {
     let site = Site::start("").await;
-    let ada = site.enter("researcher/ada").await;
+    let ada = site.sign_in("researcher/ada").await;
     // Near the size limit, and twice that as UTF-16.
     let padding = "# comment\n".repeat(MAX_JOB_BYTES / 12);
     let text = format!("\u{feff}{}{padding}", TOY.replace("made-up", "m\u{e4}de-up"));
@@ -200,9 +200,9 @@ async fn a_file_from_windows_is_the_same_job() {
 }
 
 #[tokio::test]
-async fn a_wrong_file_gets_its_cause_and_queues_nothing() {
+async fn invalid_file_shows_the_error_and_queues_nothing() {
     let site = Site::start("").await;
-    let (ada, before) = (site.enter("researcher/ada").await, site.job_count().await);
+    let (ada, before) = (site.sign_in("researcher/ada").await, site.job_count().await);
     // A scenario names its job by a path, which must not be followed.
     let folder = tempfile::tempdir().unwrap();
     let on_server = folder.path().join("job.toml");
@@ -227,7 +227,7 @@ async fn a_wrong_file_gets_its_cause_and_queues_nothing() {
 #[tokio::test]
 async fn a_submission_needs_the_role_and_the_token_of_its_session() {
     let site = Site::start("").await;
-    let (ada, auditor) = (site.enter("researcher/ada").await, site.enter("auditor/joe").await);
+    let (ada, auditor) = (site.sign_in("researcher/ada").await, site.sign_in("auditor/joe").await);
     let (token, before) = (site.token(&auditor).await, site.job_count().await);
     let job = TOY.replace("made-up", "new");
     for (cookie, token, code) in

@@ -28,7 +28,7 @@ pub(crate) struct Member {
 
 impl Member {
     /// # Errors
-    /// If its address is not this machine's, or it does not fit the others.
+    /// If its address is not this machine's, or its configuration conflicts with other members'.
     pub(crate) async fn join(
         dir: &DataDir,
         config: &Config,
@@ -48,13 +48,13 @@ impl Member {
         }
         let store = dir.store().await?;
         let (cluster, describe) = joining::join(dir, config, &store, trust).await?;
-        let (own, kept, at) = (describe(), cluster.clone(), store.clone());
-        let lease = tokio::spawn(async move { kept.keep_lease(&at, describe).await });
+        let (own, lease_cluster, at) = (describe(), cluster.clone(), store.clone());
+        let lease = tokio::spawn(async move { lease_cluster.keep_lease(&at, describe).await });
         Ok(Self { cluster, relay, listener, own, store, lease })
     }
 
-    /// Takes sessions from the others and has `serve` listen for agencies, until something goes wrong. `serve` ends
-    /// when [`Cluster::wait_for_lease_loss`] returns, and is called again when the lease is back.
+    /// Accepts relayed sessions and runs `serve` to listen for agencies, until an error occurs. `serve` ends when
+    /// [`Cluster::wait_for_lease_loss`] returns, and is called again once the lease is renewed.
     pub(crate) async fn serve(
         &mut self,
         first: TcpListener,

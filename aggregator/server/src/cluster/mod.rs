@@ -129,15 +129,15 @@ impl Cluster {
     /// Runs cluster-wide work while this process is the leader, which is the first process by name. Two may briefly
     /// overlap.
     pub(crate) async fn run_while_leader<F: Future>(&self, work: impl Fn() -> F) -> F::Output {
-        let is_first = |state: &LeaseState| {
+        let is_leader = |state: &LeaseState| {
             let before = state.others.iter().any(|other| *other < self.name);
             !before && (state.held_since.is_some() || state.others.is_empty())
         };
         loop {
-            self.wait_until(is_first).await;
+            self.wait_until(is_leader).await;
             tokio::select! {
                 done = work() => return done,
-                () = self.wait_until(|state| !is_first(state)) => {}
+                () = self.wait_until(|state| !is_leader(state)) => {}
             }
         }
     }

@@ -7,12 +7,12 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 
-/// A job that is not over.
+/// An unfinished job.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct OpenJob<'a> {
     pub(crate) agencies: &'a [String],
-    pub(crate) is_question: bool,
-    pub(crate) has_begun: bool,
+    pub(crate) is_query: bool,
+    pub(crate) has_started: bool,
     /// The owning process, if its lease is valid.
     pub(crate) owner: Option<&'a str>,
 }
@@ -34,24 +34,24 @@ pub(crate) fn place_jobs<'a>(
     sessions: &HashMap<&'a str, &'a str>,
 ) -> Placement<'a> {
     let mut load: HashMap<&str, usize> = HashMap::new();
-    for owner in jobs.iter().filter(|job| !job.is_question).filter_map(|job| job.owner) {
+    for owner in jobs.iter().filter(|job| !job.is_query).filter_map(|job| job.owner) {
         *load.entry(owner).or_default() += 1;
     }
     let mut placement = Placement { groups: Vec::new(), agency_processes: sessions.clone() };
     for group in groups(jobs) {
         let members = || group.iter().map(|index| &jobs[*index]);
         let agencies = || members().flat_map(|job| job.agencies);
-        let begun = members().filter(|job| job.has_begun);
+        let begun = members().filter(|job| job.has_started);
         // Running jobs stay with their owner.
         let assigned_process =
             begun.clone().chain(members()).find_map(|job| job.owner).or_else(|| {
-                let training = members().filter(|job| !job.is_question).count();
+                let training = members().filter(|job| !job.is_query).count();
                 // Ignore the load for queries, which finish faster than sessions can move.
                 let cost = |process: &&'a str| {
-                    let there =
+                    let local_agencies =
                         agencies().filter(|name| sessions.get(name.as_str()) == Some(process));
                     let busy = load.get(process).filter(|_| training > 0);
-                    (busy.copied().unwrap_or(0), Reverse(there.count()), *process)
+                    (busy.copied().unwrap_or(0), Reverse(local_agencies.count()), *process)
                 };
                 let chosen = processes.iter().copied().min_by_key(cost)?;
                 *load.entry(chosen).or_default() += training;
@@ -112,23 +112,23 @@ mod tests {
         let rosters: Vec<_> = rosters.collect();
         let jobs = words.iter().zip(&rosters).map(|(job, agencies)| OpenJob {
             agencies,
-            is_question: job[1] == "asks",
-            has_begun: job[1] == "runs",
+            is_query: job[1] == "asks",
+            has_started: job[1] == "runs",
             owner: job.get(2).copied(),
         });
         let jobs: Vec<_> = jobs.collect();
         let all = ["a", "b", "c", "d", "e", "f"];
         let sessions = all[..5].iter().map(|agency| (*agency, "B")).collect();
-        let Placement { groups, agency_processes: homes } =
+        let Placement { groups, agency_processes: session_owners } =
             place_jobs(&["A", "B"], &jobs, &sessions);
         let assigned_process = |job| groups.iter().find(|(_, jobs)| jobs.contains(&job)).unwrap().0;
-        let home = |agency| homes.get(agency).copied().unwrap_or("-");
+        let home = |agency| session_owners.get(agency).copied().unwrap_or("-");
         ((0..jobs.len()).map(assigned_process).collect(), all.map(home).concat())
     }
 
     #[test]
     fn jobs_are_spread_and_those_with_a_common_agency_stay_together() {
-        for (jobs, keepers, homes) in [
+        for (jobs, job_owners, session_owners) in [
             (&[][..], "", "BBBBB-"),
             (&["ab waits", "cd waits", "ef waits"], "BAB", "BBAABB"),
             (&["ab runs A", "de waits", "cd waits", "bc waits"], "AAAA", "AAAAA-"),
@@ -143,7 +143,11 @@ mod tests {
             // A job that was claimed in a race but has not started takes no agency from a running job.
             (&["bc waits B", "ab runs A"], "AA", "AAABB-"),
         ] {
-            assert_eq!(placed(jobs), (keepers.to_owned(), homes.to_owned()), "{jobs:?}");
+            assert_eq!(
+                placed(jobs),
+                (job_owners.to_owned(), session_owners.to_owned()),
+                "{jobs:?}"
+            );
         }
     }
 }

@@ -33,7 +33,7 @@ impl Limits {
 pub(super) struct Demand<'a> {
     pub(super) id: &'a str,
     pub(super) agencies: &'a [String],
-    pub(super) is_question: bool,
+    pub(super) is_query: bool,
     /// Estimated memory in bytes; `None` before the job starts, unless admission needed an estimate.
     pub(super) memory: Option<u64>,
 }
@@ -45,18 +45,18 @@ pub(super) struct CapacityTracker<'a> {
     /// Jobs by agency and by whether they are queries.
     jobs_by_agency: HashMap<(&'a str, bool), Vec<&'a str>>,
     /// The first job that waits for this machine's capacity.
-    next: Option<&'a str>,
+    first_waiting: Option<&'a str>,
 }
 
 impl<'a> CapacityTracker<'a> {
     pub(super) fn new(limits: Limits) -> Self {
-        Self { limits, training: Vec::new(), jobs_by_agency: HashMap::new(), next: None }
+        Self { limits, training: Vec::new(), jobs_by_agency: HashMap::new(), first_waiting: None }
     }
 
     /// Counts a job that has begun.
     pub(super) fn reserve(&mut self, job: Demand<'a>) {
         self.reserve_at_agencies(job);
-        if !job.is_question {
+        if !job.is_query {
             self.training.push(job);
         }
     }
@@ -70,13 +70,13 @@ impl<'a> CapacityTracker<'a> {
     ) -> Result<(), String> {
         let at_agencies = job.agencies.iter().find_map(|agency| {
             let max_jobs =
-                if job.is_question { MAX_WAITING_QUERIES + 1 } else { training_slots(agency) };
-            let held = self.jobs_by_agency.get(&(agency.as_str(), job.is_question))?;
+                if job.is_query { MAX_WAITING_QUERIES + 1 } else { training_slots(agency) };
+            let held = self.jobs_by_agency.get(&(agency.as_str(), job.is_query))?;
             let first = held.first().filter(|_| held.len() >= max_jobs)?;
             Some(format!("job {first} runs first: {agency} takes {max_jobs} at a time"))
         });
         // Queries start one at a time, and count only after they start.
-        if job.is_question {
+        if job.is_query {
             return at_agencies.map_or(Ok(()), Err);
         }
         self.reserve_at_agencies(job);
@@ -84,7 +84,7 @@ impl<'a> CapacityTracker<'a> {
             return Err(reason);
         }
         if let Some(reason) = self.local_shortage(job) {
-            self.next.get_or_insert(job.id);
+            self.first_waiting.get_or_insert(job.id);
             return Err(reason);
         }
         self.training.push(job);
@@ -98,7 +98,7 @@ impl<'a> CapacityTracker<'a> {
                 "job {first} runs first: {jobs} train at a time (`capacity.jobs`)"
             ));
         }
-        if let Some(next) = self.next {
+        if let Some(next) = self.first_waiting {
             return Some(format!("job {next} runs first"));
         }
         let mut needed = 0_u64;
@@ -117,7 +117,7 @@ impl<'a> CapacityTracker<'a> {
 
     fn reserve_at_agencies(&mut self, job: Demand<'a>) {
         for agency in job.agencies {
-            self.jobs_by_agency.entry((agency, job.is_question)).or_default().push(job.id);
+            self.jobs_by_agency.entry((agency, job.is_query)).or_default().push(job.id);
         }
     }
 }
@@ -131,18 +131,18 @@ mod tests {
     fn admission_results(jobs: usize, all: &[(&str, &str, Option<u64>)]) -> Vec<String> {
         let rosters = all.iter().map(|job| job.1.chars().map(String::from).collect::<Vec<_>>());
         let rosters: Vec<_> = rosters.collect();
-        let mut room = CapacityTracker::new(Limits { jobs, memory: 100 << 20 });
-        let mut told = Vec::new();
+        let mut tracker = CapacityTracker::new(Limits { jobs, memory: 100 << 20 });
+        let mut results = Vec::new();
         for (&(id, _, mib), agencies) in all.iter().zip(&rosters) {
-            let job = Demand { id, agencies, is_question: false, memory: mib.map(|mib| mib << 20) };
-            let admitted = room.admit(job, |agency| 1 + usize::from(agency == "b"));
-            told.push(admitted.err().unwrap_or_default());
+            let job = Demand { id, agencies, is_query: false, memory: mib.map(|mib| mib << 20) };
+            let admitted = tracker.admit(job, |agency| 1 + usize::from(agency == "b"));
+            results.push(admitted.err().unwrap_or_default());
         }
-        told
+        results
     }
 
     #[test]
-    fn a_node_is_offered_no_more_jobs_than_it_takes_and_none_overtakes_there() {
+    fn admission_respects_node_slots_and_queue_order() {
         let small = Some(1);
         let all = [("1", "ab", small), ("2", "bc", small), ("3", "bd", small), ("4", "d", small)];
         let expected = [
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn jobs_begin_while_they_fit_and_one_alone_always_does() {
+    fn jobs_are_admitted_within_limits_and_a_single_job_always_is() {
         assert_eq!(admission_results(9, &[("1", "a", Some(500))]), [""]);
         let all = [("1", "a", Some(60)), ("2", "b", Some(40)), ("3", "c", Some(1))];
         assert!(
@@ -165,7 +165,7 @@ mod tests {
             admission_results(1, &all)[1],
             "job 1 runs first: 1 train at a time (`capacity.jobs`)"
         );
-        // A large one is not kept waiting for ever by small ones behind it.
+        // Small jobs must not starve a large job ahead of them.
         let all = [("1", "a", Some(60)), ("2", "b", Some(50)), ("3", "c", Some(1))];
         assert_eq!(admission_results(9, &all)[2], "job 2 runs first");
         assert_eq!(

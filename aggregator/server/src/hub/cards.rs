@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_card_is_asked_for_once_and_taken_only_as_it_was_named_and_signed() {
+    async fn card_is_requested_once_and_must_match_its_hash_and_signature() {
         let key = Identity::generate().unwrap();
         let (_dir, mut hub) = hub(&key).await;
         // An older node advertises no card, so none is requested.

@@ -19,7 +19,7 @@ type Process = [u8; 16];
 pub(super) struct DuplicateNodes {
     newest: HashMap<String, (Process, String)>,
     /// The process that was last asked to compare its ledger with the connected node's.
-    compares: HashMap<String, Process>,
+    asked_to_compare: HashMap<String, Process>,
 }
 
 impl Hub {
@@ -37,7 +37,7 @@ impl Hub {
             hello.ledger.zip(known).is_some_and(|(own, known)| own.entries > known.entries);
         live != process
             && is_longer
-            && self.duplicates.compares.insert(agency.to_owned(), process) != Some(process)
+            && self.duplicates.asked_to_compare.insert(agency.to_owned(), process) != Some(process)
     }
 
     /// Decides whether a session may open, and returns the message for the session that it replaces. Refuses it if a
@@ -60,8 +60,9 @@ impl Hub {
         if let Some(text) = ledger_heads::old_software_refusal(hello, known) {
             return Err((SessionRefusalCode::Version, text));
         }
-        let judged = self.duplicates.admit_process(agency, hello.process, address, live.is_some());
-        judged.map_err(|text| (SessionRefusalCode::Replaced, text))
+        let admission =
+            self.duplicates.admit_process(agency, hello.process, address, live.is_some());
+        admission.map_err(|text| (SessionRefusalCode::Replaced, text))
     }
 }
 
@@ -103,18 +104,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_earlier_of_two_that_run_is_refused_and_a_restart_is_none() {
+    fn older_duplicate_is_refused_but_a_restart_is_admitted() {
         let mut duplicates = DuplicateNodes::default();
-        let mut judge = |process: u8, live| {
+        let mut admit = |process: u8, live| {
             duplicates.admit_process("nih", Some([process; 16]), &format!("10.0.0.{process}"), live)
         };
         // The node connects, reconnects, and restarts.
         for (process, live) in [(1, false), (1, true), (2, false)] {
-            assert_eq!(judge(process, live).unwrap(), "a newer session of this agency");
+            assert_eq!(admit(process, live).unwrap(), "a newer session of this agency");
         }
         // A copy takes over. The replaced process receives the reason, and again on each reconnection.
         for text in
-            [judge(3, true).unwrap(), judge(2, true).unwrap_err(), judge(2, true).unwrap_err()]
+            [admit(3, true).unwrap(), admit(2, true).unwrap_err(), admit(2, true).unwrap_err()]
         {
             assert!(
                 text.contains("this one at 10.0.0.2")
@@ -123,8 +124,8 @@ mod tests {
             );
         }
         // The newer process still takes precedence after it reconnects.
-        assert!(judge(2, false).is_ok() && judge(3, true).is_ok());
-        assert!(judge(2, true).is_err());
+        assert!(admit(2, false).is_ok() && admit(3, true).is_ok());
+        assert!(admit(2, true).is_err());
         // Older nodes send no process identifier.
         assert!(duplicates.admit_process("nih", None, "?", true).is_ok());
     }

@@ -106,9 +106,9 @@ impl Hub {
         frames: &mpsc::Sender<ToNode>,
     ) -> anyhow::Result<()> {
         let runs = |hash: &[u8; 32]| self.jobs.iter().any(|job| job.view().hash == Some(*hash));
-        let asked: BTreeSet<_> =
+        let waiting: BTreeSet<_> =
             hello.waiting_jobs.iter().filter(|job| !runs(job)).copied().collect();
-        for job in asked {
+        for job in waiting {
             if let Some(JobState::Done | JobState::Failed) = self.job_state_by_hash(&job).await? {
                 let _ = frames.try_send(job_end_frame(job));
             }
@@ -128,7 +128,7 @@ mod tests {
     use tributary_wire::PROTOCOL_VERSION;
 
     #[tokio::test]
-    async fn a_node_hears_of_the_waiting_jobs_that_are_over_and_of_no_other() {
+    async fn node_is_notified_only_of_waiting_jobs_that_ended() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         let states =
@@ -143,7 +143,7 @@ mod tests {
         let timeouts = Timeouts { gather: 1, step: 1, train: 1, rejoin: 1 };
         let mut hub = Hub::new(store, identity, timeouts, Capacity::default());
         let hash = |id: &str| JobHash::from_canonical(format!("{{{id}}}").as_bytes()).0;
-        for (asked, over) in [
+        for (waiting, ended) in [
             (&["failed", "runs", "unknown"][..], &["failed"][..]),
             (&["done"], &["done"]),
             (&["runs"], &[]),
@@ -156,7 +156,7 @@ mod tests {
                 resume: None,
                 manifest_version: 0,
                 process: None,
-                waiting_jobs: asked.iter().map(|id| hash(id)).collect(),
+                waiting_jobs: waiting.iter().map(|id| hash(id)).collect(),
                 training_jobs: 1,
                 other_jobs: Vec::new(),
                 withdrawals: Vec::new(),
@@ -164,10 +164,10 @@ mod tests {
             };
             let (frames, mut sent) = mpsc::channel(9);
             hub.notify_ended_waiting_jobs(&hello, &frames).await.unwrap();
-            for id in over {
-                assert_eq!(sent.try_recv().unwrap(), job_end_frame(hash(id)), "{asked:?}");
+            for id in ended {
+                assert_eq!(sent.try_recv().unwrap(), job_end_frame(hash(id)), "{waiting:?}");
             }
-            assert!(sent.try_recv().is_err(), "{asked:?}");
+            assert!(sent.try_recv().is_err(), "{waiting:?}");
         }
         // An unknown job hash from a node must not cause all jobs to be read again.
         hub.store.close().await;

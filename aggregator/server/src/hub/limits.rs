@@ -19,11 +19,11 @@ impl Hub {
         self.unwritten_limits.insert(agency.to_owned(), None);
     }
 
-    pub(super) fn hear_limits(&mut self, agency: &str, json: &[u8]) {
+    pub(super) fn handle_limits(&mut self, agency: &str, json: &[u8]) {
         self.unwritten_limits.insert(agency.to_owned(), normalise(json));
     }
 
-    pub(super) async fn note_limits(&mut self) {
+    pub(super) async fn store_pending_limits(&mut self) {
         let due: Vec<String> =
             self.unwritten_limits.keys().take(WRITES_PER_TICK).cloned().collect();
         for agency in due {

@@ -73,7 +73,7 @@ pub struct Hub {
     set_aside: jobs::SetAside,
     /// Started jobs whose end has not been announced to the nodes.
     jobs_awaiting_end: HashSet<String>,
-    /// Agency and job hash of the ends that found a session's queue full. Each tick sends them again.
+    /// Agency and job hash of each end-of-job frame that did not fit in a session's queue. Each tick retries them.
     unsent_ends: Vec<(String, [u8; 32])>,
     /// A deadlock whose jobs have been offered again, to see whether it is real.
     suspected_deadlock: Option<jobs::SuspectedDeadlock>,
@@ -249,7 +249,7 @@ impl Hub {
         self.check_queue().await?;
         self.break_deadlock().await?;
         self.store_withdrawals().await;
-        self.note_limits().await;
+        self.store_pending_limits().await;
         self.store_dataset_offers().await;
         // Agencies do not say when they are free.
         if self.last_busy_retry.elapsed() >= Duration::from_millis(self.timeouts.step) {
@@ -281,8 +281,8 @@ impl Hub {
         }
         self.last_disk_check = Some(Instant::now());
         let problem = blocking(|| disk::find_write_problem(self.store.folder()));
-        let of_server = self.store.server_problem().await.map(|problem| problem.to_string());
-        let problem = problem.map(|problem| problem.to_string()).or(of_server);
+        let database_problem = self.store.server_problem().await.map(|problem| problem.to_string());
+        let problem = problem.map(|problem| problem.to_string()).or(database_problem);
         if problem.is_some() || self.jobs.iter().all(|job| job.spec.is_query()) {
             blocking(|| self.writer.scratch_folder.close_idle());
         }

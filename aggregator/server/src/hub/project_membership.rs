@@ -52,12 +52,15 @@ impl Hub {
         projects: &[StoredProject],
     ) -> Result<Option<ProjectBlocker>, StoreError> {
         let Some(name) = spec.project.as_deref() else { return Ok(None) };
-        let is_out = |agency: &&str| {
-            let (session, with) = (self.sessions.get(*agency), (name, spec.dataset.as_str()));
-            !session.is_some_and(|session| self.studies.has_joined(agency, session.id, with))
+        let has_not_joined = |agency: &&str| {
+            let (session, project_dataset) =
+                (self.sessions.get(*agency), (name, spec.dataset.as_str()));
+            !session
+                .is_some_and(|session| self.studies.has_joined(agency, session.id, project_dataset))
         };
-        let out: Vec<&str> = spec.agencies.iter().map(String::as_str).filter(is_out).collect();
-        if out.is_empty() {
+        let not_joined: Vec<&str> =
+            spec.agencies.iter().map(String::as_str).filter(has_not_joined).collect();
+        if not_joined.is_empty() {
             return Ok(None);
         }
         let stored = projects.iter().find(|stored| stored.name == name);
@@ -66,11 +69,11 @@ impl Hub {
         Ok(Some(if project.is_some_and(|project| project.until >= format_utc_date(unix_now())) {
             ProjectBlocker::Waits(Wait {
                 reason: WaitReason::ProjectNotJoined {
-                    agencies: out.iter().map(|name| (*name).to_owned()).collect(),
+                    agencies: not_joined.iter().map(|name| (*name).to_owned()).collect(),
                 },
                 text: format!(
                     "waiting for {} to join project {name}; `aggregator project show {name}` shows their answers",
-                    out.join(", ")
+                    not_joined.join(", ")
                 ),
             })
         } else {

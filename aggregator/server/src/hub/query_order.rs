@@ -9,31 +9,31 @@ use tributary_store::QueuedJob;
 /// The order in which each submitter's latest query started.
 #[derive(Debug, Default)]
 pub(super) struct QueryOrder {
-    newest: HashMap<String, u64>,
-    begun: u64,
+    last_start: HashMap<String, u64>,
+    started_count: u64,
 }
 
 impl QueryOrder {
     /// Records that a query of `submitter` has started.
     pub(super) fn record_start(&mut self, submitter: &str) {
-        self.begun += 1;
-        self.newest.insert(submitter.to_owned(), self.begun);
+        self.started_count += 1;
+        self.last_start.insert(submitter.to_owned(), self.started_count);
     }
 
     /// Sorts queries so that the least recently served submitter comes first. Queries prioritised by an operator stay
     /// first, and other jobs keep their positions.
     pub(super) fn sort(&self, queue: &mut [QueuedJob], is_query: impl Fn(&QueuedJob) -> bool) {
-        let mut questions: Vec<QueuedJob> =
+        let mut queries: Vec<QueuedJob> =
             queue.iter().filter(|job| is_query(job)).cloned().collect();
-        questions.sort_by_key(|job| {
+        queries.sort_by_key(|job| {
             if job.first {
                 (0, 0)
             } else {
-                (1, self.newest.get(&job.submitter).copied().unwrap_or(0))
+                (1, self.last_start.get(&job.submitter).copied().unwrap_or(0))
             }
         });
         let places = queue.iter_mut().filter(|job| is_query(job));
-        places.zip(questions).for_each(|(place, question)| *place = question);
+        places.zip(queries).for_each(|(place, query)| *place = query);
     }
 }
 
@@ -44,14 +44,14 @@ mod tests {
 
     /// Returns the identifiers of the queued queries in the order in which they start.
     fn order(mut queue: Vec<QueuedJob>) -> Vec<String> {
-        let (mut askers, mut begun) = (QueryOrder::default(), Vec::new());
+        let (mut query_order, mut begun) = (QueryOrder::default(), Vec::new());
         while !queue.is_empty() {
-            askers.sort(&mut queue, |job| job.id != "job");
+            query_order.sort(&mut queue, |job| job.id != "job");
             let next = queue.iter().position(|job| job.id != "job");
             let Some(next) = next else { break };
-            let question = queue.remove(next);
-            askers.record_start(&question.submitter);
-            begun.push(question.id);
+            let query = queue.remove(next);
+            query_order.record_start(&query.submitter);
+            begun.push(query.id);
         }
         begun
     }
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn people_take_turns_however_many_questions_one_has() {
+    fn queries_start_round_robin_by_submitter() {
         let of = |person: &str, count: u32| -> Vec<QueuedJob> {
             (1..=count).map(|i| queued(&format!("{person}{i}"), person)).collect()
         };
@@ -81,9 +81,9 @@ mod tests {
         queue.insert(0, QueuedJob { first: true, ..queued("urgent", "eve") });
         queue.insert(2, queued("job", "eve"));
         assert_eq!(order(queue.clone())[..3], ["urgent", "mallory1", "ada1"]);
-        let mut askers = QueryOrder::default();
-        askers.record_start("eve");
-        askers.sort(&mut queue, |job| job.id != "job");
+        let mut query_order = QueryOrder::default();
+        query_order.record_start("eve");
+        query_order.sort(&mut queue, |job| job.id != "job");
         assert_eq!((queue[1].id.as_str(), queue[2].id.as_str()), ("mallory1", "job"));
     }
 }

@@ -11,18 +11,19 @@ use tributary_wire::reasons::WaitReason;
 use super::Hub;
 use super::project_membership::ProjectBlocker;
 use super::waiting::{Wait, WaitingJob};
-use crate::runner::messages::Opening;
+use crate::runner::messages::StartMode;
 
 impl Hub {
     pub(super) async fn check_queue(&mut self) -> anyhow::Result<()> {
-        let here = self.update_ownership().await?;
-        let is_here = |id: &str| here.as_ref().is_none_or(|here| here.contains(id));
+        let owned_jobs = self.update_ownership().await?;
+        let is_owned =
+            |id: &str| owned_jobs.as_ref().is_none_or(|owned_jobs| owned_jobs.contains(id));
         let mut queue = self.store.queue().await?;
         self.announce_ends(&queue).await?;
         let open: HashSet<&str> = queue.iter().map(|job| job.id.as_str()).collect();
-        self.waiting.retain(|id, _| open.contains(id.as_str()) && is_here(id));
+        self.waiting.retain(|id, _| open.contains(id.as_str()) && is_owned(id));
         for (id, _) in
-            self.set_aside.extract_if(|id, _| !open.contains(id.as_str()) || !is_here(id))
+            self.set_aside.extract_if(|id, _| !open.contains(id.as_str()) || !is_owned(id))
         {
             self.metrics.job_paused(&id, None);
         }
@@ -32,13 +33,13 @@ impl Hub {
             return Ok(());
         }
         let runs: HashSet<&str> = self.jobs.iter().map(|job| job.id.as_str()).collect();
-        queue.retain(|job| !runs.contains(job.id.as_str()) && is_here(&job.id));
+        queue.retain(|job| !runs.contains(job.id.as_str()) && is_owned(&job.id));
         self.store_failure_causes(&queue).await?;
         queue.retain(|job| !self.is_set_aside(&job.id));
         // Started jobs resume first, regardless of queue order.
         for job in queue.iter().filter(|job| job.state == JobState::Training) {
-            let taken_up = self.resume_job(job).await;
-            self.isolate(&job.id, taken_up)?;
+            let resumed = self.resume_job(job).await;
+            self.isolate(&job.id, resumed)?;
         }
         queue.retain(|job| job.state == JobState::Waiting);
         // Read projects after the queue, so that every queued job's project is found.
@@ -71,7 +72,7 @@ impl Hub {
                 if self.interrupted_jobs.remove(id) {
                     manifest.spec.agencies.iter().for_each(|agency| drop(self.close(agency)));
                 }
-                self.start(queued, manifest.spec, None, Opening::Restore(Box::new(job)));
+                self.start(queued, manifest.spec, None, StartMode::Restore(Box::new(job)));
             }
             Err(error) => {
                 self.fail_job(id, format!("its manifest cannot be read: {error}")).await?
@@ -109,14 +110,14 @@ impl Hub {
         let Some(waiting) = self.waiting.get_mut(id) else { return Ok(()) };
         waiting.update_presence(&self.sessions);
         let connected = |name: &str| self.sessions.contains_key(name);
-        let stays_away = |name: &str| self.ledgers.is_outdated(name);
+        let has_outdated_ledger = |name: &str| self.ledgers.is_outdated(name);
         let blocker = if job.held {
             Some(Wait {
                 reason: WaitReason::Held,
                 text: "held back: `aggregator job resume` returns it to the queue".to_owned(),
             })
         } else {
-            waiting.blocker(connected, stays_away, |name| keys.contains_key(name))
+            waiting.blocker(connected, has_outdated_ledger, |name| keys.contains_key(name))
         };
         match blocker.or(unjoined) {
             Some(reason) => (waiting.reason, waiting.ready) = (Some(reason), None),

@@ -9,7 +9,7 @@ use super::Hub;
 use super::capacity::{CapacityTracker, Demand};
 use super::waiting::Wait;
 use crate::blocking;
-use crate::runner::messages::{Command, Opening};
+use crate::runner::messages::{Command, StartMode};
 use crate::turns::{ScheduledJob, Step};
 
 impl Hub {
@@ -19,10 +19,10 @@ impl Hub {
             return;
         }
         let admitted = self.admit();
-        let begun = self.jobs.iter().map(|job| {
+        let running_entries = self.jobs.iter().map(|job| {
             let view = job.view();
             ScheduledJob {
-                standing: job.is_fresh(&view).then_some(view.standing),
+                readiness: job.is_fresh(&view).then_some(view.readiness),
                 is_offered: view.is_offered,
                 last_attempt: view.last_attempt,
                 ..ready_entry(&job.id, &job.spec)
@@ -30,9 +30,9 @@ impl Hub {
         });
         let next = admitted.iter().filter_map(|id| Some((id, self.waiting.get(id)?)));
         let next = next.map(|(id, job)| ready_entry(id, job.gathering.spec()));
-        let parties: Vec<ScheduledJob> = begun.chain(next).collect();
+        let scheduled_jobs: Vec<ScheduledJob> = running_entries.chain(next).collect();
         let now = self.started.elapsed().as_millis() as u64;
-        for (id, step) in self.turns.decide(now, self.timeouts, &parties) {
+        for (id, step) in self.turns.decide(now, self.timeouts, &scheduled_jobs) {
             match (self.jobs.iter_mut().find(|job| job.id == id), step) {
                 (Some(job), Step::Proceed) => job.send(Command::Proceed),
                 (Some(job), Step::Hold) => job.send(Command::Hold),
@@ -57,9 +57,13 @@ impl Hub {
         let is_query =
             |id: &str| waiting.get(id).is_some_and(|job| job.gathering.spec().is_query());
         self.query_order.sort(&mut queue, |job| is_query(&job.id));
-        let mut room = CapacityTracker::new(self.limits);
+        let mut capacity_tracker = CapacityTracker::new(self.limits);
         for job in &self.jobs {
-            room.reserve(demand(&job.id, &job.spec, job.view().memory.or(job.estimate)));
+            capacity_tracker.reserve(demand(
+                &job.id,
+                &job.spec,
+                job.view().memory.or(job.estimate),
+            ));
         }
         let training_slots = |agency: &str| {
             self.sessions
@@ -68,7 +72,9 @@ impl Hub {
         };
         let (mut admitted, mut reasons) = (Vec::new(), Vec::new());
         for (id, job) in queue.iter().filter_map(|job| waiting.get_key_value(&job.id)) {
-            match room.admit(demand(id, job.gathering.spec(), job.memory), training_slots) {
+            match capacity_tracker
+                .admit(demand(id, job.gathering.spec(), job.memory), training_slots)
+            {
                 Ok(()) => admitted.push(id.clone()),
                 Err(reason) => reasons.push((id.clone(), reason)),
             }
@@ -116,7 +122,7 @@ impl Hub {
             self.query_order.record_start(&queued.submitter);
         }
         let spec = manifest.spec.clone();
-        let opening = Opening::Begin { manifest: Box::new(manifest), from_job: job.from_job };
+        let opening = StartMode::Begin { manifest: Box::new(manifest), from_job: job.from_job };
         self.start(&queued, spec, job.memory, opening);
     }
 }
@@ -126,13 +132,13 @@ fn ready_entry<'a>(id: &'a str, spec: &'a JobSpec) -> ScheduledJob<'a> {
     ScheduledJob {
         id,
         agencies: &spec.agencies,
-        is_question: spec.is_query(),
-        standing: Some(TurnReadiness::Ready),
+        is_query: spec.is_query(),
+        readiness: Some(TurnReadiness::Ready),
         is_offered: true,
         last_attempt: 0,
     }
 }
 
 fn demand<'a>(id: &'a str, spec: &'a JobSpec, memory: Option<u64>) -> Demand<'a> {
-    Demand { id, agencies: &spec.agencies, is_question: spec.is_query(), memory }
+    Demand { id, agencies: &spec.agencies, is_query: spec.is_query(), memory }
 }

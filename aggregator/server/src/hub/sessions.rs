@@ -15,7 +15,7 @@ use crate::runner::messages::Command;
 /// model at once. Their bytes are shared by all nodes, so the queue holds no copies.
 const FRAME_QUEUE_CAPACITY: usize = 16384;
 
-// A state has up to four floats of four bytes per parameter and a little more, a sum a lane.
+// A state has up to four 4-byte floats per parameter plus a small overhead. A sum has one lane per parameter.
 const _: () = assert!(
     FRAME_QUEUE_CAPACITY as u64
         > MAX_PARAMETERS * 16 / MAX_STATE_CHUNK_BYTES as u64
@@ -111,7 +111,7 @@ impl Hub {
             session.refuse(SessionRefusalCode::Busy, text);
             return Ok(());
         }
-        let for_earlier = match self.admit_session(agency, address, hello, known) {
+        let replacement_text = match self.admit_session(agency, address, hello, known) {
             Ok(text) => text,
             Err((code, text)) => {
                 tracing::error!(%agency, %address, "{text}");
@@ -121,7 +121,7 @@ impl Hub {
         };
         tracing::info!(%agency, version = %hello.software_version, "agency connected");
         if let Some(old) = self.close(agency) {
-            old.refuse(SessionRefusalCode::Replaced, &for_earlier);
+            old.refuse(SessionRefusalCode::Replaced, &replacement_text);
         }
         self.send_known_head(agency, hello, known, frames);
         self.withdrawals.record_hello(agency, hello);
@@ -157,14 +157,14 @@ impl Hub {
         }
         match frame {
             FromNode::Card(card) => self.handle_card(&agency, card).await,
-            FromNode::Limits(json) => self.hear_limits(&agency, &json),
-            FromNode::Ledger(book) => self.record_ledger_head(&agency, book),
+            FromNode::Limits(json) => self.handle_limits(&agency, &json),
+            FromNode::Ledger(ledger_head) => self.record_ledger_head(&agency, ledger_head),
             FromNode::StudyReply(reply) => self.handle_study_reply(&agency, &reply),
             frame => {
                 let Some(hash) = bridge::job_of(&frame) else { return };
                 let job = self.jobs.iter_mut().find(|job| job.view().hash == Some(hash));
                 if let Some(job) = job.filter(|job| job.has_agency(&agency)) {
-                    job.send(Command::Frame { agency, frame: Box::new(frame), room: permit });
+                    job.send(Command::Frame { agency, frame: Box::new(frame), permit });
                 }
             }
         }
@@ -189,8 +189,10 @@ impl Hub {
         let session = self.sessions.remove(agency)?;
         self.metrics.session_closed(agency);
         self.send_to_agency_jobs(agency, || Command::Disconnected(agency.to_owned()));
-        let has_it = |spec: &tributary_job::JobSpec| spec.agencies.iter().any(|a| a == agency);
-        for waiting in self.waiting.values_mut().filter(|job| has_it(job.gathering.spec())) {
+        let includes_agency =
+            |spec: &tributary_job::JobSpec| spec.agencies.iter().any(|a| a == agency);
+        for waiting in self.waiting.values_mut().filter(|job| includes_agency(job.gathering.spec()))
+        {
             waiting.ready = None;
         }
         Some(session)

@@ -47,7 +47,10 @@ impl Hub {
     /// Returns a writer that works only until another process claims the job.
     pub(super) fn job_writer(&self, job: &str) -> Writer {
         // No job has a term below 0.
-        let term = self.sharing.as_ref().map(|own| own.terms.get(job).copied().unwrap_or(-1));
+        let term = self
+            .sharing
+            .as_ref()
+            .map(|cluster_jobs| cluster_jobs.terms.get(job).copied().unwrap_or(-1));
         self.writer.clone().in_term(term)
     }
 
@@ -55,9 +58,9 @@ impl Hub {
     /// group. Returns `None` with SQLite.
     pub(super) async fn update_ownership(&mut self) -> Result<Option<HashSet<String>>, StoreError> {
         let Some(mut sharing) = self.sharing.take() else { return Ok(None) };
-        let here = self.apply_placement(&mut sharing).await;
+        let local_jobs = self.apply_placement(&mut sharing).await;
         self.sharing = Some(sharing);
-        here.map(Some)
+        local_jobs.map(Some)
     }
 
     async fn apply_placement(
@@ -75,17 +78,18 @@ impl Hub {
             let (agencies, is_question) =
                 rosters.get(&job.job).map_or((&[][..], false), |r| (&r.0, r.1));
             let owner = job.owner.as_deref().filter(|owner| names.contains(owner));
-            OpenJob { agencies, is_question, has_begun: job.has_begun, owner }
+            OpenJob { agencies, is_query: is_question, has_started: job.has_begun, owner }
         });
         let open: Vec<OpenJob> = open.collect();
         let sessions =
             connected.iter().map(|(at, process)| (at.agency.as_str(), process.as_str())).collect();
-        let Placement { groups, agency_processes: homes } = place_jobs(&names, &open, &sessions);
+        let Placement { groups, agency_processes: process_by_agency } =
+            place_jobs(&names, &open, &sessions);
 
-        let mut here = HashSet::new();
+        let mut local_jobs = HashSet::new();
         // This process changes nothing until its own lease is renewed.
         if !names.contains(&cluster.name.as_str()) {
-            return Ok(here);
+            return Ok(local_jobs);
         }
         for (assigned_process, group) in groups {
             let jobs = || group.iter().map(|index| (&owned[*index], open[*index].owner));
@@ -111,48 +115,52 @@ impl Hub {
             if assigned_process == cluster.name
                 && jobs().all(|(job, _)| terms.contains_key(&job.job))
             {
-                here.extend(jobs().map(|(job, _)| job.job.clone()));
+                local_jobs.extend(jobs().map(|(job, _)| job.job.clone()));
             }
         }
-        let elsewhere = homes.into_iter().filter(|(_, home)| *home != cluster.name);
-        let elsewhere: HashMap<_, _> =
-            elsewhere.map(|(a, home)| (a.to_owned(), home.to_owned())).collect();
-        for (agency, process) in &elsewhere {
+        let remote_agencies =
+            process_by_agency.into_iter().filter(|(_, home)| *home != cluster.name);
+        let remote_agencies: HashMap<_, _> =
+            remote_agencies.map(|(a, home)| (a.to_owned(), home.to_owned())).collect();
+        for (agency, process) in &remote_agencies {
             // The node reconnects, reports its state, and is relayed.
             if self.close(agency).is_some() {
                 tracing::info!(%agency, %process, "its session moves to another process");
             }
         }
-        cluster.remote_agencies.send_replace(elsewhere);
-        Ok(here)
+        cluster.remote_agencies.send_replace(remote_agencies);
+        Ok(local_jobs)
     }
 
     /// Drops ended jobs, loads new ones, and stops jobs that another process has claimed.
     async fn refresh_cluster_jobs(
         &mut self,
-        own: &mut ClusterJobs,
+        cluster_jobs: &mut ClusterJobs,
         owned: &[Ownership],
     ) -> Result<(), StoreError> {
         let open: HashMap<&str, &Ownership> = owned.iter().map(|job| (&*job.job, job)).collect();
-        if std::mem::replace(&mut own.last_check, Instant::now()).elapsed() > MAX_CHECK_GAP {
+        if std::mem::replace(&mut cluster_jobs.last_check, Instant::now()).elapsed() > MAX_CHECK_GAP
+        {
             self.started_jobs.clear();
         }
-        for (id, _) in own.rosters.extract_if(|id, _| !open.contains_key(id.as_str())) {
-            if !own.begun.remove(&id) {
+        for (id, _) in cluster_jobs.rosters.extract_if(|id, _| !open.contains_key(id.as_str())) {
+            if !cluster_jobs.begun.remove(&id) {
                 self.started_jobs.add_unread(&id);
             }
         }
-        own.terms.retain(|id, term| open.get(id.as_str()).is_some_and(|job| job.term == *term));
+        cluster_jobs
+            .terms
+            .retain(|id, term| open.get(id.as_str()).is_some_and(|job| job.term == *term));
         for job in &mut self.jobs {
-            if open.contains_key(job.id.as_str()) && !own.terms.contains_key(&job.id) {
+            if open.contains_key(job.id.as_str()) && !cluster_jobs.terms.contains_key(&job.id) {
                 job.send(Command::Leave { at_once: true });
             }
         }
         for Ownership { job: id, has_begun, .. } in owned {
-            if *has_begun && own.begun.insert(id.clone()) {
+            if *has_begun && cluster_jobs.begun.insert(id.clone()) {
                 self.started_jobs.add_unread(id);
             }
-            if own.rosters.contains_key(id) {
+            if cluster_jobs.rosters.contains_key(id) {
                 continue;
             }
             let job = match self.store.job(id).await {
@@ -162,7 +170,7 @@ impl Hub {
             // The process that takes a job which cannot be read ends it or sets it aside.
             let spec = job.as_ref().and_then(|job| job.spec().ok());
             let roster = spec.map(|spec| (spec.agencies.clone(), spec.is_query()));
-            own.rosters.insert(id.clone(), roster.unwrap_or_default());
+            cluster_jobs.rosters.insert(id.clone(), roster.unwrap_or_default());
         }
         Ok(())
     }

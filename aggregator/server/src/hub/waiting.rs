@@ -57,12 +57,12 @@ impl WaitingJob {
         }
     }
 
-    /// Returns why the job cannot start, or `None` if all agencies are ready. `stays_away` reports whether a node
-    /// refuses to connect because its budget ledger is outdated.
+    /// Returns why the job cannot start, or `None` if all agencies are ready. `has_outdated_ledger` reports whether a
+    /// node refuses to connect because its budget ledger is outdated.
     pub(super) fn blocker(
         &self,
         connected: impl Fn(&str) -> bool,
-        stays_away: impl Fn(&str) -> bool,
+        has_outdated_ledger: impl Fn(&str) -> bool,
         enrolled: impl Fn(&str) -> bool,
     ) -> Option<Wait> {
         let (spec, missing) = (self.gathering.spec(), self.gathering.missing());
@@ -75,20 +75,20 @@ impl WaitingJob {
                 text: format!("waiting for a newer agency-node at {outdated}: {why}"),
             });
         }
-        let (mut not_enrolled, mut away, mut without_dataset) =
+        let (mut not_enrolled, mut disconnected, mut without_dataset) =
             (Vec::new(), Vec::new(), Vec::new());
         let mut outdated_ledger = Vec::new();
         for agency in &missing {
             match (enrolled(agency), connected(agency)) {
                 (false, _) => not_enrolled.push(*agency),
-                (true, false) if stays_away(agency) => outdated_ledger.push(*agency),
-                (true, false) => away.push(*agency),
+                (true, false) if has_outdated_ledger(agency) => outdated_ledger.push(*agency),
+                (true, false) => disconnected.push(*agency),
                 (true, true) => without_dataset.push(*agency),
             }
         }
         let why = [
             ("not enrolled", not_enrolled),
-            ("not connected", away),
+            ("not connected", disconnected),
             (
                 "refuses to connect until the agency acts, because its budget ledger is outdated",
                 outdated_ledger,
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn each_missing_agency_has_its_reason_and_who_leaves_is_missing_again() {
+    fn wait_reason_lists_missing_agencies_and_tracks_disconnects() {
         let job = include_str!("../../../../simulations/scenarios/demo/flights.toml");
         let mut spec = JobSpec::from_toml(job).unwrap();
         spec.agencies = ["nih", "nasa", "doe", "usda"].map(str::to_owned).into();
@@ -143,7 +143,7 @@ mod tests {
         let mut sessions: HashMap<String, Session> = HashMap::new();
         sessions.insert("nih".into(), session("flights"));
         sessions.insert("nasa".into(), session("other"));
-        let lacks = |waiting: &WaitingJob, sessions: &HashMap<String, Session>| {
+        let wait_reason = |waiting: &WaitingJob, sessions: &HashMap<String, Session>| {
             let connected = |name: &str| sessions.contains_key(name);
             waiting.blocker(connected, |name| name == "nih", |name| name != "usda")
         };
@@ -152,15 +152,18 @@ mod tests {
                         connected: doe; connected without that dataset: nasa)";
         let agencies = ["nasa", "doe", "usda"].map(str::to_owned).into();
         let reason = WaitReason::AgenciesMissing { agencies };
-        assert_eq!(lacks(&waiting, &sessions), Some(Wait { reason, text: expected.to_owned() }));
+        assert_eq!(
+            wait_reason(&waiting, &sessions),
+            Some(Wait { reason, text: expected.to_owned() })
+        );
         for name in ["nasa", "doe", "usda"] {
             sessions.insert(name.into(), session("flights"));
         }
         waiting.update_presence(&sessions);
-        assert_eq!(lacks(&waiting, &sessions), None);
+        assert_eq!(wait_reason(&waiting, &sessions), None);
         sessions.remove("nih");
         waiting.update_presence(&sessions);
-        let why = lacks(&waiting, &sessions).unwrap().text;
+        let why = wait_reason(&waiting, &sessions).unwrap().text;
         assert!(why.ends_with(
             "(refuses to connect until the agency acts, because its budget ledger is outdated: nih)"
         ));

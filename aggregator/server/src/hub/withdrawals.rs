@@ -43,15 +43,16 @@ impl Hub {
 
     async fn try_store_withdrawals(&mut self) -> Result<(), StoreError> {
         let known = self.store.withdrawals().await?.into_iter();
-        let mut known: BTreeSet<_> = known.map(|gone| (gone.agency, gone.dataset)).collect();
+        let mut known: BTreeSet<_> =
+            known.map(|withdrawn| (withdrawn.agency, withdrawn.dataset)).collect();
         let agencies = self.store.agencies().await?;
         self.withdrawals.0.retain(|dataset, _| !known.contains(dataset));
         for _ in 0..MAX_WITHDRAWALS_PER_TICK {
-            let Some(((agency, dataset), named)) = self.withdrawals.0.pop_first() else { break };
+            let Some(((agency, dataset), reported)) = self.withdrawals.0.pop_first() else { break };
             let key = agencies.iter().find(|known| known.name == agency);
             let key = key.map(|known| VerifyingKey(known.signing_key));
-            let digest = withdrawal_digest(&agency, &dataset, named.unix_seconds);
-            if key.is_none_or(|key| key.verify(&digest.0, &named.signature).is_err()) {
+            let digest = withdrawal_digest(&agency, &dataset, reported.unix_seconds);
+            if key.is_none_or(|key| key.verify(&digest.0, &reported.signature).is_err()) {
                 tracing::warn!(%agency, %dataset, "ignored a withdrawal without a valid agency signature");
                 continue;
             }
@@ -62,11 +63,11 @@ impl Hub {
             let withdrawal = StoredWithdrawal {
                 agency: agency.clone(),
                 dataset: dataset.clone(),
-                at: i64::try_from(named.unix_seconds).unwrap_or(i64::MAX),
-                signature: named.signature,
+                at: i64::try_from(reported.unix_seconds).unwrap_or(i64::MAX),
+                signature: reported.signature,
             };
             if let Err(error) = self.store.put_withdrawal(&withdrawal).await {
-                self.withdrawals.0.insert((agency, dataset), named);
+                self.withdrawals.0.insert((agency, dataset), reported);
                 return Err(error);
             }
             known.insert((agency.clone(), dataset.clone()));
@@ -112,12 +113,12 @@ mod tests {
     }
 
     #[test]
-    fn an_agency_that_names_others_each_time_fills_neither_memory_nor_disk() {
+    fn pending_and_stored_withdrawals_are_bounded_per_agency() {
         let mut pending = PendingWithdrawals::default();
         for dataset in ["flights", "trains"] {
             let dataset = dataset.parse().unwrap();
-            let named = Withdrawal { dataset, unix_seconds: 5, signature: [0; 64] };
-            pending.record_hello("nih", &hello(vec![named]));
+            let reported = Withdrawal { dataset, unix_seconds: 5, signature: [0; 64] };
+            pending.record_hello("nih", &hello(vec![reported]));
         }
         let left: Vec<_> = pending.0.keys().map(|(_, dataset)| dataset.as_str()).collect();
         assert_eq!(left, ["trains"]);
@@ -133,20 +134,21 @@ mod tests {
         let timeouts = Timeouts { gather: 1, step: 1, train: 1, rejoin: 1 };
         let identity = Arc::new(Identity::generate().unwrap());
         let mut hub = Hub::new(store, identity, timeouts, Capacity::default());
-        let named = |dataset: &str, unix_seconds, key: &Identity| Withdrawal {
+        let reported = |dataset: &str, unix_seconds, key: &Identity| Withdrawal {
             dataset: dataset.parse().unwrap(),
             unix_seconds,
             signature: key.sign(&withdrawal_digest("nih", dataset, unix_seconds).0),
         };
-        // Every hello names all of them.
+        // Every hello frame lists all withdrawals.
         for seconds in [5, 6] {
-            let all = vec![named("flights", seconds, &key), named("trains", 5, &other)];
+            let all = vec![reported("flights", seconds, &key), reported("trains", 5, &other)];
             hub.withdrawals.record_hello("nih", &hello(all));
             hub.store_withdrawals().await;
             assert!(hub.withdrawals.0.is_empty());
-            let kept = hub.store.withdrawals().await.unwrap();
-            let kept: Vec<_> = kept.iter().map(|gone| (gone.dataset.as_str(), gone.at)).collect();
-            assert_eq!(kept, [("flights", 5)]);
+            let stored = hub.store.withdrawals().await.unwrap();
+            let stored: Vec<_> =
+                stored.iter().map(|withdrawn| (withdrawn.dataset.as_str(), withdrawn.at)).collect();
+            assert_eq!(stored, [("flights", 5)]);
         }
     }
 }

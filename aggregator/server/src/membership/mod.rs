@@ -30,9 +30,9 @@ use self::replies::{EnrolmentRequest, IssuedCertificate, RecentReplies};
 use crate::service::check_version;
 
 /// The stored issuer of a certificate from an agency's own certificate authority.
-const FOREIGN: &str = "foreign";
+const FOREIGN_ISSUER: &str = "foreign";
 
-/// Turns tokens and old certificates into new ones.
+/// Issues client certificates in exchange for enrolment tokens or existing certificates.
 #[derive(Clone)]
 pub struct MembershipService {
     pub(crate) store: Store,
@@ -171,7 +171,10 @@ impl Membership for MembershipService {
         if presented.foreign {
             let seen = self
                 .store
-                .put_foreign_certificate(&certificate_row(&name, &presented, FOREIGN, None), now)
+                .put_foreign_certificate(
+                    &certificate_row(&name, &presented, FOREIGN_ISSUER, None),
+                    now,
+                )
                 .await;
             seen.map_err(unavailable)?;
         }
@@ -213,9 +216,9 @@ impl Membership for MembershipService {
 }
 
 impl MembershipService {
-    async fn audit(&self, member: &Member, act: AuditEvent) -> Result<(), Status> {
+    async fn audit(&self, member: &Member, event: AuditEvent) -> Result<(), Status> {
         let actor = Actor::new(self.identity.clone(), member.to_string());
-        actor.log_event(&self.store, act).await.map_err(unavailable)
+        actor.log_event(&self.store, event).await.map_err(unavailable)
     }
 
     /// Issues a certificate that expires at `until`, or after the default lifetime.
@@ -228,9 +231,14 @@ impl MembershipService {
         until: Option<SystemTime>,
     ) -> Result<(String, NewCertificate), Status> {
         let now = SystemTime::now();
-        let left = until.map(|until| until.duration_since(now).unwrap_or_default());
+        let remaining_lifetime = until.map(|until| until.duration_since(now).unwrap_or_default());
         let pem = ca
-            .issue_member(request, member, left.unwrap_or_else(|| self.trust.lifetime()), now)
+            .issue_member(
+                request,
+                member,
+                remaining_lifetime.unwrap_or_else(|| self.trust.lifetime()),
+                now,
+            )
             .map_err(|e| Status::invalid_argument(e.to_string()))?;
         let read = certificate::leaf_from_pem(&pem)
             .and_then(|leaf| PeerCertificate::read(&leaf, false))
@@ -251,7 +259,7 @@ fn foreign_certificate(member: &Member, peer: Option<&PeerInfo>) -> Result<NewCe
     });
     match presented {
         Some((presented, certificate)) if presented == member => {
-            Ok(certificate_row(&member.to_string(), certificate, FOREIGN, None))
+            Ok(certificate_row(&member.to_string(), certificate, FOREIGN_ISSUER, None))
         }
         Some((presented, _)) => Err(Status::permission_denied(format!(
             "the token is for {member}, the certificate of this connection is {presented}'s"

@@ -52,7 +52,7 @@ impl Runner {
     fn finish(&mut self, complete: bool) {
         self.is_over = true;
         let metrics = &self.context.writer.metrics;
-        if self.is_question() {
+        if self.is_query() {
             metrics.query_ended(complete, self.began.elapsed())
         } else {
             metrics.job_ended(complete)
@@ -65,7 +65,7 @@ impl Runner {
         let aborted = update.entries.iter().any(|entry| entry.kind == KIND_ABORT);
         let (certified, finished) = (update.certified.is_some(), update.finished.clone());
         let commit = Commit {
-            sources: std::mem::take(&mut self.sources.new),
+            sources: std::mem::take(&mut self.sources.pending),
             ..commit_from_update(update)?
         };
         if let Some(progress) = &commit.progress {
@@ -78,11 +78,11 @@ impl Runner {
         if let Some((complete, reason)) = finished {
             self.audit(AuditEvent::JobEnded { job: self.id.clone(), complete, reason }).await?;
         }
-        let (metrics, trains) = (&self.context.writer.metrics, !self.is_question());
-        if certified && trains {
+        let (metrics, is_training) = (&self.context.writer.metrics, !self.is_query());
+        if certified && is_training {
             metrics.round_certified(self.since_round.elapsed());
         }
-        if aborted && trains {
+        if aborted && is_training {
             metrics.attempt_failed();
         }
         if certified {
@@ -124,9 +124,9 @@ impl Runner {
         Ok(false)
     }
 
-    pub(super) async fn audit(&mut self, act: AuditEvent) -> anyhow::Result<()> {
+    pub(super) async fn audit(&mut self, event: AuditEvent) -> anyhow::Result<()> {
         self.clock.begin_wait();
-        self.context.writer.audit(act).await?;
+        self.context.writer.audit(event).await?;
         self.clock.end_store_wait();
         Ok(())
     }
@@ -147,7 +147,7 @@ impl Runner {
 
     /// Updates the metrics of a training job.
     fn update_metrics(&mut self) {
-        if self.is_question() || self.is_over {
+        if self.is_query() || self.is_over {
             return;
         }
         let (metrics, stage) = (&self.context.writer.metrics, self.coordinator.stage());
@@ -176,7 +176,11 @@ impl Runner {
     fn abort_session(&mut self, node: NodeIndex, why: Option<String>) {
         let agency = self.agency(node).map(str::to_owned);
         if let Some(link) = agency.and_then(|agency| self.links.remove(&agency)) {
-            self.context.report(Report::Broken { agency: link.agency, session: link.session, why });
+            self.context.report(Report::AbortSession {
+                agency: link.agency,
+                session: link.session,
+                why,
+            });
         }
     }
 
@@ -215,7 +219,7 @@ pub(super) fn commit_from_update(update: DurableUpdate) -> anyhow::Result<Commit
         reason_code: update.end_reason.as_ref().and_then(reasons::encode),
         progress,
         snapshot: update.snapshot,
-        record,
+        log_entries: record,
         sum,
         certified,
         ..Commit::default()

@@ -29,8 +29,8 @@ impl Context {
 }
 
 /// How a job's task starts.
-pub(crate) enum Opening {
-    /// A new job, which starts with the turn.
+pub(crate) enum StartMode {
+    /// A new job, which already holds the scheduling turn.
     Begin { manifest: Box<Manifest>, from_job: Option<String> },
     /// A job that started in an earlier process, which waits for its turn.
     Restore(Box<tributary_store::Job>),
@@ -55,7 +55,7 @@ pub(crate) enum Command {
         agency: String,
         frame: Box<FromNode>,
         /// The session's flow-control permit, held until the frame is handled.
-        room: Option<OwnedSemaphorePermit>,
+        permit: Option<OwnedSemaphorePermit>,
     },
     /// A card has come into the catalogue.
     Card {
@@ -101,7 +101,7 @@ pub(crate) struct View {
     pub(crate) hash: Option<[u8; 32]>,
     /// Estimated peak memory in bytes, set together with the hash.
     pub(crate) memory: Option<u64>,
-    pub(crate) standing: TurnReadiness,
+    pub(crate) readiness: TurnReadiness,
     /// Whether the job is still in the offer phase, before key agreement.
     pub(crate) is_offered: bool,
     pub(crate) in_attempt: bool,
@@ -117,7 +117,7 @@ impl View {
         handled: 0,
         hash: None,
         memory: None,
-        standing: TurnReadiness::AwaitingReplies,
+        readiness: TurnReadiness::AwaitingReplies,
         is_offered: true,
         in_attempt: false,
         last_attempt: 0,
@@ -131,7 +131,7 @@ pub(crate) enum Report {
     /// A job's [`View`] has changed.
     Changed,
     /// A session must close. Without a reason, its node has stopped reading frames.
-    Broken { agency: String, session: u64, why: Option<String> },
+    AbortSession { agency: String, session: u64, why: Option<String> },
 }
 
 /// How a task ends.

@@ -26,7 +26,7 @@ use tributary_wire::session::FromNode;
 
 use crate::blocking;
 use clock::Clock;
-use messages::{Command, Context, Exit, Link, Opening, Report, View};
+use messages::{Command, Context, Exit, Link, Report, StartMode, View};
 
 /// A job that has begun.
 struct Runner {
@@ -57,7 +57,7 @@ struct Runner {
 /// If its state cannot be read or written. The hub shows the cause and starts it again later.
 pub(crate) async fn run(
     id: String,
-    opening: Opening,
+    opening: StartMode,
     context: Context,
     mut commands: mpsc::UnboundedReceiver<Command>,
     view: watch::Sender<View>,
@@ -65,9 +65,9 @@ pub(crate) async fn run(
     let opened = opening::open(id, opening, context, &view).await;
     let Some(mut job) = opened? else { return Ok(Exit::Over(HashSet::new())) };
     // Startup counts as the first command.
-    let (mut handled, mut is_about_turn) = (1, true);
+    let (mut handled, mut affects_turn) = (1, true);
     while !job.is_over {
-        job.publish_view(&view, handled, is_about_turn);
+        job.publish_view(&view, handled, affects_turn);
         job.clock.begin_wait();
         let command = if job.is_leaving && job.coordinator.is_idle() {
             return Ok(Exit::Stopped);
@@ -79,7 +79,7 @@ pub(crate) async fn run(
             return Ok(Exit::Stopped);
         };
         job.clock.wake();
-        (handled, is_about_turn) = (handled + 1, command.affects_turn());
+        (handled, affects_turn) = (handled + 1, command.affects_turn());
         job.handle_command(command).await?;
     }
     Ok(Exit::Over(job.links.values().map(|link| link.session).collect()))
@@ -119,7 +119,7 @@ impl Runner {
                 let Some(node) = self.index_of(&agency) else { return Ok(()) };
                 self.handle(Event::Disconnected(node)).await
             }
-            Command::Frame { agency, frame, room: _until_handled } => {
+            Command::Frame { agency, frame, permit: _until_handled } => {
                 self.on_frame(&agency, *frame).await
             }
             Command::Card { agency, card } => {
@@ -157,7 +157,7 @@ impl Runner {
                 Ok(())
             }
             // A query in progress cannot resume in another process, so it finishes here.
-            Command::Leave { .. } if self.is_question() && !self.coordinator.is_offered() => Ok(()),
+            Command::Leave { .. } if self.is_query() && !self.coordinator.is_offered() => Ok(()),
             Command::Leave { .. } => {
                 self.coordinator.drain();
                 self.is_leaving = true;
@@ -176,7 +176,7 @@ impl Runner {
         let (Some(link), Some(node)) = (self.links.get(agency), self.index_of(agency)) else {
             return Ok(());
         };
-        let resume = if self.is_question() {
+        let resume = if self.is_query() {
             self.bridge.resume_query(&link.hello, self.coordinator.epoch())
         } else {
             self.bridge.resume(&link.hello)
@@ -229,26 +229,26 @@ impl Runner {
     /// Publishes the job's state, and wakes the hub if scheduling may depend on it.
     fn publish_view(&self, view: &watch::Sender<View>, handled: u64, is_awaited: bool) {
         let (before, job) = (view.borrow().clone(), &self.coordinator);
-        // Past the offer the claim stays the same, and frames are many.
-        let may_change = !self.is_question() && (before.is_offered || job.is_offered());
+        // The claim is fixed after the offer phase, so it is not recomputed for every frame.
+        let may_change = !self.is_query() && (before.is_offered || job.is_offered());
         let claim = may_change.then(|| Arc::new(job.claim(self.context.rank)));
         let now = View {
             handled,
-            standing: job.readiness(),
+            readiness: job.readiness(),
             is_offered: job.is_offered(),
             in_attempt: job.in_attempt(),
             last_attempt: job.last_attempt_millis(),
             claim: claim.or(before.claim),
             ..before
         };
-        let has_changed = (now.standing, now.in_attempt) != (before.standing, before.in_attempt);
+        let has_changed = (now.readiness, now.in_attempt) != (before.readiness, before.in_attempt);
         view.send_replace(now);
         if is_awaited || has_changed {
             self.context.report(Report::Changed);
         }
     }
 
-    fn is_question(&self) -> bool {
+    fn is_query(&self) -> bool {
         self.coordinator.job().spec().is_query()
     }
 

@@ -17,7 +17,7 @@ use tributary_store::{Commit, JobState, StoreError};
 
 use super::Runner;
 use super::effects::commit_from_update;
-use super::messages::{Context, Opening, View};
+use super::messages::{Context, StartMode, View};
 use crate::blocking;
 
 /// The end reason of a query that was running when the service stopped.
@@ -26,15 +26,15 @@ const INTERRUPTED: &str = "the service restarted while the query was running: as
 /// Creates a job's runner. Returns `None` if the job failed before it had a coordinator.
 pub(super) async fn open(
     id: String,
-    opening: Opening,
+    opening: StartMode,
     context: Context,
     view: &watch::Sender<View>,
 ) -> anyhow::Result<Option<Runner>> {
     let (started, is_new) = match opening {
-        Opening::Begin { manifest, from_job } => {
+        StartMode::Begin { manifest, from_job } => {
             (begin(&context, *manifest, from_job).await?, true)
         }
-        Opening::Restore(job) => (restore(&context, *job).await?, false),
+        StartMode::Restore(job) => (restore(&context, *job).await?, false),
     };
     let (mut coordinator, mut bridge, effects) = match started {
         Ok(started) => started,
@@ -44,11 +44,11 @@ pub(super) async fn open(
         }
     };
     coordinator.set_capacity(context.capacity);
-    bridge.set_requester(requesters::of_job(&context.writer.store, &id).await?);
+    bridge.set_requester(requesters::job_requester(&context.writer.store, &id).await?);
     let job = coordinator.job();
-    let needs =
+    let estimate =
         ResourceEstimate::from_plan(job.plan(), &job.spec().training, context.capacity.uploads);
-    view.send_modify(|view| (view.hash, view.memory) = (Some(bridge.job()), Some(needs.memory)));
+    view.send_modify(|view| (view.hash, view.memory) = (Some(bridge.job()), Some(estimate.memory)));
     let mut runner = Runner::new(id, context, (coordinator, bridge));
     if is_new {
         runner.store_start(effects).await?
@@ -61,23 +61,25 @@ pub(super) async fn open(
 /// A coordinator with its initial effects, or the reason why the job cannot run.
 type StartResult = anyhow::Result<(Coordinator, Bridge, Vec<Effect>)>;
 
+/// Creates the coordinator of a new job.
+///
 /// # Errors
-/// From a database that cannot be read now, which is no reason to fail the job.
+/// If the database is temporarily unreadable, which does not fail the job.
 async fn begin(
     context: &Context,
     mut manifest: Manifest,
     from_job: Option<String>,
 ) -> anyhow::Result<StartResult> {
-    let other = match predecessor(context, from_job.as_deref()).await {
-        Ok(other) => other,
+    let predecessor_job = match predecessor(context, from_job.as_deref()).await {
+        Ok(predecessor_job) => predecessor_job,
         Err(OperationError::Store(error)) => return Err(error.into()),
         Err(error) => return Ok(Err(error.into())),
     };
     // Initialising a large model's parameters takes time.
     Ok(blocking(|| {
-        manifest.start = other.as_ref().map(StoredPredecessor::start).transpose()?;
+        manifest.start = predecessor_job.as_ref().map(StoredPredecessor::start).transpose()?;
         let job = Job::new(manifest)?;
-        let (bridge, start, setup) = coordinator_inputs(context, &job, other.as_ref())?;
+        let (bridge, start, setup) = coordinator_inputs(context, &job, predecessor_job.as_ref())?;
         let (coordinator, effects) = Coordinator::begin(job, start, setup, initial_time())?;
         Ok((coordinator, bridge, effects))
     }))
@@ -88,13 +90,13 @@ async fn begin(
 /// repair these, whereas an end of the job would be final.
 async fn restore(context: &Context, job: tributary_store::Job) -> anyhow::Result<StartResult> {
     let certified = context.writer.store.state(&job.id).await?.map(|s| (s.bytes, s.certificate));
-    let other = match predecessor(context, job.from_job.as_deref()).await {
-        Ok(other) => other,
+    let predecessor_job = match predecessor(context, job.from_job.as_deref()).await {
+        Ok(predecessor_job) => predecessor_job,
         Err(OperationError::Store(error)) => return Err(error.into()),
         Err(_) => {
-            let (id, other) = (&job.id, job.from_job.as_deref().unwrap_or_default());
+            let (id, predecessor_job) = (&job.id, job.from_job.as_deref().unwrap_or_default());
             bail!(
-                "job {id} continues from the model of job {other}, which is no longer in aggregator.db: restore the \
+                "job {id} continues from the model of job {predecessor_job}, which is no longer in aggregator.db: restore the \
                  newest backup that has it (`aggregator backup restore`) and start the service again, or end the job \
                  with `aggregator job cancel {id}`"
             );
@@ -105,7 +107,8 @@ async fn restore(context: &Context, job: tributary_store::Job) -> anyhow::Result
     let started: StartResult = blocking(|| {
         let text = job.manifest.as_deref().ok_or(StoreError::Corrupt("job.manifest"))?;
         let planned = Job::from_canonical(text)?;
-        let (mut bridge, start, setup) = coordinator_inputs(context, &planned, other.as_ref())?;
+        let (mut bridge, start, setup) =
+            coordinator_inputs(context, &planned, predecessor_job.as_ref())?;
         if certified.is_some() {
             bridge.drop_start_state();
         }
@@ -145,7 +148,7 @@ impl Runner {
     async fn resume_after_restart(&mut self) -> anyhow::Result<()> {
         self.coordinator.hold();
         let (job, state) = (self.coordinator.job(), self.coordinator.state());
-        if !self.is_question() {
+        if !self.is_query() {
             tracing::info!(job = %self.id, round = state.completed, "job resumes after a restart");
             return self.apply_effects(Vec::new()).await;
         }
@@ -170,7 +173,9 @@ async fn predecessor(
     from_job: Option<&str>,
 ) -> Result<Option<StoredPredecessor>, OperationError> {
     match from_job {
-        Some(other) => StoredPredecessor::load(&context.writer.store, other).await.map(Some),
+        Some(predecessor_job) => {
+            StoredPredecessor::load(&context.writer.store, predecessor_job).await.map(Some)
+        }
         None => Ok(None),
     }
 }
@@ -179,23 +184,28 @@ async fn predecessor(
 fn coordinator_inputs(
     context: &Context,
     job: &Job,
-    other: Option<&StoredPredecessor>,
+    predecessor_job: Option<&StoredPredecessor>,
 ) -> anyhow::Result<(Bridge, Option<StartModel>, Setup)> {
-    let (writer, all) = (&context.writer, context.timeouts);
+    let (writer, configured) = (&context.writer, context.timeouts);
     let timeouts = match job.spec().is_query() {
         // A round of an analysis computes on every row.
         true if job.plan().is_analysis => {
-            Timeouts { rejoin: crate::turns::max_training_pause(all), ..all }
+            Timeouts { rejoin: crate::turns::max_training_pause(configured), ..configured }
         }
         // A query does no training, and waits only briefly for a node to reconnect.
-        true => Timeouts { train: all.step, rejoin: crate::turns::max_training_pause(all), ..all },
-        false => all,
+        true => Timeouts {
+            train: configured.step,
+            rejoin: crate::turns::max_training_pause(configured),
+            ..configured
+        },
+        false => configured,
     };
     let scratch = super::scratch::in_folder(writer.scratch_folder.clone());
     let setup = Setup { identity: writer.identity.clone(), timeouts, scratch };
     let bridge = Bridge::new(job, &writer.identity);
-    let Some(other) = other else { return Ok((bridge, None, setup)) };
-    let (state, certificate) = (other.state.clone(), other.certificate.clone());
-    let bridge = bridge.with_predecessor(&other.job, other.round, state, certificate)?;
-    Ok((bridge, Some(other.model(job.manifest())?), setup))
+    let Some(predecessor_job) = predecessor_job else { return Ok((bridge, None, setup)) };
+    let (state, certificate) = (predecessor_job.state.clone(), predecessor_job.certificate.clone());
+    let bridge =
+        bridge.with_predecessor(&predecessor_job.job, predecessor_job.round, state, certificate)?;
+    Ok((bridge, Some(predecessor_job.model(job.manifest())?), setup))
 }

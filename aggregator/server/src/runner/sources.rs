@@ -13,7 +13,7 @@ use tributary_job::source::{SignedSource, SourceStatement};
 use tributary_job::{Version, canonical_json};
 use tributary_store::{Store, StoredSource};
 use tributary_wire::Text;
-use tributary_wire::session::{JobAnswer, JobReply, RefusalCode, SignedJson};
+use tributary_wire::session::{JobDecision, JobReply, RefusalCode, SignedJson};
 
 use super::Runner;
 
@@ -26,7 +26,7 @@ pub(super) struct Sources {
     /// Each agency's latest statement. Loaded from the store on first use, because the service may have restarted.
     latest: Option<BTreeMap<String, LatestStatement>>,
     /// Statements to store with the job's next step.
-    pub(super) new: Vec<StoredSource>,
+    pub(super) pending: Vec<StoredSource>,
 }
 
 /// An agency's latest source statement.
@@ -37,14 +37,14 @@ struct LatestStatement {
     /// Hash of the referenced dataset card, if the card has not arrived.
     awaited_card: Option<String>,
     /// Number of statements that the agency has made.
-    times: u32,
+    statement_count: u32,
 }
 
 impl Runner {
     /// Records the source statement of an acceptance. If a required statement is missing, turns the acceptance into a
     /// refusal.
     pub(super) async fn record_source(&mut self, agency: &str, reply: &mut JobReply) {
-        if reply.answer != JobAnswer::Accepted {
+        if reply.answer != JobDecision::Accepted {
             return;
         }
         let store = self.context.writer.store.clone();
@@ -65,7 +65,7 @@ impl Runner {
         if is_needed && !has_statement {
             let text = Text::clipped("it has not signed a source statement");
             reply.answer =
-                JobAnswer::Refused { code: RefusalCode::Unsupported, detail: None, text };
+                JobDecision::Refused { code: RefusalCode::Unsupported, detail: None, text };
         }
     }
 }
@@ -82,7 +82,7 @@ impl Sources {
         };
         latest.awaited_card = None;
         let source = SignedSource { card: Some(card.to_owned()), ..latest.source.clone() };
-        self.new.extend(source_row(agency, &source).ok());
+        self.pending.extend(source_row(agency, &source).ok());
     }
 }
 
@@ -106,7 +106,7 @@ async fn verify_and_queue(
     if last.is_some_and(|last| last.source.statement == source.statement) {
         return Ok(());
     }
-    let times = last.map_or(0, |last| last.times) + 1;
+    let times = last.map_or(0, |last| last.statement_count) + 1;
     ensure!(
         times <= MAX_STATEMENTS,
         "the agency has already made {MAX_STATEMENTS} source statements in this job"
@@ -115,8 +115,11 @@ async fn verify_and_queue(
     let card = find_card(store, &statement).await.unwrap_or_default();
     let awaited_card = statement.card.filter(|_| card.is_none());
     let new = source_row(agency, &SignedSource { card, ..source.clone() })?;
-    latest.insert(agency.to_owned(), LatestStatement { source, awaited_card, times });
-    job.sources.new.push(new);
+    latest.insert(
+        agency.to_owned(),
+        LatestStatement { source, awaited_card, statement_count: times },
+    );
+    job.sources.pending.push(new);
     Ok(())
 }
 
@@ -136,8 +139,11 @@ async fn load_statements(
         let card = source.card.take();
         let named = serde_json::from_str::<SourceStatement>(&source.statement)?.card;
         let awaited_card = named.filter(|_| card.is_none());
-        let times = latest.get(&stored.agency).map_or(0, |last| last.times) + 1;
-        latest.insert(stored.agency, LatestStatement { source, awaited_card, times });
+        let times = latest.get(&stored.agency).map_or(0, |last| last.statement_count) + 1;
+        latest.insert(
+            stored.agency,
+            LatestStatement { source, awaited_card, statement_count: times },
+        );
     }
     Ok(latest)
 }

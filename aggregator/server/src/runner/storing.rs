@@ -44,12 +44,12 @@ pub(crate) struct Writer {
 struct Stalls {
     count: AtomicUsize,
     /// The newest error of the object store among them.
-    refused: std::sync::Mutex<Option<String>>,
+    object_store_error: std::sync::Mutex<Option<String>>,
 }
 
 impl Stalls {
-    fn refused(&self) -> std::sync::MutexGuard<'_, Option<String>> {
-        self.refused.lock().unwrap_or_else(PoisonError::into_inner)
+    fn object_store_error(&self) -> std::sync::MutexGuard<'_, Option<String>> {
+        self.object_store_error.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -59,7 +59,7 @@ struct StallGuard<'a>(&'a Stalls);
 impl Drop for StallGuard<'_> {
     fn drop(&mut self) {
         if self.0.count.fetch_sub(1, Ordering::Relaxed) == 1 {
-            *self.0.refused() = None;
+            *self.0.object_store_error() = None;
         }
     }
 }
@@ -95,9 +95,9 @@ impl Writer {
     }
 
     /// Appends an event to the audit log, retrying temporary errors.
-    pub(crate) async fn audit(&self, act: AuditEvent) -> Result<(), StoreError> {
+    pub(crate) async fn audit(&self, event: AuditEvent) -> Result<(), StoreError> {
         let actor = Actor::new(self.identity.clone(), SERVICE);
-        self.retry_write(|| actor.log_event(&self.store, act.clone())).await
+        self.retry_write(|| actor.log_event(&self.store, event.clone())).await
     }
 
     /// Marks a job as failed, retrying temporary errors.
@@ -116,7 +116,7 @@ impl Writer {
 
     /// The error of a write that waits for the object store, if there is one.
     pub(crate) fn refused_write(&self) -> Option<String> {
-        self.stalled.refused().clone()
+        self.stalled.object_store_error().clone()
     }
 
     async fn retry_write<F>(&self, write: impl Fn() -> F) -> Result<(), StoreError>
@@ -125,19 +125,19 @@ impl Writer {
     {
         let (mut last_logged, mut stalled) = (None::<Instant>, None);
         loop {
-            let turn =
+            let write_guard =
                 if self.store.is_shared() { None } else { Some(self.write_lock.lock().await) };
             let error = match write().await {
                 Err(error) if error.failure_cause().is_temporary() => error,
                 done => return done,
             };
-            drop(turn);
+            drop(write_guard);
             stalled.get_or_insert_with(|| {
                 self.stalled.count.fetch_add(1, Ordering::Relaxed);
                 StallGuard(&self.stalled)
             });
             if matches!(error, StoreError::Objects { .. }) {
-                *self.stalled.refused() = Some(error.to_string());
+                *self.stalled.object_store_error() = Some(error.to_string());
             }
             // Idle scratch files may hold the disk space that the write needs.
             blocking(|| self.scratch_folder.close_idle());

@@ -25,12 +25,12 @@ pub(crate) fn max_training_pause(timeouts: Timeouts) -> u64 {
 pub(crate) struct ScheduledJob<'a> {
     pub(crate) id: &'a str,
     pub(crate) agencies: &'a [String],
-    pub(crate) is_question: bool,
+    pub(crate) is_query: bool,
     /// The job's state; `None` until it has applied the last decision.
-    pub(crate) standing: Option<TurnReadiness>,
+    pub(crate) readiness: Option<TurnReadiness>,
     /// Whether the job is still in the offer phase, before key agreement.
     pub(crate) is_offered: bool,
-    /// How long its newest attempt took.
+    /// Duration of the job's latest attempt.
     pub(crate) last_attempt: u64,
 }
 
@@ -47,9 +47,9 @@ pub(crate) enum Step {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Turn {
-    Waits,
-    Has,
-    Ends,
+    Waiting,
+    Active,
+    Ending,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -60,7 +60,7 @@ struct TurnState {
     /// Sequence number of that change, which orders changes within one millisecond.
     order: u64,
     /// Whether a query has overtaken the job while it waited.
-    is_passed_over: bool,
+    was_overtaken: bool,
 }
 
 /// The scheduler's state: which jobs have a turn, and since when the others wait.
@@ -71,104 +71,114 @@ pub(crate) struct Turns {
 }
 
 impl Turns {
-    /// Returns the decisions that are due, by job. Queries in `parties` must be in priority order.
+    /// Returns the decisions that are due, by job. Queries in `jobs` must be in priority order.
     pub(crate) fn decide(
         &mut self,
         now: u64,
         timeouts: Timeouts,
-        parties: &[ScheduledJob],
+        jobs: &[ScheduledJob],
     ) -> Vec<(String, Step)> {
         let mut all: Vec<(&ScheduledJob, TurnState)> = Vec::new();
-        for party in parties {
-            let rests = party.standing.is_some_and(|standing| standing != TurnReadiness::Running);
-            let known = self.states.get(party.id).copied();
-            let known = known.filter(|state| state.turn != Turn::Ends || !rests);
-            all.push((party, known.unwrap_or_else(|| self.next_state(Turn::Waits, now))));
+        for scheduled in jobs {
+            let is_idle =
+                scheduled.readiness.is_some_and(|readiness| readiness != TurnReadiness::Running);
+            let known = self.states.get(scheduled.id).copied();
+            let known = known.filter(|state| state.turn != Turn::Ending || !is_idle);
+            all.push((scheduled, known.unwrap_or_else(|| self.next_state(Turn::Waiting, now))));
         }
         // For each agency: the job that has or is next for its turn, and the query whose keys it holds.
-        let (mut taken, mut answers) = (HashMap::new(), HashMap::new());
-        for (i, (party, state)) in all.iter().enumerate() {
-            let agencies = || party.agencies.iter().map(move |agency| (agency, i));
-            if state.turn != Turn::Waits {
-                taken.extend(agencies());
+        let (mut turn_holders, mut active_queries) = (HashMap::new(), HashMap::new());
+        for (i, (scheduled, state)) in all.iter().enumerate() {
+            let agencies = || scheduled.agencies.iter().map(move |agency| (agency, i));
+            if state.turn != Turn::Waiting {
+                turn_holders.extend(agencies());
             }
-            if party.is_question && !party.is_offered {
-                answers.extend(agencies());
+            if scheduled.is_query && !scheduled.is_offered {
+                active_queries.extend(agencies());
             }
         }
         let mut steps = Vec::new();
         for i in ready_order(&all, now, max_training_pause(timeouts)) {
-            let party = all[i].0;
+            let scheduled = all[i].0;
             let others = |by: &HashMap<&String, usize>| {
-                let others = party.agencies.iter().filter_map(|agency| by.get(agency).copied());
+                let others = scheduled.agencies.iter().filter_map(|agency| by.get(agency).copied());
                 let mut others: Vec<usize> = others.filter(|other| *other != i).collect();
                 others.sort_unstable();
                 others.dedup();
                 others
             };
-            if let Some(other) = others(&answers).first().filter(|_| party.is_question) {
-                steps.push((party.id.to_owned(), Step::Waits(wait_reason(party, all[*other].0))));
+            if let Some(other) = others(&active_queries).first().filter(|_| scheduled.is_query) {
+                steps.push((
+                    scheduled.id.to_owned(),
+                    Step::Waits(wait_reason(scheduled, all[*other].0)),
+                ));
                 continue;
             }
-            let before = others(&taken);
+            let blockers = others(&turn_holders);
             // Reserve the agencies against later jobs; otherwise this job could starve.
-            for agency in party.agencies {
-                taken.entry(agency).or_insert(i);
+            for agency in scheduled.agencies {
+                turn_holders.entry(agency).or_insert(i);
             }
             for (other, state) in
-                before.iter().map(|other| (*other, all[*other].1)).collect::<Vec<_>>()
+                blockers.iter().map(|other| (*other, all[*other].1)).collect::<Vec<_>>()
             {
                 let held_for = now.saturating_sub(state.since);
-                if state.turn == Turn::Has && should_yield(all[other].0, party, held_for, timeouts)
+                if state.turn == Turn::Active
+                    && should_yield(all[other].0, scheduled, held_for, timeouts)
                 {
-                    all[other].1.turn = Turn::Ends;
+                    all[other].1.turn = Turn::Ending;
                     steps.push((all[other].0.id.to_owned(), Step::Hold));
                 }
             }
-            if let Some(other) = before.first() {
-                steps.push((party.id.to_owned(), Step::Waits(wait_reason(party, all[*other].0))));
+            if let Some(other) = blockers.first() {
+                steps.push((
+                    scheduled.id.to_owned(),
+                    Step::Waits(wait_reason(scheduled, all[*other].0)),
+                ));
                 continue;
             }
-            all[i].1 = self.next_state(Turn::Has, now);
-            steps.push((party.id.to_owned(), Step::Proceed));
-            if party.is_question {
-                mark_overtaken(&mut all, party);
+            all[i].1 = self.next_state(Turn::Active, now);
+            steps.push((scheduled.id.to_owned(), Step::Proceed));
+            if scheduled.is_query {
+                mark_overtaken(&mut all, scheduled);
             }
         }
-        self.states = all.into_iter().map(|(party, state)| (party.id.to_owned(), state)).collect();
+        self.states =
+            all.into_iter().map(|(scheduled, state)| (scheduled.id.to_owned(), state)).collect();
         steps
     }
 
     fn next_state(&mut self, turn: Turn, since: u64) -> TurnState {
         self.changes += 1;
-        TurnState { turn, since, order: self.changes, is_passed_over: false }
+        TurnState { turn, since, order: self.changes, was_overtaken: false }
     }
 }
 
 /// Returns the indices of the ready jobs, in priority order.
 fn ready_order(all: &[(&ScheduledJob, TurnState)], now: u64, max_pause: u64) -> Vec<usize> {
-    let rank = |(i, (party, state)): (usize, &(&ScheduledJob, TurnState))| {
-        let is_due = state.is_passed_over && now >= state.since + party.last_attempt.min(max_pause);
-        let rank = if party.is_question {
+    let rank = |(i, (scheduled, state)): (usize, &(&ScheduledJob, TurnState))| {
+        let is_due =
+            state.was_overtaken && now >= state.since + scheduled.last_attempt.min(max_pause);
+        let rank = if scheduled.is_query {
             (1, i as u64)
         } else {
             (if is_due { 0 } else { 2 }, state.order)
         };
-        (state.turn == Turn::Waits && party.standing == Some(TurnReadiness::Ready))
+        (state.turn == Turn::Waiting && scheduled.readiness == Some(TurnReadiness::Ready))
             .then_some((rank, i))
     };
-    let mut line: Vec<_> = all.iter().enumerate().filter_map(rank).collect();
-    line.sort_unstable();
-    line.into_iter().map(|(_, i)| i).collect()
+    let mut ranked: Vec<_> = all.iter().enumerate().filter_map(rank).collect();
+    ranked.sort_unstable();
+    ranked.into_iter().map(|(_, i)| i).collect()
 }
 
 /// Returns whether `job`, which has held the turn for `held_for`, yields it to the job `to`.
 fn should_yield(job: &ScheduledJob, to: &ScheduledJob, held_for: u64, timeouts: Timeouts) -> bool {
-    let Some(standing) = job.standing else { return false };
-    match (job.is_question, standing) {
+    let Some(readiness) = job.readiness else { return false };
+    match (job.is_query, readiness) {
         (_, TurnReadiness::Blocked) => true,
-        // Nodes read its table, and would be late for another job's keys.
-        (false, TurnReadiness::AwaitingReplies) if job.is_offered && !to.is_question => {
+        // Nodes are loading this job's dataset, and would be late for another job's key agreement.
+        (false, TurnReadiness::AwaitingReplies) if job.is_offered && !to.is_query => {
             held_for >= timeouts.train
         }
         (false, TurnReadiness::AwaitingReplies) => true,
@@ -176,24 +186,25 @@ fn should_yield(job: &ScheduledJob, to: &ScheduledJob, held_for: u64, timeouts: 
         (false, TurnReadiness::Ready) => false,
         (false, TurnReadiness::Running) => {
             let share = to.last_attempt.saturating_sub(job.last_attempt);
-            to.is_question || job.last_attempt == 0 || held_for >= share
+            to.is_query || job.last_attempt == 0 || held_for >= share
         }
-        (true, TurnReadiness::AwaitingReplies) if to.is_question => {
+        (true, TurnReadiness::AwaitingReplies) if to.is_query => {
             held_for >= timeouts.step / SILENT_AGENCY_DIVISOR
         }
-        (true, _) => !to.is_question && held_for >= max_training_pause(timeouts),
+        (true, _) => !to.is_query && held_for >= max_training_pause(timeouts),
     }
 }
 
-fn mark_overtaken(all: &mut [(&ScheduledJob, TurnState)], question: &ScheduledJob) {
-    let asked: HashSet<&String> = question.agencies.iter().collect();
-    for (party, state) in all.iter_mut().filter(|(party, _)| !party.is_question) {
-        state.is_passed_over |= party.agencies.iter().any(|agency| asked.contains(agency));
+fn mark_overtaken(all: &mut [(&ScheduledJob, TurnState)], query: &ScheduledJob) {
+    let query_agencies: HashSet<&String> = query.agencies.iter().collect();
+    for (scheduled, state) in all.iter_mut().filter(|(scheduled, _)| !scheduled.is_query) {
+        state.was_overtaken |=
+            scheduled.agencies.iter().any(|agency| query_agencies.contains(agency));
     }
 }
 
 fn wait_reason(job: &ScheduledJob, other: &ScheduledJob) -> String {
-    match (job.is_question, other.is_question) {
+    match (job.is_query, other.is_query) {
         (_, false) => format!("it begins after the running attempt of job {}", other.id),
         (false, true) => format!("query {} is answered first", other.id),
         (true, true) => format!("job {} runs first", other.id),

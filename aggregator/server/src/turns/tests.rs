@@ -24,20 +24,20 @@ fn fake_job(id: &str, agencies: &str, attempt: u64) -> FakeJob {
 }
 
 impl FakeJob {
-    fn party(&self) -> Option<ScheduledJob<'_>> {
+    fn scheduler_entry(&self) -> Option<ScheduledJob<'_>> {
         let (is_question, runs) = (self.id.starts_with('q'), self.until.is_some());
         (!is_question || runs || self.began.is_empty()).then(|| ScheduledJob {
             id: &self.id,
             agencies: &self.agencies,
-            is_question,
-            standing: Some(if runs { TurnReadiness::Running } else { TurnReadiness::Ready }),
+            is_query: is_question,
+            readiness: Some(if runs { TurnReadiness::Running } else { TurnReadiness::Ready }),
             is_offered: self.began.is_empty(),
             last_attempt: if self.began.len() > usize::from(runs) { self.attempt } else { 0 },
         })
     }
 
     fn proceed(&mut self, now: u64) {
-        if self.has_turn && self.until.is_none() && self.party().is_some() {
+        if self.has_turn && self.until.is_none() && self.scheduler_entry().is_some() {
             self.began.push(now);
             self.until = Some(now + self.attempt);
         }
@@ -45,30 +45,31 @@ impl FakeJob {
 }
 
 /// Simulates `time` milliseconds, checking that no agency is ever in two attempts.
-fn simulate(mut toys: Vec<FakeJob>, time: u64) -> Vec<Vec<u64>> {
+fn simulate(mut jobs: Vec<FakeJob>, time: u64) -> Vec<Vec<u64>> {
     let mut turns = Turns::default();
     for now in 0..time {
-        for toy in toys.iter_mut().filter(|toy| toy.until == Some(now)) {
-            toy.until = None;
-            toy.proceed(now);
+        for job in jobs.iter_mut().filter(|job| job.until == Some(now)) {
+            job.until = None;
+            job.proceed(now);
         }
         for _ in 0..3 {
-            let parties: Vec<ScheduledJob> = toys.iter().filter_map(FakeJob::party).collect();
-            for (id, step) in turns.decide(now, TIMEOUTS, &parties) {
-                let toy = toys.iter_mut().find(|toy| toy.id == id).unwrap();
+            let entries: Vec<ScheduledJob> =
+                jobs.iter().filter_map(FakeJob::scheduler_entry).collect();
+            for (id, step) in turns.decide(now, TIMEOUTS, &entries) {
+                let job = jobs.iter_mut().find(|job| job.id == id).unwrap();
                 match step {
-                    Step::Proceed => toy.has_turn = true,
-                    Step::Hold => toy.has_turn = false,
+                    Step::Proceed => job.has_turn = true,
+                    Step::Hold => job.has_turn = false,
                     Step::Waits(_) => {}
                 }
-                toy.proceed(now);
+                job.proceed(now);
             }
         }
-        let busy = toys.iter().filter(|toy| toy.until.is_some()).flat_map(|toy| &toy.agencies);
+        let busy = jobs.iter().filter(|job| job.until.is_some()).flat_map(|job| &job.agencies);
         let mut seen = HashSet::new();
-        assert!(busy.into_iter().all(|agency| seen.insert(agency)), "at {now}: {toys:#?}");
+        assert!(busy.into_iter().all(|agency| seen.insert(agency)), "at {now}: {jobs:#?}");
     }
-    toys.into_iter().map(|toy| toy.began).collect()
+    jobs.into_iter().map(|job| job.began).collect()
 }
 
 #[test]
@@ -88,7 +89,7 @@ fn a_job_of_short_rounds_gets_about_as_much_time_as_one_of_long_rounds() {
 }
 
 #[test]
-fn a_job_that_needs_everybody_is_not_kept_waiting_by_those_that_need_few() {
+fn job_with_all_agencies_is_not_starved_by_smaller_jobs() {
     let began = simulate(
         vec![fake_job("1", "a", 7), fake_job("2", "b", 11), fake_job("all", "ab", 5)],
         200,
@@ -97,7 +98,7 @@ fn a_job_that_needs_everybody_is_not_kept_waiting_by_those_that_need_few() {
 }
 
 #[test]
-fn questions_in_a_row_get_as_long_as_an_attempt_and_one_always_has_its_turn() {
+fn queries_get_one_attempts_time_and_at_least_one_turn() {
     let questions = |time| (0..9).map(move |i| fake_job(&format!("q{i}"), "ab", time));
     let first = |began: &[Vec<u64>]| began.iter().map(|at| at[0]).collect::<Vec<_>>();
     let began = simulate(questions(10).chain([fake_job("job", "ab", 30)]).collect(), 200);
@@ -111,7 +112,7 @@ fn questions_in_a_row_get_as_long_as_an_attempt_and_one_always_has_its_turn() {
 }
 
 #[test]
-fn a_job_that_does_not_get_on_gives_way() {
+fn stalled_job_yields_its_turn() {
     for (name, stuck, other, at) in [
         ("new", TurnReadiness::AwaitingReplies, "q2", 0),
         ("new", TurnReadiness::AwaitingReplies, "job", TIMEOUTS.train),
@@ -122,11 +123,11 @@ fn a_job_that_does_not_get_on_gives_way() {
     ] {
         let first = fake_job(name, "a", 5);
         let mut turns = Turns::default();
-        let (mut one, two) = (first.party().unwrap(), fake_job(other, "a", 5));
+        let (mut one, two) = (first.scheduler_entry().unwrap(), fake_job(other, "a", 5));
         assert_eq!(turns.decide(0, TIMEOUTS, &[one]), [(name.to_owned(), Step::Proceed)]);
-        one.standing = Some(stuck);
+        one.readiness = Some(stuck);
         let holds = |now: &u64| {
-            let steps = turns.decide(*now, TIMEOUTS, &[one, two.party().unwrap()]);
+            let steps = turns.decide(*now, TIMEOUTS, &[one, two.scheduler_entry().unwrap()]);
             steps.contains(&(name.to_owned(), Step::Hold))
         };
         assert_eq!((0..9000).find(holds), Some(at), "{stuck:?} {other}");

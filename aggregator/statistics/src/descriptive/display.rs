@@ -3,7 +3,7 @@
 use serde_json::{Map, Value};
 
 /// Rounds to 12 significant digits, which removes floating-point error such as that of 3 * 0.1.
-pub(crate) fn tidy(value: f64) -> f64 {
+pub(crate) fn round_float_error(value: f64) -> f64 {
     format!("{value:.11e}").parse().unwrap_or(value)
 }
 

@@ -8,14 +8,14 @@ use tributary_analyses::distributions::Z_95;
 /// A count below this many standard deviations of its noise is not shown.
 pub(super) const MIN_COUNT_DEVIATIONS: f64 = 3.0;
 
-/// One cell of the block.
+/// One entry of the summed vector.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(super) struct Cell {
     /// The sum over records of weight times amount.
     pub(super) sum: f64,
-    /// The same with squared weights. A statistic with the derivative `g` by a count has the sampling variance
-    /// `g² * squares` from it (the infinitesimal jackknife).
-    pub(super) squares: f64,
+    /// The same sum with squared weights. If a statistic has the derivative `g` with respect to this cell, the cell
+    /// adds `g² * squared_weight_sum` to its sampling variance (the infinitesimal jackknife).
+    pub(super) squared_weight_sum: f64,
 }
 
 /// All cells, with their noise.
@@ -43,7 +43,7 @@ impl Totals {
             let sum = value / encoding.scale;
             let squares =
                 encoding.squares_scale.zip(rest.get(index)).map(|(scale, value)| value / scale);
-            Cell { sum, squares: squares.unwrap_or(sum) }
+            Cell { sum, squared_weight_sum: squares.unwrap_or(sum) }
         };
         let left_out = rest
             .last()
@@ -61,7 +61,10 @@ impl std::ops::Add for Cell {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
-        Self { sum: self.sum + other.sum, squares: self.squares + other.squares }
+        Self {
+            sum: self.sum + other.sum,
+            squared_weight_sum: self.squared_weight_sum + other.squared_weight_sum,
+        }
     }
 }
 

@@ -61,7 +61,7 @@ impl Canvas {
     }
 
     /// Draws a heading that reads upwards, centred on its position.
-    pub(super) fn upright_heading(&mut self, (x, y): (f64, f64), text: &str) {
+    pub(super) fn vertical_heading(&mut self, (x, y): (f64, f64), text: &str) {
         let style =
             format!(r#" class="strong" font-weight="600" transform="rotate(-90 {x:.1} {y:.1})""#);
         self.styled_text(&style, (x, y), Anchor::Middle, text);

@@ -109,7 +109,7 @@ pub fn forest(plot: &Forest) -> Figure {
     canvas.finish((width, bottom + 56.0), &plot.title, description)
 }
 
-/// Returns round values on the axis, the most wanted first. `range` is logarithmic for ratios.
+/// Returns round values on the axis, in order of preference. `range` is logarithmic for ratios.
 fn candidate_ticks(range: (f64, f64), is_ratio: bool) -> Vec<f64> {
     let (low, high) = if is_ratio { (range.0.exp(), range.1.exp()) } else { range };
     let mut ticks = vec![f64::from(is_ratio)];

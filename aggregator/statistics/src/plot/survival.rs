@@ -73,7 +73,7 @@ pub fn survival_curves(plot: &SurvivalPlot) -> Figure {
         canvas.rule(Rule::Grid, (left, y), (right, y));
         canvas.text((left - 8.0, y + 4.5), Anchor::End, &format!("{tick:.*}", y_scale.decimals(5)));
     }
-    canvas.upright_heading(
+    canvas.vertical_heading(
         (left - 52.0, f64::midpoint(PLOT_TOP, PLOT_BOTTOM)),
         "Survival probability",
     );

@@ -64,7 +64,7 @@ pub(super) fn expand(
             input.quantity.label()
         );
     }
-    let terms = code(&effects, &inputs, intercept || has_baseline)?;
+    let terms = encode_contrasts(&effects, &inputs, intercept || has_baseline)?;
     Ok(RightSide { inputs, terms, intercept, exposure })
 }
 
@@ -224,7 +224,11 @@ impl Expansion<'_> {
 
 /// Codes categories by treatment contrasts. A category keeps its reference level only in an effect whose margin, the
 /// effect without that category, is not in the model (Chambers and Hastie, Statistical Models in S, section 2.4.1).
-fn code(effects: &[Effect], inputs: &[Input], mut has_constant: bool) -> Result<Vec<Vec<Factor>>> {
+fn encode_contrasts(
+    effects: &[Effect],
+    inputs: &[Input],
+    mut has_constant: bool,
+) -> Result<Vec<Vec<Factor>>> {
     let mut terms = Vec::new();
     for (position, effect) in effects.iter().enumerate() {
         let mut products = vec![Vec::new()];

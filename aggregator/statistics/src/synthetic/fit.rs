@@ -12,10 +12,10 @@ use super::random::Random;
 /// The number of classes in the mixture.
 pub(super) const CLASSES: usize = 512;
 
-/// The range of the number of steps. More precise counts can be followed for longer.
+/// The range of the number of optimiser steps. Less noisy counts allow more steps before the fit reproduces the noise.
 const STEPS: (f64, f64) = (260.0, 500.0);
 
-/// The most steps times cells of all tables. It keeps the largest fit to a few seconds.
+/// Upper limit on the number of steps times the total number of cells. It keeps the largest fit to a few seconds.
 const MAX_WORK: f64 = 2e7;
 
 const LEARNING_RATE: f32 = 0.05;
@@ -49,15 +49,14 @@ impl Mixture {
             logits.iter().map(|bins| vec![[0.0; CLASSES]; bins.len()]).collect();
         let (mut gradients, mut means, mut squares) = (zeros.clone(), zeros.clone(), zeros.clone());
         let mut model = Self { probabilities: zeros };
-        let least_noise =
-            counts.tables.iter().map(|table| table.noise).fold(f64::INFINITY, f64::min);
+        let min_noise = counts.tables.iter().map(|table| table.noise).fold(f64::INFINITY, f64::min);
         let rows = counts.rows.max(counts.rows_noise).max(1.0);
-        let steps = step_count(counts, rows / least_noise);
+        let steps = step_count(counts, rows / min_noise);
         for step in 1..=steps {
             model.set_logits(&logits);
             gradients.iter_mut().for_each(|column| column.as_flattened_mut().fill(0.0));
             for table in &counts.tables {
-                let weight = (least_noise / table.noise).powi(2) as f32;
+                let weight = (min_noise / table.noise).powi(2) as f32;
                 model.add_gradient(table, rows, weight, &mut gradients);
             }
             // The rate falls to nearly zero during the second half.
@@ -65,7 +64,7 @@ impl Mixture {
             let corrections =
                 (1.0 / (1.0 - DECAYS.0.powi(step)), 1.0 / (1.0 - DECAYS.1.powi(step)));
             for (column, gradient) in gradients.iter_mut().enumerate() {
-                through_softmax(&model.probabilities[column], gradient);
+                backpropagate_softmax(&model.probabilities[column], gradient);
                 let moments = means[column]
                     .as_flattened_mut()
                     .iter_mut()
@@ -186,7 +185,7 @@ fn initial_logits(counts: &Counts, random: &mut Random) -> Vec<Vec<PerClass>> {
 }
 
 /// Turns one column's gradient with respect to its probabilities into that with respect to its logits.
-fn through_softmax(probabilities: &[PerClass], gradients: &mut [PerClass]) {
+fn backpropagate_softmax(probabilities: &[PerClass], gradients: &mut [PerClass]) {
     let mut means = [0.0; CLASSES];
     for (bin, gradient) in probabilities.iter().zip(gradients.iter()) {
         add_scaled(&mut means, 1.0, &product(bin, gradient));

@@ -41,7 +41,7 @@ pub(super) struct Measurement {
     /// Whether the counts have no noise.
     pub(super) is_exact: bool,
     pub(super) columns: Vec<Column>,
-    /// It has no tables if it was made from the cards.
+    /// The noisy counts. They contain no tables if the measurement was derived from dataset cards.
     pub(super) counts: Counts,
 }
 
@@ -176,7 +176,7 @@ impl Measurement {
     }
 
     /// Returns the measured number of rows, or else the declared one.
-    pub(super) fn usual_rows(&self) -> f64 {
+    pub(super) fn default_row_count(&self) -> f64 {
         if self.counts.rows > MIN_ROWS_TO_NOISE * self.counts.rows_noise {
             return self.counts.rows;
         }

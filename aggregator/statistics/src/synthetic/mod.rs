@@ -22,7 +22,7 @@ use self::folder::Folder;
 use self::measurement::Measurement;
 use self::random::Random;
 pub(crate) use self::report::summary;
-use self::report::{Written, WrittenFile};
+use self::report::{WrittenFile, WrittenOutput};
 use self::rows::{MAX_ROWS, RowWriter};
 use crate::{ColumnInfo, ColumnKind, Forecast, Outcome, Report, Request, Schema};
 
@@ -86,15 +86,17 @@ impl Request for SynthesizeArgs {
              --columns, or use --from-cards",
             columns.len()
         );
-        // Everything that would prevent writing is checked before the agencies pay.
+        // Everything that would prevent writing is checked before any privacy budget is spent.
         rows::row_count(self.rows, 0.0, columns.len(), schema.agencies.len())?;
         Folder::open(&self.out, &schema.dataset, &schema.agencies, true, self.force)?;
-        let is_kept = |values: &Vec<f64>| !schema.is_local || values.len() <= MAX_LOCAL_LIST;
+        let keeps_value_list =
+            |values: &Vec<f64>| !schema.is_local || values.len() <= MAX_LOCAL_LIST;
         let describe = |column: &ColumnInfo| {
             let (is_whole, values) = match &column.kind {
-                ColumnKind::Number { is_whole, values, .. } => {
-                    (*is_whole == Some(true), values.clone().filter(is_kept).unwrap_or_default())
-                }
+                ColumnKind::Number { is_whole, values, .. } => (
+                    *is_whole == Some(true),
+                    values.clone().filter(keeps_value_list).unwrap_or_default(),
+                ),
                 ColumnKind::Date { .. } => (true, Vec::new()),
                 ColumnKind::Category { .. } => (false, Vec::new()),
             };
@@ -173,11 +175,15 @@ impl SynthesizeArgs {
     ) -> anyhow::Result<Report> {
         measurement.check()?;
         let Measurement { table, agencies, columns, counts, .. } = measurement;
-        let rows =
-            rows::row_count(self.rows, measurement.usual_rows(), columns.len(), agencies.len())?;
+        let rows = rows::row_count(
+            self.rows,
+            measurement.default_row_count(),
+            columns.len(),
+            agencies.len(),
+        )?;
         let is_measured = measurement.is_measured();
         let mut folder = Folder::open(&self.out, table, agencies, is_measured, self.force)?;
-        // The measurement is saved first, because it is what was paid for.
+        // The measurement is saved first, because repeating it would cost privacy budget.
         let saved = is_measured
             .then(|| folder.write_measurement(&serde_json::to_vec(measurement)?))
             .transpose()?;
@@ -191,15 +197,22 @@ impl SynthesizeArgs {
 
         let mut writer = RowWriter::new(measurement, &mixture, rows, random);
         let mut files = Vec::new();
-        for ((agency, _), rows) in agencies.iter().zip(rows::deal(rows, agencies)) {
+        for ((agency, _), rows) in agencies.iter().zip(rows::allocate_rows(rows, agencies)) {
             let path = folder.write_table(agency, &writer.next_file(rows)?)?;
             files.push(WrittenFile { agency: agency.clone(), path, rows });
         }
         folder.remove_stale_tables(agencies)?;
         let is_shortened =
-            self.rows.is_none() && f64::from(rows) < measurement.usual_rows().round();
-        Ok(Written { out: self.out.clone(), files, saved, row_seed, fit_seconds, is_shortened }
-            .report(measurement))
+            self.rows.is_none() && f64::from(rows) < measurement.default_row_count().round();
+        Ok(WrittenOutput {
+            out: self.out.clone(),
+            files,
+            saved,
+            row_seed,
+            fit_seconds,
+            is_shortened,
+        }
+        .report(measurement))
     }
 }
 

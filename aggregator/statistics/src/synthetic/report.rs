@@ -45,7 +45,7 @@ pub(super) struct WrittenFile {
 }
 
 /// What one run has written.
-pub(super) struct Written {
+pub(super) struct WrittenOutput {
     pub(super) out: PathBuf,
     pub(super) files: Vec<WrittenFile>,
     /// The path of the measurement, unless the rows come from the cards.
@@ -56,7 +56,7 @@ pub(super) struct Written {
     pub(super) is_shortened: bool,
 }
 
-impl Written {
+impl WrittenOutput {
     pub(super) fn report(&self, measurement: &Measurement) -> Report {
         let rows: u32 = self.files.iter().map(|file| file.rows).sum();
         let columns: Vec<&str> = measurement

@@ -16,15 +16,16 @@ pub(super) const MAX_ROWS: u32 = 10_000_000;
 /// The most rows times columns. An agency's file is built in memory.
 const MAX_CELLS: usize = 200_000_000;
 
-/// Returns the number of rows to write: the requested one, or else the usual one within the limits.
+/// Returns the number of rows to write: the requested one, or else the default within the limits.
 pub(super) fn row_count(
     requested: Option<u32>,
-    usual: f64,
+    default_rows: f64,
     columns: usize,
     agencies: usize,
 ) -> anyhow::Result<u32> {
     let limit = MAX_ROWS.min((MAX_CELLS / columns.max(1)) as u32);
-    let rows = requested.unwrap_or_else(|| (usual.round() as u32).max(agencies as u32).min(limit));
+    let rows =
+        requested.unwrap_or_else(|| (default_rows.round() as u32).max(agencies as u32).min(limit));
     ensure!(rows <= limit, "--rows can be at most {limit} for {columns} columns");
     ensure!(
         rows as usize >= agencies,
@@ -34,7 +35,7 @@ pub(super) fn row_count(
 }
 
 /// Gives each agency one row, and the others in proportion to the declared rows.
-pub(super) fn deal(rows: u32, agencies: &[(String, u64)]) -> Vec<u32> {
+pub(super) fn allocate_rows(rows: u32, agencies: &[(String, u64)]) -> Vec<u32> {
     let weights = || agencies.iter().map(|(_, declared)| u128::from(*declared).max(1));
     let (total, spare) =
         (weights().sum::<u128>(), u128::from(rows).saturating_sub(agencies.len() as u128));

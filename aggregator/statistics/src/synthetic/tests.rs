@@ -199,7 +199,7 @@ fn only_its_own_unchanged_files_are_replaced_without_force() {
     let file = out.join("north/visits.csv");
     fs::write(&file, "real").unwrap();
     assert!(from_cards(out, &schema()).unwrap_err().to_string().contains("--force"));
-    // A measurement is refused before it is paid for.
+    // The measurement is refused before any privacy budget is spent.
     assert!(args(out).compile(&schema()).is_err());
     assert_eq!(fs::read_to_string(&file).unwrap(), "real");
     let forced = SynthesizeArgs { from_cards: true, force: true, ..args(out) };

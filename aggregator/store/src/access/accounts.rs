@@ -21,7 +21,7 @@ pub struct Account {
     pub signed_in_at: i64,
     /// The email address that the provider had verified then, in lower case; empty without one.
     pub email: String,
-    /// The roles that their groups gave then.
+    /// The roles that the user's groups granted at the last sign-in.
     pub group_roles: Vec<String>,
 }
 
@@ -36,14 +36,15 @@ pub struct ProviderClaims<'a> {
     pub display_name: &'a str,
     /// Their verified email address in lower case, or an empty text.
     pub email: &'a str,
-    /// Their groups.
+    /// The user's groups at the provider.
     pub groups: &'a [String],
-    /// The roles that those give. `None` if the provider could not list the groups: the stored ones stay.
+    /// The roles that the groups grant. `None` if the provider could not list the groups, in which case the stored
+    /// roles are kept.
     pub group_roles: Option<&'a [&'a str]>,
-    /// The roles that they hold, by a group or in person. Access in any other ends.
+    /// All roles that the user holds, through a group or individually. Access in any other role ends.
     pub roles: &'a [&'a str],
     /// The role in which the user is signing in, if any.
-    pub enters_as: Option<&'a str>,
+    pub sign_in_role: Option<&'a str>,
     /// Candidate names for a new account. The first that was never used in any role is chosen.
     pub names: &'a [String],
 }
@@ -51,7 +52,7 @@ pub struct ProviderClaims<'a> {
 /// An account's status after a sign-in.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AccountStatus {
-    /// Their name.
+    /// The account's name.
     pub name: String,
     /// Whether an operator has revoked them, in whichever role.
     pub is_revoked: bool,
@@ -77,7 +78,7 @@ impl Store {
         let is_revoked =
             members(&mut tx, &name).await?.iter().any(|(_, revoked_at)| revoked_at.is_some());
         let ended = end_other_roles(&mut tx, &name, claims.roles, now).await?;
-        if let Some(role) = claims.enters_as.filter(|_| !is_revoked) {
+        if let Some(role) = claims.sign_in_role.filter(|_| !is_revoked) {
             let insert =
                 "INSERT INTO person (member, enrolled_at) VALUES ($1, $2) ON CONFLICT DO NOTHING";
             query(insert).bind(format!("{role}/{name}")).bind(now).execute(&mut tx).await?;
@@ -212,7 +213,7 @@ async fn upsert_account(
     let update = query_scalar(update).bind(claims.display_name).bind(now);
     let known: Option<String> =
         update.bind(claims.issuer).bind(claims.subject).fetch_optional(&mut *tx).await?;
-    if known.is_some() || claims.enters_as.is_none() {
+    if known.is_some() || claims.sign_in_role.is_none() {
         return Ok(known);
     }
     for name in claims.names {
@@ -274,7 +275,7 @@ async fn end_other_roles(
     Ok(ended)
 }
 
-/// The members of a name, each with when it was revoked.
+/// Returns the member entries of a name in all roles, each with its revocation time.
 async fn members(
     tx: &mut Transaction,
     name: &str,

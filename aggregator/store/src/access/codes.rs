@@ -57,7 +57,7 @@ pub enum CodeAnswer {
     /// A user denied the request.
     Denied,
     /// The code is expired, already redeemed or unknown.
-    Over,
+    Expired,
 }
 
 impl Store {
@@ -70,8 +70,8 @@ impl Store {
         expires_at: i64,
     ) -> Result<bool, StoreError> {
         let mut tx = self.pool.begin().await?;
-        let over = "DELETE FROM connect_code WHERE expires_at <= $1";
-        query(over).bind(command.begun_at).execute(&mut tx).await?;
+        let delete_expired = "DELETE FROM connect_code WHERE expires_at <= $1";
+        query(delete_expired).bind(command.begun_at).execute(&mut tx).await?;
         let insert = "INSERT INTO connect_code (secret, code, machine, begun_at, expires_at, state)
              VALUES ($1, $2, $3, $4, $5, 'waiting') ON CONFLICT DO NOTHING";
         let insert = query(insert).bind(secret_hash).bind(code_hash);
@@ -104,8 +104,8 @@ impl Store {
         let found: Option<(String, i64)> =
             update.bind(code_hash).bind(now).fetch_optional(&mut tx).await?;
         if found.is_some() {
-            let right = "UPDATE account SET wrong_codes = wrong_codes - 1 WHERE name = $1";
-            query(right).bind(name_of(member)).execute(&mut tx).await?;
+            let undo_attempt = "UPDATE account SET wrong_codes = wrong_codes - 1 WHERE name = $1";
+            query(undo_attempt).bind(name_of(member)).execute(&mut tx).await?;
         }
         tx.commit().await?;
         let found = found.map(|(machine, begun_at)| WaitingCommand { machine, begun_at });
@@ -122,11 +122,11 @@ impl Store {
              WHERE secret = $1 AND expires_at > $2";
         let select = query_as(select).bind(secret_hash).bind(now);
         let found: Option<(String, String)> = select.fetch_optional(&self.pool).await?;
-        Ok(found.map_or(CodeAnswer::Over, |(state, member)| match state.as_str() {
+        Ok(found.map_or(CodeAnswer::Expired, |(state, member)| match state.as_str() {
             "waiting" => CodeAnswer::Waiting,
             "allowed" => CodeAnswer::Allowed(member),
             "denied" => CodeAnswer::Denied,
-            _ => CodeAnswer::Over,
+            _ => CodeAnswer::Expired,
         }))
     }
 
@@ -181,9 +181,9 @@ impl Store {
 /// Counts an attempt as wrong before checking it, so that concurrent attempts cannot exceed the limit. Returns `false`
 /// at the limit.
 async fn count_attempt(tx: &mut Transaction, name: &str, now: i64) -> Result<bool, StoreError> {
-    let anew = "UPDATE account SET wrong_codes = 0, wrong_since = $1
+    let reset_window = "UPDATE account SET wrong_codes = 0, wrong_since = $1
          WHERE name = $2 AND (wrong_codes = 0 OR wrong_since <= $3)";
-    query(anew)
+    query(reset_window)
         .bind(now)
         .bind(name)
         .bind(now - WRONG_CODE_WINDOW_SECONDS)

@@ -151,14 +151,14 @@ impl Store {
         }
         end_credentials(&mut tx, member, now).await?;
         // An unused token would let its holder enrol again.
-        let void = query("DELETE FROM token WHERE agency = $1 AND used_at IS NULL")
+        let deleted_tokens = query("DELETE FROM token WHERE agency = $1 AND used_at IS NULL")
             .bind(member)
             .execute(&mut tx)
             .await?;
-        found += void.rows_affected();
-        let left = revoked_members::detach_member(&mut tx, member, end_jobs, now).await?;
+        found += deleted_tokens.rows_affected();
+        let orphaned_work = revoked_members::detach_member(&mut tx, member, end_jobs, now).await?;
         tx.commit().await?;
-        Ok((found > 0).then_some(left))
+        Ok((found > 0).then_some(orphaned_work))
     }
 
     /// Revokes a certificate and all certificates renewed from it. Returns their number, which is 0 for an unknown

@@ -84,7 +84,7 @@ mod tests {
     use crate::{Destination, Store, schema};
 
     #[tokio::test]
-    async fn an_upgrade_changes_nothing_for_those_who_have_access() {
+    async fn migration_detaches_only_the_work_of_revoked_members() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.db");
         let options = SqliteConnectOptions::new().filename(&path).create_if_missing(true);
@@ -115,12 +115,12 @@ mod tests {
         let expected = [("researcher/ada", None), (former, Some(90_000))];
         assert_eq!(studies.collect::<Vec<_>>(), expected);
 
-        // Nor does a move of that state to a server and back.
+        // Copying the state to PostgreSQL and back preserves it.
         let Some(postgres) = tributary_launcher::Postgres::shared().unwrap() else { return };
         let (server, back) = (database(&postgres), dir.path().join("back.db"));
         store.copy_to(&Destination::Server(server.clone()), None, &KEY).await.unwrap();
-        let there = Store::connect(&server, dir.path(), &KEY).await.unwrap();
-        there.copy_to(&Destination::File(back.clone()), None, &KEY).await.unwrap();
+        let postgres_store = Store::connect(&server, dir.path(), &KEY).await.unwrap();
+        postgres_store.copy_to(&Destination::File(back.clone()), None, &KEY).await.unwrap();
         let back = Store::open(&back).await.unwrap();
         assert_eq!(back.jobs().await.unwrap(), store.jobs().await.unwrap());
         assert_eq!(back.studies().await.unwrap(), store.studies().await.unwrap());

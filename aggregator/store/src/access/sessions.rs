@@ -30,11 +30,11 @@ impl Store {
         session: &StoredSession,
     ) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
-        let over = "DELETE FROM portal_session WHERE ends_at <= $1";
-        query(over).bind(session.since).execute(&mut tx).await?;
-        let oldest = "DELETE FROM portal_session WHERE member = $1 AND secret NOT IN
+        let delete_expired = "DELETE FROM portal_session WHERE ends_at <= $1";
+        query(delete_expired).bind(session.since).execute(&mut tx).await?;
+        let delete_oldest = "DELETE FROM portal_session WHERE member = $1 AND secret NOT IN
              (SELECT secret FROM portal_session WHERE member = $1 ORDER BY since DESC LIMIT $2)";
-        query(oldest).bind(&session.member).bind(MAX_SESSIONS - 1).execute(&mut tx).await?;
+        query(delete_oldest).bind(&session.member).bind(MAX_SESSIONS - 1).execute(&mut tx).await?;
         let insert = "INSERT INTO portal_session (secret, member, since, ends_at, vouched)
              VALUES ($1, $2, $3, $4, $5)";
         let insert = query(insert).bind(secret_hash).bind(&session.member);

@@ -5,36 +5,36 @@ use crate::access::codes::{
     CodeAnswer, CodeRefusal, CodeUse, MAX_WRONG_CODES, WRONG_CODE_WINDOW_SECONDS, WaitingCommand,
 };
 use crate::access::sessions::{MAX_SESSIONS, StoredSession};
-use crate::testing::on_both;
+use crate::testing::on_sqlite_and_postgres;
 use crate::{CertificateRefusal, NewCertificate, Store};
 
 const ADA: &str = "researcher/ada-1";
 
 /// Signs a user in with the first of `roles`. Each role comes from a group of the same name.
-async fn vouch(
+async fn sign_in(
     store: &Store,
-    who: (&str, &str),
+    issuer_and_subject: (&str, &str),
     roles: &[&str],
     now: i64,
 ) -> Option<AccountStatus> {
     let groups: Vec<String> = roles.iter().map(|role| format!("fl-{role}")).collect();
     let names = ["ada-1", "ada-2", "ada-3", "ada-4"].map(str::to_owned);
-    let said = ProviderClaims {
-        issuer: who.0,
-        subject: who.1,
+    let claims = ProviderClaims {
+        issuer: issuer_and_subject.0,
+        subject: issuer_and_subject.1,
         display_name: "Ada",
         email: "",
         groups: &groups,
         group_roles: Some(roles),
         roles,
-        enters_as: roles.first().copied(),
+        sign_in_role: roles.first().copied(),
         names: &names,
     };
-    store.record_sign_in(&said, now).await.unwrap()
+    store.record_sign_in(&claims, now).await.unwrap()
 }
 
-async fn ada(store: &Store, roles: &[&str], now: i64) -> AccountStatus {
-    vouch(store, ("here", "1"), roles, now).await.unwrap()
+async fn sign_in_ada(store: &Store, roles: &[&str], now: i64) -> AccountStatus {
+    sign_in(store, ("here", "1"), roles, now).await.unwrap()
 }
 
 fn session(member: &str, since: i64) -> StoredSession {
@@ -53,7 +53,7 @@ fn certificate(key: u8) -> NewCertificate {
 }
 
 /// Advances a command whose secret, code and token are all `n` until it has its token.
-async fn fetched(store: &Store, n: u8) {
+async fn issue_code_token(store: &Store, n: u8) {
     let command = WaitingCommand { machine: "desk".into(), begun_at: 10 };
     assert!(store.put_code(&[n; 32], &[n; 32], &command, 600).await.unwrap());
     let allow = CodeUse::Allow { ends_at: 5000 };
@@ -62,19 +62,22 @@ async fn fetched(store: &Store, n: u8) {
 }
 
 #[tokio::test]
-async fn an_account_is_issuer_and_subject_and_gets_a_name_that_nobody_had() {
-    on_both(async |store| {
+async fn account_is_keyed_by_issuer_and_subject_and_gets_an_unused_name() {
+    on_sqlite_and_postgres(async |store| {
         store.admit_person("auditor/ada-1", 1).await.unwrap();
         store.put_token(&[1; 32], "operator/ada-2", 100).await.unwrap();
         assert_eq!(
-            vouch(&store, ("here", "1"), &[], 5).await,
+            sign_in(&store, ("here", "1"), &[], 5).await,
             None,
             "without a role nothing is kept"
         );
-        for (who, name) in
+        for (issuer_and_subject, name) in
             [(("here", "1"), "ada-3"), (("there", "1"), "ada-4"), (("here", "1"), "ada-3")]
         {
-            assert_eq!(vouch(&store, who, &["researcher"], 5).await.unwrap().name, name);
+            assert_eq!(
+                sign_in(&store, issuer_and_subject, &["researcher"], 5).await.unwrap().name,
+                name
+            );
         }
         assert_eq!(store.accounts().await.unwrap().len(), 2);
         assert_eq!(store.groups_of("researcher/ada-3").await.unwrap(), ["fl-researcher"]);
@@ -88,72 +91,72 @@ async fn an_account_is_issuer_and_subject_and_gets_a_name_that_nobody_had() {
 }
 
 #[tokio::test]
-async fn access_ends_with_a_role_that_the_provider_gives_no_more() {
-    on_both(async |store| {
-        ada(&store, &["researcher", "auditor"], 5).await;
-        fetched(&store, 1).await;
+async fn access_ends_when_the_provider_withdraws_a_role() {
+    on_sqlite_and_postgres(async |store| {
+        sign_in_ada(&store, &["researcher", "auditor"], 5).await;
+        issue_code_token(&store, 1).await;
         store.enrol_by_code(&[1; 32], &certificate(1), 12).await.unwrap().unwrap();
-        fetched(&store, 2).await;
+        issue_code_token(&store, 2).await;
         store.put_session(&[1; 32], &session(ADA, 12)).await.unwrap();
-        assert!(ada(&store, &["auditor", "researcher"], 13).await.ended.is_empty());
+        assert!(sign_in_ada(&store, &["auditor", "researcher"], 13).await.ended.is_empty());
         assert_eq!(store.certified_until(ADA).await.unwrap(), Some(5000));
-        assert_eq!(ada(&store, &["auditor"], 14).await.ended, [ADA]);
+        assert_eq!(sign_in_ada(&store, &["auditor"], 14).await.ended, [ADA]);
         assert_eq!(store.revoked_identities(15).await.unwrap().keys, [[1; 32]]);
         assert_eq!(store.session(&[1; 32], 15).await.unwrap(), None);
         assert_eq!(store.code_certificate_expiry(&[2; 32], 15).await.unwrap(), None);
         assert_eq!(store.groups_of(ADA).await.unwrap(), ["fl-auditor"]);
-        assert!(ada(&store, &["auditor"], 16).await.ended.is_empty(), "it is said once");
+        assert!(sign_in_ada(&store, &["auditor"], 16).await.ended.is_empty(), "it is said once");
     })
     .await;
 }
 
 #[tokio::test]
-async fn whoever_is_revoked_in_one_role_gets_no_other_until_admitted() {
-    on_both(async |store| {
-        ada(&store, &["researcher"], 5).await;
-        fetched(&store, 1).await;
+async fn revocation_in_one_role_blocks_all_roles_until_readmission() {
+    on_sqlite_and_postgres(async |store| {
+        sign_in_ada(&store, &["researcher"], 5).await;
+        issue_code_token(&store, 1).await;
         assert!(!store.readmit_account(ADA, 12).await.unwrap());
         store.revoke(ADA, None, 12).await.unwrap().unwrap();
         let refused = store.enrol_by_code(&[1; 32], &certificate(1), 13).await.unwrap();
         assert_eq!(refused, Err(CertificateRefusal::NotEnrolled));
-        assert!(ada(&store, &["operator", "researcher"], 13).await.is_revoked);
+        assert!(sign_in_ada(&store, &["operator", "researcher"], 13).await.is_revoked);
         assert!(store.roles_in_use(ADA).await.unwrap().is_empty());
         assert!(store.readmit_account(ADA, 14).await.unwrap());
         assert_eq!(store.code_certificate_expiry(&[1; 32], 15).await.unwrap(), None, "from before");
-        assert!(!ada(&store, &["operator", "researcher"], 15).await.is_revoked);
+        assert!(!sign_in_ada(&store, &["operator", "researcher"], 15).await.is_revoked);
         assert_eq!(store.roles_in_use(ADA).await.unwrap(), ["operator/ada-1", ADA]);
     })
     .await;
 }
 
 #[tokio::test]
-async fn a_code_and_its_token_work_once_and_for_a_while() {
-    on_both(async |store| {
-        ada(&store, &["researcher"], 5).await;
+async fn device_code_and_token_are_single_use_and_expire() {
+    on_sqlite_and_postgres(async |store| {
+        sign_in_ada(&store, &["researcher"], 5).await;
         let command = WaitingCommand { machine: "desk".into(), begun_at: 10 };
         let (secret, code, token) = (&[1; 32], &[2; 32], &[3; 32]);
         assert!(store.put_code(secret, code, &command, 600).await.unwrap());
         assert!(!store.put_code(&[9; 32], code, &command, 600).await.unwrap(), "the code is taken");
-        let typed = async |what, now| store.use_code(code, ADA, what, now).await.unwrap();
+        let enter_code = async |action, now| store.use_code(code, ADA, action, now).await.unwrap();
         let allow = CodeUse::Allow { ends_at: 5000 };
-        assert_eq!(typed(allow, 600).await, Err(CodeRefusal::Unknown));
-        assert_eq!(store.code_answer(secret, 600).await.unwrap(), CodeAnswer::Over);
-        assert_eq!(typed(CodeUse::Inspect, 11).await, Ok(command.clone()));
+        assert_eq!(enter_code(allow, 600).await, Err(CodeRefusal::Unknown));
+        assert_eq!(store.code_answer(secret, 600).await.unwrap(), CodeAnswer::Expired);
+        assert_eq!(enter_code(CodeUse::Inspect, 11).await, Ok(command.clone()));
         assert_eq!(store.code_answer(secret, 11).await.unwrap(), CodeAnswer::Waiting);
         assert!(!store.put_code_token(secret, token, 100).await.unwrap(), "looking allows nothing");
-        assert_eq!(typed(allow, 12).await, Ok(command));
-        assert_eq!(typed(CodeUse::Deny, 13).await, Err(CodeRefusal::Unknown));
+        assert_eq!(enter_code(allow, 12).await, Ok(command));
+        assert_eq!(enter_code(CodeUse::Deny, 13).await, Err(CodeRefusal::Unknown));
         assert_eq!(store.code_answer(secret, 13).await.unwrap(), CodeAnswer::Allowed(ADA.into()));
         assert!(store.put_code_token(secret, token, 100).await.unwrap());
         assert!(!store.put_code_token(secret, &[4; 32], 100).await.unwrap());
-        assert_eq!(store.code_answer(secret, 14).await.unwrap(), CodeAnswer::Over);
+        assert_eq!(store.code_answer(secret, 14).await.unwrap(), CodeAnswer::Expired);
         assert_eq!(store.code_certificate_expiry(token, 99).await.unwrap(), Some(5000));
         let enrol =
             async |key, now| store.enrol_by_code(token, &certificate(key), now).await.unwrap();
         assert!(enrol(1, 100).await.is_err() && enrol(1, 99).await.is_ok());
         assert!(enrol(2, 99).await.is_err());
         // Signing in from a second machine leaves the first one's certificate valid.
-        fetched(&store, 7).await;
+        issue_code_token(&store, 7).await;
         store.enrol_by_code(&[7; 32], &certificate(7), 20).await.unwrap().unwrap();
         let refused = store.revoked_identities(21).await.unwrap();
         assert!(
@@ -166,30 +169,30 @@ async fn a_code_and_its_token_work_once_and_for_a_while() {
 
 #[tokio::test]
 async fn wrong_codes_count_against_a_person_in_all_roles() {
-    on_both(async |store| {
-        ada(&store, &["researcher"], 5).await;
+    on_sqlite_and_postgres(async |store| {
+        sign_in_ada(&store, &["researcher"], 5).await;
         let command = WaitingCommand { machine: "desk".into(), begun_at: 10 };
         assert!(store.put_code(&[1; 32], &[1; 32], &command, 5000).await.unwrap());
-        let look = async |code: u8, member: &str, now| {
+        let inspect = async |code: u8, member: &str, now| {
             store.use_code(&[code; 32], member, CodeUse::Inspect, now).await.unwrap()
         };
         for _ in 0..MAX_WRONG_CODES {
-            assert!(look(1, ADA, 20).await.is_ok(), "a right one neither counts nor forgives");
-            assert_eq!(look(2, ADA, 20).await, Err(CodeRefusal::Unknown));
+            assert!(inspect(1, ADA, 20).await.is_ok(), "a right one neither counts nor forgives");
+            assert_eq!(inspect(2, ADA, 20).await, Err(CodeRefusal::Unknown));
         }
         assert_eq!(
-            look(1, "auditor/ada-1", 19 + WRONG_CODE_WINDOW_SECONDS).await,
+            inspect(1, "auditor/ada-1", 19 + WRONG_CODE_WINDOW_SECONDS).await,
             Err(CodeRefusal::TooMany)
         );
-        assert!(look(1, ADA, 20 + WRONG_CODE_WINDOW_SECONDS).await.is_ok());
-        assert!(look(1, "researcher/joe", 20).await.is_err(), "he has no account");
+        assert!(inspect(1, ADA, 20 + WRONG_CODE_WINDOW_SECONDS).await.is_ok());
+        assert!(inspect(1, "researcher/joe", 20).await.is_err(), "he has no account");
     })
     .await;
 }
 
 #[tokio::test]
-async fn sessions_end_by_their_time_and_nobody_has_too_many() {
-    on_both(async |store| {
+async fn sessions_expire_and_are_limited_per_member() {
+    on_sqlite_and_postgres(async |store| {
         store.put_session(&[200; 32], &session("auditor/joe", 0)).await.unwrap();
         for n in 0..=u8::try_from(MAX_SESSIONS).unwrap() {
             store.put_session(&[n; 32], &session(ADA, n.into())).await.unwrap();

@@ -9,36 +9,36 @@ use crate::model::{
     CertificateRefusal, CertifiedState, Commit, JobState, NewCertificate, Person, StoreError,
     TokenRefusal, TrustedAuthorities,
 };
-use crate::testing::on_both;
+use crate::testing::on_sqlite_and_postgres;
 use crate::{
     LargeValue, ModelExport, Store, StoredAnswer, StoredSource, StoredStudy, StoredWithdrawal,
 };
 
 #[tokio::test]
 async fn both_databases_pass_the_conformance_suite() {
-    on_both(async |store| suite(&store).await).await;
+    on_sqlite_and_postgres(async |store| suite(&store).await).await;
 }
 
 /// Runs the suite with large values split into one-byte pieces.
 #[tokio::test]
 async fn values_in_pieces_pass_the_conformance_suite() {
-    on_both(async |store| suite(&Store { piece_size: 1, ..store }).await).await;
+    on_sqlite_and_postgres(async |store| suite(&Store { piece_size: 1, ..store }).await).await;
 }
 
 /// Runs the whole suite against an empty store.
 pub(crate) async fn suite(store: &Store) {
     tokens_enrol_once(store).await;
-    certificates_are_renewed_and_revoked_with_what_came_of_them(store).await;
-    people_have_roles_and_members_say_what_they_trust(store).await;
-    jobs_move_in_whole_steps(store).await;
-    large_values_come_in_parts(store).await;
-    the_own_record_grows_by_one_line_at_a_time(store).await;
+    revoking_a_certificate_revokes_its_renewals(store).await;
+    users_and_trusted_authorities_are_stored(store).await;
+    job_commits_are_atomic(store).await;
+    large_values_are_readable_in_parts(store).await;
+    audit_log_appends_in_sequence(store).await;
     the_last_manifest_version_of_an_agency_is_kept(store).await;
-    the_catalogue_has_what_agencies_said_last(store).await;
+    catalogue_reflects_the_latest_offers(store).await;
     studies_keep_the_newest_answer_of_each_agency(store).await;
-    origins_are_kept_in_order_and_links_are_used_up(store).await;
+    lineage_is_ordered_and_links_are_single_use(store).await;
     the_first_waiver_of_a_job_counts(store).await;
-    revoked_members::nobody_takes_over_what_others_have_left(store).await;
+    revoked_members::reused_name_inherits_no_jobs_or_studies(store).await;
 }
 
 /// A certificate of this member with this key, until second 1000.
@@ -71,9 +71,9 @@ async fn tokens_enrol_once(store: &Store) {
     store.put_token(&[5; 32], "nih", 100).await.unwrap();
     store.put_token(&[6; 32], "doe", 100).await.unwrap();
     assert!(store.revoke("nih", None, 60).await.unwrap().is_some());
-    // Only the revoked agency's unused token is void. The token of an agency that never enrolled remains.
-    let back = certificate("nih", 0x13, None);
-    assert_eq!(enrol(5, 6, &back, 60).await, Err(TokenRefusal::Unknown));
+    // Revocation voids an agency's unused tokens, even if the agency never enrolled.
+    let new_certificate = certificate("nih", 0x13, None);
+    assert_eq!(enrol(5, 6, &new_certificate, 60).await, Err(TokenRefusal::Unknown));
     assert!(store.revoke("doe", None, 60).await.unwrap().is_some());
     assert!(store.revoke("doe", None, 60).await.unwrap().is_none());
     let agencies = store.agencies().await.unwrap();
@@ -95,7 +95,7 @@ async fn tokens_enrol_once(store: &Store) {
 }
 
 #[allow(clippy::unwrap_used)]
-async fn certificates_are_renewed_and_revoked_with_what_came_of_them(store: &Store) {
+async fn revoking_a_certificate_revokes_its_renewals(store: &Store) {
     let renewed = async |member: &str, key: u8, from: u8| {
         store.put_renewed_certificate(&certificate(member, key, Some(from)), 80).await.unwrap()
     };
@@ -120,9 +120,9 @@ async fn certificates_are_renewed_and_revoked_with_what_came_of_them(store: &Sto
     renewed("nasa", 0x60, 0x23).await.unwrap();
     assert_eq!(renewed("nasa", 0x61, 0x23).await, Err(CertificateRefusal::TooMany));
     let all = store.certificates().await.unwrap();
-    let of = |key: u8| all.iter().find(|c| c.certificate.key == [key; 32]).unwrap();
-    assert_eq!((of(0x24).issued_at, of(0x24).revoked_at), (80, Some(90)));
-    assert_eq!(of(0x24).certificate, certificate("nasa", 0x24, Some(0x22)));
+    let by_key = |key: u8| all.iter().find(|c| c.certificate.key == [key; 32]).unwrap();
+    assert_eq!((by_key(0x24).issued_at, by_key(0x24).revoked_at), (80, Some(90)));
+    assert_eq!(by_key(0x24).certificate, certificate("nasa", 0x24, Some(0x22)));
     // An external certificate is stored only once.
     let seen = certificate("nih", 0x70, None);
     store.put_foreign_certificate(&seen, 85).await.unwrap();
@@ -132,7 +132,7 @@ async fn certificates_are_renewed_and_revoked_with_what_came_of_them(store: &Sto
 }
 
 #[allow(clippy::unwrap_used)]
-async fn people_have_roles_and_members_say_what_they_trust(store: &Store) {
+async fn users_and_trusted_authorities_are_stored(store: &Store) {
     store.put_token(&[4; 32], "auditor/ada", 100).await.unwrap();
     let ada = certificate("auditor/ada", 0x80, None);
     let enrolled = store.enrol(&[4; 32], None, &ada, 50).await.unwrap();
@@ -148,8 +148,8 @@ async fn people_have_roles_and_members_say_what_they_trust(store: &Store) {
     assert_eq!(store.take_link(&[9; 32], 56).await.unwrap(), None, "made with the certificate");
     store.put_token(&[5; 32], "auditor/ada", 100).await.unwrap();
     assert!(store.revoke("auditor/ada", None, 60).await.unwrap().is_some());
-    let back = certificate("auditor/ada", 0x81, None);
-    let refused = store.enrol(&[5; 32], None, &back, 60).await.unwrap();
+    let new_certificate = certificate("auditor/ada", 0x81, None);
+    let refused = store.enrol(&[5; 32], None, &new_certificate, 60).await.unwrap();
     assert_eq!(refused, Err(TokenRefusal::Unknown));
     let persons = store.persons().await.unwrap();
     let expected = Person { member: "auditor/ada".into(), enrolled_at: 50, revoked_at: Some(60) };
@@ -159,14 +159,14 @@ async fn people_have_roles_and_members_say_what_they_trust(store: &Store) {
     assert!(refused.keys.contains(&[0x80; 32]));
     store.put_trusted_authorities("nasa", "a", 10).await.unwrap();
     store.put_trusted_authorities("nasa", "a b", 20).await.unwrap();
-    let said = store.trusted_authorities().await.unwrap();
+    let reported = store.trusted_authorities().await.unwrap();
     let expected =
-        TrustedAuthorities { member: "nasa".into(), authorities: "a b".into(), said_at: 20 };
-    assert_eq!(said, [expected]);
+        TrustedAuthorities { member: "nasa".into(), authorities: "a b".into(), reported_at: 20 };
+    assert_eq!(reported, [expected]);
 }
 
 #[allow(clippy::unwrap_used)]
-async fn jobs_move_in_whole_steps(store: &Store) {
+async fn job_commits_are_atomic(store: &Store) {
     let state = |round, byte, certificate| CertifiedState {
         round,
         bytes: vec![byte],
@@ -190,7 +190,7 @@ async fn jobs_move_in_whole_steps(store: &Store) {
     let step = Commit {
         state: Some((JobState::Training, String::new())),
         manifest: Some("{}".into()),
-        record: vec![(0, "zero".into()), (1, "one".into())],
+        log_entries: vec![(0, "zero".into()), (1, "one".into())],
         sum: Some((1, vec![1, 2])),
         certified: Some(state(1, 3, 4)),
         snapshot: Some(vec![5]),
@@ -204,7 +204,7 @@ async fn jobs_move_in_whole_steps(store: &Store) {
     // The same sequence again: the whole step has no effect.
     let clash = Commit {
         state: Some((JobState::Failed, "x".into())),
-        record: vec![(2, "two".into()), (1, "other".into())],
+        log_entries: vec![(2, "two".into()), (1, "other".into())],
         ..Commit::default()
     };
     assert!(store.commit("a", &clash).await.is_err());
@@ -224,18 +224,18 @@ async fn jobs_move_in_whole_steps(store: &Store) {
     store.commit("a", &without_code).await.unwrap();
     assert_eq!(code().await, None);
     // A final state never changes.
-    let over = |state, why: &str| Commit {
+    let set_state = |state, why: &str| Commit {
         state: Some((state, why.into())),
         reason_code: Some(why.into()),
         ..Commit::default()
     };
-    store.commit("a", &over(JobState::Failed, "cancelled")).await.unwrap();
-    store.commit("a", &over(JobState::Training, "step in flight")).await.unwrap();
+    store.commit("a", &set_state(JobState::Failed, "cancelled")).await.unwrap();
+    store.commit("a", &set_state(JobState::Training, "step in flight")).await.unwrap();
     let job = store.job("a").await.unwrap().unwrap();
     assert_eq!((job.state, job.reason.as_str()), (JobState::Failed, "cancelled"));
     assert_eq!(job.reason_code.as_deref(), Some("cancelled"));
-    let stands = store.job_state("a").await.unwrap();
-    assert_eq!(stands, Some((JobState::Failed, "cancelled".to_owned())));
+    let job_state = store.job_state("a").await.unwrap();
+    assert_eq!(job_state, Some((JobState::Failed, "cancelled".to_owned())));
     assert_eq!(store.job_state("zz").await.unwrap(), None);
     assert_eq!(open().await, [head("b", JobState::Waiting)]);
     let unknown = store.commit("zz", &Commit::default()).await;
@@ -244,7 +244,7 @@ async fn jobs_move_in_whole_steps(store: &Store) {
 
 /// Uses the jobs of the earlier checks.
 #[allow(clippy::unwrap_used)]
-async fn large_values_come_in_parts(store: &Store) {
+async fn large_values_are_readable_in_parts(store: &Store) {
     let (sum, state) = ((2, (0..99).collect::<Vec<u8>>()), vec![8; 33]);
     let certified = CertifiedState { round: 2, bytes: state.clone(), certificate: vec![9] };
     let step = Commit { sum: Some(sum.clone()), certified: Some(certified), ..Commit::default() };
@@ -268,7 +268,7 @@ async fn large_values_come_in_parts(store: &Store) {
 }
 
 #[allow(clippy::unwrap_used)]
-async fn the_own_record_grows_by_one_line_at_a_time(store: &Store) {
+async fn audit_log_appends_in_sequence(store: &Store) {
     let first = |last: Option<&str>| {
         assert_eq!(last, None);
         Ok((0, "first".to_owned()))
@@ -297,7 +297,7 @@ async fn the_last_manifest_version_of_an_agency_is_kept(store: &Store) {
 }
 
 #[allow(clippy::unwrap_used)]
-async fn the_catalogue_has_what_agencies_said_last(store: &Store) {
+async fn catalogue_reflects_the_latest_offers(store: &Store) {
     let offer = |dataset: &str, records, card: Option<u8>| Offer {
         dataset: dataset.to_owned(),
         records,
@@ -329,9 +329,9 @@ async fn the_catalogue_has_what_agencies_said_last(store: &Store) {
     assert!(store.put_card("nih", "flights", &[1; 32], &card("one")).await.unwrap());
     assert_eq!(known("flights").await.as_deref(), Some("one"));
     assert_eq!((known("toys").await, known("other").await), (None, None));
-    let most = i64::MAX as u64;
+    let max_records = i64::MAX as u64;
     let expected = [
-        row("flights", "nasa", most, None),
+        row("flights", "nasa", max_records, None),
         row("flights", "nih", 10, Some("one")),
         row("toys", "nih", 7, None),
     ];
@@ -341,7 +341,7 @@ async fn the_catalogue_has_what_agencies_said_last(store: &Store) {
     assert_eq!(seen().await, expected);
     let next = [offer("flights", 11, Some(2))];
     assert_eq!(store.put_offers("nih", &next).await.unwrap(), ["flights"]);
-    let without = [row("flights", "nasa", most, None), row("flights", "nih", 11, None)];
+    let without = [row("flights", "nasa", max_records, None), row("flights", "nih", 11, None)];
     assert_eq!(seen().await, without);
     assert!(store.put_card("nih", "flights", &[2; 32], &card("two")).await.unwrap());
     store.put_offers("nih", &[offer("flights", 11, None)]).await.unwrap();
@@ -393,10 +393,10 @@ async fn studies_keep_the_newest_answer_of_each_agency(store: &Store) {
         at,
         message: String::new(),
     };
-    for said in
+    for reported in
         [answer("nih", "waits", 1), answer("cdc", "refused", 2), answer("nih", "approved", 3)]
     {
-        assert!(store.put_answer(&[1; 32], &said).await.unwrap());
+        assert!(store.put_answer(&[1; 32], &reported).await.unwrap());
     }
     assert!(!store.put_answer(&[7; 32], &answer("nih", "waits", 1)).await.unwrap());
     let newest = [answer("cdc", "refused", 2), answer("nih", "approved", 3)];
@@ -405,24 +405,24 @@ async fn studies_keep_the_newest_answer_of_each_agency(store: &Store) {
 }
 
 #[allow(clippy::unwrap_used)]
-async fn origins_are_kept_in_order_and_links_are_used_up(store: &Store) {
+async fn lineage_is_ordered_and_links_are_single_use(store: &Store) {
     store.submit("origin-1", "toy", "spec", "local", 1, None).await.unwrap();
     let source = |text: &str| StoredSource { agency: "nih".to_owned(), text: text.to_owned() };
     for text in ["a", "a", "b", "a"] {
         let commit = Commit { sources: vec![source(text)], ..Commit::default() };
         store.commit("origin-1", &commit).await.unwrap();
     }
-    let kept = store.sources("origin-1").await.unwrap();
-    assert_eq!(kept, [source("a"), source("b"), source("a")], "only a repetition is left out");
-    let gone = |at| StoredWithdrawal {
+    let stored = store.sources("origin-1").await.unwrap();
+    assert_eq!(stored, [source("a"), source("b"), source("a")], "only a repetition is left out");
+    let withdrawal = |at| StoredWithdrawal {
         agency: "nih".to_owned(),
         dataset: "flights".to_owned(),
         at,
         signature: [3; 64],
     };
-    assert!(store.put_withdrawal(&gone(5)).await.unwrap());
-    assert!(!store.put_withdrawal(&gone(6)).await.unwrap());
-    assert_eq!(store.withdrawals().await.unwrap(), [gone(5)]);
+    assert!(store.put_withdrawal(&withdrawal(5)).await.unwrap());
+    assert!(!store.put_withdrawal(&withdrawal(6)).await.unwrap());
+    assert_eq!(store.withdrawals().await.unwrap(), [withdrawal(5)]);
     let export = ModelExport {
         job: "origin-1".to_owned(),
         sha256: [4; 32],

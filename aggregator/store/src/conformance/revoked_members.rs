@@ -5,7 +5,7 @@ use crate::access::revoked_members::{OrphanedWork, member_of};
 use crate::{JobState, Store, StoreError, StoredStudy};
 
 #[allow(clippy::unwrap_used)]
-pub(super) async fn nobody_takes_over_what_others_have_left(store: &Store) {
+pub(super) async fn reused_name_inherits_no_jobs_or_studies(store: &Store) {
     let study = |number: u8| StoredStudy {
         hash: [number; 32],
         text: String::new(),
@@ -28,11 +28,14 @@ pub(super) async fn nobody_takes_over_what_others_have_left(store: &Store) {
     let before = store.study_changes().await.unwrap();
 
     // The name is revoked and reassigned within the same second.
-    let left = store.revoke("researcher/eve", Some(("eve is gone", "gone")), 200).await.unwrap();
-    let waited = |id: &str| (id.to_owned(), JobState::Waiting);
-    let expected =
-        OrphanedWork { jobs: vec![waited("eve-2"), waited("eve-3")], studies: vec![[0x61; 32]] };
-    assert_eq!(left, Some(expected));
+    let orphaned =
+        store.revoke("researcher/eve", Some(("eve is gone", "gone")), 200).await.unwrap();
+    let waiting_job = |id: &str| (id.to_owned(), JobState::Waiting);
+    let expected = OrphanedWork {
+        jobs: vec![waiting_job("eve-2"), waiting_job("eve-3")],
+        studies: vec![[0x61; 32]],
+    };
+    assert_eq!(orphaned, Some(expected));
     assert_eq!(store.study_changes().await.unwrap(), (before.0, before.1 + 1));
     let refused = store.submit("eve-4", "toy", "spec", "researcher/eve", 200, None).await;
     assert!(matches!(refused, Err(StoreError::MemberRevoked(who)) if who == "researcher/eve"));
@@ -47,17 +50,21 @@ pub(super) async fn nobody_takes_over_what_others_have_left(store: &Store) {
         let job = store.job(id).await.unwrap().unwrap();
         assert_eq!((job.state, job.reason.as_str()), (state, reason), "{id}");
         assert_eq!(job.reason_code.as_deref(), (id == "eve-2").then_some("gone"), "{id}");
-        let own = job.submitter == "researcher/eve";
-        assert_eq!((own, member_of(&job.submitter)), (id == "eve-5", "researcher/eve"), "{id}");
+        let is_owned = job.submitter == "researcher/eve";
+        assert_eq!(
+            (is_owned, member_of(&job.submitter)),
+            (id == "eve-5", "researcher/eve"),
+            "{id}"
+        );
     }
-    let kept = store.studies().await.unwrap();
-    let kept = kept.iter().find(|study| study.hash == [0x61; 32]).unwrap();
+    let stored = store.studies().await.unwrap();
+    let stored = stored.iter().find(|study| study.hash == [0x61; 32]).unwrap();
     let former = "researcher/eve (revoked 1970-01-01)";
-    assert_eq!((kept.submitter.as_str(), kept.ended_at), (former, Some(200)));
+    assert_eq!((stored.submitter.as_str(), stored.ended_at), (former, Some(200)));
 
     // The next holder's job continues, because this revocation does not end jobs.
-    let left = store.revoke("researcher/eve", None, 90_000).await.unwrap().unwrap();
-    assert_eq!((left.jobs, left.studies), (vec![waited("eve-5")], vec![]));
+    let orphaned = store.revoke("researcher/eve", None, 90_000).await.unwrap().unwrap();
+    assert_eq!((orphaned.jobs, orphaned.studies), (vec![waiting_job("eve-5")], vec![]));
     let job = store.job("eve-5").await.unwrap().unwrap();
     assert_eq!(job.submitter, "researcher/eve (revoked 1970-01-02)");
     assert_eq!(job.state, JobState::Waiting);

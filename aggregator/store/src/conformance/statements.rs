@@ -31,7 +31,7 @@ fn statements(folder: &Path) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn postgresql_takes_every_statement() {
+async fn postgresql_accepts_every_statement() {
     let Some(postgres) = Postgres::shared().unwrap() else { return };
     let store = Store::create(&database(&postgres), Path::new("."), &KEY).await.unwrap();
     let mut all = statements(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));

@@ -1,8 +1,8 @@
 //! Full and incremental backups, and copies of a state with lost objects.
 
-use super::tests::{dump, filled};
+use super::tests::{dump, populated_store};
 use super::*;
-use crate::testing::{KEY, on_both};
+use crate::testing::{KEY, on_sqlite_and_postgres};
 use crate::values::objects::object_name;
 use crate::{CertifiedState, Commit, JobState};
 
@@ -11,7 +11,7 @@ fn round(job: &str, round: u32) -> Commit {
     let bytes = |what: &str| format!("the {what} of round {round} of {job}").into_bytes();
     let certified = CertifiedState { round, bytes: bytes("model"), certificate: bytes("proof") };
     Commit {
-        record: vec![(round.into(), format!("round {round} of {job}"))],
+        log_entries: vec![(round.into(), format!("round {round} of {job}"))],
         sum: Some((round, bytes("sum"))),
         certified: Some(certified),
         ..Commit::default()
@@ -27,7 +27,7 @@ async fn train(store: &Store, job: &str, rounds: std::ops::Range<u32>) {
     }
 }
 
-async fn note(store: &Store, number: u64, line: &str) {
+async fn append_audit_line(store: &Store, number: u64, line: &str) {
     store.append_audit_entry(None, |_| Ok((number, line.to_owned()))).await.unwrap();
 }
 
@@ -55,7 +55,7 @@ async fn assert_same(restored: &Path, full: &Path) {
 #[tokio::test]
 async fn incremental_backups_hold_only_what_is_new_and_merge_into_a_full_one() {
     for has_objects in [false, true] {
-        on_both(async |store| {
+        on_sqlite_and_postgres(async |store| {
             let dir = tempfile::tempdir().unwrap();
             let file = |name: &str| dir.path().join(name);
             let mut store = Store { piece_size: 7, ..store };
@@ -65,7 +65,7 @@ async fn incremental_backups_hold_only_what_is_new_and_merge_into_a_full_one() {
             for job in ["still", "running", "ending", "archived"] {
                 train(&store, job, 0..3).await;
             }
-            note(&store, 0, "first").await;
+            append_audit_line(&store, 0, "first").await;
             let base = store.snapshot(&file("base")).await.unwrap();
 
             train(&store, "running", 3..12).await;
@@ -74,7 +74,7 @@ async fn incremental_backups_hold_only_what_is_new_and_merge_into_a_full_one() {
             for job in ["ending", "archived"] {
                 store.commit(job, &end).await.unwrap();
             }
-            note(&store, 1, "second").await;
+            append_audit_line(&store, 1, "second").await;
             let first = store.snapshot_since(&file("first"), Some(&base)).await.unwrap();
 
             assert!(store.archive_job("archived", 3, "{}", 5).await.unwrap());
@@ -82,8 +82,9 @@ async fn incremental_backups_hold_only_what_is_new_and_merge_into_a_full_one() {
             store.admit_person("researcher/ada", 1).await.unwrap();
             let second = store.snapshot_since(&file("second"), Some(&first)).await.unwrap();
 
-            let misfit = fs::copy(file("base"), file("misfit")).map(|_| file("misfit")).unwrap();
-            second.merge(&misfit, &file("second")).await.unwrap_err();
+            let wrong_base =
+                fs::copy(file("base"), file("misfit")).map(|_| file("misfit")).unwrap();
+            second.merge(&wrong_base, &file("second")).await.unwrap_err();
             first.merge(&file("base"), &file("first")).await.unwrap();
             second.merge(&file("base"), &file("second")).await.unwrap();
             store.snapshot(&file("full")).await.unwrap();
@@ -104,13 +105,13 @@ async fn every_table_survives_a_merge_and_another_history_gets_a_full_backup() {
     let file = |name: &str| dir.path().join(name);
     let empty = Store::open(&file("empty")).await.unwrap();
     let base = empty.snapshot(&file("base")).await.unwrap();
-    let store = filled(dir.path()).await;
+    let store = populated_store(dir.path()).await;
     let changes = store.snapshot_since(&file("changes"), Some(&base)).await.unwrap();
     changes.merge(&file("base"), &file("changes")).await.unwrap();
     store.snapshot(&file("full")).await.unwrap();
     assert_same(&file("base"), &file("full")).await;
 
-    note(&empty, 0, "another federation").await;
+    append_audit_line(&empty, 0, "another federation").await;
     let foreign = empty.snapshot(&file("foreign")).await.unwrap();
     assert!(!store.snapshot_since(&file("again"), Some(&foreign)).await.unwrap().is_incremental());
     assert_same(&file("again"), &file("full")).await;
@@ -118,7 +119,7 @@ async fn every_table_survives_a_merge_and_another_history_gets_a_full_backup() {
 
 #[tokio::test]
 async fn a_lost_object_is_named_in_backups_and_copies_and_can_be_put_back() {
-    on_both(async |store| {
+    on_sqlite_and_postgres(async |store| {
         let dir = tempfile::tempdir().unwrap();
         let file = |name: &str| dir.path().join(name);
         let store = with_folder(store, dir.path()).await;

@@ -28,7 +28,7 @@ pub(super) const LENGTHS: &str =
 pub struct BackupIndex {
     /// The migrations that the database had.
     schema: Vec<i64>,
-    pub(super) own_record: RecordHead,
+    pub(super) own_record: LogHead,
     pub(super) jobs: BTreeMap<String, JobIndex>,
     /// The contents of an incremental backup; `None` for a full one.
     pub(super) changes: Option<Changes>,
@@ -36,13 +36,13 @@ pub struct BackupIndex {
 
 /// A log's length and the digest of its last line.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct RecordHead(pub(super) u64, String);
+pub(super) struct LogHead(pub(super) u64, String);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct JobIndex {
-    /// A digest of its row and of the number of its newest source.
+    /// A digest of the job's row and of the sequence number of its latest source statement.
     row: String,
-    pub(super) record: RecordHead,
+    pub(super) record: LogHead,
     pub(super) rounds: u64,
     /// A digest of its model's certificate.
     model: String,
@@ -85,7 +85,7 @@ impl BackupIndex {
     pub(super) async fn read(tx: &mut Transaction, jobs: &Table) -> Result<Self, StoreError> {
         let last = "SELECT sequence + 1, line FROM own_record ORDER BY sequence DESC LIMIT 1";
         let last = query_as::<(u64, String)>(last).fetch_optional(&mut *tx).await?;
-        let own_record = last.map(|(length, line)| RecordHead(length, digest(line.as_bytes())));
+        let own_record = last.map(|(length, line)| LogHead(length, digest(line.as_bytes())));
         let mut index = Self {
             schema: STEPS.iter().map(|step| step.0).collect(),
             own_record: own_record.unwrap_or_default(),
@@ -115,7 +115,7 @@ impl BackupIndex {
                 let certificate: Option<Vec<u8>> = more.try_get(4)?;
                 let job = JobIndex {
                     row: digest(hash.finish().as_ref()),
-                    record: RecordHead(more.try_get(1)?, line),
+                    record: LogHead(more.try_get(1)?, line),
                     rounds: more.try_get(2)?,
                     model: certificate.as_deref().map(digest).unwrap_or_default(),
                     lost: Vec::new(),
@@ -164,7 +164,7 @@ impl BackupIndex {
     }
 }
 
-impl RecordHead {
+impl LogHead {
     /// Returns whether a job log, or the audit log, starts with the entries up to this head.
     async fn is_prefix_of_log(
         &self,

@@ -42,9 +42,10 @@ impl BackupIndex {
         let select = format!("SELECT id, {LENGTHS} FROM job ORDER BY id");
         let found = query_as::<(String, u64, u64)>(select).fetch_all(&mut *tx).await?;
         let expected = self.jobs.iter().map(|(id, job)| (id.clone(), job.record.0, job.rounds));
-        let own = query_scalar("SELECT coalesce(max(sequence), -1) + 1 FROM own_record");
-        let own: u64 = own.fetch_one(tx).await?;
-        if own == self.own_record.0 && expected.eq(found) {
+        let audit_log_length =
+            query_scalar("SELECT coalesce(max(sequence), -1) + 1 FROM own_record");
+        let audit_log_length: u64 = audit_log_length.fetch_one(tx).await?;
+        if audit_log_length == self.own_record.0 && expected.eq(found) {
             return Ok(());
         }
         Err(StoreError::Corrupt("the incremental backup: it does not fit its base"))

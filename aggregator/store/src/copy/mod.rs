@@ -46,13 +46,13 @@ pub enum Destination {
 /// A summary of the copied and verified data.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CopySummary {
-    /// Tables.
+    /// Number of tables.
     pub tables: usize,
-    /// Their rows.
+    /// Total number of rows.
     pub rows: u64,
-    /// Sums and models.
+    /// Number of large values: published sums and model states.
     pub values: u64,
-    /// Their bytes.
+    /// Total size of the large values, in bytes.
     pub bytes: u64,
     /// Number of logs: one job log per job, and the audit log.
     pub records: usize,
@@ -131,7 +131,7 @@ impl Store {
         };
         clear();
         let copied = self.fill_and_close(Self::open(&partial).await?, objects, signing_key).await;
-        let named = |copied: CopySummary| -> io::Result<CopySummary> {
+        let rename_into_place = |copied: CopySummary| -> io::Result<CopySummary> {
             fs::rename(&partial, path)?;
             sync_folder(path.parent().unwrap_or(Path::new("")))?;
             Ok(CopySummary { database: database.clone(), ..copied })
@@ -140,7 +140,7 @@ impl Store {
             database: database.clone(),
             problem: error.to_string(),
         };
-        let copied = copied.and_then(|copied| named(copied).map_err(failed));
+        let copied = copied.and_then(|copied| rename_into_place(copied).map_err(failed));
         clear();
         copied
     }
@@ -193,10 +193,10 @@ impl Store {
             copied.values += table.first_piece.map_or(0, |_| contents.rows);
             copied.bytes += contents.bytes;
         }
-        let heads_there = log_heads(&mut to.tx).await?;
-        copied.records = heads_there.len();
-        let mut now = self.pool.begin_reading().await?;
-        if log_heads(&mut now).await? != heads_there {
+        let target_heads = log_heads(&mut to.tx).await?;
+        copied.records = target_heads.len();
+        let mut source_tx = self.pool.begin_reading().await?;
+        if log_heads(&mut source_tx).await? != target_heads {
             let problem =
                 "it was changed while it was copied: stop the service, and run no other command";
             return Err(StoreError::Unsuitable {
@@ -276,9 +276,10 @@ impl CopyEndpoint {
             };
         }
         // Advance identity sequences past the copied values.
-        let counted = "SELECT CAST(table_name AS TEXT), CAST(column_name AS TEXT) FROM information_schema.columns
+        let identity_columns = "SELECT CAST(table_name AS TEXT), CAST(column_name AS TEXT) FROM information_schema.columns
              WHERE table_schema = current_schema() AND is_identity = 'YES'";
-        for (table, column) in query_as::<(String, String)>(counted).fetch_all(&mut self.tx).await?
+        for (table, column) in
+            query_as::<(String, String)>(identity_columns).fetch_all(&mut self.tx).await?
         {
             let [table, column] = [&table, &column].map(|name| name.replace('"', "\"\""));
             let set = format!(

@@ -32,8 +32,9 @@ pub(super) struct Table {
     /// Each column's name and typed NULL, with key columns first.
     pub(super) columns: Vec<(String, Value)>,
     /// Number of key columns.
-    key: usize,
-    /// A column that is left empty.
+    key_column_count: usize,
+    /// The column that holds a large value's first piece. It is inserted empty, because large values are copied
+    /// separately.
     pub(super) first_piece: Option<&'static str>,
 }
 
@@ -103,7 +104,7 @@ impl Table {
         }
         match key {
             0 => Err(StoreError::Corrupt("the schema: a table has no primary key")),
-            _ => Ok(Self { name, columns, key, first_piece }),
+            _ => Ok(Self { name, columns, key_column_count: key, first_piece }),
         }
     }
 
@@ -114,7 +115,7 @@ impl Table {
         after: &[Value],
         filter: Option<&Filter>,
     ) -> Result<Vec<Vec<Value>>, StoreError> {
-        let (name, key) = (&self.name, self.names(self.key));
+        let (name, key) = (&self.name, self.names(self.key_column_count));
         let (condition, values) =
             filter.map_or(("1 = 1", &[][..]), |filter| (filter.condition, &filter.values));
         let after_key = match after.len() {
@@ -127,16 +128,16 @@ impl Table {
             ));
             select.bind_all([values, after].concat())
         };
-        let (mut fitting, mut bytes) = (0, 0);
+        let (mut batch_rows, mut bytes) = (0, 0);
         for row in select(&self.size(), MAX_BATCH_ROWS).fetch_all(&mut *from).await? {
             bytes += row.try_get::<u64, _>(0)?;
-            fitting += usize::from(fitting == 0 || bytes <= MAX_BATCH_BYTES);
+            batch_rows += usize::from(batch_rows == 0 || bytes <= MAX_BATCH_BYTES);
         }
         let mut rows = Vec::new();
-        if fitting == 0 {
+        if batch_rows == 0 {
             return Ok(rows);
         }
-        for row in select(&self.names(self.columns.len()), fitting).fetch_all(from).await? {
+        for row in select(&self.names(self.columns.len()), batch_rows).fetch_all(from).await? {
             let mut values = Vec::new();
             for (number, (_, null)) in self.columns.iter().enumerate() {
                 let value = row.value(number)?;
@@ -149,7 +150,7 @@ impl Table {
 
     /// Returns a row's key, for [`Table::rows`].
     pub(super) fn key_of(&self, row: &[Value]) -> Vec<Value> {
-        row.iter().take(self.key).cloned().collect()
+        row.iter().take(self.key_column_count).cloned().collect()
     }
 
     pub(super) async fn insert(

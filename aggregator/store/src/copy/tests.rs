@@ -1,4 +1,4 @@
-//! Copies between files and servers, with and without objects.
+//! Tests of copies between SQLite and PostgreSQL, with and without an object store.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::testing::{KEY, database};
 use crate::{CertifiedState, Commit, StoredSource, conformance};
 
 /// Returns an SQLite store with the conformance suite's data, a large value, and more rows than one batch.
-pub(super) async fn filled(folder: &Path) -> Store {
+pub(super) async fn populated_store(folder: &Path) -> Store {
     let store = Store::open(&folder.join("first.db")).await.unwrap();
     conformance::suite(&Store { piece_size: 7, ..store.clone() }).await;
     store.submit("large", "a\0b", "spec", "local", 1, None).await.unwrap();
@@ -18,15 +18,16 @@ pub(super) async fn filled(folder: &Path) -> Store {
     let certified = Some(CertifiedState { round: 1, bytes, certificate: vec![1] });
     let mut record: Vec<_> = (0..150).map(|number| (number, format!("line {number}"))).collect();
     record[70].1 = "é".repeat(600_000);
-    let step = Commit { certified, record, sum: Some((0, Vec::new())), ..Commit::default() };
+    let step =
+        Commit { certified, log_entries: record, sum: Some((0, Vec::new())), ..Commit::default() };
     store.commit("large", &step).await.unwrap();
     store
 }
 
-/// Every row of every table of a file by SQLite's own list, and every value as the store gives it.
+/// Returns the rows of all tables in an SQLite store, and each job's large values, for comparing two stores.
 pub(super) async fn dump(store: &Store) -> Vec<(String, Vec<Vec<Value>>)> {
     let names = "SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY name";
-    let own = [
+    let skipped_tables = [
         "_sqlx_migrations",
         "sqlite_sequence",
         "federation",
@@ -40,7 +41,8 @@ pub(super) async fn dump(store: &Store) -> Vec<(String, Vec<Vec<Value>>)> {
         let rows = query(format!("SELECT * FROM {name}")).fetch_all(&store.pool).await.unwrap();
         let rows =
             rows.iter().map(|row| (0..).map_while(|number| row.value(number).ok()).collect());
-        let mut rows: Vec<Vec<Value>> = rows.filter(|_| !own.contains(&name.as_str())).collect();
+        let mut rows: Vec<Vec<Value>> =
+            rows.filter(|_| !skipped_tables.contains(&name.as_str())).collect();
         rows.sort_by_cached_key(|row| format!("{row:?}"));
         all.push((name, rows));
     }
@@ -57,16 +59,16 @@ pub(super) async fn dump(store: &Store) -> Vec<(String, Vec<Vec<Value>>)> {
 }
 
 #[tokio::test]
-async fn a_server_has_the_tables_columns_and_indexes_of_a_file() {
+async fn postgres_and_sqlite_schemas_match() {
     let Some(postgres) = Postgres::shared().unwrap() else { return };
     let dir = tempfile::tempdir().unwrap();
     let file = Store::open(&dir.path().join("a.db")).await.unwrap();
     let server = Store::create(&database(&postgres), dir.path(), &KEY).await.unwrap();
-    let of_file = "SELECT t.name || '.' || c.name || ' ' || replace(lower(c.type), 'integer', 'bigint')
+    let sqlite_schema = "SELECT t.name || '.' || c.name || ' ' || replace(lower(c.type), 'integer', 'bigint')
              || iif(c.\"notnull\" OR c.pk, ' not null', '')
          FROM sqlite_schema t, pragma_table_info(t.name) c WHERE t.type = 'table' AND t.name NOT GLOB '*sql*_*'
          UNION SELECT name FROM sqlite_schema WHERE type = 'index' AND sql IS NOT NULL";
-    let of_server = "SELECT table_name || '.' || column_name || ' ' || replace(data_type, 'bytea', 'blob')
+    let postgres_schema = "SELECT table_name || '.' || column_name || ' ' || replace(data_type, 'bytea', 'blob')
              || CASE is_nullable WHEN 'NO' THEN ' not null' ELSE '' END
              || CASE WHEN data_type = 'text' AND collation_name IS NULL THEN ' by locale' ELSE '' END
          FROM information_schema.columns
@@ -76,28 +78,29 @@ async fn a_server_has_the_tables_columns_and_indexes_of_a_file() {
     let all = async |select: &'static str, store: &Store| {
         BTreeSet::from_iter(query_scalar::<String>(select).fetch_all(&store.pool).await.unwrap())
     };
-    let (of_file, of_server) = (all(of_file, &file).await, all(of_server, &server).await);
-    assert!(of_file.contains("job.id text not null") && of_file.contains("job_open"));
-    assert_eq!(of_file.symmetric_difference(&of_server).collect::<Vec<_>>(), [""; 0]);
+    let (sqlite_schema, postgres_schema) =
+        (all(sqlite_schema, &file).await, all(postgres_schema, &server).await);
+    assert!(sqlite_schema.contains("job.id text not null") && sqlite_schema.contains("job_open"));
+    assert_eq!(sqlite_schema.symmetric_difference(&postgres_schema).collect::<Vec<_>>(), [""; 0]);
     // A copy omits only the tables that locate large values.
     let copied: Vec<_> = tables::all().await.unwrap().into_iter().map(|table| table.name).collect();
-    let tables = of_file.iter().filter_map(|column| Some(column.split_once('.')?.0));
-    let left: BTreeSet<_> =
+    let tables = sqlite_schema.iter().filter_map(|column| Some(column.split_once('.')?.0));
+    let omitted: BTreeSet<_> =
         tables.filter(|table| copied.iter().all(|name| name != table)).collect();
-    let of_pieces = ["lost_object", "object", "piece"];
-    assert_eq!(left, of_pieces.into_iter().chain(tables::LOCAL_TABLES).collect());
+    let piece_tables = ["lost_object", "object", "piece"];
+    assert_eq!(omitted, piece_tables.into_iter().chain(tables::LOCAL_TABLES).collect());
 }
 
 #[tokio::test]
-async fn a_state_goes_to_a_server_with_objects_and_back_and_is_the_same() {
+async fn copy_to_postgres_with_objects_and_back_preserves_the_state() {
     let Some(postgres) = Postgres::shared().unwrap() else { return };
     let dir = tempfile::tempdir().unwrap();
-    let (first, server) = (filled(dir.path()).await, database(&postgres));
-    let (there, objects) =
+    let (first, server) = (populated_store(dir.path()).await, database(&postgres));
+    let (to_server, objects) =
         (Destination::Server(server.clone()), Objects::folder(dir.path().join("o")));
-    let copied = first.copy_to(&there, Some(objects.clone()), &KEY).await.unwrap();
+    let copied = first.copy_to(&to_server, Some(objects.clone()), &KEY).await.unwrap();
     assert!(copied.bytes > 1_200_000 && copied.rows > 150, "{copied:?}");
-    let again = first.copy_to(&there, None, &KEY).await.unwrap_err().to_string();
+    let again = first.copy_to(&to_server, None, &KEY).await.unwrap_err().to_string();
     assert!(again.contains("not empty"), "{again}");
 
     let connect = async || Store::connect(&server, dir.path(), &KEY).await.unwrap();
@@ -110,17 +113,19 @@ async fn a_state_goes_to_a_server_with_objects_and_back_and_is_the_same() {
         store.commit("later", &Commit { sources, ..Commit::default() }).await.unwrap();
     }
     let back = dir.path().join("back.db");
-    let (here, serving) = (Destination::File(back.clone()), connect().await);
+    let (to_file, serving) = (Destination::File(back.clone()), connect().await);
     serving.queue().await.unwrap();
-    let in_service = second.copy_to(&here, None, &KEY).await.unwrap_err().to_string();
+    let in_service = second.copy_to(&to_file, None, &KEY).await.unwrap_err().to_string();
     assert!(in_service.contains("in service") && !back.exists(), "{in_service}");
     let backup = dir.path().join("backup.db");
     second.snapshot(&backup).await.unwrap();
     serving.close().await;
-    let other = second.copy_to(&here, None, &[8; 32]).await;
+    let other = second.copy_to(&to_file, None, &[8; 32]).await;
     assert!(matches!(other, Err(StoreError::OtherFederation(_))), "{other:?}");
-    second.copy_to(&here, None, &KEY).await.unwrap();
-    assert!(second.copy_to(&here, None, &KEY).await.unwrap_err().to_string().contains("already"));
+    second.copy_to(&to_file, None, &KEY).await.unwrap();
+    assert!(
+        second.copy_to(&to_file, None, &KEY).await.unwrap_err().to_string().contains("already")
+    );
     let expected = dump(&first).await;
     for file in [back, backup] {
         let found = dump(&Store::open(&file).await.unwrap()).await;
@@ -135,11 +140,11 @@ async fn a_state_goes_to_a_server_with_objects_and_back_and_is_the_same() {
 async fn a_copy_that_fails_or_does_not_read_back_leaves_no_state() {
     let Some(postgres) = Postgres::shared().unwrap() else { return };
     let dir = tempfile::tempdir().unwrap();
-    let (first, server) = (filled(dir.path()).await, database(&postgres));
-    let (there, target) =
+    let (first, server) = (populated_store(dir.path()).await, database(&postgres));
+    let (to_server, target) =
         (Destination::Server(server.clone()), Store::connect_empty(&server, dir.path()).await);
     let target = target.unwrap();
-    for (table, fault, words) in [
+    for (table, fault, expected_text) in [
         ("study", "RAISE disk_full", "Free disk space"),
         ("record", "NEW.line = upper(NEW.line)", "the table record does not read back"),
         ("piece", "NEW.bytes = set_bit(NEW.bytes, 0, 0)", "the table state does not read back"),
@@ -154,15 +159,15 @@ async fn a_copy_that_fails_or_does_not_read_back_leaves_no_state() {
         ] {
             query(statement).execute(&target.pool).await.unwrap();
         }
-        let error = first.copy_to(&there, None, &KEY).await.unwrap_err().to_string();
-        assert!(error.contains(words), "{error}");
+        let error = first.copy_to(&to_server, None, &KEY).await.unwrap_err().to_string();
+        assert!(error.contains(expected_text), "{error}");
         assert!(matches!(
             Store::connect(&server, dir.path(), &KEY).await,
             Err(StoreError::NoState(_))
         ));
         query("DROP FUNCTION fault CASCADE").execute(&target.pool).await.unwrap();
     }
-    first.copy_to(&there, None, &KEY).await.unwrap();
+    first.copy_to(&to_server, None, &KEY).await.unwrap();
 
     // A failed copy leaves no file behind.
     let first = first.with_objects(Objects::folder(dir.path().join("o"))).await.unwrap();
@@ -187,11 +192,11 @@ async fn a_state_that_has_moved_is_not_opened_until_that_is_undone() {
     Store::open(&old).await.unwrap();
 
     first.copy_to(&Destination::File(new.clone()), None, &KEY).await.unwrap();
-    let (said, place) =
+    let (message, place) =
         (Store::open(&old).await.unwrap_err().to_string(), new.display().to_string());
     assert!(
-        said.contains(&format!("moved to {place} at 20")) && said.contains("store reopen"),
-        "{said}"
+        message.contains(&format!("moved to {place} at 20")) && message.contains("store reopen"),
+        "{message}"
     );
     let second = Store::open(&new).await.unwrap();
     assert_eq!(Store::reopen_file(&old).await.unwrap(), Some(place));

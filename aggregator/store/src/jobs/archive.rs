@@ -22,7 +22,7 @@ impl Store {
         summary: &str,
         now: i64,
     ) -> Result<bool, StoreError> {
-        let mut tx = self.pool.begin_rows().await?;
+        let mut tx = self.pool.begin_with_row_locks().await?;
         let update = query(
             "UPDATE job SET archive = $2, snapshot = NULL, term = term + 1
              WHERE id = $1 AND state IN ('done', 'failed') AND archive IS NULL
@@ -46,7 +46,7 @@ impl Store {
     /// Prepares an archived job for getting its data back through [`Store::commit`], by deleting what an interrupted
     /// attempt has left. Returns false if the job is not archived.
     pub async fn begin_unarchive(&self, job: &str) -> Result<bool, StoreError> {
-        let mut tx = self.pool.begin_rows().await?;
+        let mut tx = self.pool.begin_with_row_locks().await?;
         let lock = query("UPDATE job SET term = term + 1 WHERE id = $1 AND archive IS NOT NULL");
         if lock.bind(job).execute(&mut tx).await?.rows_affected() == 0 {
             return Ok(false);
@@ -81,9 +81,9 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_finished_unchanged_job_without_successors_is_archived() {
-        crate::testing::on_both(async |store| {
+        crate::testing::on_sqlite_and_postgres(async |store| {
             let step = Commit {
-                record: vec![(0, "line".to_owned())],
+                log_entries: vec![(0, "line".to_owned())],
                 sum: Some((0, vec![1])),
                 certified: Some(CertifiedState { round: 0, bytes: vec![2], certificate: vec![3] }),
                 ..Commit::default()

@@ -25,7 +25,9 @@ impl Store {
         commit: &Commit<impl PiecewiseValue>,
     ) -> Result<(), StoreError> {
         match self.write(job, commit).await {
-            Err(StoreError::Duplicate(_)) if self.has_lines(job, &commit.record).await? => Ok(()),
+            Err(StoreError::Duplicate(_)) if self.has_lines(job, &commit.log_entries).await? => {
+                Ok(())
+            }
             done => done.map_err(|error| error.in_folder(&self.folder)),
         }
     }
@@ -41,10 +43,10 @@ impl Store {
         let (sum, state) = (sum.map(|sum| &sum.1), state.map(|state| &state.bytes));
         let (sum_objects, state_objects) =
             (self.put_objects(sum).await?, self.put_objects(state).await?);
-        let mut tx = self.pool.begin_rows().await?;
+        let mut tx = self.pool.begin_with_row_locks().await?;
         self.check_upload_age(began)?;
         update_job(&mut tx, job, commit).await?;
-        for (sequence, line) in &commit.record {
+        for (sequence, line) in &commit.log_entries {
             let sequence =
                 i64::try_from(*sequence).map_err(|_| StoreError::Corrupt("record.sequence"))?;
             let insert = query("INSERT INTO record (job, sequence, line) VALUES ($1, $2, $3)");

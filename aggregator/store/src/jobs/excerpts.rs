@@ -52,8 +52,8 @@ mod tests {
     use crate::Commit;
 
     #[tokio::test]
-    async fn only_what_is_asked_for_comes_back() {
-        crate::testing::on_both(async |store| {
+    async fn searches_and_ranges_return_only_matching_rows() {
+        crate::testing::on_sqlite_and_postgres(async |store| {
             for (id, text, at) in [("a", "study = 7%", 3), ("b", "study = 78", 2), ("c", "7%", 1)] {
                 store.submit(id, "toy", text, "researcher/ada", at, None).await.unwrap();
             }
@@ -61,7 +61,7 @@ mod tests {
             assert_eq!(found.iter().map(|job| &job.id).collect::<Vec<_>>(), ["c", "a"]);
 
             let record = (0..5).map(|number| (number, format!("line {number}"))).collect();
-            store.commit("a", &Commit { record, ..Commit::default() }).await.unwrap();
+            store.commit("a", &Commit { log_entries: record, ..Commit::default() }).await.unwrap();
             assert_eq!(store.job_log_length("a").await.unwrap(), 5);
             assert_eq!(store.job_log_length("b").await.unwrap(), 0);
             assert_eq!(store.job_log_range("a", 1..3).await.unwrap(), ["line 1", "line 2"]);

@@ -13,7 +13,7 @@ pub struct StoredWithdrawal {
     pub agency: String,
     /// Its dataset.
     pub dataset: String,
-    /// When, Unix seconds.
+    /// Time of the withdrawal, in Unix seconds.
     pub at: i64,
     /// The agency's signature.
     pub signature: [u8; 64],
@@ -28,7 +28,7 @@ pub struct ModelExport {
     pub sha256: [u8; 32],
     /// The recipient's role and name, or `local`.
     pub member: String,
-    /// When, Unix seconds.
+    /// Time of the export, in Unix seconds.
     pub at: i64,
 }
 
@@ -41,7 +41,7 @@ pub struct StoredWaiver {
     pub member: String,
     /// The stated justification.
     pub reason: String,
-    /// When, Unix seconds.
+    /// Time of the waiver, in Unix seconds.
     pub at: i64,
 }
 

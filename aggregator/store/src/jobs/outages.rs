@@ -99,8 +99,9 @@ impl Store {
             return Ok(BTreeMap::new());
         }
         let cause = |owner: Option<&String>| {
-            let is_its = |outage: &&Outage| !self.is_shared() || Some(&outage.process) == owner;
-            let reported = outages.iter().find(is_its).map(|outage| outage.kind.describe());
+            let affects_job =
+                |outage: &&Outage| !self.is_shared() || Some(&outage.process) == owner;
+            let reported = outages.iter().find(affects_job).map(|outage| outage.kind.describe());
             common.as_deref().or(reported).map(str::to_owned)
         };
         let begun = self.owners().await?.into_iter().filter(|job| job.has_begun);
@@ -113,7 +114,7 @@ impl Store {
         let objects = self.objects.as_ref()?;
         let bytes = new_folder_name().ok()?.into_bytes();
         let name = object_name(&bytes);
-        let silent = |_| {
+        let timed_out = |_| {
             let problem = format!(
                 "no answer within {} s. Check the bucket's server and the network",
                 PROBE_TIMEOUT.as_secs()
@@ -129,7 +130,7 @@ impl Store {
             objects.put(&name, bytes).await
         };
         let written = tokio::time::timeout(PROBE_TIMEOUT, write).await;
-        let problem = written.unwrap_or_else(silent).err();
+        let problem = written.unwrap_or_else(timed_out).err();
         if problem.is_none() {
             // Rounds need no deletion, and the sweeper removes an object that is left.
             let _ = tokio::time::timeout(PROBE_TIMEOUT, objects.delete(&name)).await;
@@ -141,13 +142,13 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::jobs::owners::{self, tests::LONG};
-    use crate::testing::on_both;
+    use crate::jobs::owners::{self, tests::LONG_LEASE};
+    use crate::testing::on_sqlite_and_postgres;
     use crate::{Commit, JobState, Objects};
 
     #[tokio::test]
     async fn an_outage_stalls_the_jobs_of_its_process_until_it_ends_or_expires() {
-        on_both(async |store| {
+        on_sqlite_and_postgres(async |store| {
             for (job, owner) in [("here", "a"), ("there", "b"), ("waits", "a")] {
                 store.submit(job, "n", "spec", "local", 1, None).await.unwrap();
                 let state = (job != "waits").then(|| (JobState::Training, String::new()));
@@ -161,9 +162,9 @@ mod tests {
             let stalled = async || Vec::from_iter(store.stalled_jobs().await.unwrap().into_keys());
             let (process, problem) = ("a".to_owned(), "s3://bucket: refused".to_owned());
             let outage = Outage { process, kind: OutageKind::ObjectStore, problem };
-            store.report_outage(&outage, LONG).await.unwrap();
+            store.report_outage(&outage, LONG_LEASE).await.unwrap();
             assert_eq!(store.outages().await.unwrap(), [], "it holds no lease");
-            store.acquire_lease(&owners::tests::process("a"), LONG).await.unwrap();
+            store.acquire_lease(&owners::tests::process("a"), LONG_LEASE).await.unwrap();
             assert_eq!(store.outages().await.unwrap(), std::slice::from_ref(&outage));
             let expected = if store.is_shared() { &["here"][..] } else { &["here", "there"] };
             assert_eq!(stalled().await, expected);

@@ -94,7 +94,11 @@ impl Store {
 
     /// Claims a job and returns its new term. Returns `None` if the term has changed, another owner's lease is valid,
     /// or a step is being committed. It never blocks on a frozen process.
-    pub async fn claim_job(&self, seen: &Ownership, name: &str) -> Result<Option<i64>, StoreError> {
+    pub async fn claim_job(
+        &self,
+        ownership: &Ownership,
+        name: &str,
+    ) -> Result<Option<i64>, StoreError> {
         let skip = if self.is_shared() { "FOR UPDATE SKIP LOCKED" } else { "" };
         let claim = format!(
             "UPDATE job SET owner = $1, term = term + 1
@@ -103,8 +107,8 @@ impl Store {
              RETURNING term",
             self.pool.clock()
         );
-        let claim = query_scalar(claim).bind(name).bind(&seen.job).bind(seen.term);
-        let mut tx = self.pool.begin_rows().await?;
+        let claim = query_scalar(claim).bind(name).bind(&ownership.job).bind(ownership.term);
+        let mut tx = self.pool.begin_with_row_locks().await?;
         let term = claim.fetch_optional(&mut tx).await?;
         tx.commit().await.map(|()| term)
     }
@@ -121,7 +125,7 @@ impl Store {
         &self,
         statement: Query,
     ) -> Result<bool, StoreError> {
-        let mut tx = self.pool.begin_rows().await?;
+        let mut tx = self.pool.begin_with_row_locks().await?;
         let done = statement.execute(&mut tx).await?;
         tx.commit().await.map(|()| done.rows_affected() > 0)
     }
@@ -150,10 +154,10 @@ impl Store {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::testing::on_both;
+    use crate::testing::on_sqlite_and_postgres;
     use crate::{Commit, JobState};
 
-    pub(crate) const LONG: Duration = Duration::from_secs(600);
+    pub(crate) const LONG_LEASE: Duration = Duration::from_secs(600);
 
     pub(crate) fn process(name: &str) -> Process {
         let (name, text) = (name.to_owned(), String::new);
@@ -162,29 +166,33 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn a_late_owner_changes_nothing() {
-        on_both(async |store| {
+    async fn commit_with_a_stale_term_is_rejected() {
+        on_sqlite_and_postgres(async |store| {
             store.submit("j", "n", "spec", "local", 1, None).await.unwrap();
-            let seen = async || store.owners().await.unwrap().remove(0);
+            let ownership = async || store.owners().await.unwrap().remove(0);
             let step = |term, line: &str| Commit {
                 term: Some(term),
-                record: vec![(0, line.to_owned())],
+                log_entries: vec![(0, line.to_owned())],
                 state: Some((JobState::Training, line.to_owned())),
                 ..Commit::default()
             };
-            store.acquire_lease(&process("a"), LONG).await.unwrap();
-            assert_eq!(store.claim_job(&seen().await, "a").await.unwrap(), Some(1));
-            assert_eq!(store.claim_job(&seen().await, "b").await.unwrap(), None, "its lease holds");
+            store.acquire_lease(&process("a"), LONG_LEASE).await.unwrap();
+            assert_eq!(store.claim_job(&ownership().await, "a").await.unwrap(), Some(1));
+            assert_eq!(
+                store.claim_job(&ownership().await, "b").await.unwrap(),
+                None,
+                "its lease holds"
+            );
             assert!(store.renew_lease(&process("a"), Duration::ZERO).await.unwrap());
-            assert_eq!(store.claim_job(&seen().await, "b").await.unwrap(), Some(2));
+            assert_eq!(store.claim_job(&ownership().await, "b").await.unwrap(), Some(2));
             // The process renews its lease, but has lost its job.
-            assert!(store.renew_lease(&process("a"), LONG).await.unwrap());
+            assert!(store.renew_lease(&process("a"), LONG_LEASE).await.unwrap());
             let late = store.commit("j", &step(1, "late")).await;
             assert!(matches!(late, Err(StoreError::NotOwner(_))), "{late:?}");
             store.release_job("j", 1).await.unwrap();
             store.commit("j", &step(2, "new")).await.unwrap();
             assert_eq!(store.job_log("j").await.unwrap(), ["new"]);
-            assert_eq!(seen().await.owner.as_deref(), Some("b"));
+            assert_eq!(ownership().await.owner.as_deref(), Some("b"));
             store.release_job("j", 2).await.unwrap();
             assert!(
                 store.commit("j", &Commit { term: Some(2), ..Commit::default() }).await.is_err()
@@ -194,11 +202,11 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn a_process_that_is_frozen_in_a_write_ends_no_other_lease() {
-        on_both(async |store| {
+    async fn leases_do_not_wait_for_the_write_lock() {
+        on_sqlite_and_postgres(async |store| {
             if store.is_shared() {
                 let frozen = store.pool.begin().await.unwrap();
-                store.acquire_lease(&process("a"), LONG).await.unwrap();
+                store.acquire_lease(&process("a"), LONG_LEASE).await.unwrap();
                 // If that call had waited for the lock, the server would have aborted this transaction.
                 frozen.commit().await.unwrap();
             }
@@ -207,15 +215,16 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn of_many_who_take_a_job_one_gets_it() {
-        on_both(async |store| {
+    async fn exactly_one_concurrent_claim_succeeds() {
+        on_sqlite_and_postgres(async |store| {
             store.submit("j", "n", "spec", "local", 1, None).await.unwrap();
             let mut takers = tokio::task::JoinSet::new();
-            let seen = store.owners().await.unwrap().remove(0);
+            let ownership = store.owners().await.unwrap().remove(0);
             for name in 0..40 {
-                let (store, seen) = (store.clone(), seen.clone());
-                takers
-                    .spawn(async move { store.claim_job(&seen, &name.to_string()).await.unwrap() });
+                let (store, ownership) = (store.clone(), ownership.clone());
+                takers.spawn(async move {
+                    store.claim_job(&ownership, &name.to_string()).await.unwrap()
+                });
             }
             assert_eq!(takers.join_all().await.into_iter().flatten().collect::<Vec<_>>(), [1]);
         })
@@ -223,13 +232,13 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn a_process_that_starts_again_takes_the_place_of_the_one_before() {
-        on_both(async |store| {
+    async fn restarted_process_replaces_its_previous_lease() {
+        on_sqlite_and_postgres(async |store| {
             let (before, again) = (process("a"), Process { run: 2, ..process("a") });
             for process in [&before, &again] {
-                store.acquire_lease(process, LONG).await.unwrap();
+                store.acquire_lease(process, LONG_LEASE).await.unwrap();
             }
-            assert!(!store.renew_lease(&before, LONG).await.unwrap());
+            assert!(!store.renew_lease(&before, LONG_LEASE).await.unwrap());
             store.release_lease(&before).await.unwrap();
             assert_eq!(store.processes().await.unwrap(), std::slice::from_ref(&again));
             store.release_lease(&again).await.unwrap();

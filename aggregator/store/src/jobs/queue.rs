@@ -18,7 +18,7 @@ const QUEUE: &str =
 /// An unfinished job in the queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueuedJob {
-    /// Its identifier.
+    /// The job's identifier.
     pub id: String,
     /// Waiting or training.
     pub state: JobState,
@@ -103,7 +103,7 @@ mod tests {
     use crate::{Commit, Store};
 
     #[tokio::test]
-    async fn the_order_lasts_and_only_what_waits_can_be_arranged() {
+    async fn queue_order_persists_and_only_waiting_jobs_can_be_held() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.db");
         let store = Store::open(&path).await.unwrap();
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_look_at_the_queue_does_not_read_the_jobs_that_are_over() {
+    async fn queue_query_uses_the_index_of_open_jobs() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         let plan = query(format!("EXPLAIN QUERY PLAN {QUEUE}"));

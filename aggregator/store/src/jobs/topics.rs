@@ -26,9 +26,9 @@ pub struct Topic {
 /// A job in a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedJob {
-    /// Its identifier.
+    /// The job's identifier.
     pub id: String,
-    /// Its name.
+    /// The job's name.
     pub name: String,
     /// The submitter.
     pub submitter: String,
@@ -85,7 +85,7 @@ mod tests {
     use crate::Store;
 
     #[tokio::test]
-    async fn lists_begin_with_the_newest_and_read_nothing_large() {
+    async fn job_list_is_newest_first_and_uses_a_covering_index() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         for (id, at) in [("b", 1), ("a", 2), ("z", 2), ("c", 2)] {

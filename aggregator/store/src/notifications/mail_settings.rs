@@ -87,7 +87,7 @@ impl Store {
         query(update).bind(code).bind(member).bind(address).execute(&self.pool).await.map(drop)
     }
 
-    /// Gives a pending address up.
+    /// Discards a pending address.
     pub async fn drop_pending_address(
         &self,
         member: &str,

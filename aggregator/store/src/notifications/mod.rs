@@ -24,11 +24,11 @@ pub struct Notification {
     pub member: String,
     /// When it was made, Unix seconds.
     pub at: i64,
-    /// Its kind, in a word.
+    /// The notification's type, as a status word.
     pub kind: String,
     /// The job's identifier or the study's hash.
     pub subject: String,
-    /// Their project, or empty.
+    /// The project of the job or study, or empty.
     pub project: String,
     /// The agency that has decided, or empty.
     pub agency: String,
@@ -40,12 +40,12 @@ pub struct Notification {
     pub mail_due: bool,
 }
 
-/// Something that the owner of a job or a study may have to be told.
+/// An event about which the owner of a job or study may need a notification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     /// A job is over.
     JobEnded {
-        /// Its identifier.
+        /// The job's identifier.
         job: String,
         /// The job's submitter.
         submitter: String,
@@ -64,7 +64,7 @@ pub enum Event {
 }
 
 impl Store {
-    /// Some events that have not been through [`Store::notify`].
+    /// Returns a batch of events that [`Store::notify`] has not handled yet.
     pub async fn unnotified_events(&self) -> Result<Vec<Event>, StoreError> {
         let answers = "SELECT study, submitter, agency, answer
              FROM study_answer JOIN study ON study.hash = study_answer.study WHERE notified = 0 LIMIT $1";
@@ -146,7 +146,7 @@ impl Store {
     }
 
     /// Records that these notifications need no mail any more.
-    pub async fn settle_mail(&self, ids: &[String]) -> Result<(), StoreError> {
+    pub async fn clear_mail_due(&self, ids: &[String]) -> Result<(), StoreError> {
         let mut tx = self.pool.begin().await?;
         for id in ids {
             let update = "UPDATE notification SET mail_due = 0 WHERE id = $1";
@@ -182,14 +182,14 @@ async fn insert(tx: &mut Transaction, new: &Notification) -> Result<(), StoreErr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::on_both;
+    use crate::testing::on_sqlite_and_postgres;
     use crate::{Commit, JobState, StoredAnswer, StoredStudy};
 
     const ADA: &str = "researcher/ada";
 
     #[tokio::test]
     async fn each_event_is_notified_once_and_an_address_needs_its_code() {
-        on_both(async |store: Store| {
+        on_sqlite_and_postgres(async |store: Store| {
             store.submit("job", "toy", "", ADA, 1, None).await.unwrap();
             let state = Some((JobState::Done, String::new()));
             store.commit("job", &Commit { state, ..Commit::default() }).await.unwrap();
@@ -209,7 +209,7 @@ mod tests {
             let ids: Vec<String> = all.into_iter().map(|one| one.id).collect();
             assert_eq!(ids, ["n1", "n0"]);
             assert_eq!(store.members_with_mail_due().await.unwrap(), [ADA]);
-            store.settle_mail(&ids).await.unwrap();
+            store.clear_mail_due(&ids).await.unwrap();
             assert!(store.members_with_mail_due().await.unwrap().is_empty());
             assert_eq!(store.unnotified_events().await.unwrap(), []);
             store.put_answer(&hash, &answer).await.unwrap();

@@ -46,9 +46,9 @@ pub struct UnloggedAnswer {
 /// A job's state, without its large columns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobStateRow {
-    /// Its identifier.
+    /// The job's identifier.
     pub id: String,
-    /// Its state.
+    /// The lifecycle state.
     pub state: JobState,
     /// Why it failed, or what is waited for.
     pub reason: String,
@@ -154,12 +154,12 @@ fn job_state_row(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::on_both;
+    use crate::testing::on_sqlite_and_postgres;
     use crate::{Commit, StoredAnswer, StoredStudy, StoredWithdrawal};
 
     #[tokio::test]
-    async fn an_occasion_is_marked_with_its_line_or_not_at_all_and_places_are_kept() {
-        on_both(async |store: Store| {
+    async fn events_are_logged_exactly_once_and_cursors_persist() {
+        on_sqlite_and_postgres(async |store: Store| {
             for job in ["over", "waits"] {
                 store.submit(job, "toy", "", "local", 1, None).await.unwrap();
             }
@@ -170,28 +170,30 @@ mod tests {
                 .put_study(&StoredStudy { hash, text, submitter, at: 1, ended_at: None })
                 .await
                 .unwrap();
-            let yes = StoredAnswer {
+            let approval = StoredAnswer {
                 agency: "nih".into(),
                 answer: "yes".into(),
                 until: 0,
                 at: 1,
                 message: String::new(),
             };
-            store.put_answer(&hash, &yes).await.unwrap();
+            store.put_answer(&hash, &approval).await.unwrap();
             let (agency, dataset) = ("nih".to_owned(), "stays".to_owned());
-            let gone = StoredWithdrawal { agency, dataset, at: 1, signature: [0; 64] };
-            store.put_withdrawal(&gone).await.unwrap();
-            let unnoted = async || {
+            let withdrawn = StoredWithdrawal { agency, dataset, at: 1, signature: [0; 64] };
+            store.put_withdrawal(&withdrawn).await.unwrap();
+            let unlogged = async || {
                 let ends = store.unlogged_job_ends().await.unwrap().into_iter();
                 let answers = store.unlogged_answers("yes").await.unwrap().into_iter();
-                let gone = store.unlogged_withdrawals().await.unwrap().into_iter();
+                let withdrawn = store.unlogged_withdrawals().await.unwrap().into_iter();
                 let all = ends
                     .map(|job| PendingEvent::JobEnd(job.id))
                     .chain(answers.map(PendingEvent::Answer));
-                all.chain(gone.map(|(agency, dataset)| PendingEvent::Withdrawal(agency, dataset)))
-                    .collect::<Vec<_>>()
+                all.chain(
+                    withdrawn.map(|(agency, dataset)| PendingEvent::Withdrawal(agency, dataset)),
+                )
+                .collect::<Vec<_>>()
             };
-            let mut all = unnoted().await;
+            let mut all = unlogged().await;
             all.extend([
                 PendingEvent::ConditionStart("away".into()),
                 PendingEvent::ConditionEnd("away".into()),
@@ -214,13 +216,13 @@ mod tests {
                 );
             }
             assert_eq!(store.audit_entries_from(2, 2).await.unwrap(), ["first"; 2]);
-            assert_eq!(unnoted().await, []);
-            store.put_answer(&hash, &StoredAnswer { until: 9, ..yes }).await.unwrap();
-            assert_eq!(unnoted().await.len(), 1, "another approval is news again");
+            assert_eq!(unlogged().await, []);
+            store.put_answer(&hash, &StoredAnswer { until: 9, ..approval }).await.unwrap();
+            assert_eq!(unlogged().await.len(), 1, "another approval is news again");
             assert_eq!(store.unheld_jobs().await.unwrap()[0].id, "waits");
             assert!(store.valid_certificates(0).await.unwrap().is_empty());
-            for (target, place) in [("a", Some(1)), ("b", Some(1)), ("a", Some(2)), ("b", None)] {
-                store.set_notification_cursor(target, place).await.unwrap();
+            for (target, cursor) in [("a", Some(1)), ("b", Some(1)), ("a", Some(2)), ("b", None)] {
+                store.set_notification_cursor(target, cursor).await.unwrap();
             }
             assert_eq!(
                 store.notification_cursors().await.unwrap().into_iter().collect::<Vec<_>>(),

@@ -83,27 +83,30 @@ impl<T> Query<T> {
 }
 
 impl<T: Send + 'static> Query<T> {
-    pub(crate) fn execute<'a>(self, on: impl Into<QueryTarget<'a>>) -> DbFuture<'a, RowsAffected> {
-        let answer = on.into().run(Statement { wants_rows: false, ..self.statement });
+    pub(crate) fn execute<'a>(
+        self,
+        target: impl Into<QueryTarget<'a>>,
+    ) -> DbFuture<'a, RowsAffected> {
+        let answer = target.into().run(Statement { wants_rows: false, ..self.statement });
         Box::pin(async move { Ok(RowsAffected(answer.await?.changed)) })
     }
 
-    pub(crate) fn fetch_all<'a>(self, on: impl Into<QueryTarget<'a>>) -> DbFuture<'a, Vec<T>> {
-        let (answer, read) = (on.into().run(self.statement), self.read);
+    pub(crate) fn fetch_all<'a>(self, target: impl Into<QueryTarget<'a>>) -> DbFuture<'a, Vec<T>> {
+        let (answer, read) = (target.into().run(self.statement), self.read);
         Box::pin(async move { answer.await?.rows.into_iter().map(read).collect() })
     }
 
     /// Returns the first row, if any. All rows are fetched, so the result should be small.
     pub(crate) fn fetch_optional<'a>(
         self,
-        on: impl Into<QueryTarget<'a>>,
+        target: impl Into<QueryTarget<'a>>,
     ) -> DbFuture<'a, Option<T>> {
-        let rows = self.fetch_all(on);
+        let rows = self.fetch_all(target);
         Box::pin(async move { Ok(rows.await?.into_iter().next()) })
     }
 
-    pub(crate) fn fetch_one<'a>(self, on: impl Into<QueryTarget<'a>>) -> DbFuture<'a, T> {
-        let row = self.fetch_optional(on);
+    pub(crate) fn fetch_one<'a>(self, target: impl Into<QueryTarget<'a>>) -> DbFuture<'a, T> {
+        let row = self.fetch_optional(target);
         Box::pin(async move { row.await?.ok_or(StoreError::Database(sqlx::Error::RowNotFound)) })
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! SQLite has one writer at a time. On PostgreSQL a *write lock* gives the same guarantee across processes:
 //! [`Pool::begin`] takes it, as does every statement outside a transaction other than `SELECT`. Read-then-write
-//! transactions are therefore equally safe on both. Only [`Pool::begin_rows`] bypasses the lock.
+//! transactions are therefore equally safe on both. Only [`Pool::begin_with_row_locks`] bypasses the lock.
 
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ impl Pool {
     /// Begins a write transaction that uses only row locks on PostgreSQL. It must start with an `UPDATE` of the row
     /// that guards its changes, such as the job's row for a step. That row stays locked until the end, which takes many
     /// seconds for a large model.
-    pub(crate) fn begin_rows(&self) -> DbFuture<'_, Transaction> {
+    pub(crate) fn begin_with_row_locks(&self) -> DbFuture<'_, Transaction> {
         self.begin_as(Begin::Rows)
     }
 
@@ -72,14 +72,14 @@ impl Pool {
         }
     }
 
-    fn begin_as(&self, how: Begin) -> DbFuture<'_, Transaction> {
+    fn begin_as(&self, mode: Begin) -> DbFuture<'_, Transaction> {
         Box::pin(async move {
-            Ok(match (self, how) {
+            Ok(match (self, mode) {
                 (Self::Sqlite(pool), Begin::Reading) => Transaction::Sqlite(pool.begin().await?),
                 (Self::Sqlite(pool), _) => {
                     Transaction::Sqlite(pool.begin_with("BEGIN IMMEDIATE").await?)
                 }
-                (Self::Postgres(server), _) => Transaction::Postgres(server.begin(how).await?),
+                (Self::Postgres(server), _) => Transaction::Postgres(server.begin(mode).await?),
             })
         })
     }

@@ -145,8 +145,8 @@ mod tests {
 
     use super::*;
     use crate::Destination;
-    use crate::jobs::owners::tests::{LONG, process};
-    use crate::testing::{KEY, database, on_both};
+    use crate::jobs::owners::tests::{LONG_LEASE, process};
+    use crate::testing::{KEY, database, on_sqlite_and_postgres};
 
     /// Makes the database look like that of a version with one migration fewer.
     async fn make_older(store: &Store) {
@@ -164,32 +164,32 @@ mod tests {
     async fn a_database_that_is_refused_keeps_its_schema() {
         let Some(postgres) = Postgres::shared().unwrap() else { return };
         let (dir, server, other) = (tempfile::tempdir().unwrap(), database(&postgres), [8; 32]);
-        let (theirs, here) =
+        let (existing, folder) =
             (Store::create(&server, dir.path(), &KEY).await.unwrap(), Path::new("."));
-        make_older(&theirs).await;
+        make_older(&existing).await;
         let file = Store::open(&dir.path().join("a.db")).await.unwrap();
-        let there = Destination::Server(server.clone());
-        for (error, words) in [
-            (file.copy_to(&there, None, &other).await.unwrap_err(), "not empty"),
-            (Store::connect(&server, here, &other).await.unwrap_err(), "another federation"),
-            (Store::create(&server, here, &other).await.unwrap_err(), "another federation"),
+        let destination = Destination::Server(server.clone());
+        for (error, expected_text) in [
+            (file.copy_to(&destination, None, &other).await.unwrap_err(), "not empty"),
+            (Store::connect(&server, folder, &other).await.unwrap_err(), "another federation"),
+            (Store::create(&server, folder, &other).await.unwrap_err(), "another federation"),
             (Store::reopen(&server, &other).await.unwrap_err(), "another federation"),
         ] {
-            assert!(error.to_string().contains(words), "{error}");
+            assert!(error.to_string().contains(expected_text), "{error}");
         }
-        assert!(!theirs.has_table("object").await.unwrap());
-        Store::connect(&server, here, &KEY).await.unwrap();
-        assert!(theirs.has_table("object").await.unwrap());
+        assert!(!existing.has_table("object").await.unwrap());
+        Store::connect(&server, folder, &KEY).await.unwrap();
+        assert!(existing.has_table("object").await.unwrap());
     }
 
     #[tokio::test]
     async fn the_schema_does_not_change_under_an_older_process() {
-        on_both(async |store| {
-            store.acquire_lease(&process("first:7400"), LONG).await.unwrap();
+        on_sqlite_and_postgres(async |store| {
+            store.acquire_lease(&process("first:7400"), LONG_LEASE).await.unwrap();
             store.migrate(ExpectedFederation::Any).await.unwrap();
             make_older(&store).await;
-            let said = store.migrate(ExpectedFederation::Any).await.unwrap_err().to_string();
-            assert!(said.contains("an older one serves it: first:7400"), "{said}");
+            let message = store.migrate(ExpectedFederation::Any).await.unwrap_err().to_string();
+            assert!(message.contains("an older one serves it: first:7400"), "{message}");
             assert!(!store.has_table("object").await.unwrap());
             store.release_lease(&process("first:7400")).await.unwrap();
             store.migrate(ExpectedFederation::Any).await.unwrap();

@@ -7,7 +7,7 @@ use super::*;
 use crate::{CertifiedState, Commit, JobState, schema};
 
 #[tokio::test]
-async fn a_large_value_is_written_in_pieces_and_what_is_replaced_leaves_none() {
+async fn large_value_is_split_and_replacement_leaves_no_stale_pieces() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.db");
     let store = Store { piece_size: 4, ..Store::open(&path).await.unwrap() };
@@ -25,7 +25,7 @@ async fn a_large_value_is_written_in_pieces_and_what_is_replaced_leaves_none() {
     }
     assert_eq!(store.summed_rounds("j").await.unwrap(), (0..8).collect::<Vec<_>>());
     assert_eq!(store.sum("j", 8).await.unwrap(), None);
-    // Whatever the length of pieces was when they were written, and in a copy.
+    // Values stay readable in a snapshot that is opened with a different piece size.
     let copy = dir.path().join("copy.db");
     store.snapshot(&copy).await.unwrap();
     let copy = Store::open(&copy).await.unwrap();
@@ -33,7 +33,7 @@ async fn a_large_value_is_written_in_pieces_and_what_is_replaced_leaves_none() {
 }
 
 #[tokio::test]
-async fn a_full_disk_is_named_with_its_folder_and_passes_where_a_wrong_step_does_not() {
+async fn full_disk_error_names_the_folder_and_is_temporary() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.db");
     let store = Store::open(&path).await.unwrap();
@@ -41,14 +41,15 @@ async fn a_full_disk_is_named_with_its_folder_and_passes_where_a_wrong_step_does
     let small = sqlite::options(&path).pragma("max_page_count", "100");
     let small = Store { pool: Pool::Sqlite(sqlite::open(small).await.unwrap()), ..store.clone() };
     let sum = |bytes| Commit { sum: Some((0, vec![7; bytes])), ..Commit::default() };
-    // More often than there are connections: none is stuck in a transaction that SQLite has taken back.
+    // Fail more often than the pool has connections, to show that none stays stuck in a transaction that SQLite rolled
+    // back.
     for _ in 0..9 {
         let full = small.commit("j", &sum(1 << 20)).await.unwrap_err();
         assert_eq!(full.failure_cause(), FailureCause::Full, "{full}");
         assert!(full.failure_cause().is_temporary());
-        let said = full.to_string();
-        assert!(said.contains(dir.path().to_str().unwrap()), "{said}");
-        assert!(said.contains("Free disk space") && !said.contains("backup"), "{said}");
+        let message = full.to_string();
+        assert!(message.contains(dir.path().to_str().unwrap()), "{message}");
+        assert!(message.contains("Free disk space") && !message.contains("backup"), "{message}");
     }
     small.commit("j", &Commit::default()).await.unwrap();
     store.commit("j", &sum(1 << 20)).await.unwrap();
@@ -58,12 +59,12 @@ async fn a_full_disk_is_named_with_its_folder_and_passes_where_a_wrong_step_does
 }
 
 #[tokio::test]
-async fn everything_is_there_after_reopening() {
+async fn job_log_persists_after_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.db");
     let store = Store::open(&path).await.unwrap();
     store.submit("j", "n", "spec", "local", 5, None).await.unwrap();
-    let commit = Commit { record: vec![(0, "line".into())], ..Commit::default() };
+    let commit = Commit { log_entries: vec![(0, "line".into())], ..Commit::default() };
     store.commit("j", &commit).await.unwrap();
     store.close().await;
     let again = Store::open(&path).await.unwrap();
@@ -71,7 +72,7 @@ async fn everything_is_there_after_reopening() {
 }
 
 #[tokio::test]
-async fn a_copy_is_whole_while_others_write() {
+async fn snapshot_is_consistent_during_concurrent_writes() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("a.db")).await.unwrap();
     store.submit("j", "n", "spec", "local", 5, None).await.unwrap();
@@ -79,7 +80,7 @@ async fn a_copy_is_whole_while_others_write() {
     let writes = tokio::spawn(async move {
         for i in 0..200_u64 {
             let record = vec![(i, format!("line {i}"))];
-            writer.commit("j", &Commit { record, ..Commit::default() }).await.unwrap();
+            writer.commit("j", &Commit { log_entries: record, ..Commit::default() }).await.unwrap();
         }
     });
     let copy = dir.path().join("copy.db");
@@ -96,7 +97,7 @@ async fn a_copy_is_whole_while_others_write() {
 
 /// The schema of version 0.1.0, filled, opened by this version.
 #[tokio::test]
-async fn a_database_of_the_previous_schema_is_brought_up_to_date_with_everything_in_it() {
+async fn migration_from_the_first_schema_preserves_all_data() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.db");
     let options = SqliteConnectOptions::new().filename(&path).create_if_missing(true);

@@ -50,8 +50,8 @@ impl Store {
     /// `folder` is for scratch files.
     ///
     /// # Errors
-    /// If the server is away or refuses, the database holds no state or that of another federation, the state has
-    /// moved, or an older program serves it. Then nothing is changed.
+    /// If the server is unreachable or refuses the connection, the database holds no state or that of another
+    /// federation, the state has moved, or an older program serves it. Then nothing is changed.
     pub async fn connect(
         server: &Server,
         folder: &Path,
@@ -66,7 +66,7 @@ impl Store {
     /// As [`Store::connect`]; an empty database becomes this federation's.
     ///
     /// # Errors
-    /// If the server is away or refuses, or the database is another federation's.
+    /// If the server is unreachable or refuses the connection, or the database is another federation's.
     pub async fn create(
         server: &Server,
         folder: &Path,
@@ -124,7 +124,7 @@ impl Store {
     /// Clears the moved mark of a PostgreSQL state, and returns the destination that it had moved to.
     ///
     /// # Errors
-    /// If the server is away or refuses, or the database holds no state of this federation.
+    /// If the server is unreachable or refuses the connection, or the database holds no state of this federation.
     pub async fn reopen(
         server: &Server,
         signing_key: &[u8; 32],
@@ -175,12 +175,12 @@ impl Store {
         if let Some(cause) = disk.filter(|cause| *cause != DiskCause::Denied) {
             return Some(cause.to_string());
         }
-        let words = match self.server_problem().await.map(|problem| problem.failure_cause()) {
+        let description = match self.server_problem().await.map(|problem| problem.failure_cause()) {
             Some(FailureCause::ReadOnly) => "its database is read-only",
             Some(_) => "its database does not answer",
             None => return None,
         };
-        Some(words.to_owned())
+        Some(description.to_owned())
     }
 
     /// The database's clock, Unix milliseconds.

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tributary_launcher::Postgres;
 
 use super::*;
-use crate::testing::{KEY, database, on_both};
+use crate::testing::{KEY, database, on_sqlite_and_postgres};
 use crate::{Commit, JobState, NewCertificate, StoredStudy};
 
 /// Opens `count` stores concurrently on an empty database.
@@ -23,11 +23,11 @@ async fn processes(postgres: &Postgres, count: usize) -> Vec<Store> {
 }
 
 fn line(number: u64, line: &str) -> Commit {
-    Commit { record: vec![(number, line.to_owned())], ..Commit::default() }
+    Commit { log_entries: vec![(number, line.to_owned())], ..Commit::default() }
 }
 
 #[tokio::test]
-async fn processes_start_at_once_and_keep_one_record_and_one_winner_of_a_token() {
+async fn concurrent_processes_share_one_audit_log_and_redeem_a_token_once() {
     let Some(postgres) = Postgres::shared().unwrap() else { return };
     let stores = processes(&postgres, 4).await;
     assert!(stores[0].is_shared());
@@ -71,10 +71,10 @@ async fn a_step_waits_for_no_other_job_and_a_frozen_process_loses_its_locks() {
     query("UPDATE job SET reason = 'late' WHERE id = 'a'").execute(&mut held).await.unwrap();
     other.commit("b", &line(0, "goes on")).await.unwrap();
     // The transaction is still open, so the step did not wait for it.
-    let patience = "SELECT current_setting('idle_in_transaction_session_timeout')";
-    assert_eq!(query_scalar::<String>(patience).fetch_one(&mut held).await.unwrap(), "10s");
-    let sooner = "SET LOCAL idle_in_transaction_session_timeout = '300ms'";
-    query(sooner).execute(&mut held).await.unwrap();
+    let select_timeout = "SELECT current_setting('idle_in_transaction_session_timeout')";
+    assert_eq!(query_scalar::<String>(select_timeout).fetch_one(&mut held).await.unwrap(), "10s");
+    let shorten_timeout = "SET LOCAL idle_in_transaction_session_timeout = '300ms'";
+    query(shorten_timeout).execute(&mut held).await.unwrap();
     other.put_token(&[1; 32], "nih", 5).await.unwrap();
     other.commit("a", &line(0, "goes on, too")).await.unwrap();
     assert!(held.commit().await.unwrap_err().failure_cause().is_temporary());
@@ -82,7 +82,7 @@ async fn a_step_waits_for_no_other_job_and_a_frozen_process_loses_its_locks() {
 }
 
 #[tokio::test]
-async fn whoever_stops_waiting_for_the_lock_does_not_keep_it() {
+async fn cancelled_waiter_does_not_hold_the_write_lock() {
     let Some(postgres) = Postgres::shared().unwrap() else { return };
     let stores = processes(&postgres, 2).await;
     let held = stores[0].pool.begin().await.unwrap();
@@ -95,30 +95,32 @@ async fn whoever_stops_waiting_for_the_lock_does_not_keep_it() {
 }
 
 #[tokio::test]
-async fn a_database_is_one_federations_and_an_empty_one_is_no_state() {
+async fn connect_rejects_empty_and_other_federations_databases() {
     let Some(postgres) = Postgres::shared().unwrap() else { return };
-    let (server, here) = (database(&postgres), Path::new("."));
-    assert!(matches!(Store::connect(&server, here, &KEY).await, Err(StoreError::NoState(_))));
-    Store::connect_empty(&server, here).await.unwrap();
-    assert!(matches!(Store::connect(&server, here, &KEY).await, Err(StoreError::NoState(_))));
-    Store::create(&server, here, &KEY).await.unwrap();
-    Store::connect(&server, here, &KEY).await.unwrap();
+    let (server, folder) = (database(&postgres), Path::new("."));
+    assert!(matches!(Store::connect(&server, folder, &KEY).await, Err(StoreError::NoState(_))));
+    Store::connect_empty(&server, folder).await.unwrap();
+    assert!(matches!(Store::connect(&server, folder, &KEY).await, Err(StoreError::NoState(_))));
+    Store::create(&server, folder, &KEY).await.unwrap();
+    Store::connect(&server, folder, &KEY).await.unwrap();
     let other = [8; 32];
-    let both =
-        [Store::connect(&server, here, &other).await, Store::create(&server, here, &other).await];
+    let both = [
+        Store::connect(&server, folder, &other).await,
+        Store::create(&server, folder, &other).await,
+    ];
     assert!(both.iter().all(|opened| matches!(opened, Err(StoreError::OtherFederation(_)))));
 }
 
 #[tokio::test]
-async fn a_server_that_is_away_or_full_is_named_and_waited_for() {
+async fn unreachable_or_full_server_is_a_temporary_error() {
     let Some(postgres) = Postgres::start().unwrap() else { return };
-    let (server, here) = (database(&postgres), Path::new("."));
-    let store = Store::create(&server, here, &KEY).await.unwrap();
+    let (server, folder) = (database(&postgres), Path::new("."));
+    let store = Store::create(&server, folder, &KEY).await.unwrap();
     store.submit("j", "toy", "spec", "local", 1, None).await.unwrap();
     postgres.stop().unwrap();
-    let at_start = Store::connect(&server, here, &KEY).await.unwrap_err();
-    let asked = store.server_problem().await.unwrap();
-    for error in [at_start, asked, store.commit("j", &line(0, "a")).await.unwrap_err()] {
+    let at_start = Store::connect(&server, folder, &KEY).await.unwrap_err();
+    let probe_error = store.server_problem().await.unwrap();
+    for error in [at_start, probe_error, store.commit("j", &line(0, "a")).await.unwrap_err()] {
         assert_eq!(error.failure_cause(), FailureCause::Unreachable, "{error}");
         assert!(error.failure_cause().is_temporary() && error.to_string().contains(&store.name()));
     }
@@ -148,17 +150,17 @@ async fn commit_dropping_proxy(socket: PathBuf, armed: Arc<AtomicBool>) -> u16 {
         while let Ok((mut client, _)) = listener.accept().await {
             let (mut server, armed) = (UnixStream::connect(&socket).await.unwrap(), armed.clone());
             tokio::spawn(async move {
-                let (mut up, mut down, mut loses) = (vec![0; 4096], vec![0; 4096], false);
+                let (mut up, mut down, mut drops_response) = (vec![0; 4096], vec![0; 4096], false);
                 loop {
                     let passed = tokio::select! {
                         read = client.read(&mut up) => {
-                            let said = &up[..read.ok().filter(|read| *read > 0)?];
-                            let commits = said.windows(7).any(|word| word == b"COMMIT\0");
-                            loses |= commits && armed.swap(false, Ordering::SeqCst);
-                            server.write_all(said).await
+                            let request = &up[..read.ok().filter(|read| *read > 0)?];
+                            let commits = request.windows(7).any(|word| word == b"COMMIT\0");
+                            drops_response |= commits && armed.swap(false, Ordering::SeqCst);
+                            server.write_all(request).await
                         }
                         read = server.read(&mut down) => {
-                            client.write_all(&down[..read.ok().filter(|read| *read > 0 && !loses)?]).await
+                            client.write_all(&down[..read.ok().filter(|read| *read > 0 && !drops_response)?]).await
                         }
                     };
                     if passed.is_err() {
@@ -172,7 +174,7 @@ async fn commit_dropping_proxy(socket: PathBuf, armed: Arc<AtomicBool>) -> u16 {
 }
 
 #[tokio::test]
-async fn what_was_stored_while_its_answer_was_lost_is_there_once() {
+async fn unconfirmed_commit_is_stored_exactly_once() {
     let Some(postgres) = Postgres::shared().unwrap() else { return };
     let armed = Arc::new(AtomicBool::new(false));
     let port = commit_dropping_proxy(postgres.path(".s.PGSQL.5432"), armed.clone()).await;
@@ -196,8 +198,8 @@ async fn what_was_stored_while_its_answer_was_lost_is_there_once() {
 }
 
 #[tokio::test]
-async fn a_step_that_is_tried_again_is_stored_once() {
-    on_both(async |store| {
+async fn retried_commit_is_idempotent() {
+    on_sqlite_and_postgres(async |store| {
         store.submit("j", "toy", "spec", "local", 1, None).await.unwrap();
         let step = Commit { sum: Some((0, vec![1, 2])), ..line(0, "first") };
         for _ in 0..2 {
@@ -211,8 +213,8 @@ async fn a_step_that_is_tried_again_is_stored_once() {
 }
 
 #[tokio::test]
-async fn texts_keep_every_character_and_their_order_and_the_clock_goes() {
-    on_both(async |store| {
+async fn text_round_trips_and_sorts_bytewise_and_clock_is_current() {
+    on_sqlite_and_postgres(async |store| {
         let mut texts =
             ["a", "B", "a\0b", "a\u{1}", "a\u{1}\u{1}\0", "a\u{2}", "a-c", "ab", "é", "z"];
         for text in texts {

@@ -34,11 +34,11 @@ impl PiecewiseValue for Vec<u8> {
     }
 }
 
-/// Replaces the value stored under `what`. Records its `objects` if it was uploaded, and otherwise stores all pieces of
-/// `piece` bytes except the first. Returns the bytes for the value's own column.
+/// Replaces the value stored under `value_key`. Records its `objects` if it was uploaded, and otherwise stores all
+/// pieces of `piece` bytes except the first. Returns the bytes for the value's own column.
 pub(crate) async fn write(
     to: &mut Transaction,
-    (job, what): (&str, &str),
+    (job, value_key): (&str, &str),
     (value, objects): (&impl PiecewiseValue, Option<Vec<Object>>),
     piece: usize,
 ) -> Result<Vec<u8>, StoreError> {
@@ -46,36 +46,36 @@ pub(crate) async fn write(
         "DELETE FROM piece WHERE job = $1 AND what = $2",
         "DELETE FROM object WHERE job = $1 AND what = $2",
     ] {
-        query(delete).bind(job).bind(what).execute(&mut *to).await?;
+        query(delete).bind(job).bind(value_key).execute(&mut *to).await?;
     }
     if let Some(objects) = objects {
         for (number, object) in (0_i64..).zip(objects) {
-            object.insert((job, what), number).execute(&mut *to).await?;
+            object.insert((job, value_key), number).execute(&mut *to).await?;
         }
         return Ok(Vec::new());
     }
     for (number, first) in (1_i64..).zip((piece..value.size()).step_by(piece)) {
-        insert((job, what), number, read(value, first, piece)?).execute(&mut *to).await?;
+        insert((job, value_key), number, read(value, first, piece)?).execute(&mut *to).await?;
     }
     read(value, 0, piece)
 }
 
 /// The statement that stores a piece, counted from 0, of a value whose row exists.
-pub(crate) fn put((job, what): (&str, &str), number: i64, bytes: Vec<u8>) -> Query {
-    match (number, what) {
+pub(crate) fn put((job, value_key): (&str, &str), number: i64, bytes: Vec<u8>) -> Query {
+    match (number, value_key) {
         (0, "state") => query("UPDATE state SET bytes = $1 WHERE job = $2").bind(bytes).bind(job),
         (0, _) => {
             let update = "UPDATE published_sum SET lanes = $1 WHERE job = $2 AND round = CAST(substr($3, 5) AS BIGINT)";
-            query(update).bind(bytes).bind(job).bind(what)
+            query(update).bind(bytes).bind(job).bind(value_key)
         }
-        _ => insert((job, what), number, bytes),
+        _ => insert((job, value_key), number, bytes),
     }
 }
 
 /// The statement that adds a piece to the rest of a value; they are numbered from 1.
-fn insert((job, what): (&str, &str), number: i64, bytes: Vec<u8>) -> Query {
+fn insert((job, value_key): (&str, &str), number: i64, bytes: Vec<u8>) -> Query {
     let insert = query("INSERT INTO piece (job, what, number, bytes) VALUES ($1, $2, $3, $4)");
-    insert.bind(job).bind(what).bind(number).bind(bytes)
+    insert.bind(job).bind(value_key).bind(number).bind(bytes)
 }
 
 /// Reads up to `max_bytes` bytes starting at offset `first`.
@@ -107,8 +107,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_value_that_cannot_be_read_replaces_nothing_and_is_not_waited_for() {
-        crate::testing::on_both(async |store| {
+    async fn unreadable_value_fails_permanently_and_keeps_the_old_state() {
+        crate::testing::on_sqlite_and_postgres(async |store| {
             store.submit("j", "n", "spec", "local", 5, None).await.unwrap();
             let before = CertifiedState {
                 round: 0,

@@ -48,13 +48,13 @@ fn main() -> Result<()> {
     let args = Args::parse();
     tributary_transport::install_provider();
     let root = tempfile::tempdir()?;
-    let (programs, at) = (binaries::path(Program::Aggregator), root.path());
+    let (programs, run_dir) = (binaries::path(Program::Aggregator), root.path());
     let programs = programs.parent().context("a folder of programs")?;
     let mut federation = if args.aggregators > 1 {
         let postgres = Postgres::start()?.context("several aggregators need PostgreSQL")?;
-        Federation::cluster(programs, (at, at), postgres, (args.aggregators, ""))?
+        Federation::cluster(programs, (run_dir, run_dir), postgres, (args.aggregators, ""))?
     } else {
-        Federation::launch(programs, at, at, "reference", &[])?
+        Federation::launch(programs, run_dir, run_dir, "reference", &[])?
     };
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     println!("{}", runtime.block_on(measure(&args, &federation))?);

@@ -215,10 +215,10 @@ pub fn restore_with_state(
     let (mut from_keys, mut missing) = (Vec::new(), Vec::new());
     for part in parts {
         // SQLite would apply a journal left by a killed process to the restored database.
-        let beside =
+        let has_side_file =
             |end| part.rule == RestoreRule::MustBeAbsent && with_suffix(&part.path, end).exists();
         let stored = contents.files.get(part.name);
-        let exists = part.path.exists() || beside("-wal") || beside("-journal");
+        let exists = part.path.exists() || has_side_file("-wal") || has_side_file("-journal");
         let path = part.path.display();
         match part.rule {
             RestoreRule::MustBeAbsent if exists => {

@@ -51,11 +51,11 @@ pub fn find_write_problem(folder: &Path) -> Option<DiskProblem> {
 /// The message for administrators, with the directory and the remedy.
 impl fmt::Display for DiskProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (folder, typed) = (self.folder.display(), quoted(&self.folder));
+        let (folder, quoted_folder) = (self.folder.display(), quoted(&self.folder));
         match self.cause {
             DiskCause::Full => write!(
                 f,
-                "there is no room left in {folder}: free some (`df -h {typed}` shows the free space)"
+                "there is no room left in {folder}: free some (`df -h {quoted_folder}` shows the free space)"
             ),
             DiskCause::ReadOnly => write!(
                 f,
@@ -87,8 +87,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_that_is_to_blame_is_named_with_its_folder() {
-        let words = |folder: &str, kind| {
+    fn disk_problem_names_the_folder_and_the_cause() {
+        let describe = |folder: &str, kind| {
             let cause = DiskCause::from_error_kind(kind)?;
             Some(DiskProblem { cause, folder: folder.into() }.to_string())
         };
@@ -97,15 +97,15 @@ mod tests {
             (ErrorKind::ReadOnlyFilesystem, "/var/lib/x is on a disk that is mounted read-only"),
             (ErrorKind::PermissionDenied, "may not write into /var/lib/x"),
         ] {
-            assert!(words("/var/lib/x", kind).unwrap().contains(word), "{kind}");
+            assert!(describe("/var/lib/x", kind).unwrap().contains(word), "{kind}");
         }
-        assert_eq!(words("/var/lib/x", ErrorKind::NotFound), None);
-        let full = words("/var/my node", ErrorKind::StorageFull).unwrap();
+        assert_eq!(describe("/var/lib/x", ErrorKind::NotFound), None);
+        let full = describe("/var/my node", ErrorKind::StorageFull).unwrap();
         assert!(full.contains("`df -h '/var/my node'` shows"), "{full}");
     }
 
     #[test]
-    fn a_look_leaves_nothing_behind() {
+    fn write_probe_leaves_no_file() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(find_write_problem(dir.path()), None);
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);

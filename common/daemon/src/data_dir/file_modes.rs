@@ -44,9 +44,9 @@ pub fn list_permissions(
     dir: &Path,
     extra_files: &[PathBuf],
 ) -> anyhow::Result<Vec<FilePermissions>> {
-    let at = || format!("inspecting {}", dir.display());
+    let error_context = || format!("inspecting {}", dir.display());
     let mut paths = [&[dir.to_owned()], extra_files].concat();
-    for entry in dir.read_dir().with_context(at)? {
+    for entry in dir.read_dir().with_context(error_context)? {
         paths.push(entry?.path());
     }
     paths.sort();
@@ -54,7 +54,7 @@ pub fn list_permissions(
     #[cfg(unix)]
     {
         use std::os::unix::fs::{MetadataExt, PermissionsExt};
-        let owner = dir.metadata().with_context(at)?.uid();
+        let owner = dir.metadata().with_context(error_context)?.uid();
         // Skip files that have disappeared: SQLite removes its side files when the last connection closes.
         let found = paths.into_iter().filter_map(|path| {
             let metadata = path.metadata().ok()?;

@@ -12,10 +12,10 @@ use zeroize::Zeroizing;
 /// # Errors
 /// If the file is missing, readable by others or no key.
 pub fn load(path: &Path) -> anyhow::Result<Identity> {
-    let broken = || format!("signing key {}", path.display());
+    let error_context = || format!("signing key {}", path.display());
     let text = tributary_files::read_secret(path)?;
-    let bytes = Zeroizing::new(hex::decode(text.trim()).with_context(broken)?);
-    Identity::from_pkcs8(&bytes).with_context(broken)
+    let bytes = Zeroizing::new(hex::decode(text.trim()).with_context(error_context)?);
+    Identity::from_pkcs8(&bytes).with_context(error_context)
 }
 
 /// Stores a new key.

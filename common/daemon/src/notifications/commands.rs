@@ -76,8 +76,9 @@ async fn list_targets<S: Source>(source: &S, targets: &[Target]) -> anyhow::Resu
             (Some(cursor), None) => length.saturating_sub(*cursor).to_string(),
             (Some(cursor), Some(_)) => count_pending(source, target, *cursor).await?.to_string(),
         };
-        let gets = target.kinds.as_ref().map_or("the whole audit log".into(), |all| all.join(", "));
-        rows.push(vec![target.name.clone(), due, gets]);
+        let event_kinds =
+            target.kinds.as_ref().map_or("the whole audit log".into(), |all| all.join(", "));
+        rows.push(vec![target.name.clone(), due, event_kinds]);
     }
     align_columns(&rows, |_| false).iter().for_each(|line| println!("{line}"));
     Ok(())
@@ -113,7 +114,7 @@ pub(super) async fn send_test_notifications(
 ) -> anyhow::Result<()> {
     ensure!(!targets.is_empty(), NO_TARGETS);
     let chosen: Vec<_> =
-        targets.iter().filter(|one| name.is_none_or(|is| one.name == is)).collect();
+        targets.iter().filter(|one| name.is_none_or(|wanted| one.name == wanted)).collect();
     let names: Vec<_> = targets.iter().map(|target| target.name.as_str()).collect();
     ensure!(!chosen.is_empty(), "no target has that name; there are {}", names.join(", "));
     let mut failed = Vec::new();

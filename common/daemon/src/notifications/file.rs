@@ -20,9 +20,9 @@ pub(super) fn append(path: &Path, lines: &str) -> io::Result<()> {
     let mut tail = if from == 0 { vec![b'\n'] } else { Vec::new() };
     file.seek(SeekFrom::Start(from))?;
     (&file).take(metadata.len() - from).read_to_end(&mut tail)?;
-    let feeds = tail.iter().enumerate().filter(|(_, byte)| **byte == b'\n');
+    let newlines = tail.iter().enumerate().filter(|(_, byte)| **byte == b'\n');
     let mut missing =
-        feeds.filter_map(|(at, _)| lines.as_bytes().strip_prefix(tail.get(at + 1..)?));
+        newlines.filter_map(|(at, _)| lines.as_bytes().strip_prefix(tail.get(at + 1..)?));
     match missing.next() {
         Some(rest) => file.write_all(rest)?,
         // Another writer left an incomplete line.

@@ -161,12 +161,12 @@ impl<S: Source> DeliveryTask<S> {
 
     /// Delivers the next entries, and returns whether more may be pending.
     async fn deliver_pending(&mut self) -> Result<bool, Failure> {
-        let unread = |error: anyhow::Error| Failure::from(format!("{error:#}"));
-        let (due, next, has_more) = self.read_pending().await.map_err(unread)?;
+        let read_failure = |error: anyhow::Error| Failure::from(format!("{error:#}"));
+        let (due, next, has_more) = self.read_pending().await.map_err(read_failure)?;
         if next == self.cursor {
             return Ok(false);
         }
-        let length = self.source.length().await.map_err(unread)?;
+        let length = self.source.length().await.map_err(read_failure)?;
         self.metrics.set_pending(length.saturating_sub(self.cursor));
         let mut calls = VecDeque::from(self.target.split_into_calls(&due));
         while let Some(call) = calls.pop_front() {
@@ -212,9 +212,9 @@ impl<S: Source> DeliveryTask<S> {
                     }
                 };
                 next = entry.sequence.max(next).saturating_add(1);
-                let meaning = S::summarize(&entry);
-                if self.target.wants(&meaning) && !self.probed.contains(&entry.sequence) {
-                    due.push(Notification::from_entry(entry, line, &meaning));
+                let summary = S::summarize(&entry);
+                if self.target.wants(&summary) && !self.probed.contains(&entry.sequence) {
+                    due.push(Notification::from_entry(entry, line, &summary));
                 }
             }
             if is_last || due.len() >= BATCH as usize {
@@ -311,9 +311,9 @@ impl<S: Source> DeliveryTask<S> {
             for line in lines.into_iter().rev() {
                 // A damaged entry is reported when its turn comes.
                 let Ok(entry) = serde_json::from_str::<Entry>(&line) else { continue };
-                let meaning = S::summarize(&entry);
-                if self.target.wants(&meaning) {
-                    return Ok(Some(Notification::from_entry(entry, line, &meaning)));
+                let summary = S::summarize(&entry);
+                if self.target.wants(&summary) {
+                    return Ok(Some(Notification::from_entry(entry, line, &summary)));
                 }
             }
             end = first;

@@ -225,12 +225,12 @@ impl Mail {
         );
         // A stable message ID lets mailboxes suppress duplicates.
         let id = format!("<{}.{}@{}>", last.id, notices.len(), self.from.email.domain());
-        let by_program = HeaderName::new_from_ascii_str("Auto-Submitted");
+        let auto_submitted = HeaderName::new_from_ascii_str("Auto-Submitted");
         let message = Message::builder()
             .from(self.from.clone())
             .subject(format!("[Tributary {name}] {text}{more}"))
             .message_id(Some(id))
-            .raw_header(HeaderValue::new(by_program, "auto-generated".into()))
+            .raw_header(HeaderValue::new(auto_submitted, "auto-generated".into()))
             .header(ContentType::TEXT_PLAIN);
         let message = self.to.iter().fold(message, |message, to| message.to(to.clone()));
         message.body(body).map_err(|error| error.to_string())

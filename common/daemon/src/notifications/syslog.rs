@@ -124,7 +124,7 @@ impl Syslog {
             }
         };
         let messages = notices.iter().map(message);
-        let counted = || -> String {
+        let octet_counted_frames = || -> String {
             messages.clone().map(|message| format!("{} {message}", message.len())).collect()
         };
         match self {
@@ -143,11 +143,12 @@ impl Syslog {
                 Ok(())
             }
             Self::Tcp(server) => {
-                send_over_tcp(server, &counted()).map_err(|e| format!("{server}: {e}"))
+                send_over_tcp(server, &octet_counted_frames()).map_err(|e| format!("{server}: {e}"))
             }
             Self::Tls { server, ca, client_identity } => {
                 let session = create_tls_session(server, ca.as_deref(), client_identity.as_ref())?;
-                send_over_tls(server, session, &counted()).map_err(|e| format!("{server}: {e}"))
+                send_over_tls(server, session, &octet_counted_frames())
+                    .map_err(|e| format!("{server}: {e}"))
             }
         }
     }
@@ -178,7 +179,7 @@ fn send_datagrams(path: &Path, messages: impl Iterator<Item = String>) -> io::Re
 }
 
 #[cfg(not(unix))]
-fn datagrams(_: &Path, _: impl Iterator<Item = String>) -> io::Result<Vec<usize>> {
+fn send_datagrams(_: &Path, _: impl Iterator<Item = String>) -> io::Result<Vec<usize>> {
     Err(ErrorKind::Unsupported.into())
 }
 
@@ -285,7 +286,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_server_that_closes_before_it_has_read_has_not_been_told() {
+    fn early_close_or_response_from_the_server_is_a_failure() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let server =
             Server { host: "127.0.0.1".into(), port: listener.local_addr().unwrap().port() };

@@ -106,9 +106,9 @@ impl Target {
         format!("{}{}", self.name, if self.kinds.is_none() { WHOLE_LOG_SUFFIX } else { "" })
     }
 
-    pub(super) fn wants(&self, meaning: &EventSummary) -> bool {
+    pub(super) fn wants(&self, summary: &EventSummary) -> bool {
         let Some(kinds) = &self.kinds else { return true };
-        meaning.kind.is_some_and(|kind| kinds.iter().any(|wanted| wanted == kind))
+        summary.kind.is_some_and(|kind| kinds.iter().any(|wanted| wanted == kind))
     }
 
     /// Groups pending notifications into calls. The cursor advances after each call.

@@ -233,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_client_is_made_once_and_again_for_another_authority() {
+    fn client_is_cached_until_the_ca_file_changes() {
         let dir = tempfile::tempdir().unwrap();
         let renew = || {
             let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();

@@ -114,8 +114,8 @@ fn find_claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
 fn groups(claims: &Value, claim: &str) -> Result<Vec<String>, Refusal> {
     let mut groups = string_values(find_claim(claims, claim));
     // A provider that omits the groups refers to them as distributed claims (OpenID Connect Core, 5.6.2).
-    let is_elsewhere = claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some());
-    if groups.len() > MAX_GROUPS || (groups.is_empty() && is_elsewhere) {
+    let is_distributed = claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some());
+    if groups.len() > MAX_GROUPS || (groups.is_empty() && is_distributed) {
         return Err(Refusal::TooManyGroups);
     }
     groups.retain(|group| group.len() <= MAX_GROUP_BYTES && !group.contains(char::is_control));
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_found_as_providers_write_them() {
+    fn groups_are_parsed_from_all_provider_claim_formats() {
         let claims = json!({
             "one": "a", "realm_access": {"roles": ["b", 7, "c\0"]}, "https://a.example/groups": ["d"],
             "_claim_names": {"groups": "src1"}, "all": vec!["e"; MAX_GROUPS + 1], "none": [],

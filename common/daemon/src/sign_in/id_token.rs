@@ -34,7 +34,7 @@ pub fn check(
     now: i64,
 ) -> Result<Value, Refusal> {
     let claims = verify_signature(token, keys)?;
-    check_parties(&claims, settings)?;
+    check_issuer_and_audience(&claims, settings)?;
     if claims.get("nonce").and_then(Value::as_str) != Some(nonce) {
         return Err(Refusal::Token("it belongs to another sign-in"));
     }
@@ -59,7 +59,7 @@ pub fn check_user_info(
                     "its UserInfo is neither JSON nor signed with one of its keys",
                 )
             })?;
-            check_parties(&claims, settings)?;
+            check_issuer_and_audience(&claims, settings)?;
             claims
         }
     };
@@ -92,18 +92,18 @@ fn logout_claims(
     settings: &ProviderSettings,
     now: i64,
 ) -> Result<(String, i64), Refusal> {
-    check_parties(claims, settings)?;
+    check_issuer_and_audience(claims, settings)?;
     let event = claims.get("events").and_then(|events| events.get(LOGOUT_EVENT));
     if !event.is_some_and(Value::is_object) || claims.get("nonce").is_some() {
         return Err(Refusal::Token("it is not a logout token"));
     }
     check_time(claims, now)?;
-    let made_at = claims.get("iat").and_then(Value::as_f64).map_or(now, |at| at as i64);
-    Ok((subject(claims)?.to_owned(), made_at))
+    let issued_at = claims.get("iat").and_then(Value::as_f64).map_or(now, |at| at as i64);
+    Ok((subject(claims)?.to_owned(), issued_at))
 }
 
 /// Checks that a token is from the provider and for this client.
-fn check_parties(claims: &Value, settings: &ProviderSettings) -> Result<(), Refusal> {
+fn check_issuer_and_audience(claims: &Value, settings: &ProviderSettings) -> Result<(), Refusal> {
     if claims.get("iss").and_then(Value::as_str) != Some(settings.issuer.as_str()) {
         return Err(Refusal::Token("it names another issuer"));
     }
@@ -144,9 +144,9 @@ fn verify_signature(token: &str, keys: &[Value]) -> Result<Value, Refusal> {
     let mut signature_alone = Validation::new(header.alg);
     signature_alone.required_spec_claims.clear();
     (signature_alone.validate_exp, signature_alone.validate_aud) = (false, false);
-    let mut fitting = keys.iter().filter_map(|key| key_for(&header, key)).take(MAX_KEYS);
-    let token =
-        fitting.find_map(|key| jsonwebtoken::decode::<Value>(token, &key, &signature_alone).ok());
+    let mut candidate_keys = keys.iter().filter_map(|key| key_for(&header, key)).take(MAX_KEYS);
+    let token = candidate_keys
+        .find_map(|key| jsonwebtoken::decode::<Value>(token, &key, &signature_alone).ok());
     token.map(|token| token.claims).ok_or(Refusal::Token("no key of the provider has signed it"))
 }
 

@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn calls_that_fail_are_paced_and_a_good_one_gets_its_turn() {
+    async fn failed_calls_delay_but_do_not_block_a_valid_call() {
         let (calls, start) = (CallLimiter::new(), Instant::now());
         calls.run(|| Ok(())).await.unwrap();
         assert_eq!(calls.0.available_permits(), MAX_CONCURRENT_CALLS);

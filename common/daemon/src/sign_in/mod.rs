@@ -32,10 +32,10 @@ pub use self::settings::{
 };
 
 /// Path that starts a sign-in, relative to the site's URL.
-pub const BEGIN: &str = "/sign-in";
+pub const SIGN_IN_PATH: &str = "/sign-in";
 
 /// Path of the redirect URI, relative to the site's URL.
-pub const BACK: &str = "/sign-in/back";
+pub const CALLBACK_PATH: &str = "/sign-in/back";
 
 /// Path of the back-channel logout endpoint.
 pub const BACK_CHANNEL_LOGOUT: &str = "/sign-in/logout";
@@ -44,16 +44,16 @@ pub const BACK_CHANNEL_LOGOUT: &str = "/sign-in/logout";
 pub const SECONDS_AT_PROVIDER: i64 = 900;
 
 /// Maximum length in bytes of the path to return to after sign-in.
-const MAX_NEXT: usize = 200;
+const MAX_RETURN_PATH_BYTES: usize = 200;
 
 /// A site's client of the provider.
 pub struct RelyingParty {
     provider: Arc<Provider>,
-    beginning: CallLimiter,
-    finishing: CallLimiter,
-    signing_out: CallLimiter,
+    begin_limiter: CallLimiter,
+    finish_limiter: CallLimiter,
+    logout_limiter: CallLimiter,
     redeemed: RedeemedSignIns,
-    logged: RefusalLogThrottle,
+    log_throttle: RefusalLogThrottle,
 }
 
 /// The query parameters of the provider's redirect.
@@ -79,7 +79,14 @@ impl RelyingParty {
         let (beginning, finishing, signing_out) =
             (CallLimiter::new(), CallLimiter::new(), CallLimiter::new());
         let (redeemed, logged) = (RedeemedSignIns::default(), RefusalLogThrottle::default());
-        Ok(Self { provider, beginning, finishing, signing_out, redeemed, logged })
+        Ok(Self {
+            provider,
+            begin_limiter: beginning,
+            finish_limiter: finishing,
+            logout_limiter: signing_out,
+            redeemed,
+            log_throttle: logged,
+        })
     }
 
     /// Checks that the provider responds, matches the configured issuer, has keys, and accepts the client. This call
@@ -102,7 +109,7 @@ impl RelyingParty {
     /// If the provider cannot be asked.
     pub async fn begin(&self, browser: Secret, has_signed_out: bool) -> Result<String, Refusal> {
         let provider = self.provider.clone();
-        self.beginning.run(move || provider.authorization_url(&browser, has_signed_out)).await
+        self.begin_limiter.run(move || provider.authorization_url(&browser, has_signed_out)).await
     }
 
     /// Completes a sign-in from the provider's redirect, and returns the user and their ID token. Only one attempt is
@@ -123,8 +130,9 @@ impl RelyingParty {
             return Err(Refusal::Token("the answer comes from another issuer"));
         }
         if let Some(error) = returned.error {
-            let words = returned.error_description.map(|words| format!(" ({words})"));
-            return Err(Refusal::Declined(one_line(error + &words.unwrap_or_default())));
+            let description =
+                returned.error_description.map(|description| format!(" ({description})"));
+            return Err(Refusal::Declined(one_line(error + &description.unwrap_or_default())));
         }
         let code = returned.code.ok_or(Refusal::UnknownSignIn)?;
         if !self.redeemed.is_first(&browser) {
@@ -155,7 +163,7 @@ impl RelyingParty {
             let user_info = body.and_then(|body| body.map(check).transpose());
             Ok((Claims::new(&verified, &user_info, settings), tokens.id_token))
         };
-        self.finishing.run(call).await
+        self.finish_limiter.run(call).await
     }
 
     /// Returns the URL that ends the browser's session at the provider; `None` if the provider or the settings do not
@@ -168,11 +176,11 @@ impl RelyingParty {
         id_token: Option<Secret>,
     ) -> Result<Option<String>, Refusal> {
         let provider = self.provider.clone();
-        self.beginning.run(move || provider.sign_out_address(id_token.as_ref())).await
+        self.begin_limiter.run(move || provider.sign_out_address(id_token.as_ref())).await
     }
 
-    /// Verifies a logout token (OpenID Connect Back-Channel Logout). Returns its subject, and the time in Unix seconds up to
-    /// which that person's sessions are meant.
+    /// Verifies a logout token (OpenID Connect Back-Channel Logout). Returns its subject, and the time in Unix seconds
+    /// before which a session must have begun to be ended.
     ///
     /// # Errors
     /// If the token does not hold, or the provider cannot be asked.
@@ -182,13 +190,13 @@ impl RelyingParty {
         let check = move || {
             id_token::check_logout(&logout_token, &provider.keys()?, &provider.settings, unix_now())
         };
-        let (subject, made_at) = self.signing_out.run(check).await?;
+        let (subject, made_at) = self.logout_limiter.run(check).await?;
         Ok((subject, made_at.saturating_add(id_token::MAX_CLOCK_SKEW)))
     }
 
     /// Logs why a sign-in was refused, with a rate limit. `subject` is the user's identifier at the provider.
     pub fn log(&self, refusal: &Refusal, subject: Option<&str>) {
-        if let Some(left_out) = self.logged.next(refusal, Instant::now()) {
+        if let Some(left_out) = self.log_throttle.next(refusal, Instant::now()) {
             let left_out = Some(left_out).filter(|count| *count > 0);
             tracing::warn!(subject, left_out, "a sign-in failed: {}", refusal.operator_message());
         }
@@ -196,10 +204,14 @@ impl RelyingParty {
 }
 
 /// Returns `next` if it is a local path that needs no escaping and is not the sign-in page; otherwise the home page.
-pub fn own_page(next: &str) -> &str {
+pub fn safe_return_path(next: &str) -> &str {
     let is_plain = next.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-_.".contains(&byte));
-    let is_here = next.starts_with('/') && !next.contains("//") && !next.contains("/.");
-    if is_plain && is_here && next.len() <= MAX_NEXT && !next.starts_with(BEGIN) {
+    let is_local = next.starts_with('/') && !next.contains("//") && !next.contains("/.");
+    if is_plain
+        && is_local
+        && next.len() <= MAX_RETURN_PATH_BYTES
+        && !next.starts_with(SIGN_IN_PATH)
+    {
         next
     } else {
         "/"

@@ -105,11 +105,11 @@ impl Provider {
     /// Returns the URL at which a browser ends its session at the provider, if the provider and the settings allow
     /// that.
     pub fn sign_out_address(&self, id_token: Option<&Secret>) -> Result<Option<String>, Refusal> {
-        let first_page = format!("{}/", self.site);
+        let home_page = format!("{}/", self.site);
         let parameter = match self.settings.sign_out {
             SignOutMethod::Local => return Ok(None),
             SignOutMethod::IdToken => id_token.map(|token| ("id_token_hint", token.reveal())),
-            SignOutMethod::ClientId => Some(("post_logout_redirect_uri", first_page.as_str())),
+            SignOutMethod::ClientId => Some(("post_logout_redirect_uri", home_page.as_str())),
         };
         let Some(mut address) = self.endpoints()?.end_session.clone() else { return Ok(None) };
         address
@@ -181,7 +181,7 @@ impl Provider {
     }
 
     fn redirect_uri(&self) -> String {
-        format!("{}{}", self.site, super::BACK)
+        format!("{}{}", self.site, super::CALLBACK_PATH)
     }
 
     /// Sends a code to the token endpoint, and returns the response's status and body.
@@ -240,9 +240,9 @@ impl Provider {
         let document = self.fetch_document(&address)?;
         let text = |key: &str| document.get(key).and_then(Value::as_str).unwrap_or_default();
         if text("issuer") != issuer {
-            let own = text("issuer");
+            let reported_issuer = text("issuer");
             return Err(Refusal::misconfigured(format!(
-                "it calls itself \"{own}\", and this site expects \"{issuer}\""
+                "it calls itself \"{reported_issuer}\", and this site expects \"{issuer}\""
             )));
         }
         let endpoint = |key: &str| match parse_secure_url(text(key)) {
@@ -251,7 +251,8 @@ impl Provider {
         };
         let methods =
             document.get("token_endpoint_auth_methods_supported").and_then(Value::as_array);
-        let takes = |method: &str| methods.is_some_and(|all| all.iter().any(|one| one == method));
+        let supports =
+            |method: &str| methods.is_some_and(|all| all.iter().any(|one| one == method));
         Ok(Endpoints {
             authorization: endpoint("authorization_endpoint")?,
             token: endpoint("token_endpoint")?,
@@ -259,7 +260,8 @@ impl Provider {
             user_info: (!text("userinfo_endpoint").is_empty())
                 .then(|| endpoint("userinfo_endpoint")),
             end_session: endpoint("end_session_endpoint").ok(),
-            wants_secret_in_form: takes("client_secret_post") && !takes("client_secret_basic"),
+            wants_secret_in_form: supports("client_secret_post")
+                && !supports("client_secret_basic"),
         })
     }
 

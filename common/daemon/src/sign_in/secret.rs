@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_challenge_is_that_of_rfc_7636_and_no_address_shows_the_verifier() {
+    fn challenge_matches_rfc_7636_and_state_hides_the_verifier() {
         let known = challenge("dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk");
         assert_eq!(known, "E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM");
         let (one, other) = (Secret::generate().unwrap(), Secret::generate().unwrap());

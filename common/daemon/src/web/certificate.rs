@@ -46,7 +46,7 @@ struct ReloadingCertificate {
 
 struct LoadedCertificate {
     pair: Arc<CertifiedKey>,
-    written: ModificationTimes,
+    modified_at: ModificationTimes,
     checked_at: Instant,
 }
 
@@ -57,7 +57,11 @@ impl ReloadingCertificate {
     fn load(certificate: PathBuf, key: PathBuf) -> Result<Self, String> {
         let written = written(&certificate, &key);
         let pair = Arc::new(pair(&certificate, &key)?);
-        let newest = Mutex::new(LoadedCertificate { pair, written, checked_at: Instant::now() });
+        let newest = Mutex::new(LoadedCertificate {
+            pair,
+            modified_at: written,
+            checked_at: Instant::now(),
+        });
         Ok(Self { certificate, key, newest })
     }
 
@@ -69,11 +73,11 @@ impl ReloadingCertificate {
         }
         newest.checked_at = now;
         let written = written(&self.certificate, &self.key);
-        if written != newest.written {
+        if written != newest.modified_at {
             match pair(&self.certificate, &self.key) {
                 Ok(pair) => {
                     tracing::info!("web pages show a new certificate");
-                    (newest.pair, newest.written) = (Arc::new(pair), written);
+                    (newest.pair, newest.modified_at) = (Arc::new(pair), written);
                 }
                 Err(problem) => {
                     tracing::warn!(problem, "web pages keep the old certificate");
@@ -133,7 +137,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_new_certificate_is_taken_over_and_half_a_one_is_not() {
+    fn complete_certificate_is_reloaded_and_partial_one_is_ignored() {
         let folder = tempfile::tempdir().unwrap();
         let (certificate, key) = write(folder.path(), 1);
         let resolver = ReloadingCertificate::load(certificate.clone(), key).unwrap();
@@ -152,7 +156,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_file_that_cannot_be_used_is_named() {
+    fn error_names_the_unusable_certificate_or_key() {
         let folder = tempfile::tempdir().unwrap();
         let (certificate, key) = write(folder.path(), 1);
         load_tls_config(&certificate, &key).unwrap();

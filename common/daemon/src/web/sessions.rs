@@ -95,8 +95,8 @@ impl<T: Clone + Send> Sessions<T> {
     }
 
     /// Ends the sessions of all people who meet a condition.
-    pub fn end_all(&self, is_meant: impl Fn(&T) -> bool) {
-        self.lock().retain(|_, stored| !is_meant(&stored.session.user));
+    pub fn end_all(&self, should_end: impl Fn(&T) -> bool) {
+        self.lock().retain(|_, stored| !should_end(&stored.session.user));
     }
 
     /// Ends the request's session and redirects to the home page.
@@ -196,24 +196,24 @@ mod tests {
 
     use super::*;
 
-    fn set(answer: &Response) -> &str {
+    fn set_cookie_header(answer: &Response) -> &str {
         answer.headers()[SET_COOKIE].to_str().unwrap()
     }
 
     /// Returns the headers that a browser sends after receiving this response.
     fn with_cookie(answer: &Response) -> HeaderMap {
-        let cookie = set(answer).split(';').next().unwrap();
+        let cookie = set_cookie_header(answer).split(';').next().unwrap();
         let line = format!("other=1; {cookie}; last=2");
         HeaderMap::from_iter([(COOKIE, HeaderValue::from_str(&line).unwrap())])
     }
 
     #[test]
-    fn a_session_ends_by_its_time_or_when_somebody_leaves() {
+    fn session_ends_on_expiry_or_sign_out() {
         let sessions = Sessions::new("desk", false);
         let now = Instant::now();
         let (ada, bob) =
             (sessions.open_at("ada", now).unwrap(), sessions.open_at("bob", now).unwrap());
-        let text = set(&ada);
+        let text = set_cookie_header(&ada);
         assert!(text.starts_with("desk=") && text.contains("HttpOnly; SameSite=Strict"), "{text}");
         assert!(!text.contains("Secure"), "{text}");
         let (ada, bob) = (with_cookie(&ada), with_cookie(&bob));
@@ -221,18 +221,18 @@ mod tests {
         assert_eq!((user(&ada, now), user(&bob, now)), (Some("ada"), Some("bob")));
         assert_eq!(user(&HeaderMap::new(), now), None);
         let gone = sessions.sign_out(&ada);
-        assert!(set(&gone).starts_with("desk=; Max-Age=0;"));
+        assert!(set_cookie_header(&gone).starts_with("desk=; Max-Age=0;"));
         assert_eq!((user(&ada, now), user(&bob, now)), (None, Some("bob")));
         assert_eq!(user(&bob, now + LIFETIME), None);
     }
 
     #[test]
-    fn there_are_only_so_many_and_the_oldest_goes_first() {
+    fn session_limit_evicts_the_oldest_session() {
         let sessions = Sessions::new("portal", true);
         let now = Instant::now();
         let first = sessions.open_at(0, now).unwrap();
-        assert!(set(&first).starts_with("__Host-portal="));
-        assert!(set(&first).ends_with("; Secure"));
+        assert!(set_cookie_header(&first).starts_with("__Host-portal="));
+        assert!(set_cookie_header(&first).ends_with("; Secure"));
         for number in 1..=MAX_SESSIONS {
             sessions.open_at(number, now + Duration::from_millis(number as u64)).unwrap();
         }

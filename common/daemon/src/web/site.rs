@@ -37,20 +37,20 @@ pub fn check_site(
 
 /// Validates a base URL: a scheme, a host and an optional port.
 fn check_address(address: &str) -> Result<(), String> {
-    let of_host = |byte: u8| byte.is_ascii_alphanumeric() || b".:-[]".contains(&byte);
-    let is_host = |text: &str| !text.is_empty() && text.bytes().all(of_host);
+    let is_host_byte = |byte: u8| byte.is_ascii_alphanumeric() || b".:-[]".contains(&byte);
+    let is_host = |text: &str| !text.is_empty() && text.bytes().all(is_host_byte);
     let is_loopback = |text: &str| {
         let rest = LOOPBACK_HOSTS.iter().find_map(|name| text.strip_prefix(name));
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(':'))
     };
-    let whole = "scheme and host alone, as in https://portal.example.gov";
+    let expected_form = "scheme and host alone, as in https://portal.example.gov";
     match (address.strip_prefix("https://"), address.strip_prefix("http://")) {
-        _ if address.len() > MAX_ADDRESS_CHARS => Err(whole.into()),
+        _ if address.len() > MAX_ADDRESS_CHARS => Err(expected_form.into()),
         (Some(host), _) if is_host(host) => Ok(()),
         (_, Some(host)) if is_host(host) && is_loopback(host) => Ok(()),
         (_, Some(host)) if is_host(host) => {
             Err("https, since an eavesdropper on http could also sign in".into())
         }
-        _ => Err(whole.into()),
+        _ => Err(expected_form.into()),
     }
 }

@@ -27,7 +27,7 @@ async fn start(tls: Option<Arc<rustls::ServerConfig>>) -> SocketAddr {
 }
 
 /// Sends a request, which the server may cut off in the middle.
-async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> String {
+async fn send_request(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> String {
     let _ = stream.write_all(request.as_bytes()).await;
     let mut answer = Vec::new();
     let _ = stream.read_to_end(&mut answer).await;
@@ -35,9 +35,11 @@ async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin, request: &str) -> 
 }
 
 #[tokio::test]
-async fn every_answer_keeps_browsers_strict_and_requests_have_limits() {
+async fn responses_have_security_headers_and_requests_have_size_limits() {
     let address = start(None).await;
-    let send = async |request: &str| ask(TcpStream::connect(address).await.unwrap(), request).await;
+    let send = async |request: &str| {
+        send_request(TcpStream::connect(address).await.unwrap(), request).await
+    };
     let get = async |path: &str| send(&format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n")).await;
     let (hello, none) = (get("/").await, get("/none").await);
     assert!(hello.starts_with("HTTP/1.1 200") && hello.ends_with("<p>hello</p>"), "{hello}");
@@ -56,8 +58,8 @@ async fn every_answer_keeps_browsers_strict_and_requests_have_limits() {
     }
     assert!(hello.contains("content-type: text/html; charset=utf-8\r\n"), "{hello}");
     assert!(hello.contains("refresh: 7\r\n"), "{hello}");
-    let kept = get("/kept").await;
-    assert!(kept.contains("max-age=60") && !kept.contains("no-store"), "{kept}");
+    let cacheable = get("/kept").await;
+    assert!(cacheable.contains("max-age=60") && !cacheable.contains("no-store"), "{cacheable}");
 
     let form = async |length: usize, more: &str| {
         let head =
@@ -76,19 +78,19 @@ async fn every_answer_keeps_browsers_strict_and_requests_have_limits() {
 
 #[test]
 fn a_proxy_on_this_machine_may_have_all_connections() {
-    for (address, places) in [
+    for (address, limit) in [
         ("127.0.0.1", MAX_CONNECTIONS),
         ("::1", MAX_CONNECTIONS),
         ("::ffff:127.0.0.1", MAX_CONNECTIONS),
         ("192.0.2.1", MAX_CONNECTIONS_PER_ADDRESS),
         ("::ffff:192.0.2.1", MAX_CONNECTIONS_PER_ADDRESS),
     ] {
-        assert_eq!(connection_limit(address.parse().unwrap()), places, "{address}");
+        assert_eq!(connection_limit(address.parse().unwrap()), limit, "{address}");
     }
 }
 
 #[tokio::test]
-async fn browsers_get_tls_of_today_and_of_yesterday() {
+async fn server_accepts_tls_1_3_and_1_2_but_not_plain_http() {
     let folder = tempfile::tempdir().unwrap();
     let (certificate, key) = certificate::tests::write(folder.path(), 1);
     let address = start(Some(load_tls_config(&certificate, &key).unwrap())).await;
@@ -105,9 +107,9 @@ async fn browsers_get_tls_of_today_and_of_yesterday() {
         let stream = TcpStream::connect(address).await.unwrap();
         let name = ServerName::try_from("localhost").unwrap();
         let stream = TlsConnector::from(Arc::new(client)).connect(name, stream).await.unwrap();
-        let answer = ask(stream, "GET / HTTP/1.1\r\nhost: localhost\r\n\r\n").await;
+        let answer = send_request(stream, "GET / HTTP/1.1\r\nhost: localhost\r\n\r\n").await;
         assert!(answer.starts_with("HTTP/1.1 200"), "{version:?}: {answer}");
     }
     let plain = TcpStream::connect(address).await.unwrap();
-    assert!(!ask(plain, "GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.contains("hello"));
+    assert!(!send_request(plain, "GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.contains("hello"));
 }

@@ -89,7 +89,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     #[tokio::test]
-    async fn whoever_takes_nothing_is_cut_off_and_whoever_is_slow_is_not() {
+    async fn stalled_reader_times_out_but_slow_reader_does_not() {
         let timeout = Duration::from_millis(200);
         let (mut reader, stream) = tokio::io::duplex(4);
         let mut writer = WriteTimeout::new(stream, timeout);

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_agency_speaks_of_itself_and_one_excludes_commercial_use() {
+    fn each_card_names_its_agency_and_one_excludes_commercial_use() {
         let (own, other) = (card("aa"), card(NOT_COMMERCIAL));
         assert!(own.contains("Flights of AA from") && own.contains("data@aa.example"), "{own}");
         assert!(!own.contains("NCU") && !own.contains("of UA"), "{own}");
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn the_example_policy_has_all_that_is_changed() {
+    fn every_policy_edit_matches_the_example_policy_once() {
         let policy = include_str!("../../../../deploy/config/policy.toml");
         for (from, _) in POLICY {
             assert_eq!(policy.matches(from).count(), 1, "{from}");

@@ -99,11 +99,11 @@ impl Showcase {
 
 /// Recreates `root` as an empty directory and returns its absolute path.
 fn recreate_dir(root: &Path) -> Result<PathBuf> {
-    let at = || format!("cannot empty {}", root.display());
+    let error_context = || format!("cannot empty {}", root.display());
     if root.exists() {
-        fs::remove_dir_all(root).with_context(at)?;
+        fs::remove_dir_all(root).with_context(error_context)?;
     }
-    fs::create_dir_all(root).and_then(|()| root.canonicalize()).with_context(at)
+    fs::create_dir_all(root).and_then(|()| root.canonicalize()).with_context(error_context)
 }
 
 fn write_file(root: &Path, name: &str, text: &str) -> Result<String> {
@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_study_is_not_over() {
+    fn demo_study_ends_in_the_future() {
         let study = until_next_year(STUDY);
         let last = study.split_once("until = \"").unwrap().1;
         let year: u64 = last.split_once('-').unwrap().0.parse().unwrap();

@@ -29,13 +29,13 @@ struct Point<'a> {
 }
 
 pub(super) fn draw(canvas: &mut Canvas, chart: &Chart) {
-    let is_in_sight =
+    let is_in_range =
         |value: f64| chart.range.is_none_or(|(low, high)| (low..=high).contains(&value));
-    let is_on = |mark: &&Mark| mark.point().is_some_and(|(_, value)| is_in_sight(value));
-    let (on, omitted): (Vec<&Mark>, Vec<&Mark>) = chart.marks.iter().partition(is_on);
-    let numbers = index_series(on.iter().copied());
+    let is_plotted = |mark: &&Mark| mark.point().is_some_and(|(_, value)| is_in_range(value));
+    let (plotted, omitted): (Vec<&Mark>, Vec<&Mark>) = chart.marks.iter().partition(is_plotted);
+    let numbers = index_series(plotted.iter().copied());
     let mut series: Vec<Vec<Point<'_>>> = numbers.iter().map(|_| Vec::new()).collect();
-    for mark in on {
+    for mark in plotted {
         let series_points =
             numbers.get(mark.series.as_str()).and_then(|number| series.get_mut(*number));
         if let (Some(series_points), Some((place, value))) = (series_points, mark.point()) {
@@ -157,11 +157,11 @@ fn draw_panel(
     canvas.top = bottom + 4.0;
     let widest = places.iter().map(|(_, name)| width(name)).fold(0.0, f64::max);
     // Names at the edges move inwards, by up to half their width.
-    let every = ((1.5 * widest + 6.0) / spacing).ceil().max(1.0) as usize;
+    let label_stride = ((1.5 * widest + 6.0) / spacing).ceil().max(1.0) as usize;
     let named: Vec<(f64, String)> = if chart.has_numeric_axis {
         ticks(&x, if canvas.width >= WIDE { 10 } else { 5 })
     } else {
-        places.iter().step_by(every).map(|(at, name)| (*at, (*name).into())).collect()
+        places.iter().step_by(label_stride).map(|(at, name)| (*at, (*name).into())).collect()
     };
     for (at, _) in &named {
         canvas.svg.line("zero", (x.at(*at), bottom), (x.at(*at), bottom + 4.0));

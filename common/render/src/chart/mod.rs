@@ -216,14 +216,14 @@ impl Canvas {
 
     /// Draws axis labels from left to right, skipping any that would overlap the previous one.
     fn axis<'a>(&mut self, labels: impl Iterator<Item = (f64, &'a str)>) {
-        let mut free = f64::MIN;
+        let mut next_free_x = f64::MIN;
         for (at, text) in labels {
             let text = truncate_to_width(text, self.width / 2.0);
             let half = width(&text) / 2.0;
             let at = at.min(self.width - half).max(half);
-            if at - half >= free {
+            if at - half >= next_free_x {
                 self.svg.text("", (at, self.top + LINE_HEIGHT - 2.0), "middle", &text);
-                free = at + half + 4.0;
+                next_free_x = at + half + 4.0;
             }
         }
         self.top += LINE_HEIGHT + 4.0;

@@ -13,7 +13,7 @@ fn mark(group: &str, value: f64) -> Mark {
     }
 }
 
-fn on(rank: usize, series: &str, value: f64) -> Mark {
+fn line_mark(rank: usize, series: &str, value: f64) -> Mark {
     let place = Some(AxisPosition { rank, at: rank as f64 });
     Mark { position: place, series: series.to_owned(), ..mark(&format!("day {rank}"), value) }
 }
@@ -34,12 +34,12 @@ fn numbers(svg: &str, element: &str, attribute: &str) -> Vec<f64> {
 #[test]
 fn bars_are_as_long_as_their_figures_on_either_side_of_zero() {
     let svg = chart([mark("up", 20.0), mark("down", -10.0)]).to_svg_file(&[]);
-    let [x, long] = ["x", "width"].map(|name| numbers(&svg, "<rect class=\"bar", name));
+    let [x, lengths] = ["x", "width"].map(|name| numbers(&svg, "<rect class=\"bar", name));
     let zero = numbers(&svg, "<line class=\"zero", "x1")[0];
-    assert!((x[0] - zero).abs() < 0.1 && (x[1] + long[1] - zero).abs() < 0.1, "{svg}");
-    assert!((long[0] / long[1] - 2.0).abs() < 0.01, "{long:?}");
+    assert!((x[0] - zero).abs() < 0.1 && (x[1] + lengths[1] - zero).abs() < 0.1, "{svg}");
+    assert!((lengths[0] / lengths[1] - 2.0).abs() < 0.01, "{lengths:?}");
     let [from, to] = ["x1", "x2"].map(|name| numbers(&svg, "<line class=\"reach", name)[0]);
-    let unit = long[0] / 20.0;
+    let unit = lengths[0] / 20.0;
     assert!((from - zero - 19.0 * unit).abs() < 0.2 && (to - zero - 21.0 * unit).abs() < 0.2);
     assert!(svg.contains("<desc>up: 20, give or take 1; down: -10, give or take 1.</desc>"));
 }
@@ -60,22 +60,28 @@ fn a_figure_that_is_not_given_has_no_bar() {
 }
 
 #[test]
-fn of_many_groups_it_is_said_how_many_are_drawn() {
+fn truncated_chart_states_how_many_groups_are_drawn() {
     let svg = chart((0..500).map(|i| mark(&format!("g{i}"), f64::from(i)))).to_svg_file(&[]);
     assert_eq!(svg.matches("class=\"bar").count(), bars::MAX_BARS);
     for part in ["The first 40 of 500 groups", "500 groups. Lowest is g0: 0", "Highest is g499"] {
         assert!(svg.contains(part), "{part}: {svg}");
     }
-    let lines = (0..30).flat_map(|series| (0..5).map(move |i| on(i, &format!("s{series}"), 1.0)));
+    let lines =
+        (0..30).flat_map(|series| (0..5).map(move |i| line_mark(i, &format!("s{series}"), 1.0)));
     let svg = chart(lines).to_svg_file(&[]);
     assert!(svg.contains("The first 24 of 30 lines") && !svg.contains("c6\""), "{svg}");
     assert_eq!(svg.matches("class=\"band").count(), 24);
 }
 
 #[test]
-fn series_stand_under_their_group_each_in_its_colour() {
-    let of = |group, series: &str| Mark { series: series.into(), ..mark(group, 3.0) };
-    let svg = chart([of("JFK", "late"), of("JFK", "early"), of("LGA", "early")]).to_svg_file(&[]);
+fn bars_are_grouped_and_coloured_by_series() {
+    let series_mark = |group, series: &str| Mark { series: series.into(), ..mark(group, 3.0) };
+    let svg = chart([
+        series_mark("JFK", "late"),
+        series_mark("JFK", "early"),
+        series_mark("LGA", "early"),
+    ])
+    .to_svg_file(&[]);
     let count = |part: &str| svg.matches(part).count();
     assert_eq!([">JFK</text>", ">early</text>", "bar c0", "bar c1"].map(count), [1, 2, 1, 2]);
 }
@@ -83,7 +89,7 @@ fn series_stand_under_their_group_each_in_its_colour() {
 #[test]
 fn a_line_breaks_where_a_group_is_missing() {
     let points = [(2, 30.0), (0, 10.0), (1, 20.0), (4, -5.0), (6, 1.0), (7, 2.0)];
-    let marks = points.map(|(rank, value)| on(rank, "", value));
+    let marks = points.map(|(rank, value)| line_mark(rank, "", value));
     let svg = chart(marks.into_iter().chain([mark("(other)", 9.0)])).to_svg_file(&[]);
     let count = |class: &str| svg.matches(&format!("class=\"{class} c0")).count();
     assert_eq!(["line", "band", "whisker", "dot"].map(count), [3, 2, 1, 6], "{svg}");
@@ -95,19 +101,19 @@ fn a_line_breaks_where_a_group_is_missing() {
 }
 
 #[test]
-fn bars_begin_at_their_origin_and_are_dots_where_that_is_out_of_sight() {
+fn bars_start_at_the_origin_and_become_dots_with_a_range() {
     let marks =
         || [Mark::new("a", 0.7, 1), Mark { is_highlighted: true, ..Mark::new("b", 0.4, 1) }];
     let svg = Chart { origin: 0.5, ..chart(marks()) }.to_svg_file(&[]);
-    let long = numbers(&svg, "<rect class=\"bar", "width");
-    assert!((long[0] / long[1] - 2.0).abs() < 0.01 && svg.contains("bar c1"), "{svg}");
+    let lengths = numbers(&svg, "<rect class=\"bar", "width");
+    assert!((lengths[0] / lengths[1] - 2.0).abs() < 0.01 && svg.contains("bar c1"), "{svg}");
     let many = marks().into_iter().cycle().take(50);
     let svg = Chart { range: Some((0.3, 0.8)), ..chart(many) }.to_svg_file(&[]);
     assert_eq!(["class=\"bar", "class=\"dot"].map(|part| svg.matches(part).count()), [0, 50]);
 }
 
 #[test]
-fn levels_are_named_and_what_is_out_of_sight_is_told() {
+fn reference_lines_are_labelled_and_clipped_points_listed() {
     let levels = vec![Mark::new("best", 0.8, 2)];
     let mut chart = Chart {
         reference_lines: levels,
@@ -126,30 +132,36 @@ fn levels_are_named_and_what_is_out_of_sight_is_told() {
 }
 
 #[test]
-fn years_of_days_have_a_few_names_and_no_dots() {
-    let page = chart((0..3650).map(|day| on(day, "", day as f64))).html("a");
+fn dense_line_chart_has_few_labels_and_no_dots() {
+    let page = chart((0..3650).map(|day| line_mark(day, "", day as f64))).html("a");
     assert!(!page.contains("<circle") && page.matches(">day ").count() < 16, "{page}");
 }
 
 #[test]
-fn any_words_and_numbers_stay_inside_the_drawing() {
-    let evil = format!("</text><script>\u{0}\u{ffff}\u{202e}&{}end", "W\u{4e16}".repeat(200));
+fn hostile_labels_and_extreme_values_stay_inside_the_chart() {
+    let hostile_text =
+        format!("</text><script>\u{0}\u{ffff}\u{202e}&{}end", "W\u{4e16}".repeat(200));
     for value in [0.0, -1e-9, 1e17, f64::NAN, f64::INFINITY, f64::MAX] {
         for place in [None, Some(AxisPosition { rank: 0, at: 0.0 })] {
-            let (series, shown) = (evil.clone(), evil.clone());
+            let (series, shown) = (hostile_text.clone(), hostile_text.clone());
             let odd = Mark {
                 series,
                 value_label: shown,
                 position: place,
                 bounds: None,
-                ..mark(&evil, value)
+                ..mark(&hostile_text, value)
             };
             let marks = vec![odd, Mark { position: place, ..mark("plain", 0.0) }];
-            let levels = vec![Mark { value_label: evil.clone(), ..mark(&evil, value) }];
-            let chart = Chart { marks, reference_lines: levels, ..Chart::new(&evil, &evil) };
+            let levels =
+                vec![Mark { value_label: hostile_text.clone(), ..mark(&hostile_text, value) }];
+            let chart = Chart {
+                marks,
+                reference_lines: levels,
+                ..Chart::new(&hostile_text, &hostile_text)
+            };
             let page = chart.html("a");
             let (wide, narrow) = page.split_once("fit narrow").unwrap();
-            let file = chart.to_svg_file(std::slice::from_ref(&evil));
+            let file = chart.to_svg_file(std::slice::from_ref(&hostile_text));
             for (svg, room) in [(wide, WIDE), (narrow, NARROW), (&file, WIDE)] {
                 for never in ["<script", "\u{0}", "\u{ffff}", "\u{202e}", "NaN", "\"inf"] {
                     assert!(!svg.contains(never), "{never:?}: {svg}");
@@ -159,7 +171,7 @@ fn any_words_and_numbers_stay_inside_the_drawing() {
             }
         }
     }
-    assert!(width(&truncate_to_width(&evil, 100.0)) <= 100.0);
+    assert!(width(&truncate_to_width(&hostile_text, 100.0)) <= 100.0);
     assert!(wrap_to_width(&"a word ".repeat(999), 200.0).iter().all(|line| width(line) <= 200.0));
 }
 

@@ -15,10 +15,10 @@ pub fn clean(text: &str) -> String {
 
 /// Estimates the width of text at font size 13, generously enough for any font.
 pub fn width(text: &str) -> f64 {
-    text.chars().map(advance).sum()
+    text.chars().map(character_width).sum()
 }
 
-fn advance(letter: char) -> f64 {
+fn character_width(letter: char) -> f64 {
     match letter {
         ' ' | '.' | ',' | ':' | ';' | '\'' | 'i' | 'l' | 'j' | 'I' => 4.8,
         'f' | 't' | 'r' | '-' | '(' | ')' | '/' => 6.2,
@@ -29,42 +29,44 @@ fn advance(letter: char) -> f64 {
     }
 }
 
-/// Truncates text to the width `room`. The middle is removed, because long names often differ only at the end.
-pub fn truncate_to_width(text: &str, room: f64) -> String {
+/// Truncates text to `max_width`. The middle is removed, because long names often differ only at the end.
+pub fn truncate_to_width(text: &str, max_width: f64) -> String {
     let text = clean(text);
-    if width(&text) <= room {
+    if width(&text) <= max_width {
         return text;
     }
-    let room = room - advance('\u{2026}');
-    let head: String = take_within_width(text.chars(), room * 0.6).collect();
-    let tail: Vec<char> = take_within_width(text.chars().rev(), room - width(&head)).collect();
+    let max_width = max_width - character_width('\u{2026}');
+    let head: String = take_within_width(text.chars(), max_width * 0.6).collect();
+    let tail: Vec<char> = take_within_width(text.chars().rev(), max_width - width(&head)).collect();
     head.chars().chain(['\u{2026}']).chain(tail.into_iter().rev()).collect()
 }
 
 fn take_within_width(
     letters: impl Iterator<Item = char>,
-    mut room: f64,
+    mut max_width: f64,
 ) -> impl Iterator<Item = char> {
     letters.take_while(move |letter| {
-        room -= advance(*letter);
-        room >= 0.0
+        max_width -= character_width(*letter);
+        max_width >= 0.0
     })
 }
 
-/// Wraps a paragraph to the width `room`. The last allowed line takes the remainder and is truncated.
-pub fn wrap_to_width(text: &str, room: f64) -> Vec<String> {
+/// Wraps a paragraph to `max_width`. The last allowed line takes the remainder and is truncated.
+pub fn wrap_to_width(text: &str, max_width: f64) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in clean(text).split_whitespace() {
         let is_full = lines.len() == MAX_LINES;
         match lines.last_mut() {
-            Some(line) if is_full || width(line) + advance(' ') + width(word) <= room => {
+            Some(line)
+                if is_full || width(line) + character_width(' ') + width(word) <= max_width =>
+            {
                 line.push(' ');
                 line.push_str(word);
             }
             _ => lines.push(word.to_owned()),
         }
     }
-    lines.iter().map(|line| truncate_to_width(line, room)).collect()
+    lines.iter().map(|line| truncate_to_width(line, max_width)).collect()
 }
 
 /// Returns about `count` ticks of a scale, with their labels.

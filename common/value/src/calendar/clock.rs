@@ -47,11 +47,12 @@ impl Reader<'_> {
             self.skip_spaces().then_some(())?;
         }
         // The ISO 8601 basic format has no separators: `T050000`.
-        let is_bare = is_iso && self.0.iter().take_while(|byte| byte.is_ascii_digit()).count() > 2;
+        let is_compact =
+            is_iso && self.0.iter().take_while(|byte| byte.is_ascii_digit()).count() > 2;
         // Oracle and Finnish formats separate hours and minutes with a dot.
         let separator = if self.0.iter().take(3).any(|byte| *byte == b'.') { b'.' } else { b':' };
         let [hour, minute, second] =
-            if is_bare { self.read_compact_time()? } else { self.read_time(separator)? };
+            if is_compact { self.read_compact_time()? } else { self.read_time(separator)? };
         let offset = self.read_offset()?;
         Some((Moment::from_day_and_time(days, hour, minute, second)?, offset))
     }
@@ -66,7 +67,9 @@ impl Reader<'_> {
         };
         self.skip_fraction();
         let hour = match self.read_meridiem() {
-            Some(half) => (1..=12).contains(&hour).then_some(hour % 12 + half)?,
+            Some(meridiem_hours) => {
+                (1..=12).contains(&hour).then_some(hour % 12 + meridiem_hours)?
+            }
             None => hour,
         };
         Some([hour, minute, second])
@@ -85,7 +88,7 @@ impl Reader<'_> {
     fn read_meridiem(&mut self) -> Option<i64> {
         let mut rest = *self;
         rest.skip_spaces();
-        let half = match rest.0.first()?.to_ascii_lowercase() {
+        let meridiem_hours = match rest.0.first()?.to_ascii_lowercase() {
             b'a' => 0,
             b'p' => 12,
             _ => return None,
@@ -96,7 +99,7 @@ impl Reader<'_> {
         rest.consume(b'm').is_some().then_some(()).or_else(|| rest.consume(b'M').map(|_| ()))?;
         rest.skip(b".");
         *self = rest;
-        Some(half)
+        Some(meridiem_hours)
     }
 
     /// Skips fractional seconds.

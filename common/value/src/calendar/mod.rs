@@ -62,20 +62,27 @@ impl CivilDate {
         }
         // Years that begin in March, in cycles of 400 years.
         let year = if month <= 2 { year - 1 } else { year };
-        let (cycle, of_cycle) = (year.div_euclid(400), year.rem_euclid(400));
-        let of_year = (153 * i64::from((month + 9) % 12) + 2) / 5 + i64::from(day) - 1;
-        Some(cycle * 146_097 + of_cycle * 365 + of_cycle / 4 - of_cycle / 100 + of_year - 719_468)
+        let (cycle, offset_in_cycle) = (year.div_euclid(400), year.rem_euclid(400));
+        let day_of_year = (153 * i64::from((month + 9) % 12) + 2) / 5 + i64::from(day) - 1;
+        Some(
+            cycle * 146_097 + offset_in_cycle * 365 + offset_in_cycle / 4 - offset_in_cycle / 100
+                + day_of_year
+                - 719_468,
+        )
     }
 
     /// Converts days since 1970-01-01 to a date.
     pub fn from_days(days: i64) -> Self {
         let shifted = days.saturating_add(719_468);
-        let (cycle, of_cycle) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
-        let year = (of_cycle - of_cycle / 1460 + of_cycle / 36_524 - of_cycle / 146_096) / 365;
-        let of_year = of_cycle - (365 * year + year / 4 - year / 100);
-        let march = (5 * of_year + 2) / 153;
-        let month = if march < 10 { march + 3 } else { march - 9 };
-        let day = of_year - (153 * march + 2) / 5 + 1;
+        let (cycle, offset_in_cycle) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
+        let year = (offset_in_cycle - offset_in_cycle / 1460 + offset_in_cycle / 36_524
+            - offset_in_cycle / 146_096)
+            / 365;
+        let day_of_year = offset_in_cycle - (365 * year + year / 4 - year / 100);
+        let months_since_march = (5 * day_of_year + 2) / 153;
+        let month =
+            if months_since_march < 10 { months_since_march + 3 } else { months_since_march - 9 };
+        let day = day_of_year - (153 * months_since_march + 2) / 5 + 1;
         let year = year + cycle * 400 + i64::from(month <= 2);
         Self { year, month: month as u32, day: day as u32 }
     }
@@ -84,8 +91,8 @@ impl CivilDate {
 impl Moment {
     /// Converts seconds since 1970-01-01T00:00:00.
     pub fn from_seconds(seconds: i64) -> Self {
-        let of_day = seconds.rem_euclid(SECONDS_PER_DAY) as u32;
-        Self { days: seconds.div_euclid(SECONDS_PER_DAY), seconds: Some(of_day) }
+        let second_of_day = seconds.rem_euclid(SECONDS_PER_DAY) as u32;
+        Self { days: seconds.div_euclid(SECONDS_PER_DAY), seconds: Some(second_of_day) }
     }
 
     /// Returns the calendar date.
@@ -144,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn unix_seconds_are_told_in_utc() {
+    fn unix_timestamps_are_formatted_as_utc() {
         assert_eq!(format_utc(1_767_225_600_u64), "2026-01-01T00:00:00Z");
         assert_eq!(
             (format_utc(-1_i64), format_utc_date(-1_i64)),
@@ -177,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_as_systems_export_them() {
+    fn timestamp_formats_of_common_systems_are_parsed() {
         let of =
             |text: &str| Moment::parse_instant(text).map(|(m, offset)| (m.to_string(), offset));
         let (five, utc) = ("2024-03-10T05:00:00", Some(0));
@@ -223,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn dates_that_can_mean_one_day_are_read() {
+    fn only_unambiguous_dates_are_parsed() {
         for text in [
             "2024/01/31",
             "2024/1/31",
@@ -264,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn times_of_the_day_are_seconds() {
+    fn time_of_day_parses_to_seconds_since_midnight() {
         for (text, seconds) in
             [("8:30", 30_600), ("08:30:00", 30_600), ("8:30:05.5 PM", 73_805), ("24:00", 86_400)]
         {
@@ -287,7 +294,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn days_and_dates_are_each_other(days in -700_000i64..2_900_000) {
+        fn day_numbers_and_dates_round_trip(days in -700_000i64..2_900_000) {
             let civil = CivilDate::from_days(days);
             prop_assert_eq!(civil.days(), Some(days));
             let moment = Moment { days, seconds: None };

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn every_month_has_letters_that_are_its_own() {
+    fn full_month_names_are_unambiguous_and_weekdays_recognised() {
         for (number, names) in (1..).zip(&MONTHS) {
             assert!(names.iter().all(|name| month(name) == Some(number)), "{names:?}");
         }

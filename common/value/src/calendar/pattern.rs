@@ -24,13 +24,13 @@ impl<'a> Pattern<'a> {
     /// # Errors
     /// A description of the problem, to be printed after the pattern.
     pub fn new(text: &'a str, first_year: Option<u16>) -> Result<Self, &'static str> {
-        let (has_year, has_short) = (text.contains("YYYY"), text.contains("YY"));
+        let (has_full_year, has_any_year) = (text.contains("YYYY"), text.contains("YY"));
         match first_year {
-            _ if text.len() > MAX_PATTERN_BYTES || !has_short => {
+            _ if text.len() > MAX_PATTERN_BYTES || !has_any_year => {
                 Err("a pattern like \"DD.MM.YYYY\" or \"D-MON-YY\" is expected")
             }
-            Some(_) if has_year => Err("YYYY is the whole year, so first_year has no meaning"),
-            None if !has_year => Err(
+            Some(_) if has_full_year => Err("YYYY is the whole year, so first_year has no meaning"),
+            None if !has_full_year => Err(
                 "YY may be in any century: first_year = 1930 says that 30 to 99 are in the 20th, and 00 to 29 in the 21st",
             ),
             Some(year) if !(1..=9900).contains(&year) => Err("first_year must be a year like 1930"),
@@ -80,8 +80,8 @@ impl<'a> Pattern<'a> {
             }
         };
         // A pattern such as `hh:mm UTC` has already consumed the zone name as a literal.
-        let by_utc = ["UTC", "GMT", "Z"].iter().any(|name| self.text.ends_with(name));
-        Some((moment, offset.or(by_utc.then_some(0))))
+        let ends_with_utc = ["UTC", "GMT", "Z"].iter().any(|name| self.text.ends_with(name));
+        Some((moment, offset.or(ends_with_utc.then_some(0))))
     }
 
     /// Expands a two-digit year.
@@ -95,14 +95,14 @@ impl<'a> Pattern<'a> {
 mod tests {
     use super::*;
 
-    fn by(pattern: &str, first_year: Option<u16>, text: &str) -> Option<String> {
+    fn parse_with_pattern(pattern: &str, first_year: Option<u16>, text: &str) -> Option<String> {
         let (moment, offset) = Pattern::new(pattern, first_year).unwrap().read(text)?;
         let offset = offset.map(|seconds| format!(" {seconds}")).unwrap_or_default();
         Some(format!("{moment}{offset}"))
     }
 
     #[test]
-    fn patterns_of_other_countries() {
+    fn regional_date_patterns_are_parsed() {
         for (pattern, text, expected) in [
             ("DD.MM.YYYY", "01.12.1999", Some("1999-12-01")),
             ("MM/DD/YYYY hh:mm", "12/31/1999 08:30", Some("1999-12-31T08:30:00")),
@@ -120,12 +120,16 @@ mod tests {
             ("YYYY-MM-DD hh:mm:ss UTC", "1999-12-24 05:00:00 UTC", Some("1999-12-24T05:00:00 0")),
             ("M/D/YYYY hh:mm:ss", "6/1/1999 05:00:00.25 +0100", Some("1999-06-01T05:00:00 3600")),
         ] {
-            assert_eq!(by(pattern, None, text).as_deref(), expected, "{text} by {pattern}");
+            assert_eq!(
+                parse_with_pattern(pattern, None, text).as_deref(),
+                expected,
+                "{text} by {pattern}"
+            );
         }
     }
 
     #[test]
-    fn years_of_two_digits_are_in_the_hundred_that_somebody_names() {
+    fn two_digit_years_expand_from_first_year() {
         for (pattern, first_year, text, expected) in [
             ("D-MON-YY", 1925, "10-MAR-24", "2024-03-10"),
             ("D-MON-YY", 1925, "26-Oct-69", "1969-10-26"),
@@ -135,15 +139,22 @@ mod tests {
             ("DMONYY", 1960, "10MAR24", "2024-03-10"),
             ("YYMMDD", 1960, "600229", "1960-02-29"),
         ] {
-            assert_eq!(by(pattern, Some(first_year), text).as_deref(), Some(expected), "{text}");
+            assert_eq!(
+                parse_with_pattern(pattern, Some(first_year), text).as_deref(),
+                Some(expected),
+                "{text}"
+            );
         }
-        for (pattern, first_year, words) in [
+        for (pattern, first_year, expected_error) in [
             ("D-MON-YY", None, "first_year = 1930"),
             ("YYYY", Some(1930), "has no meaning"),
             ("DD.MM", None, "a pattern like"),
             ("YY", Some(0), "a year like 1930"),
         ] {
-            assert!(Pattern::new(pattern, first_year).unwrap_err().contains(words), "{pattern}");
+            assert!(
+                Pattern::new(pattern, first_year).unwrap_err().contains(expected_error),
+                "{pattern}"
+            );
         }
     }
 }

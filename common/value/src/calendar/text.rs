@@ -31,8 +31,8 @@ impl Moment {
     /// Like [`Moment::parse_instant`], for text that is known to be a date. It therefore accepts `20240131`.
     pub fn parse_date_with_offset(text: &str) -> Option<(Self, Option<i32>)> {
         let text = text.trim();
-        let may_be = (MIN_DATE_BYTES..=MAX_DATE_BYTES).contains(&text.len());
-        if !may_be || !text.bytes().any(|byte| byte.is_ascii_digit()) {
+        let has_valid_length = (MIN_DATE_BYTES..=MAX_DATE_BYTES).contains(&text.len());
+        if !has_valid_length || !text.bytes().any(|byte| byte.is_ascii_digit()) {
             return None;
         }
         let text = normalize(text);
@@ -61,10 +61,10 @@ pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
 impl Reader<'_> {
     fn moment(mut self) -> Option<(Moment, Option<i32>)> {
-        let mut of_c = self;
+        let mut ctime_reader = self;
         match self.day() {
             Some(civil) => self.read_optional_time(civil.days()?),
-            None => of_c.read_ctime(),
+            None => ctime_reader.read_ctime(),
         }
     }
 
@@ -119,17 +119,17 @@ impl Reader<'_> {
     /// version number.
     fn year_first(&mut self) -> Option<CivilDate> {
         let year = self.read_digits(4)?;
-        let mark = *self.0.first().filter(|byte| matches!(byte, b'-' | b'/' | b'.'))?;
-        let is_spaced = self.consume(mark)?.skip_spaces();
+        let separator = *self.0.first().filter(|byte| matches!(byte, b'-' | b'/' | b'.'))?;
+        let is_spaced = self.consume(separator)?.skip_spaces();
         let part = |reader: &mut Self| {
-            if mark == b'.' && !is_spaced {
+            if separator == b'.' && !is_spaced {
                 u32::try_from(reader.read_digits(2)?).ok()
             } else {
                 reader.read_short_number()
             }
         };
         let month = part(self)?;
-        self.consume(mark)?.skip_spaces();
+        self.consume(separator)?.skip_spaces();
         let day = part(self)?;
         // Hungarian dates end with a dot.
         if is_spaced {
@@ -149,8 +149,8 @@ impl Reader<'_> {
         let offset = self.skip_utc_name().then_some(0);
         self.skip_spaces();
         let days = CivilDate { year: self.read_digits(4)?, month, day }.days()?;
-        let is_all = self.0.is_empty();
-        Some((Moment::from_day_and_time(days, hour, minute, second).filter(|_| is_all)?, offset))
+        let is_at_end = self.0.is_empty();
+        Some((Moment::from_day_and_time(days, hour, minute, second).filter(|_| is_at_end)?, offset))
     }
 
     /// Reads a number with exactly `digits` digits.

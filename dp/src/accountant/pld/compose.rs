@@ -35,24 +35,24 @@ pub(super) fn epsilon(uses: &Uses, direction: Direction, delta: f64) -> Result<f
         .iter()
         .map(|(mechanism, _)| loss_range(mechanism, direction, tail))
         .fold(0.0_f64, |widest, (low, high)| widest.max(high - low));
-    let on = |step: f64| -> Vec<(LossGrid, f64)> {
+    let grids_with_step = |step: f64| -> Vec<(LossGrid, f64)> {
         let grid = |m: &LossMechanism| discretise(m, direction, tail, step);
         uses.iter().map(|(m, count)| (grid(m), f64::from(*count))).collect()
     };
-    let coarse = Composition(on(widest / COARSE_GRID_POINTS));
+    let coarse = Composition(grids_with_step(widest / COARSE_GRID_POINTS));
     let theta = coarse.saddle_point(delta);
     let [_, mean, variance] = coarse.cumulant(theta);
     let wanted = 12.0 * GRID_ERROR * mean.abs().max(1e-2) / ((theta + 1.0) * total);
     let min_step = widest.max(2.0 * DEVIATIONS * variance.sqrt()) * 4.0 / MAX_POINTS;
     let step = wanted.sqrt().min(widest / 64.0).max(min_step);
-    let fine = Composition(on(step));
-    let mut reach = DEVIATIONS * variance.sqrt() + 30.0 / theta + 16.0 * step;
-    while reach / step < MAX_POINTS / 2.0 {
-        let window = Window { low: mean - reach, high: mean + reach };
+    let fine = Composition(grids_with_step(step));
+    let mut half_width = DEVIATIONS * variance.sqrt() + 30.0 / theta + 16.0 * step;
+    while half_width / step < MAX_POINTS / 2.0 {
+        let window = Window { low: mean - half_width, high: mean + half_width };
         if let Some(found) = fine.epsilon_in(&window, theta, step, delta) {
             return Ok(found * (1.0 + ROUNDING));
         }
-        reach *= 2.0;
+        half_width *= 2.0;
     }
     Err(DpError::parameter("noise_multiplier", "too small", "large enough for an estimate"))
 }

@@ -57,8 +57,8 @@ impl Fourier {
             for block in values.chunks_exact_mut(twiddles.len() * 2) {
                 let (low, high) = block.split_at_mut(twiddles.len());
                 for ((a, b), twiddle) in low.iter_mut().zip(high).zip(twiddles) {
-                    let turned = *b * Complex { re: twiddle.re, im: -twiddle.im };
-                    (*a, *b) = (*a + turned, *a - turned);
+                    let rotated = *b * Complex { re: twiddle.re, im: -twiddle.im };
+                    (*a, *b) = (*a + rotated, *a - rotated);
                 }
             }
         }
@@ -120,15 +120,15 @@ mod tests {
 
     /// Compares with the definition of the discrete Fourier transform in f64, in bit-reversed order.
     #[test]
-    fn frequencies_are_those_of_the_definition() {
+    fn forward_transform_matches_naive_dft() {
         for size in [1, 2, 8, 64] {
             let input = numbers(size);
             let mut found = input.clone();
             Fourier::new(size).forward(&mut found);
-            for (place, found) in found.iter().enumerate() {
+            for (index, found) in found.iter().enumerate() {
                 let bits = size.trailing_zeros();
                 let frequency =
-                    if bits == 0 { 0 } else { place.reverse_bits() >> (usize::BITS - bits) };
+                    if bits == 0 { 0 } else { index.reverse_bits() >> (usize::BITS - bits) };
                 let mut sum = Complex::real(0.0);
                 for (i, value) in input.iter().enumerate() {
                     let angle =
@@ -136,13 +136,13 @@ mod tests {
                     sum = sum + *value * Complex { re: angle.cos(), im: angle.sin() };
                 }
                 let error = *found - sum;
-                assert!(error.re.abs() + error.im.abs() < 1e-12 * size as f64, "{size} {place}");
+                assert!(error.re.abs() + error.im.abs() < 1e-12 * size as f64, "{size} {index}");
             }
         }
     }
 
     #[test]
-    fn there_and_back_and_powers_convolve() {
+    fn transform_round_trips_and_powers_convolve() {
         let (size, mut values) = (1024, numbers(1024));
         let transform = Fourier::new(size);
         transform.forward(&mut values);

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sharing_keeps_the_mass_under_both_data_sets_and_dominates() {
+    fn discretisation_preserves_mass_and_dominates() {
         let mut grid = LossGrid::new(0.25, -1.0, 1.0);
         let atoms = [(-0.9, 0.2), (0.0, 0.3), (0.61, 0.5)];
         atoms.iter().for_each(|(loss, mass)| grid.add(*loss, *mass));

@@ -6,7 +6,7 @@ use super::mechanism::{Direction, LossMechanism};
 /// Maximum number of intervals into which a continuous output is divided.
 const MAX_PIECES: f64 = (1 << 19) as f64;
 /// Nodes and weights of Gauss-Legendre quadrature with three points on [0, 1].
-const NODES: [(f64, f64); 3] = [
+const QUADRATURE_NODES: [(f64, f64); 3] = [
     (0.112_701_665_379_258_3, 5.0 / 18.0),
     (0.5, 4.0 / 9.0),
     (0.887_298_334_620_741_7, 5.0 / 18.0),
@@ -22,9 +22,9 @@ pub(super) fn loss_range(mechanism: &LossMechanism, direction: Direction, tail: 
             (-max_loss, max_loss)
         }
         LossMechanism::DiscreteGaussian { sigma, sensitivity } => {
-            let (s, reach) = (f64::from(sensitivity), deviations(tail) * sigma + 1.0);
+            let (s, radius) = (f64::from(sensitivity), tail_deviations(tail) * sigma + 1.0);
             let loss = |x: f64| (2.0 * x * s - s * s) / (2.0 * sigma * sigma);
-            (loss((s - reach).floor()), loss((s + reach).ceil()))
+            (loss((s - radius).floor()), loss((s + radius).ceil()))
         }
         _ => {
             let mixture = Mixture::new(mechanism, direction);
@@ -64,10 +64,10 @@ pub(super) fn discretise(
         }
         LossMechanism::DiscreteGaussian { sigma, sensitivity } => {
             let s = f64::from(sensitivity);
-            let reach = (deviations(tail) * sigma + 1.0).ceil() as i64;
+            let radius = (tail_deviations(tail) * sigma + 1.0).ceil() as i64;
             let weight = |k: i64| (-(k as f64).powi(2) / (2.0 * sigma * sigma)).exp();
-            let total: f64 = (-reach..=reach).map(weight).sum();
-            for k in -reach..=reach {
+            let total: f64 = (-radius..=radius).map(weight).sum();
+            for k in -radius..=radius {
                 let x = k as f64 + s;
                 grid.add((2.0 * x * s - s * s) / (2.0 * sigma * sigma), weight(k) / total);
             }
@@ -93,7 +93,7 @@ fn piece_count(spread: f64, step: f64) -> f64 {
 }
 
 /// Standard deviations beyond which a Gaussian has at most `tail` on a side.
-fn deviations(tail: f64) -> f64 {
+fn tail_deviations(tail: f64) -> f64 {
     (-2.0 * tail.ln()).sqrt()
 }
 
@@ -114,7 +114,7 @@ fn integrate(
         let right = loss(start + width);
         let (low, high) = (left.min(right), left.max(right));
         let (mut mass, mut lost) = (0.0, 0.0);
-        for (node, weight) in NODES {
+        for (node, weight) in QUADRATURE_NODES {
             let x = start + width * node;
             let m = density(x) * weight * width;
             mass += m;
@@ -150,17 +150,17 @@ impl Mixture {
             // Unreachable, because the other mechanisms are not mixtures. These values give zero loss.
             _ => (1.0, 1.0, 0),
         };
-        Self { direction, sigma, group, weights: binomial(q, group) }
+        Self { direction, sigma, group, weights: binomial_weights(q, group) }
     }
 
     /// Returns the output range that omits at most `tail` probability on each side.
     fn support(&self, tail: f64) -> (f64, f64) {
-        let reach = deviations(tail) * self.sigma;
+        let radius = tail_deviations(tail) * self.sigma;
         let furthest = match self.direction {
             Direction::Remove => f64::from(self.group),
             Direction::Add => 0.0,
         };
-        (-reach, furthest + reach)
+        (-radius, furthest + radius)
     }
 
     fn density(&self, x: f64) -> f64 {
@@ -192,7 +192,7 @@ impl Mixture {
 }
 
 /// Weights of the binomial distribution, by its recurrence; sampling rate 1 is one atom.
-fn binomial(q: f64, group: u16) -> Vec<(f64, f64)> {
+fn binomial_weights(q: f64, group: u16) -> Vec<(f64, f64)> {
     if q >= 1.0 {
         return vec![(f64::from(group), 1.0)];
     }

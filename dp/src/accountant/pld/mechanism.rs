@@ -83,37 +83,38 @@ impl LossMechanism {
 
     /// Checks that all parameters are within their domains.
     pub(super) fn validate(&self) -> Result<(), DpError> {
-        let noise = |z: f64| {
+        let check_noise = |z: f64| {
             let (low, high) = (MIN_NOISE_MULTIPLIER, MAX_NOISE_MULTIPLIER);
             check_range("noise_multiplier", z, low, high, "between 0.01 and 1e9")
         };
-        let rate = |q: f64| check_range("sampling_rate", q, f64::MIN_POSITIVE, 1.0, "in (0, 1]");
-        let sensitive = |s: u32| match s {
+        let check_rate =
+            |q: f64| check_range("sampling_rate", q, f64::MIN_POSITIVE, 1.0, "in (0, 1]");
+        let check_sensitivity = |s: u32| match s {
             0 => Err(DpError::parameter("sensitivity", s, "at least 1")),
             _ => Ok(()),
         };
         match *self {
-            Self::Gaussian { noise_multiplier } => noise(noise_multiplier),
+            Self::Gaussian { noise_multiplier } => check_noise(noise_multiplier),
             Self::SampledGaussian { sampling_rate, noise_multiplier } => {
-                rate(sampling_rate)?;
-                noise(noise_multiplier)
+                check_rate(sampling_rate)?;
+                check_noise(noise_multiplier)
             }
             Self::SampledGroup { sampling_rate, noise_multiplier, group } => {
                 if group == 0 || group > MAX_GROUP {
                     return Err(DpError::parameter("group", group, "between 1 and 1024"));
                 }
-                rate(sampling_rate)?;
-                noise(noise_multiplier)
+                check_rate(sampling_rate)?;
+                check_noise(noise_multiplier)
             }
             Self::DiscreteGaussian { sigma, sensitivity } => {
-                sensitive(sensitivity)?;
+                check_sensitivity(sensitivity)?;
                 check_range("sigma", sigma, 0.1, MAX_DISCRETE_SIGMA, "between 0.1 and 1e5")
             }
             Self::Laplace { scale } => {
                 check_range("scale", scale, 1e-3, 1e9, "between 1e-3 and 1e9")
             }
             Self::DiscreteLaplace { parameter, sensitivity } => {
-                sensitive(sensitivity)?;
+                check_sensitivity(sensitivity)?;
                 check_range("parameter", parameter, 1e-9, 1e3, "between 1e-9 and 1e3")?;
                 let total = parameter * f64::from(sensitivity);
                 check_range("parameter times sensitivity", total, 1e-9, 1e3, "between 1e-9 and 1e3")

@@ -35,7 +35,7 @@ fn oracle() -> Vec<(LossMechanism, u32, f64, f64)> {
 }
 
 #[test]
-fn oracle_values() {
+fn epsilon_matches_dp_accounting() {
     for (mechanism, uses, delta, expected) in oracle() {
         let value = pld_epsilon(&[(mechanism, uses)], delta).unwrap();
         let error = value / expected - 1.0;
@@ -45,7 +45,7 @@ fn oracle_values() {
 
 #[test]
 fn compositions_of_different_mechanisms() {
-    // Plain Gaussians compose in closed form, whatever they are called.
+    // Unsampled Gaussians, including those with sampling rate 1, compose in closed form.
     let three = [
         (Gaussian { noise_multiplier: 2.0 }, 3),
         (sampled(1.0, 2.0), 1),
@@ -66,7 +66,7 @@ fn compositions_of_different_mechanisms() {
 }
 
 #[test]
-fn never_above_the_bound_by_much_and_monotone() {
+fn epsilon_is_below_the_rdp_bound_and_monotone_in_steps() {
     use crate::accountant::{epsilon, subsampled_gaussian};
     for (q, z, steps, delta) in
         [(0.1, 0.3, 5, 1e-6), (0.02, 1.0, 300, 1e-12), (1.0, 0.05, 1, 1e-6), (0.5, 40.0, 2, 1e-3)]
@@ -85,7 +85,7 @@ fn never_above_the_bound_by_much_and_monotone() {
 }
 
 #[test]
-fn refuses_nonsense() {
+fn invalid_parameters_are_rejected() {
     let good = Gaussian { noise_multiplier: 1.0 };
     for delta in [0.0, 1.0, -1.0, f64::NAN] {
         assert!(pld_epsilon(&[(good, 1)], delta).is_err());

@@ -29,15 +29,15 @@ fn parameters() -> ReleaseParameters {
     }
 }
 
-fn with(change: impl Fn(&mut ReleaseParameters)) -> Result<Release, DpError> {
+fn derive_with(change: impl Fn(&mut ReleaseParameters)) -> Result<Release, DpError> {
     let mut p = parameters();
     change(&mut p);
     Release::derive(&p)
 }
 
 #[test]
-fn the_sensitivity_is_the_norm_alone() {
-    let release = with(|_| {}).unwrap();
+fn exact_sensitivity_has_no_rounding_term() {
+    let release = derive_with(|_| {}).unwrap();
     assert_eq!(release.scale, 4096.0, "2^31 over 500,000 declared rows is 4294");
     let norm = release.scale * 2.0_f64.sqrt();
     assert!(release.sensitivity >= norm && release.sensitivity < norm * (1.0 + 1e-12));
@@ -50,9 +50,9 @@ fn the_sensitivity_is_the_norm_alone() {
 }
 
 #[test]
-fn the_finest_steps_that_fit_are_taken() {
+fn scale_is_the_finest_that_fits_the_lanes() {
     for rows in [1, 1000, 50_000, 10_000_000, 200_000_000] {
-        let release = with(|p| p.max_units_per_node = rows).unwrap();
+        let release = derive_with(|p| p.max_units_per_node = rows).unwrap();
         let filled =
             |steps: f64| 10.0 * steps * rows as f64 + release.noise_tail * steps / release.scale;
         assert!(filled(release.scale) <= LANE_LIMIT, "{rows}");
@@ -62,34 +62,37 @@ fn the_finest_steps_that_fit_are_taken() {
         );
         assert!(release.clamp as f64 >= release.scale * rows as f64, "no declared row is cut off");
     }
-    let error = with(|p| p.max_units_per_node = 300_000_000).unwrap_err();
+    let error = derive_with(|p| p.max_units_per_node = 300_000_000).unwrap_err();
     assert!(matches!(error, DpError::LanesOverflow { .. }), "{error}");
-    assert!(matches!(with(|p| p.noise_multiplier = 1e9), Err(DpError::LanesOverflow { .. })));
+    assert!(matches!(
+        derive_with(|p| p.noise_multiplier = 1e9),
+        Err(DpError::LanesOverflow { .. })
+    ));
 }
 
 #[test]
-fn other_encodings_and_sampling_are_refused_beside_it() {
+fn exact_encoding_rejects_incompatible_parameters() {
     for refused in [
-        with(|p| p.compact = Some(Compact { resolution: 4.0 })),
-        with(|p| p.count_noise = Some(100.0)),
-        with(|p| p.sampling_rate = 0.5),
-        with(|p| p.max_units_per_node = 0),
-        with(|p| p.clip_norm = f64::NAN),
+        derive_with(|p| p.compact = Some(Compact { resolution: 4.0 })),
+        derive_with(|p| p.count_noise = Some(100.0)),
+        derive_with(|p| p.sampling_rate = 0.5),
+        derive_with(|p| p.max_units_per_node = 0),
+        derive_with(|p| p.clip_norm = f64::NAN),
     ] {
         assert!(matches!(refused, Err(DpError::Parameter { .. })));
     }
-    let release = with(|_| {}).unwrap();
+    let release = derive_with(|_| {}).unwrap();
     let mut rng = SecretRng::danger_deterministic([1; 32]);
     assert!(release.noisy_sums(vec![0; 11], &mut rng).is_err());
-    let wide = with(|p| p.exact = false).unwrap();
+    let wide = derive_with(|p| p.exact = false).unwrap();
     assert!(wide.noisy_sums(vec![0; 12], &mut rng).is_err() && wide.grid().is_none());
 }
 
 #[test]
-fn releases_without_it_are_written_as_before() {
-    let wide = serde_json::to_string(&with(|p| p.exact = false).unwrap()).unwrap();
+fn exact_flag_is_serialised_only_when_set() {
+    let wide = serde_json::to_string(&derive_with(|p| p.exact = false).unwrap()).unwrap();
     assert!(!wide.contains("exact"), "{wide}");
-    let release = with(|_| {}).unwrap();
+    let release = derive_with(|_| {}).unwrap();
     let text = serde_json::to_string(&release).unwrap();
     assert!(text.contains("\"exact\":true"));
     assert_eq!(serde_json::from_str::<Release>(&text).unwrap(), release);
@@ -100,7 +103,7 @@ fn releases_without_it_are_written_as_before() {
 
 #[test]
 fn sums_keep_their_value_under_the_noise() {
-    let release = with(|p| p.dimension = 4000).unwrap();
+    let release = derive_with(|p| p.dimension = 4000).unwrap();
     let (grid, count) = (release.grid().unwrap(), 1234);
     let mut rng = SecretRng::danger_deterministic([5; 32]);
     let lanes = release.noisy_sums(vec![count * grid.steps(); 4000], &mut rng).unwrap();
@@ -118,7 +121,7 @@ fn sums_keep_their_value_under_the_noise() {
 }
 
 #[test]
-fn rounding_is_right_on_average_and_leaves_the_grid_alone() {
+fn rounding_is_unbiased_and_preserves_grid_points() {
     let mut rng = SecretRng::danger_deterministic([2; 32]);
     let grid = Grid(8);
     for (value, whole) in [(0.0, 0), (1.0, 8), (-1.0, -8), (0.25, 2), (-0.875, -7), (7.0, 8)] {
@@ -150,7 +153,7 @@ proptest! {
     fn one_unit_moves_the_sums_by_no_more_than_the_sensitivity(
         seed: [u8; 32], values in prop::collection::vec(-2.0..2.0_f64, 1..12), rows in 1..1_000_000_u64,
     ) {
-        let release = with(|p| {
+        let release = derive_with(|p| {
             p.clip_norm = (values.len() as f64).sqrt().next_up();
             p.max_units_per_node = rows;
         }).unwrap();

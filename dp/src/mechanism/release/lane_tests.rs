@@ -28,7 +28,7 @@ fn declared_maxima_make_narrow_lanes() {
 
 /// Another cap changes clamp and lanes, and nothing that the accountant reads.
 #[test]
-fn privacy_knows_neither_clamp_nor_lane_width() {
+fn privacy_is_independent_of_clamp_and_lane_width() {
     let release = |max_units_per_node| {
         let p = ReleaseParameters { float_error: 1e-3, max_units_per_node, ..parameters() };
         Release::derive(&p).unwrap()
@@ -58,7 +58,7 @@ fn a_node_may_fill_the_lanes_of_its_own_coordinates() {
 
 /// A coarser scale fits every node's declared magnitude at the same privacy cost.
 #[test]
-fn nothing_that_there_is_room_for_is_clamped() {
+fn values_within_the_requested_room_are_not_clamped() {
     let release = |cohort: u16, apart, room| {
         let (min_survivors, colluders) = (cohort * 4 / 5, cohort / 5);
         let (max_units_per_node, clip_norm) = (1 << 20, 2.0_f64.sqrt());
@@ -80,12 +80,12 @@ fn nothing_that_there_is_room_for_is_clamped() {
     for (cohort, apart) in [(3, false), (100, false), (2000, false), (2000, true)] {
         let usual = release(cohort, apart, None);
         for room in [1.0, 1e4, 1e6, 3e6, 1e9] {
-            let made = release(cohort, apart, Some(room));
-            assert!(made.has_room_for(room) && made.scale <= usual.scale, "{cohort} {room}");
-            assert!(made.scale == usual.scale || !usual.has_room_for(room), "{cohort} {room}");
-            let adding = if apart { 1.0 } else { f64::from(cohort) };
-            assert!(adding * made.clamp as f64 + made.noise_tail < 2_147_483_648.0);
-            let (before, now) = (usual.rdp().unwrap(), made.rdp().unwrap());
+            let derived = release(cohort, apart, Some(room));
+            assert!(derived.has_room_for(room) && derived.scale <= usual.scale, "{cohort} {room}");
+            assert!(derived.scale == usual.scale || !usual.has_room_for(room), "{cohort} {room}");
+            let contributors = if apart { 1.0 } else { f64::from(cohort) };
+            assert!(contributors * derived.clamp as f64 + derived.noise_tail < 2_147_483_648.0);
+            let (before, now) = (usual.rdp().unwrap(), derived.rdp().unwrap());
             let mut costs = now.values().iter().zip(before.values());
             assert!(costs.all(|(now, before)| *now <= before * (1.0 + 1e-9)), "{cohort} {room}");
         }

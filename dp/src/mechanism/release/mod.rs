@@ -34,12 +34,12 @@ const DISCRETISATION_VARIANCE: f64 = 4.0;
 pub struct Release {
     /// The parameters from which the release is derived.
     pub parameters: ReleaseParameters,
-    /// Integer units per real unit: `s = 100 sqrt(d) / C`, or less where that leaves no
-    /// [`capacity`](ReleaseParameters::room); in compact encoding `resolution sqrt(d) / C`, in exact encoding the
-    /// steps of the [`Grid`](super::Grid).
+    /// The quantisation scale, in integer units per real unit. With clip norm C and dimension d it is
+    /// `s = 100 sqrt(d) / C`, or less if [`room`](ReleaseParameters::room) requires it. In compact encoding it is
+    /// `resolution sqrt(d) / C`, and in exact encoding the number of steps of the [`Grid`](super::Grid).
     pub scale: f64,
-    /// Integer units per unit counted, `s_b = 2 r s C`, in the last coordinate, where a unit within
-    /// the clip norm adds 1/2 and another one takes 1/2 away. Absent without adaptive clipping.
+    /// The scale `s_b = 2 r s C` of the count in the last coordinate, to which a privacy unit adds 1/2 if it is within
+    /// the clip norm and -1/2 otherwise. Absent without adaptive clipping.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub count_scale: Option<f64>,
     /// L2 sensitivity in integer units: `D = s C (1 + eta) + sqrt(d)`; with a count
@@ -67,7 +67,7 @@ pub struct Release {
 impl Release {
     /// Derives a release.
     ///
-    /// A coarser scale, where [`capacity`](ReleaseParameters::room) asks for it, adds noise in real units, because a
+    /// A coarser scale, where [`room`](ReleaseParameters::room) asks for it, adds noise in real units, because a
     /// rounding weighs more: `D / s = C (1 + eta) + sqrt(d) / s`. The privacy cost is unchanged.
     ///
     /// The clamp is the smaller of what a batch can reach at most (`s C (1 + eta) max_units_per_node`) and of the
@@ -93,18 +93,18 @@ impl Release {
             return exact::derive(parameters);
         }
         let resolution = parameters.compact.map_or(RESOLUTION, |c| c.resolution);
-        let usual = Self::derive_at_resolution(resolution, parameters)?;
+        let default_release = Self::derive_at_resolution(resolution, parameters)?;
         match parameters.room {
-            Some(room) if !usual.has_room_for(room) => {
+            Some(room) if !default_release.has_room_for(room) => {
                 // At a coarser scale the noise takes no more of a lane, so the clamp is at least what it is here. Two
                 // units are for rounding.
-                let taken = usual.scale * room * (1.0 + ROOM_ROUNDING);
+                let required_clamp = default_release.scale * room * (1.0 + ROOM_ROUNDING);
                 Self::derive_at_resolution(
-                    resolution * (usual.clamp as f64 - 2.0) / taken,
+                    resolution * (default_release.clamp as f64 - 2.0) / required_clamp,
                     parameters,
                 )
             }
-            _ => Ok(usual),
+            _ => Ok(default_release),
         }
     }
 

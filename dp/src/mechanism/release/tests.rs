@@ -53,7 +53,7 @@ fn continuous_noise_is_a_little_less_than_the_discrete() {
     let noise = Release::derive(&parameters()).unwrap().continuous().unwrap();
     assert_eq!(noise.sampling_rate, 0.04);
     assert!(noise.noise_multiplier < 2.0 && noise.noise_multiplier > 2.0 * (1.0 - 1e-7));
-    // The fewest units and the least noise: rounding to integers takes a share of it.
+    // With one dimension and the minimum noise, discretisation takes a noticeable share of the variance.
     let short = ReleaseParameters { dimension: 1, noise_multiplier: 0.05, ..parameters() };
     let release = Release::derive(&short).unwrap();
     let discrete = release.noise_multiplier_with(release.honest_survivors).unwrap();
@@ -63,7 +63,7 @@ fn continuous_noise_is_a_little_less_than_the_discrete() {
 }
 
 #[test]
-fn clamp_is_as_large_as_useful() {
+fn clamp_is_limited_by_batch_size_or_lane_capacity() {
     let small = ReleaseParameters { max_units_per_node: 100, ..parameters() };
     let release = Release::derive(&small).unwrap();
     let units = release.clamp as f64 / (release.scale * small.clip_norm);
@@ -83,7 +83,7 @@ fn at_least_one_colluder_and_a_plain_sum_are_assumed() {
 }
 
 #[test]
-fn refusals() {
+fn invalid_release_parameters_are_rejected() {
     let change = |f: fn(&mut ReleaseParameters)| {
         let mut p = parameters();
         f(&mut p);
@@ -193,7 +193,7 @@ proptest! {
 /// Tests the split between count and gradient: the count has the requested noise, and their joint cost matches the
 /// noise multiplier.
 #[test]
-fn a_count_of_units_shares_the_sensitivity() {
+fn adaptive_clipping_count_shares_the_sensitivity() {
     let plain = Release::derive(&parameters()).unwrap();
     let z = plain.parameters.noise_multiplier;
     for sigma_b in [z / 2.0_f64.sqrt() * 1.0001, 3.0 * z, 50.0 * z] {
@@ -233,20 +233,20 @@ fn compact_encoding_trades_bytes_for_noise() {
         float_error: 2.5e-4,
         ..parameters()
     };
-    let of = |resolution: Option<f64>| {
+    let derive = |resolution: Option<f64>| {
         let compact = resolution.map(|resolution| Compact { resolution });
         Release::derive(&ReleaseParameters { compact, ..wide.clone() }).unwrap()
     };
     // The sensitivity relative to that without rounding.
     let widened = |r: &Release| r.sensitivity / (r.scale * r.parameters.clip_norm * 1.00025);
-    let plain = of(None);
+    let plain = derive(None);
     assert_eq!((plain.lane_bits, plain.rounding_failure()), (32, 0.0));
-    for (resolution, bits, most) in
+    for (resolution, bits, max_ratio) in
         [(8.0, 20, 1.006), (4.0, 19, 1.012), (2.0, 18, 1.04), (1.0, 17, 1.13)]
     {
-        let r = of(Some(resolution));
+        let r = derive(Some(resolution));
         assert_eq!(r.lane_bits, bits, "{resolution}");
-        assert!(widened(&r) < most && widened(&r) > 1.0, "{resolution}: {}", widened(&r));
+        assert!(widened(&r) < max_ratio && widened(&r) > 1.0, "{resolution}: {}", widened(&r));
         assert_eq!(r.rounding_failure(), 1e-15);
         let (d, before) = (1e6_f64, r.scale * 0.5 * 1.000_251);
         let m = before + d.sqrt() / 65_536.0;
@@ -266,7 +266,7 @@ fn compact_encoding_trades_bytes_for_noise() {
 /// Checks the guide's claim that for large tables, compact encoding saves almost nothing and adds noise.
 #[test]
 fn large_tables_have_no_use_for_compact_encoding() {
-    let of = |units: u64| {
+    let derive = |units: u64| {
         let p = ReleaseParameters {
             dimension: 1_000_000,
             cohort: 10,
@@ -281,7 +281,7 @@ fn large_tables_have_no_use_for_compact_encoding() {
     };
     let noise = |r: &Release| r.sensitivity / r.scale;
     let (plain, large) =
-        (noise(&of(1 << 20)), [10, 20, 50].map(|millions| of(millions * 1_000_000)));
+        (noise(&derive(1 << 20)), [10, 20, 50].map(|millions| derive(millions * 1_000_000)));
     assert_eq!(large.each_ref().map(|r| r.lane_bits), [29, 30, 32]);
     let [ten, twenty, fifty] = large.each_ref().map(|r| (100.0 * (noise(r) / plain - 1.0)).round());
     let words = format!("{ten} % more noise at 10 million, {twenty} % at 20 and {fifty} % at 50");

@@ -19,7 +19,7 @@ const FEW_VALUES: usize = 12;
 pub(super) struct Binning {
     /// The bin of each cell of the grid.
     pub(super) bin_of_cell: Vec<usize>,
-    /// What the bins stand for.
+    /// The values that each bin represents.
     pub(super) column: BinnedColumn,
 }
 
@@ -94,12 +94,12 @@ fn group_categories(rows: &[f64], noise: f64, max_groups: usize) -> Vec<Vec<usiz
 fn group_numbers(rows: &[f64], noise: f64, max_groups: usize) -> Vec<Vec<usize>> {
     let total = rows.iter().sum::<f64>().max(f64::MIN_POSITIVE);
     let occupied: Vec<f64> = rows.iter().copied().filter(|rows| *rows > 0.0).collect();
-    let least_limit = MIN_CATEGORY_SIZE * noise;
+    let min_limit = MIN_CATEGORY_SIZE * noise;
     let (base_distance, limit) = if occupied.len() <= FEW_VALUES {
-        (1.0, least_limit)
+        (1.0, min_limit)
     } else {
         // A small table keeps a few bins, although their counts are noisy.
-        (jaggedness(&occupied), (MAX_LOSS * noise).min(total / MAX_LOSS).max(least_limit))
+        (jaggedness(&occupied), (MAX_LOSS * noise).min(total / MAX_LOSS).max(min_limit))
     };
     let loss = |a: f64, b: f64| {
         let distance = (base_distance + (a + b) / total).min(1.0);

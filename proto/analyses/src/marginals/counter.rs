@@ -61,7 +61,7 @@ struct Block {
     axes: Vec<(usize, usize)>,
     offset: usize,
     cells: usize,
-    /// What one row adds.
+    /// The amount that one row adds to its cell.
     weight: f64,
 }
 

@@ -65,10 +65,11 @@ pub struct CountTable {
 impl CountTable {
     /// Averages another measurement of the same table into this one, weighted by inverse variance.
     pub(super) fn absorb(&mut self, other: &Self) {
-        let (own, others) = (1.0 / (self.noise * self.noise), 1.0 / (other.noise * other.noise));
+        let (precision, other_precision) =
+            (1.0 / (self.noise * self.noise), 1.0 / (other.noise * other.noise));
         for (count, other) in self.counts.iter_mut().zip(&other.counts) {
-            *count = (own * *count + others * other) / (own + others);
+            *count = (precision * *count + other_precision * other) / (precision + other_precision);
         }
-        self.noise = 1.0 / (own + others).sqrt();
+        self.noise = 1.0 / (precision + other_precision).sqrt();
     }
 }

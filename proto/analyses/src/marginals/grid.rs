@@ -162,7 +162,7 @@ pub(super) fn decimal_places(value: f64) -> u8 {
         .unwrap_or(MAX_DECIMALS + 1)
 }
 
-/// Is exact up to 10^22, and the same on every platform.
+/// Returns `10^exponent`. The result is exact up to 10^22 and identical on every platform.
 fn power_of_ten(exponent: u32) -> f64 {
     (0..exponent).fold(1.0, |power, _| power * 10.0)
 }
@@ -182,7 +182,8 @@ impl Step {
         fitting.unwrap_or(Self { digit: 1.0, exponent: exponent + 1 })
     }
 
-    /// Divides for negative exponents, so that three steps of 0.1 are the number that "0.3" is read as.
+    /// Returns `factor` times the step. Negative exponents use division, so that three steps of 0.1 equal the parsed
+    /// value of "0.3".
     fn times(self, factor: f64) -> f64 {
         let power = power_of_ten(self.exponent.unsigned_abs());
         if self.exponent < 0 { factor * self.digit / power } else { factor * self.digit * power }

@@ -221,8 +221,8 @@ impl<'a> Stages<'a> {
             let measured = if self.counts_decimals(column) { decimal_tables.next() } else { None };
             let decimals = match (grid, &self.context.variables[column].kind) {
                 (Grid::Ranges(_), VariableKind::Number { min, max }) => {
-                    let least = measured.as_ref().map_or(0, significant_decimals);
-                    (least..=MAX_DECIMALS)
+                    let min_decimals = measured.as_ref().map_or(0, significant_decimals);
+                    (min_decimals..=MAX_DECIMALS)
                         .find(|&places| lattice_range(*min, *max, places).is_some())
                 }
                 _ => None,

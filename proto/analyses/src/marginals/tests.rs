@@ -31,7 +31,7 @@ fn category(count: usize) -> VariableKind {
     VariableKind::Category { values: (0..count).map(|value| format!("v{value}")).collect() }
 }
 
-/// Names the columns c0, c1 and so on, and knows nothing but their bounds.
+/// Creates an analysis of columns named c0, c1 and so on, for which only the bounds are public.
 fn analysis(kinds: Vec<VariableKind>, target: Option<&str>) -> (Marginals, Context) {
     let variables: Vec<Variable> = (0..)
         .zip(kinds)
@@ -88,7 +88,7 @@ fn share(column: &BinnedColumn, condition: impl Fn(CellValue) -> bool) -> f64 {
         / cells().map(|cell| cell.weight).sum::<f64>()
 }
 
-/// The third column depends on the first two.
+/// Builds a table whose third column depends on the first two.
 fn related_table(units: usize, rows_of_unit: impl Fn(usize) -> usize) -> Table {
     let mut random = Random(3);
     table(3, units, |unit| {
@@ -126,7 +126,7 @@ fn a_person_with_equal_rows_has_a_norm_of_one_in_every_round_without_clipping() 
 }
 
 #[test]
-fn exact_sums_give_the_tables_themselves() {
+fn exact_sums_decode_to_the_true_counts() {
     let (settings, mut context) = analysis(vec![category(2), category(2)], None);
     context.is_exact = true;
     let rows = [[0.0, 0.0], [0.0, 0.0], [0.0, 0.0], [0.0, 1.0], [1.0, f64::NAN], [1.0, 2.0]];

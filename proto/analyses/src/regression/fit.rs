@@ -59,7 +59,8 @@ pub struct Precision {
 }
 
 impl Fit {
-    /// Keeps the first values, which are the results; those behind them belong to the baseline hazard.
+    /// Creates a fit from the leading `values`, which are the coefficients. The remaining values belong to the baseline
+    /// hazard.
     pub(super) fn new(
         design: &Design,
         values: &[f64],

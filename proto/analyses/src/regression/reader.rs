@@ -143,7 +143,8 @@ fn apply(operation: &Transformation, value: f64) -> f64 {
     }
 }
 
-/// Every operation is monotonic on each side of 0, or a comparison, so its extremes are at the ends, at 0 or at its constant.
+/// Returns the image of a range under an operation. Every operation is a comparison or is monotonic on each side of 0,
+/// so its extremes are at the ends, at 0 or at its constant.
 fn map_range(operation: &Transformation, (low, high): (f64, f64)) -> (f64, f64) {
     let near_zero = (high - low) * POLE_DISTANCE;
     let constant = match *operation {

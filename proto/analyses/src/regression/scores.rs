@@ -17,7 +17,7 @@ pub(super) const DISPERSION: usize = 0;
 pub(super) const LOSS: usize = 1;
 /// The index of the number of units that were too large to send. Only exact rounds send it.
 pub(super) const OVERFLOW: usize = 2;
-/// The index of the score, which the packed matrix follows.
+/// The index of the score. The packed matrix comes after it.
 pub(super) const SCORE: usize = 3;
 
 /// The number of bins in the histogram of the scores' norms.
@@ -245,11 +245,11 @@ impl RoundProgram for ScoreRound {
         let is_exact = matches!(self.bounds, Bounds::Exact { .. });
         let totals =
             self.scorer.add_unit(unit, scratch, score, information, self.factors.matrix, is_exact);
-        let mut kept = 1.0;
+        let mut clip_factor = 1.0;
         match self.bounds {
             _ if !totals.has_rows => return,
             Bounds::Clipped { score: clip_norm, trace, dispersion } => {
-                kept = clip_norm / dot(score, score).sqrt().max(clip_norm);
+                clip_factor = clip_norm / dot(score, score).sqrt().max(clip_norm);
                 if totals.trace > trace {
                     matrix.iter_mut().for_each(|value| *value *= trace / totals.trace);
                 }
@@ -267,9 +267,9 @@ impl RoundProgram for ScoreRound {
             }
         }
         if self.kind == MatrixKind::Meat {
-            triangle::add_outer(matrix, self.factors.matrix * kept * kept, score);
+            triangle::add_outer(matrix, self.factors.matrix * clip_factor * clip_factor, score);
         }
-        score.iter_mut().for_each(|value| *value *= self.factors.score * kept);
+        score.iter_mut().for_each(|value| *value *= self.factors.score * clip_factor);
     }
 }
 

@@ -1,4 +1,5 @@
-//! A regression model as it is signed: its response, inputs and terms. Every label is derived from what is computed.
+//! The signed specification of a regression model: response, inputs and terms. Display labels are derived from the
+//! computation itself.
 
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +22,7 @@ pub struct Regression {
     pub agency_effects: bool,
 }
 
-/// The family of a model and what it explains.
+/// A model's family and outcome columns.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Response {
@@ -170,7 +171,7 @@ impl Response {
 }
 
 impl Quantity {
-    /// Creates the quantity that is a column itself.
+    /// Creates a quantity from a column, without transformations.
     pub fn from_column(column: &str) -> Self {
         Self { column: column.to_owned(), operations: Vec::new() }
     }
@@ -180,14 +181,14 @@ impl Quantity {
         // Binding strength of the outermost operator: 0 comparison, 1 sum, 2 product, 3 power, 4 none.
         let (mut text, mut strength) = (self.column.clone(), 4);
         for operation in &self.operations {
-            let infix = |needed: u8, own: u8, rest: String| {
+            let infix = |needed: u8, precedence: u8, rest: String| {
                 (
                     if strength < needed {
                         format!("({text}){rest}")
                     } else {
                         format!("{text}{rest}")
                     },
-                    own,
+                    precedence,
                 )
             };
             (text, strength) = match operation {

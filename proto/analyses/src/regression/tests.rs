@@ -1,4 +1,4 @@
-//! Whole fits on rows in memory: against known answers, with noise, and with sums that make no sense.
+//! End-to-end fits on in-memory rows: against reference results, with noise, and with corrupt sums.
 
 use super::*;
 use crate::distributions::Z_95;
@@ -164,7 +164,7 @@ fn copies_of_a_persons_row_change_neither_estimates_nor_errors() {
 }
 
 #[test]
-fn a_whole_weight_gives_the_estimate_of_as_many_copies() {
+fn integer_weights_match_duplicated_rows() {
     let mut rows = draw(Family::Logistic, 200, &mut Random(2));
     rows.iter_mut().for_each(|row| row[3] = 1.0 + f64::from(row[1] > row[0]));
     let copies: Vec<Row> = rows.iter().flat_map(|row| vec![*row; row[3] as usize]).collect();
@@ -176,7 +176,7 @@ fn a_whole_weight_gives_the_estimate_of_as_many_copies() {
 }
 
 #[test]
-fn models_without_estimates_name_their_terms() {
+fn fit_errors_name_the_offending_terms() {
     let error = |change: fn(&mut Row)| {
         let mut rows = draw(Family::Logistic, 200, &mut Random(3));
         rows.iter_mut().for_each(change);
@@ -195,7 +195,7 @@ fn models_without_estimates_name_their_terms() {
 }
 
 #[test]
-fn noisy_intervals_have_the_width_of_the_estimates_spread() {
+fn private_standard_errors_match_the_empirical_spread() {
     let (mut random, context) = (Random(4), context(false, None));
     let mut squares = 0.0;
     for family in FAMILIES.repeat(10) {
@@ -275,7 +275,7 @@ fn a_model_with_indices_out_of_range_is_refused() {
 }
 
 #[test]
-fn an_input_that_the_formula_does_not_show_is_refused() {
+fn unused_input_is_rejected() {
     let mut model = model(Family::Linear, &["x", "z"]);
     model.terms.pop();
     assert_eq!(model.formula(), "y ~ x");
@@ -353,7 +353,7 @@ fn a_level_without_events_is_withheld_however_small_the_noise() {
 }
 
 #[test]
-fn a_very_strong_effect_is_reached_with_noise() {
+fn private_fit_converges_for_a_very_strong_effect() {
     let term = &fit_two_levels(Family::Logistic, None, 3, 0.01, 0).terms[1];
     assert!(term.withheld.is_none() && (term.value + libm::log(999.0)).abs() < 0.1, "{term:?}");
 }

@@ -27,9 +27,9 @@ const MAX_SHIFT_STEP: f64 = 2.0;
 /// The correction of a model's scores: `scale * score + shifts[output]`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Adjustment {
-    /// Positive, so the ranking of records stays as it is.
+    /// The factor on all scores. It is positive, so the ranking of records is unchanged.
     pub scale: f64,
-    /// One for each output.
+    /// The additive correction for each output.
     pub shifts: Vec<f64>,
     /// The scores of the best constant model, one for each output. The scale stretches scores away from them.
     pub centres: Vec<f64>,
@@ -64,7 +64,7 @@ impl Fit {
         }
     }
 
-    /// Numbers that [`Fit::store`] writes.
+    /// Returns the number of values that [`Fit::store`] writes.
     pub(super) fn len(response: Response) -> usize {
         2 + response.coordinates() + 2 * response.outputs()
     }
@@ -89,7 +89,8 @@ impl Fit {
         Adjustment { scale: self.scale, shifts: self.shifts.clone(), centres: self.centres() }
     }
 
-    /// Takes in one round. `sums` has at least [`Response::coordinates`] values, each with noise of this standard deviation.
+    /// Updates the fit with one round's sums. `sums` has at least [`Response::coordinates`] values, each with noise of
+    /// this standard deviation.
     pub(super) fn update(&mut self, statistic: Statistic, sums: &[f64], noise: f64) {
         match (statistic, sums) {
             (Statistic::Totals, _) => {
@@ -144,7 +145,8 @@ impl Fit {
         for (shift, centre) in self.shifts.iter_mut().zip(centres) {
             *shift += step * (*shift - centre);
         }
-        // Stretching moves the mean prediction; that of a number less, because its scores are nearly centred on it.
+        // Scaling moves the mean prediction. The effect is smaller for a numeric label, whose scores are nearly
+        // centred on the mean.
         let moved = STEP_ERROR * step * if self.response == Response::Number { 0.5 } else { 1.0 };
         self.shift_variances.iter_mut().for_each(|variance| *variance += moved * moved);
     }

@@ -91,7 +91,7 @@ impl Response {
         }
     }
 
-    /// Scores of one record.
+    /// Returns the number of scores per record.
     #[must_use]
     pub fn outputs(self) -> usize {
         if let Self::Classes(classes) = self { classes } else { 1 }
@@ -227,15 +227,19 @@ pub(crate) fn default_rounds(spec: &JobSpec) -> u32 {
 /// Checks `training.calibration_rounds` against the rest of a job whose data and model are valid.
 pub(crate) fn check(spec: &JobSpec) -> Result<(), SpecError> {
     let (field, rounds) = ("training.calibration_rounds", spec.training.calibration_rounds);
-    let mut found = Mistakes::default();
+    let mut mistakes = Mistakes::default();
     if rounds > 0 {
         let in_range = (MIN_ROUNDS..spec.training.rounds).contains(&rounds);
-        found.require(in_range, field, "must be 0, or at least 2 and fewer than training.rounds");
+        mistakes.require(
+            in_range,
+            field,
+            "must be 0, or at least 2 and fewer than training.rounds",
+        );
         if let Err(reason) = check_support(spec) {
-            found.report(field, format!("{reason}: set it to 0"));
+            mistakes.report(field, format!("{reason}: set it to 0"));
         }
     }
-    found.into_result()
+    mistakes.into_result()
 }
 
 /// Returns the response type and output layer to recalibrate, or the reason why the job does not support it.

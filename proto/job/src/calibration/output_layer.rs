@@ -62,7 +62,7 @@ impl OutputLayer {
                 transform(baseline.clone(), 1.0, shifts);
             }
             Self::Forest(shape) => {
-                transform(shape.start(), *scale, shifts);
+                transform(shape.intercepts(), *scale, shifts);
                 shape.all_leaves().for_each(|leaves| transform(leaves, *scale, &[0.0]));
             }
         }

@@ -6,12 +6,14 @@ use crate::family::trees::Method;
 use crate::family::trees::tests::text;
 use crate::version::Version;
 
-fn trees(more: &str) -> JobSpec {
-    JobSpec::from_toml(&format!("{}\n{more}", text())).unwrap().with_resolved_defaults(&[1000; 5])
+fn trees(extra_toml: &str) -> JobSpec {
+    JobSpec::from_toml(&format!("{}\n{extra_toml}", text()))
+        .unwrap()
+        .with_resolved_defaults(&[1000; 5])
 }
 
-fn network(more: &str) -> String {
-    format!("{}\n{more}", text().replace("\"trees\"", "\"mlp\"\nhidden = [4]"))
+fn network(extra_toml: &str) -> String {
+    format!("{}\n{extra_toml}", text().replace("\"trees\"", "\"mlp\"\nhidden = [4]"))
 }
 
 #[test]
@@ -50,7 +52,7 @@ fn lanes_hold_the_totals_of_a_large_table() {
 }
 
 #[test]
-fn tuned_jobs_and_older_agencies_get_none() {
+fn tuned_jobs_and_older_nodes_get_no_calibration_rounds() {
     let tuned = network("").replace("delta =", "clip_norm = 1.0\ndelta =");
     assert_eq!(JobSpec::from_toml(&tuned).unwrap().training.calibration_rounds, 0);
     for text in [text(), network("")] {
@@ -69,7 +71,7 @@ fn tuned_jobs_and_older_agencies_get_none() {
 }
 
 #[test]
-fn a_network_without_them_gets_a_wider_clip_norm() {
+fn uncalibrated_network_gets_a_larger_clip_norm() {
     let stopping = network("[evaluation]\nevery = 10\nkeep = \"best\"");
     let spec = JobSpec::from_toml(&stopping).unwrap().with_resolved_defaults(&[1000; 5]);
     assert_eq!((spec.training.calibration_rounds, spec.privacy.clip_norm), (0, 4.0));
@@ -78,19 +80,19 @@ fn a_network_without_them_gets_a_wider_clip_norm() {
 #[test]
 fn an_explicit_zero_and_an_explicit_method_survive_rewriting_the_file() {
     let text = text().replace("\"trees\"", "\"trees\"\nmethod = \"random\"");
-    let again = |text: &str| {
+    let round_trip = |text: &str| {
         JobSpec::from_toml(&JobSpec::from_toml(text).unwrap().to_toml().unwrap()).unwrap()
     };
-    assert_eq!(again(&text).model.family().forest().unwrap().method, Method::Random);
+    assert_eq!(round_trip(&text).model.family().forest().unwrap().method, Method::Random);
     assert_eq!(
-        again(&network("[training]\ncalibration_rounds = 0")).training.calibration_rounds,
+        round_trip(&network("[training]\ncalibration_rounds = 0")).training.calibration_rounds,
         0
     );
 }
 
 #[test]
 fn impossible_calibration_rounds_are_refused_with_the_reason() {
-    for (more, reason) in [
+    for (extra_toml, reason) in [
         ("[training]\ncalibration_rounds = 1", "at least 2"),
         ("[training]\nrounds = 5\ncalibration_rounds = 5", "fewer than training.rounds"),
         (
@@ -98,7 +100,7 @@ fn impossible_calibration_rounds_are_refused_with_the_reason() {
             "early stopping",
         ),
     ] {
-        let error = JobSpec::from_toml(&network(more)).unwrap_err().to_string();
+        let error = JobSpec::from_toml(&network(extra_toml)).unwrap_err().to_string();
         assert!(error.contains("training.calibration_rounds") && error.contains(reason), "{error}");
     }
 }

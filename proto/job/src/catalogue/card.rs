@@ -127,8 +127,9 @@ impl DatasetCard {
     /// # Errors
     /// If it cannot be expressed in TOML.
     pub fn to_toml(&self) -> Result<String, CardError> {
-        let own = Self { facts: RegistrationFacts::default(), ..self.clone() };
-        toml::to_string(&own).map_err(|error| CardError::new("card", "the card", error.to_string()))
+        let without_facts = Self { facts: RegistrationFacts::default(), ..self.clone() };
+        toml::to_string(&without_facts)
+            .map_err(|error| CardError::new("card", "the card", error.to_string()))
     }
 
     /// Returns the canonical JSON, which is hashed, signed, stored and sent.
@@ -179,7 +180,7 @@ impl DatasetCard {
         for keyword in self.keywords.iter().take(limit) {
             check_required_line(found, "keywords", keyword, max_chars);
         }
-        let days = self.period.len() <= 2 && self.period.iter().all(|day| is_day(day));
+        let days = self.period.len() <= 2 && self.period.iter().all(|day| is_iso_date(day));
         let in_order = self.period.is_sorted();
         let problem = "the first day and the last one, in this order, as in [\"2013-01-01\", \"2013-12-31\"]; \
                        only the first one if records are still added";
@@ -203,7 +204,7 @@ impl RegistrationFacts {
         found.check(check_name("facts.unit", &self.unit));
         found.require(self.records > 0, "facts.records", "at least 1");
         found.require(self.version > 0, "facts.version", "at least 1");
-        found.require(is_day(&self.date), "facts.date", "a day, YYYY-MM-DD");
+        found.require(is_iso_date(&self.date), "facts.date", "a day, YYYY-MM-DD");
         CardError::ensure_none("card", found)
     }
 }
@@ -236,23 +237,23 @@ fn fill_gaps(rest: &mut toml::Table) {
 }
 
 /// Whether a text is a valid date in the form `YYYY-MM-DD`.
-pub(super) fn is_day(text: &str) -> bool {
-    let place = |(at, byte): (usize, u8)| match at {
+pub(super) fn is_iso_date(text: &str) -> bool {
+    let is_valid_byte = |(at, byte): (usize, u8)| match at {
         4 | 7 => byte == b'-',
         _ => byte.is_ascii_digit(),
     };
-    text.len() == 10 && text.bytes().enumerate().all(place) && Moment::parse(text).is_some()
+    text.len() == 10 && text.bytes().enumerate().all(is_valid_byte) && Moment::parse(text).is_some()
 }
 
 /// Whether a text is an email address that DCAT-US accepts.
 fn is_email(text: &str) -> bool {
-    let of_name = |c: char| c.is_ascii_alphanumeric() || "_~!$&'()*+,;=:.-".contains(c);
-    let of_host = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
+    let is_local_part_char = |c: char| c.is_ascii_alphanumeric() || "_~!$&'()*+,;=:.-".contains(c);
+    let is_host_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
     let Some((name, host)) = text.split_once('@') else { return false };
     let mut labels = host.split('.');
     text.len() <= 254
         && !name.is_empty()
-        && name.chars().all(of_name)
+        && name.chars().all(is_local_part_char)
         && host.contains('.')
-        && labels.all(|label| !label.is_empty() && label.chars().all(of_host))
+        && labels.all(|label| !label.is_empty() && label.chars().all(is_host_char))
 }

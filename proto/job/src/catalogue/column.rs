@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use tributary_value::calendar::Moment;
 
-use super::card::{check_required_line, is_day};
+use super::card::{check_required_line, is_iso_date};
 use crate::spec::{Mistakes, check_line};
 
 /// Maximum number of columns in a card.
@@ -23,7 +23,7 @@ const MAX_ABOUT_CHARS: usize = 500;
 /// Maximum characters in a unit name.
 const MAX_UNIT_CHARS: usize = 32;
 
-/// Maximum number of values that [`ColumnCard::range`] lists.
+/// Maximum number of values that [`ColumnCard::describe_range`] lists.
 const MAX_SHOWN_VALUES: usize = 5;
 
 /// One column: a number, a date, a category or hidden. With none of these, the column has only a description.
@@ -83,7 +83,7 @@ pub struct CategoryCard {
 
 impl ColumnCard {
     /// Bounds or values in a few words; empty where there are none.
-    pub fn range(&self) -> String {
+    pub fn describe_range(&self) -> String {
         if self.hidden {
             return "hidden".to_owned();
         }
@@ -103,33 +103,37 @@ impl ColumnCard {
         }
     }
 
-    pub(super) fn collect_mistakes(&self, name: &str, found: &mut Mistakes) {
+    pub(super) fn collect_mistakes(&self, name: &str, mistakes: &mut Mistakes) {
         let field = |part: &str| format!("columns.{name}{part}");
-        check_required_line(found, "columns", name, MAX_NAME_CHARS);
-        found.check(check_line(&field(".about"), &self.about, MAX_ABOUT_CHARS));
+        check_required_line(mistakes, "columns", name, MAX_NAME_CHARS);
+        mistakes.check(check_line(&field(".about"), &self.about, MAX_ABOUT_CHARS));
         let kinds =
             [self.number.is_some(), self.date.is_some(), self.category.is_some(), self.hidden];
-        let one = kinds.into_iter().filter(|kind| *kind).count() <= 1;
-        found.require(one, &field(""), "one of number, date, category and hidden, or none of them");
+        let has_one_kind = kinds.into_iter().filter(|kind| *kind).count() <= 1;
+        mistakes.require(
+            has_one_kind,
+            &field(""),
+            "one of number, date, category and hidden, or none of them",
+        );
         if let Some(NumberCard { min, max, unit }) = &self.number {
             let is_valid = min.is_finite() && max.is_finite() && min < max;
-            found.require(is_valid, &field(".number"), "min must be less than max, both finite");
-            found.check(check_line(&field(".number.unit"), unit, MAX_UNIT_CHARS));
+            mistakes.require(is_valid, &field(".number"), "min must be less than max, both finite");
+            mistakes.check(check_line(&field(".number.unit"), unit, MAX_UNIT_CHARS));
         }
         if let Some(date) = &self.date {
             let problem = "min and max are days such as \"2013-01-31\", the earlier one first";
-            found.require(date.days().is_some(), &field(".date"), problem);
+            mistakes.require(date.days().is_some(), &field(".date"), problem);
         }
         if let Some(CategoryCard { values }) = &self.category {
             let field = field(".category.values");
             let is_valid = (1..=MAX_VALUES).contains(&values.len());
-            found.require(is_valid, &field, "between 1 and 1000");
+            mistakes.require(is_valid, &field, "between 1 and 1000");
             for value in values.iter().take(MAX_VALUES) {
-                check_required_line(found, &field, value, MAX_NAME_CHARS);
+                check_required_line(mistakes, &field, value, MAX_NAME_CHARS);
             }
             let distinct: std::collections::BTreeSet<&str> =
                 values.iter().map(|value| value.trim()).collect();
-            found.require(distinct.len() == values.len(), &field, "values must be distinct");
+            mistakes.require(distinct.len() == values.len(), &field, "values must be distinct");
         }
     }
 }
@@ -138,7 +142,7 @@ impl DateCard {
     /// Parses the bounds; `None` if they are not dates or are in the wrong order.
     #[must_use]
     pub fn days(&self) -> Option<(Moment, Moment)> {
-        let day = |text: &str| is_day(text).then(|| Moment::parse(text))?;
+        let day = |text: &str| is_iso_date(text).then(|| Moment::parse(text))?;
         let (min, max) = (day(&self.min)?, day(&self.max)?);
         (min <= max).then_some((min, max))
     }

@@ -24,7 +24,7 @@ impl UnpublishedColumns {
     /// to group records by person, because its values are then never released.
     #[must_use]
     pub fn from_job(spec: &JobSpec, card: Option<&DatasetCard>, persons: Option<&str>) -> Self {
-        Self::from_columns(&read_by(spec, persons), card)
+        Self::from_columns(&distinct_columns_read(spec, persons), card)
     }
 
     /// Finds the unpublished columns that a study names.
@@ -36,23 +36,23 @@ impl UnpublishedColumns {
     fn from_columns(columns: &[ColumnRead<'_>], card: Option<&DatasetCard>) -> Self {
         let on_card = |hidden: bool| {
             let columns = card.iter().flat_map(|card| &card.columns);
-            let some = columns.filter(move |(_, column)| column.hidden == hidden);
-            ColumnNames::new(some.map(|(name, _)| name))
+            let matching = columns.filter(move |(_, column)| column.hidden == hidden);
+            ColumnNames::new(matching.map(|(name, _)| name))
         };
         let (hidden, shown) = (on_card(true), on_card(false));
-        let mut unshown = Self::default();
+        let mut unpublished = Self::default();
         for read in columns {
             // If two names on a card match the same column, it is hidden if either is.
             let list = if hidden.has_any_of(read) {
-                &mut unshown.hidden
+                &mut unpublished.hidden
             } else if shown.has_all_of(read) {
                 continue;
             } else {
-                &mut unshown.not_on_card
+                &mut unpublished.not_on_card
             };
             list.push(shown_name(read));
         }
-        unshown
+        unpublished
     }
 
     /// Whether the card shows all the columns.
@@ -72,24 +72,26 @@ impl Study {
         }
         let names = ColumnNames::new(&self.columns);
         // `px*` covers every numeric suffix.
-        let all_of = self.named_columns().into_iter().filter_map(|named| Some(named.block()?.0));
-        let all_of: BTreeSet<String> = all_of.collect();
-        let is_one_of_all = |read: &ColumnRead<'_>| match read.block() {
-            Some((name, _)) => all_of.contains(&name),
-            None => numbered(&read.key()).any(|(name, _)| all_of.contains(name)),
+        let wildcard_prefixes =
+            self.named_columns().into_iter().filter_map(|named| Some(named.block()?.0));
+        let wildcard_prefixes: BTreeSet<String> = wildcard_prefixes.collect();
+        let matches_wildcard = |read: &ColumnRead<'_>| match read.block() {
+            Some((name, _)) => wildcard_prefixes.contains(&name),
+            None => numbered(&read.key()).any(|(name, _)| wildcard_prefixes.contains(name)),
         };
-        let covers = |read: &ColumnRead<'_>| names.has_all_of(read) || is_one_of_all(read);
-        let beside = read_by(spec, persons).into_iter().filter(|read| !covers(read));
-        beside.map(|read| shown_name(&read)).collect()
+        let covers = |read: &ColumnRead<'_>| names.has_all_of(read) || matches_wildcard(read);
+        let uncovered =
+            distinct_columns_read(spec, persons).into_iter().filter(|read| !covers(read));
+        uncovered.map(|read| shown_name(&read)).collect()
     }
 
     /// Returns the study's columns. `px*` matches the prefix followed by any number.
     fn named_columns(&self) -> Vec<ColumnRead<'_>> {
-        self.columns.iter().map(|name| named(name)).collect()
+        self.columns.iter().map(|name| parse_column_pattern(name)).collect()
     }
 }
 
-fn named(name: &str) -> ColumnRead<'_> {
+fn parse_column_pattern(name: &str) -> ColumnRead<'_> {
     match name.strip_suffix('*') {
         Some(prefix) => ColumnRead::numbered(prefix),
         None => ColumnRead::one(name),
@@ -97,7 +99,7 @@ fn named(name: &str) -> ColumnRead<'_> {
 }
 
 /// Returns the distinct columns that a job reads, except the person identifier.
-fn read_by<'a>(spec: &'a JobSpec, persons: Option<&str>) -> Vec<ColumnRead<'a>> {
+fn distinct_columns_read<'a>(spec: &'a JobSpec, persons: Option<&str>) -> Vec<ColumnRead<'a>> {
     let persons = persons.map(fold);
     let is_for_persons = |read: &ColumnRead<'_>| {
         read.is_person_id && persons.as_ref().is_some_and(|key| read.has(key))
@@ -121,7 +123,7 @@ mod tests {
 
     /// A study signed before `columns` existed keeps its hash, which agencies have approved.
     #[test]
-    fn a_study_of_before_is_the_same_study() {
+    fn study_without_columns_keeps_its_canonical_json() {
         let text = r#"{"asked":{"by":"researcher/ada","on":"2026-01-01"},"commercial":false,"dataset":"d","epsilon":1.0,"operations":["training"],"purpose":"p","research":"general","title":"t","until":"2999-01-01"}"#;
         let study = Study::from_canonical(text).unwrap();
         assert_eq!((study.to_canonical().unwrap().as_str(), study.columns.len()), (text, 0));
@@ -132,10 +134,10 @@ mod tests {
         let mut spec = JobSpec::from_toml(crate::plan::tests::JOB).unwrap();
         let columns: Vec<String> = spec.columns_read().iter().map(ToString::to_string).collect();
         let file = "title = \"t\"\npurpose = \"p\"\ndataset = \"d\"\nepsilon = 1.0\nuntil = \"2999-01-01\"\n";
-        let asked = StudyRequester { by: "researcher/ada".into(), on: "2026-01-01".into() };
+        let requester = StudyRequester { by: "researcher/ada".into(), on: "2026-01-01".into() };
         let study = |columns: &[String]| {
             let text = format!("{file}columns = {columns:?}\n");
-            Study::from_toml(&text, asked.clone()).unwrap()
+            Study::from_toml(&text, requester.clone()).unwrap()
         };
         assert_eq!(study(&[]).uncovered_columns(&spec, None), [""; 0], "the card says it");
         let upper: Vec<String> = columns.iter().map(|name| name.to_uppercase()).collect();
@@ -162,23 +164,23 @@ mod tests {
 
     /// A quadratic comparison would take hours here.
     #[test]
-    fn very_many_columns_are_looked_up_one_by_one() {
-        let most = 100_000;
+    fn column_matching_scales_to_very_many_columns() {
+        let column_count = 100_000;
         let name = |at: usize| format!("{} {at} of these", "a long name ".repeat(5));
-        let columns: Vec<String> = (0..most).map(name).chain(["px*".to_owned()]).collect();
+        let columns: Vec<String> = (0..column_count).map(name).chain(["px*".to_owned()]).collect();
         let mut spec = JobSpec::from_toml(crate::plan::tests::JOB).unwrap();
         let read = |at: usize| FeatureSpec::Category { column: name(at), values: Vec::new() };
-        spec.data.features = (0..=most).map(read).collect();
+        spec.data.features = (0..=column_count).map(read).collect();
         let block = |count: usize| FeatureSpec::Block {
             prefix: "px".into(),
             count: count as u32,
             min: 0.0,
             max: 1.0,
         };
-        spec.data.features.extend((1..most).map(block));
+        spec.data.features.extend((1..column_count).map(block));
         let text = r#"{"asked":{"by":"researcher/ada","on":"2026-01-01"},"commercial":false,"dataset":"d","epsilon":1.0,"operations":["training"],"purpose":"p","research":"general","title":"t","until":"2999-01-01"}"#;
         let study = Study { columns, ..Study::from_canonical(text).unwrap() };
         let label = spec.data.label.column.clone();
-        assert_eq!(study.uncovered_columns(&spec, None), [name(most), label]);
+        assert_eq!(study.uncovered_columns(&spec, None), [name(column_count), label]);
     }
 }

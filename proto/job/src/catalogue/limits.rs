@@ -127,17 +127,18 @@ impl Limits {
             add("project_required", "every job has to be in a project (--project)".to_owned());
         }
         let (mode, family) = (spec.privacy.mode.name(), spec.model.policy_name());
-        if !lists(&self.modes, mode) {
-            add("modes", format!("mode {mode} is not allowed, {}", only(&self.modes)));
+        if !contains_word(&self.modes, mode) {
+            add("modes", format!("mode {mode} is not allowed, {}", describe_allowed(&self.modes)));
         }
-        if !spec.is_query() && !lists(&self.model_families, family) {
-            let allowed = only(&self.model_families);
+        if !spec.is_query() && !contains_word(&self.model_families, family) {
+            let allowed = describe_allowed(&self.model_families);
             add("model_families", format!("model family {family} is not allowed, {allowed}"));
         }
         let kinds = plan.releases().map(|planned| planned.operation.name());
-        let denied: Vec<&str> = kinds.filter(|kind| !lists(&self.operations, kind)).collect();
+        let denied: Vec<&str> =
+            kinds.filter(|kind| !contains_word(&self.operations, kind)).collect();
         if !denied.is_empty() {
-            let (denied, allowed) = (denied.join(", "), only(&self.operations));
+            let (denied, allowed) = (denied.join(", "), describe_allowed(&self.operations));
             add("operations", format!("operation {denied} is not allowed, {allowed}"));
         }
         if let Some(analysis) = spec.analysis() {
@@ -167,14 +168,14 @@ impl Limits {
         }
         let thresholds = plan.thresholds;
         if thresholds.u_min < self.min_survivors {
-            let (opens, least) = (thresholds.u_min, self.min_survivors);
-            let remedy = if least > thresholds.n {
+            let (u_min, required) = (thresholds.u_min, self.min_survivors);
+            let remedy = if required > thresholds.n {
                 "it needs more agencies"
             } else {
                 "raise secure_aggregation.min_survivors"
             };
             let text = format!(
-                "the job opens sums of {opens} agencies, and at least {least} are required"
+                "the job opens sums of {u_min} agencies, and at least {required} are required"
             );
             add("min_survivors", format!("{text}: {remedy}"));
         }
@@ -260,11 +261,11 @@ pub fn is_word(word: &str) -> bool {
     check_name("word", word).is_ok()
 }
 
-fn lists(words: &[String], word: &str) -> bool {
+fn contains_word(words: &[String], word: &str) -> bool {
     words.iter().any(|listed| listed == word)
 }
 
-fn only(words: &[String]) -> String {
+fn describe_allowed(words: &[String]) -> String {
     if words.is_empty() {
         "nor is any other".to_owned()
     } else {

@@ -13,7 +13,7 @@ use tributary_ledger::canonical_json;
 use tributary_secagg::Digest;
 
 use super::CardError;
-use super::card::{MAX_DESCRIPTION_CHARS, check_required_line, is_day};
+use super::card::{MAX_DESCRIPTION_CHARS, check_required_line, is_iso_date};
 use super::column::{MAX_COLUMNS, MAX_NAME_CHARS};
 use crate::Operation;
 use crate::serde_defaults::is_default;
@@ -200,9 +200,9 @@ impl Study {
         found.require(!self.operations.is_empty(), "operations", "at least one");
         let is_valid = self.epsilon > 0.0 && self.epsilon <= MAX_EPSILON;
         found.require(is_valid, "epsilon", "above 0 and at most 100");
-        found.require(is_day(&self.until), "until", "a day, YYYY-MM-DD");
+        found.require(is_iso_date(&self.until), "until", "a day, YYYY-MM-DD");
         check_required_line(found, "asked.by", &self.asked.by, MAX_TITLE_CHARS);
-        found.require(is_day(&self.asked.on), "asked.on", "a day, YYYY-MM-DD");
+        found.require(is_iso_date(&self.asked.on), "asked.on", "a day, YYYY-MM-DD");
         // ISO dates sort lexicographically.
         found.require(self.until >= self.asked.on, "until", "is in the past");
     }

@@ -84,59 +84,59 @@ impl Terms {
     pub fn uses(&self) -> Vec<UseTerm> {
         let codes = [(&self.permission, &PERMISSIONS[..])].into_iter();
         let codes = codes.chain(self.modifiers.iter().map(|code| (code, &MODIFIERS[..])));
-        codes.filter_map(|(written, known)| look_up_code(written, known)).collect()
+        codes.filter_map(|(full_code, known)| look_up_code(full_code, known)).collect()
     }
 
     /// Describes all terms in one line.
     pub fn describe(&self) -> String {
-        self.uses().into_iter().map(|one| one.words).collect::<Vec<_>>().join("; ")
+        self.uses().into_iter().map(|term| term.words).collect::<Vec<_>>().join("; ")
     }
 
-    pub(super) fn collect_mistakes(&self, found: &mut Mistakes) {
-        check("terms.permission", &self.permission, &PERMISSIONS, found);
+    pub(super) fn collect_mistakes(&self, mistakes: &mut Mistakes) {
+        check("terms.permission", &self.permission, &PERMISSIONS, mistakes);
         let free = self.permission != "NRES" || self.modifiers.is_empty();
         let problem = "NRES allows no modifiers: use GRU";
-        found.require(free, "terms.modifiers", problem);
+        mistakes.require(free, "terms.modifiers", problem);
         let mut seen = BTreeSet::new();
-        for written in self.modifiers.iter().take(2 * MODIFIERS.len()) {
-            check("terms.modifiers", written, &MODIFIERS, found);
-            let new = seen.insert(split_code(written).0);
-            found.require(new, "terms.modifiers", "codes must be distinct");
+        for full_code in self.modifiers.iter().take(2 * MODIFIERS.len()) {
+            check("terms.modifiers", full_code, &MODIFIERS, mistakes);
+            let new = seen.insert(split_code(full_code).0);
+            mistakes.require(new, "terms.modifiers", "codes must be distinct");
         }
     }
 }
 
 /// Splits a code from its optional argument.
-pub(super) fn split_code(written: &str) -> (&str, Option<&str>) {
-    match written.split_once(':') {
+pub(super) fn split_code(full_code: &str) -> (&str, Option<&str>) {
+    match full_code.split_once(':') {
         Some((code, detail)) => (code, Some(detail)),
-        None => (written, None),
+        None => (full_code, None),
     }
 }
 
-fn look_up_code(written: &str, known: &[Code]) -> Option<UseTerm> {
-    let (code, detail) = split_code(written);
+fn look_up_code(full_code: &str, known: &[Code]) -> Option<UseTerm> {
+    let (code, detail) = split_code(full_code);
     let (_, number, words, kind) = known.iter().find(|(name, ..)| *name == code)?;
     let words = match (kind, detail) {
         (_, None) => (*words).to_owned(),
         (Detail::Months, Some(months)) => format!("for {months} months"),
         (_, Some(detail)) => format!("{words} ({detail})"),
     };
-    Some(UseTerm { code: written.to_owned(), term: format!("DUO:{number:07}"), words })
+    Some(UseTerm { code: full_code.to_owned(), term: format!("DUO:{number:07}"), words })
 }
 
-fn check(field: &str, written: &str, known: &[Code], found: &mut Mistakes) {
-    let (code, detail) = split_code(written);
+fn check(field: &str, full_code: &str, known: &[Code], mistakes: &mut Mistakes) {
+    let (code, detail) = split_code(full_code);
     let Some((.., kind)) = known.iter().find(|(name, ..)| *name == code) else {
         let names = || known.iter().map(|(name, ..)| *name);
         let problem = match nearest(code, names()) {
-            Some(meant) => format!("unknown code {code:?}; did you mean {meant}?"),
+            Some(suggestion) => format!("unknown code {code:?}; did you mean {suggestion}?"),
             None => format!(
                 "unknown code {code:?}; the valid codes are {}",
                 names().collect::<Vec<_>>().join(", ")
             ),
         };
-        return found.report(field, problem);
+        return mistakes.report(field, problem);
     };
     let is_number = |text: &str, max_digits: usize| {
         (1..=max_digits).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_digit())
@@ -153,6 +153,6 @@ fn check(field: &str, written: &str, known: &[Code], found: &mut Mistakes) {
         }
         Detail::Words => (detail.is_none_or(|d| !d.trim().is_empty()), "is empty after the colon"),
     };
-    found.require(is_valid, field, &format!("{code} {problem}"));
-    found.check(check_line(field, detail.unwrap_or_default(), MAX_DETAIL_CHARS));
+    mistakes.require(is_valid, field, &format!("{code} {problem}"));
+    mistakes.check(check_line(field, detail.unwrap_or_default(), MAX_DETAIL_CHARS));
 }

@@ -52,13 +52,13 @@ fn changed(changes: &[(&str, &str)]) -> String {
 }
 
 #[test]
-fn a_card_is_published_as_it_was_written_and_reads_back() {
+fn card_round_trips_through_canonical_json_and_toml() {
     let card = DatasetCard::from_toml(CARD, facts()).unwrap();
     let delay = card.columns.get("dep_delay").unwrap();
     let bounds = NumberCard { min: -30.0, max: 180.0, unit: "min".into() };
     assert_eq!(delay.number, Some(bounds));
-    assert_eq!(delay.range(), "min, -30 to 180");
-    assert_eq!(card.columns["origin"].range(), "EWR, JFK, LGA");
+    assert_eq!(delay.describe_range(), "min, -30 to 180");
+    assert_eq!(card.columns["origin"].describe_range(), "EWR, JFK, LGA");
     assert!(card.columns["tail_number"].hidden);
     let text = card.to_canonical().unwrap();
     assert_eq!(DatasetCard::from_canonical(&text).unwrap(), card);
@@ -66,13 +66,13 @@ fn a_card_is_published_as_it_was_written_and_reads_back() {
     let again = DatasetCard::from_toml(&card.to_toml().unwrap(), facts()).unwrap();
     assert_eq!(again, card);
     let later = DatasetCard::from_toml(CARD, RegistrationFacts { version: 4, ..facts() }).unwrap();
-    let of = |card: &DatasetCard| card_digest(card.to_canonical().unwrap().as_bytes());
-    assert_ne!(of(&later), of(&card));
-    assert_ne!(of(&card), tributary_secagg::hash("tributary/job/v1", &[text.as_bytes()]));
+    let digest = |card: &DatasetCard| card_digest(card.to_canonical().unwrap().as_bytes());
+    assert_ne!(digest(&later), digest(&card));
+    assert_ne!(digest(&card), tributary_secagg::hash("tributary/job/v1", &[text.as_bytes()]));
 }
 
 #[test]
-fn all_mistakes_are_said_at_once() {
+fn all_card_mistakes_are_reported_together() {
     let text = changed(&[
         ("title = \"Departures of 2013\"", "titel = \" \""),
         ("data@nih.example", "data at nih"),
@@ -100,7 +100,7 @@ fn all_mistakes_are_said_at_once() {
 }
 
 #[test]
-fn a_gap_hides_no_other_mistake_and_the_program_says_its_own_part() {
+fn missing_field_hides_no_other_error_and_facts_are_reserved() {
     let contact = "contact = { name = \"Data office\", email = \"data@nih.example\" }\n";
     let text = changed(&[(contact, ""), ("\"GRU\"", "\"NCU\"")]);
     let found = mistakes(&text);
@@ -115,7 +115,7 @@ fn a_gap_hides_no_other_mistake_and_the_program_says_its_own_part() {
 }
 
 #[test]
-fn text_that_could_say_something_else_on_a_terminal_is_refused() {
+fn control_and_bidi_characters_are_rejected() {
     for bad in ["a\\u001b[31mb", "a\\nb", "a\\u202eb"] {
         let found = mistakes(&changed(&[("three airports", bad)]));
         assert!(found[0].starts_with("description: at most 2000 printable"), "{found:?}");
@@ -125,7 +125,7 @@ fn text_that_could_say_something_else_on_a_terminal_is_refused() {
 }
 
 #[test]
-fn what_comes_from_elsewhere_has_the_same_bounds() {
+fn received_cards_are_validated_like_card_files() {
     let card = DatasetCard::from_toml(CARD, facts()).unwrap();
     let text = card.to_canonical().unwrap();
     let refused = |text: &str| DatasetCard::from_canonical(text).unwrap_err().to_string();
@@ -140,7 +140,7 @@ fn what_comes_from_elsewhere_has_the_same_bounds() {
 }
 
 #[test]
-fn a_card_has_a_largest_size() {
+fn oversized_cards_are_rejected() {
     let values: Vec<String> = (0..1000).map(|i| format!("\"{i:0200}\"")).collect();
     let values = format!("[{}]", values.join(","));
     let found = mistakes(&CARD.replace("[\"EWR\", \"JFK\", \"LGA\"]", &values));
@@ -150,22 +150,22 @@ fn a_card_has_a_largest_size() {
 }
 
 #[test]
-fn every_code_has_a_meaning() {
+fn duo_codes_are_described_and_invalid_ones_rejected() {
     let terms = |permission: &str, modifiers: &[&str]| Terms {
         permission: permission.into(),
         modifiers: modifiers.iter().map(|code| (*code).to_owned()).collect(),
     };
-    let some = terms("DS:MONDO:0005148", &["NCU", "TS:12", "GS:US", "COL"]);
+    let valid = terms("DS:MONDO:0005148", &["NCU", "TS:12", "GS:US", "COL"]);
     let words = "research on one disease (MONDO:0005148); no commercial use; for 12 months; only in certain \
                  places (US); together with the agency";
-    assert_eq!(some.describe(), words);
-    assert_eq!(some.uses()[1].term, "DUO:0000046");
+    assert_eq!(valid.describe(), words);
+    assert_eq!(valid.uses()[1].term, "DUO:0000046");
     let refused = |terms: &Terms| {
         let mut found = Mistakes::default();
         terms.collect_mistakes(&mut found);
         CardError::ensure_none("card", found).err().map(|error| error.to_string())
     };
-    assert_eq!(refused(&some), None);
+    assert_eq!(refused(&valid), None);
     assert_eq!(refused(&terms("NRES", &[])), None);
     for bad in [
         terms("NRES", &["NCU"]),

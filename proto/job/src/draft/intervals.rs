@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ends_rise_and_have_few_digits() {
+    fn interval_ends_ascend_and_have_two_significant_digits() {
         let times = (1..=1000).map(|at| f64::from(at) / 7.0).collect();
         assert_eq!(
             intervals_from_events(times),

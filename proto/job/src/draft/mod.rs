@@ -26,7 +26,7 @@ use crate::spec::{BoundsFrom, FeatureSpec, JobSpec, SpecError, Transform};
 /// that.
 pub const FAMILIES: [&str; 3] = ["trees", "mlp", "cox"];
 
-/// The comment above the mark of a job that was drafted from a table.
+/// The comment above `bounds_from = "table"` in a job that was drafted from a table.
 const TABLE_BOUNDS_COMMENT: &str = "# Bounds, values and classes were read from the table, and epsilon does not cover them. For a \
                                     real job, put in\n# what is known without the records, then delete the next line.";
 
@@ -110,12 +110,13 @@ impl Draft {
     /// # Errors
     /// If the result is not a valid job.
     pub fn to_toml(&self) -> Result<String, SpecError> {
-        let (learns_time, family) = (matches!(self.target, Target::Event { .. }), &self.family);
+        let (is_time_to_event, family) =
+            (matches!(self.target, Target::Event { .. }), &self.family);
         let problem = match family.as_str() {
-            "mlp" if learns_time => {
+            "mlp" if is_time_to_event => {
                 "family \"mlp\" does not support time-to-event targets; \"trees\" and \"cox\" do"
             }
-            "cox" if !learns_time => {
+            "cox" if !is_time_to_event => {
                 "family \"cox\" supports only time-to-event targets, and no duration column is given"
             }
             _ => "",
@@ -132,14 +133,14 @@ impl Draft {
         let mut out = format!("# {origin}\n# Every setting: `aggregator reference job`.\n");
         let mut line = |text: String| _ = writeln!(out, "{text}");
         line(format!("name = {}", quoted(dataset)));
-        let what: String =
+        let target_name: String =
             column.chars().filter(|c| crate::spec::is_printable(*c)).take(200).collect();
-        line(format!("description = {}", quoted(&format!("Predicts {what}"))));
+        line(format!("description = {}", quoted(&format!("Predicts {target_name}"))));
         line(format!("agencies = {}", list_to_toml(&self.agencies)));
         line(format!("dataset = {}\n", quoted(dataset)));
         line("# Rounds, learning rate, clip norm and the like follow from the model, epsilon and the records.".into());
-        line(format!("[model]\n{}\n", self.model()));
-        line(self.privacy());
+        line(format!("[model]\n{}\n", self.model_section()));
+        line(self.privacy_section());
         if self.stops_early() {
             let patience = if self.records >= MIN_RECORDS_FOR_SHORT_PATIENCE { 4 } else { 8 };
             line("# An eighth of the records is held out, and training stops once their loss no longer falls.".into());
@@ -179,7 +180,7 @@ impl Draft {
             && !matches!(self.target, Target::Event { .. })
     }
 
-    fn model(&self) -> String {
+    fn model_section(&self) -> String {
         if let Target::Event { duration, intervals, .. } = &self.target {
             let other = if self.family == FAMILIES[0] { FAMILIES[2] } else { FAMILIES[0] };
             return format!(
@@ -197,7 +198,7 @@ impl Draft {
         }
     }
 
-    fn privacy(&self) -> String {
+    fn privacy_section(&self) -> String {
         let Some(epsilon) = self.epsilon else {
             return "[privacy]\nmode = \"none\"        # secure aggregation only: with \"record\" give epsilon and delta\n".into();
         };
@@ -289,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_draft_is_the_job_that_it_says() {
+    fn generated_job_file_parses_to_the_drafted_settings() {
         let draft = draft();
         let job = JobSpec::from_toml(&draft.to_toml().unwrap()).unwrap();
         assert_eq!((job.name.as_str(), job.privacy.delta), ("bad-loans-2019-csv", 1e-8));
@@ -315,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_is_a_positive_number_or_none() {
+    fn epsilon_target_is_a_positive_number_or_none() {
         assert_eq!(
             ["none", "0.5"].map(str::parse),
             [Ok(EpsilonTarget(None)), Ok(EpsilonTarget(Some(0.5)))]
@@ -341,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_job_can_have_is_refused() {
+    fn draft_with_too_few_agencies_is_rejected() {
         let two = Draft { agencies: vec!["a".into(), "b".into()], ..draft() };
         assert!(two.to_toml().unwrap_err().to_string().contains("agencies: 2 named"));
     }

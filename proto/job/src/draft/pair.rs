@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unclear_event_is_a_question() {
+    fn ambiguous_event_value_prompts_the_user() {
         for (column, values) in [
             ("status", ["2", "1"]),
             ("status", ["A", "D"]),

@@ -100,24 +100,25 @@ fn is_sas_zero(text: &str) -> bool {
 
 /// Whether `value` means yes and `other` means no. Numbers are compared by value.
 pub(super) fn means_yes(value: &str, other: &str) -> bool {
-    let plain = |text: &str| match text.parse::<f64>() {
+    let normalise = |text: &str| match text.parse::<f64>() {
         _ if is_sas_zero(text) => "0".to_owned(),
         Ok(number) => number.to_string(),
         Err(_) => text.to_lowercase(),
     };
-    YES_NO_PAIRS.contains(&(plain(value).as_str(), plain(other).as_str()))
+    YES_NO_PAIRS.contains(&(normalise(value).as_str(), normalise(other).as_str()))
 }
 
 impl Target {
     /// Builds a binary target. The positive class is the value that means yes, or otherwise the `rarer` one.
     #[must_use]
-    pub fn from_two_values(usual: &str, rarer: &str) -> Self {
-        let is_usual = if is_sas_zero(rarer) {
-            means_yes(usual, rarer)
+    pub fn from_two_values(common: &str, rarer: &str) -> Self {
+        let is_common_positive = if is_sas_zero(rarer) {
+            means_yes(common, rarer)
         } else {
-            YES_NO_PAIRS.contains(&(usual.to_lowercase().as_str(), rarer.to_lowercase().as_str()))
+            YES_NO_PAIRS.contains(&(common.to_lowercase().as_str(), rarer.to_lowercase().as_str()))
         };
-        let (positive, negative) = if is_usual { (usual, rarer) } else { (rarer, usual) };
+        let (positive, negative) =
+            if is_common_positive { (common, rarer) } else { (rarer, common) };
         Self::Pair { positive: positive.to_owned(), negative: negative.to_owned() }
     }
 
@@ -140,11 +141,11 @@ impl Target {
     /// `other_kind` is the value of `--kind` that the user is most likely to want instead, if the column allows one.
     #[must_use]
     pub fn decisions(&self, column: &str, other_kind: Option<&str>) -> Vec<Decision> {
-        let about = |topic, text: String| Decision::new(topic, column, text);
+        let decision = |topic, text: String| Decision::new(topic, column, text);
         let (kind, detail) = match self {
             Self::Pair { positive, negative } => {
                 let text = format!("The positive class is {positive:?}, not {negative:?}.");
-                let detail = about(Topic::Positive, text).with_option("--positive", negative);
+                let detail = decision(Topic::Positive, text).with_option("--positive", negative);
                 ("two classes".to_owned(), Some(detail))
             }
             Self::Classes(classes) => (format!("{} classes", classes.len()), None),
@@ -154,16 +155,17 @@ impl Target {
                     Some(exposure) => format!("The exposure is {exposure:?}."),
                     None => "There is no exposure: all rows were observed equally long.".to_owned(),
                 };
-                let detail = about(Topic::Exposure, text).with_option("--exposure", "COLUMN");
+                let detail = decision(Topic::Exposure, text).with_option("--exposure", "COLUMN");
                 (format!("a count from 0 to {max}"), Some(detail))
             }
             Self::Event { positive, negative, duration, .. } => {
                 let text = format!("The event is {positive:?}; {negative:?} means censored.");
-                let detail = about(Topic::Event, text).with_option("--event", negative);
+                let detail = decision(Topic::Event, text).with_option("--event", negative);
                 (format!("an event after the time in {duration:?}"), Some(detail))
             }
         };
-        let mut kind = about(Topic::Kind, format!("The target {column:?} is learned as {kind}."));
+        let mut kind =
+            decision(Topic::Kind, format!("The target {column:?} is learned as {kind}."));
         if let Some(other) = other_kind {
             kind = kind.with_option("--kind", other);
         }
@@ -216,8 +218,8 @@ mod tests {
     use crate::spec::LabelSpec;
 
     #[test]
-    fn the_value_that_is_asked_about_says_yes_or_is_the_rarer_one() {
-        for (usual, rarer, asked) in [
+    fn positive_class_is_the_affirmative_or_the_rarer_value() {
+        for (common, rarer, expected) in [
             ("Yes", "No", "Yes"),
             ("No", "Yes", "Yes"),
             ("0", "1", "1"),
@@ -227,15 +229,15 @@ mod tests {
             ("2", "1", "1"),
             ("1.0", "5.397605346934028e-79", "1.0"),
         ] {
-            let Target::Pair { positive, .. } = Target::from_two_values(usual, rarer) else {
+            let Target::Pair { positive, .. } = Target::from_two_values(common, rarer) else {
                 panic!()
             };
-            assert_eq!(positive, asked);
+            assert_eq!(positive, expected);
         }
     }
 
     #[test]
-    fn a_target_is_the_label_that_it_says() {
+    fn target_toml_parses_to_the_matching_label() {
         let count = |exposure| Target::Count { max: 40.0, exposure };
         let by_days = LabelSpec { exposure: Some("days".into()), ..LabelSpec::count("y", 40.0) };
         for (target, label) in [

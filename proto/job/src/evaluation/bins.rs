@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_probability_has_its_bin_and_one_half_begins_the_upper_ones() {
+    fn bins_cover_all_probabilities_and_split_at_one_half() {
         for bins in [Bins::Probability, Bins::LogOdds, Bins::Confidence] {
             for count in [4, 40, 1000] {
                 assert_eq!(bins.bin(0.5, count), count / 2, "{bins:?}");

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mean_is_biased_if_the_gap_is_both_large_and_no_chance() {
+    fn mean_is_biased_if_the_gap_is_large_and_significant() {
         let is_biased = |predicted, observed, margin, outcomes| {
             let overall = comparison(predicted, observed, margin);
             Mean::from_rate(String::new(), overall, outcomes).is_biased
@@ -191,14 +191,17 @@ mod tests {
     #[test]
     fn a_curve_can_be_off_while_the_mean_is_right() {
         let loss = LossComparison { model: 0.5, constant: 0.6, margin: 0.0 };
-        let timid = |kind, margin| {
+        let underconfident = |kind, margin| {
             let curve = vec![comparison(0.4, 0.2, margin), comparison(0.6, 0.8, margin)];
             Calibration::new(kind, loss, Vec::new(), curve)
         };
-        let found = timid(PredictionKind::Binary, 0.03);
+        let found = underconfident(PredictionKind::Binary, 0.03);
         assert!(found.is_miscalibrated() && !found.is_worse_than_constant);
         assert!((found.curve_error() - 0.2).abs() < 1e-12);
-        assert!(!timid(PredictionKind::Binary, 0.18).is_miscalibrated());
-        assert!(!timid(PredictionKind::Number, 0.03).is_miscalibrated(), "it has another unit");
+        assert!(!underconfident(PredictionKind::Binary, 0.18).is_miscalibrated());
+        assert!(
+            !underconfident(PredictionKind::Number, 0.03).is_miscalibrated(),
+            "it has another unit"
+        );
     }
 }

@@ -43,7 +43,7 @@ impl Calibration {
             Counts::from_sum(sum, source.bins).filter(|c| c.exceeds_noise(source.sigma))?;
         if let Bins::Regression { counts: is_count, .. } = source.bins {
             let kind = if is_count { PredictionKind::Count } else { PredictionKind::Number };
-            let loss = amount_losses(&counts, source, scale?.loss_normaliser())?;
+            let loss = regression_losses(&counts, source, scale?.loss_normaliser())?;
             return Some(Self::new(kind, loss, Vec::new(), Vec::new()));
         }
         let bins = bins(&counts, source.bins);
@@ -116,7 +116,7 @@ fn curve(bins: &[Bin], source: &SumProperties, total: f64) -> Vec<Comparison> {
 
 /// The constant is the observed rate, whose log loss is the entropy of the label.
 fn binary_losses(counts: &Counts<'_>, source: &SumProperties) -> Option<LossComparison> {
-    let (negatives, positives) = counts.classes()?;
+    let (negatives, positives) = counts.class_totals()?;
     let [miss_loss, hit_loss] = [negatives, positives].map(|n| -(n / counts.records).ln());
     let constant = (negatives * miss_loss + positives * hit_loss) / counts.records;
     let (model, bins) = (counts.log_loss(), counts.by_bin().0.len() as f64);
@@ -127,7 +127,11 @@ fn binary_losses(counts: &Counts<'_>, source: &SumProperties) -> Option<LossComp
 }
 
 /// The constant is the mean of the training records. `unit` is the loss in the label's unit that counts as 1 in the sum.
-fn amount_losses(counts: &Counts<'_>, source: &SumProperties, unit: f64) -> Option<LossComparison> {
+fn regression_losses(
+    counts: &Counts<'_>,
+    source: &SumProperties,
+    unit: f64,
+) -> Option<LossComparison> {
     RegressionMetrics::from_counts(counts, source, z_score(1))?.explained?;
     let [_, constant] = counts.regression_means()?;
     let constant_noise = LOSS_CAP * counts.mean_noise(constant, source.sigma);

@@ -39,7 +39,7 @@ impl<'a> Counts<'a> {
     /// Whether the record count exceeds noise of standard deviation `sigma` per value, and the loss is plausible for
     /// that count. Other sums must be discarded: after clamping they could look like the best result.
     pub(super) fn exceeds_noise(&self, sigma: f64) -> bool {
-        let noise = sigma * (2.0 * self.count() as f64).sqrt();
+        let noise = sigma * (2.0 * self.bin_count() as f64).sqrt();
         let max_loss = self.records + 4.0 * (sigma + noise);
         self.records >= 3.0 * noise && self.loss >= -4.0 * sigma && self.loss <= max_loss
     }
@@ -49,19 +49,19 @@ impl<'a> Counts<'a> {
         (self.low, self.high)
     }
 
-    fn count(&self) -> usize {
+    fn bin_count(&self) -> usize {
         self.low.len()
     }
 
     /// Returns the fraction of correct predictions.
     pub(super) fn accuracy(&self) -> f64 {
-        let half = self.count() / 2;
-        let right: f64 = if self.bins.is_binary() {
+        let half = self.bin_count() / 2;
+        let correct: f64 = if self.bins.is_binary() {
             self.low.iter().take(half).chain(self.high.iter().skip(half)).sum()
         } else {
             self.high.iter().sum()
         };
-        (right / self.records).clamp(0.0, 1.0)
+        (correct / self.records).clamp(0.0, 1.0)
     }
 
     /// Returns the mean cross-entropy in nats, capped at [`LOSS_CAP`] per record.
@@ -72,7 +72,7 @@ impl<'a> Counts<'a> {
     /// Returns a binary model's AUC, counting pairs in the same bin as one half. Counts that noise made negative are
     /// kept, because clamping would bias the AUC towards 0.5.
     pub(super) fn auc(&self) -> Option<f64> {
-        let (negatives, positives) = self.classes()?;
+        let (negatives, positives) = self.class_totals()?;
         let (mut above, mut below) = (0.0, 0.0);
         for (negative, positive) in self.low.iter().zip(self.high) {
             above += positive * (below + negative / 2.0);
@@ -82,7 +82,7 @@ impl<'a> Counts<'a> {
     }
 
     /// Negatives and positives of a binary model, if there is at least one of each.
-    pub(super) fn classes(&self) -> Option<(f64, f64)> {
+    pub(super) fn class_totals(&self) -> Option<(f64, f64)> {
         let (negatives, positives) = (self.low.iter().sum(), self.high.iter().sum());
         (self.bins.is_binary() && negatives >= 1.0 && positives >= 1.0)
             .then_some((negatives, positives))
@@ -90,8 +90,9 @@ impl<'a> Counts<'a> {
 
     /// Whether both class counts exceed their noise. Otherwise the AUC is meaningless.
     pub(super) fn classes_exceed_noise(&self, sigma: f64) -> bool {
-        let min_records = 3.0 * sigma * (self.count() as f64).sqrt();
-        self.classes().is_some_and(|(negatives, positives)| negatives.min(positives) >= min_records)
+        let min_records = 3.0 * sigma * (self.bin_count() as f64).sqrt();
+        self.class_totals()
+            .is_some_and(|(negatives, positives)| negatives.min(positives) >= min_records)
     }
 
     /// Returns the scaled mean absolute error and baseline loss of a regression, each in `[0, 1]`; see
@@ -106,13 +107,14 @@ impl<'a> Counts<'a> {
 
     /// Returns the noise standard deviation of a mean whose numerator is made of half of the counts.
     pub(super) fn mean_noise(&self, mean: f64, sigma: f64) -> f64 {
-        let variance = self.count() as f64 * sigma * sigma * (1.0 - 2.0 * mean + 2.0 * mean * mean);
+        let variance =
+            self.bin_count() as f64 * sigma * sigma * (1.0 - 2.0 * mean + 2.0 * mean * mean);
         variance.sqrt() / self.records
     }
 
     /// Returns half the fraction of positive-negative pairs that share a bin, which bounds the AUC's binning error.
     pub(super) fn ties(&self) -> Option<f64> {
-        let (negatives, positives) = self.classes()?;
+        let (negatives, positives) = self.class_totals()?;
         let pairs = self.low.iter().zip(self.high).map(|(low, high)| low.max(0.0) * high.max(0.0));
         Some(pairs.sum::<f64>() / (2.0 * negatives * positives))
     }
@@ -120,7 +122,7 @@ impl<'a> Counts<'a> {
     /// Returns the expected calibration error: the record-weighted mean gap between predicted probability and observed
     /// rate. `None` for models without bins.
     pub(super) fn calibration_error(&self) -> Option<f64> {
-        if self.count() < 2 || !self.bins.has_accuracy() {
+        if self.bin_count() < 2 || !self.bins.has_accuracy() {
             return None;
         }
         let groups = self.groups();
@@ -135,14 +137,14 @@ impl<'a> Counts<'a> {
         let mut last = None;
         for (i, (low, high)) in self.low.iter().zip(self.high).enumerate() {
             let (low, high) = (low.max(0.0), high.max(0.0));
-            let (middle, records) = (self.bins.middle(i, self.count()), low + high);
-            let place = match self.bins {
+            let (middle, records) = (self.bins.middle(i, self.bin_count()), low + high);
+            let group_index = match self.bins {
                 Bins::LogOdds => (middle * CALIBRATION_GROUPS as f64) as usize,
                 Bins::Probability | Bins::Confidence | Bins::Numbers | Bins::Regression { .. } => i,
             };
-            if last != Some(place) {
+            if last != Some(group_index) {
                 groups.push(Group::default());
-                last = Some(place);
+                last = Some(group_index);
             }
             if let Some(group) = groups.last_mut() {
                 group.records += records;
@@ -162,21 +164,24 @@ impl<'a> Counts<'a> {
 
     /// Standard deviation of the log loss's noise, nats.
     pub(super) fn log_loss_noise(&self, sigma: f64) -> f64 {
-        let (loss, values) = (self.log_loss(), 2.0 * self.count() as f64);
+        let (loss, values) = (self.log_loss(), 2.0 * self.bin_count() as f64);
         let variance = sigma * sigma * (LOSS_CAP * LOSS_CAP + loss * loss * values);
         variance.sqrt() / self.records
     }
 
     /// Standard deviation of the AUC's noise: the sum over counts of its derivative, squared.
     pub(super) fn auc_noise(&self, sigma: f64) -> Option<f64> {
-        let (negatives, positives) = self.classes()?;
+        let (negatives, positives) = self.class_totals()?;
         let auc = self.auc()?;
         let (mut below, mut above, mut squares) = (0.0, positives, 0.0);
         for (negative, positive) in self.low.iter().zip(self.high) {
             above -= positive;
-            let of_negative = (above + positive / 2.0 - auc * positives) / (negatives * positives);
-            let of_positive = (below + negative / 2.0 - auc * negatives) / (negatives * positives);
-            squares += of_negative * of_negative + of_positive * of_positive;
+            let negative_derivative =
+                (above + positive / 2.0 - auc * positives) / (negatives * positives);
+            let positive_derivative =
+                (below + negative / 2.0 - auc * negatives) / (negatives * positives);
+            squares += negative_derivative * negative_derivative
+                + positive_derivative * positive_derivative;
             below += negative;
         }
         Some(sigma * f64::sqrt(squares))
@@ -196,7 +201,7 @@ impl<'a> Counts<'a> {
             sum += mean * (noise.sqrt() + sampling_variance.sqrt());
             squares += variance * (noise + sampling_variance);
         }
-        let values = 2.0 * self.count() as f64;
+        let values = 2.0 * self.bin_count() as f64;
         let counted = deviations * sigma * values.sqrt() + 0.4 * sigma * values;
         let error = self.calibration_error().unwrap_or_default();
         (sum + deviations * squares.sqrt() + error * counted) / self.records
@@ -222,9 +227,9 @@ mod tests {
 
     /// Finite differences agree with the analytic derivatives.
     #[test]
-    fn noise_goes_through_each_figure_by_its_derivative() {
+    fn noise_propagation_matches_finite_differences() {
         let counts = Counts::from_sum(&SUM, Bins::Probability).unwrap();
-        let by_steps = |figure: &dyn Fn(&Counts<'_>) -> f64| {
+        let finite_difference = |figure: &dyn Fn(&Counts<'_>) -> f64| {
             let base = figure(&counts);
             let squares: f64 = (0..SUM.len())
                 .map(|i| {
@@ -238,9 +243,9 @@ mod tests {
             3.0 * squares.sqrt()
         };
         for (found, figure) in [
-            (counts.accuracy_noise(3.0), by_steps(&|c| c.accuracy())),
-            (counts.log_loss_noise(3.0), by_steps(&|c| c.log_loss())),
-            (counts.auc_noise(3.0).unwrap(), by_steps(&|c| c.auc().unwrap())),
+            (counts.accuracy_noise(3.0), finite_difference(&|c| c.accuracy())),
+            (counts.log_loss_noise(3.0), finite_difference(&|c| c.log_loss())),
+            (counts.auc_noise(3.0).unwrap(), finite_difference(&|c| c.auc().unwrap())),
         ] {
             assert!((found / figure - 1.0).abs() < 1e-3, "{found} {figure}");
         }
@@ -251,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn noise_below_zero_is_kept_in_the_auc() {
+    fn auc_does_not_clamp_negative_noisy_counts() {
         let mut sum = SUM;
         let plain = Counts::from_sum(&sum, Bins::Probability).unwrap().auc().unwrap();
         // Noise that cancels across two adjacent bins of one class barely changes the metric.
@@ -263,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn one_bin_is_a_language_models() {
+    fn single_bin_sum_is_read_as_language_model_counts() {
         // A hundred windows' worth of tokens, a quarter of them right, at 2 nats a token.
         let sum = [75.0, 25.0, 25.0];
         let counts = Counts::from_sum(&sum, Bins::Confidence).unwrap();

@@ -115,7 +115,7 @@ impl EvaluationMetrics {
 /// characteristic (ROC) curve", equation 1). An AUC of 0 or 1 is moved inwards by half a pair, because the formula
 /// gives zero variance there.
 fn auc_variance(counts: &Counts<'_>, auc: f64) -> f64 {
-    let Some((negatives, positives)) = counts.classes() else { return 0.0 };
+    let Some((negatives, positives)) = counts.class_totals() else { return 0.0 };
     let edge = 0.5 / negatives.min(positives).max(1.0);
     let a = auc.clamp(edge, 1.0 - edge);
     let (q1, q2) = (a / (2.0 - a), 2.0 * a * a / (1.0 + a));
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_interval_by_hand() {
+    fn intervals_match_the_closed_form_formulas() {
         // 100 negatives and 50 positives, AUC 0.8, as in the paper's formula.
         let mut sum = [60.0, 20.0, 12.0, 8.0, 5.0, 10.0, 10.0, 25.0, 9.0];
         let source = SumProperties { bins: Bins::Probability, sigma: 0.0, weight: 1.0 };
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_have_an_error_and_no_accuracy() {
+    fn numeric_targets_report_squared_error_and_no_accuracy() {
         // A hundred records with a mean squared error of 0.5.
         let source = SumProperties { bins: Bins::Numbers, sigma: 0.0, weight: 1.0 };
         let found = EvaluationMetrics::from_sum(&[100.0, 0.0, 6.25], &source, 1.96).unwrap();
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn choosing_among_more_widens_and_never_narrows() {
+    fn z_score_grows_with_the_number_of_readings() {
         // True quantiles of the normal at 1 - 0.025 / n.
         for (n, quantile) in [(1, 1.959_964), (2, 2.241_403), (10, 2.807_034), (100, 3.480_756)] {
             let found = z_score(n);
@@ -219,7 +219,7 @@ mod tests {
 
     /// Over repeated draws of records and noise, the intervals reach their nominal coverage.
     #[test]
-    fn intervals_hold_as_often_as_they_say() {
+    fn intervals_reach_their_nominal_coverage() {
         let mut state = 7_u64;
         let mut uniform = move || {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);

@@ -157,8 +157,8 @@ impl EvaluationSpec {
     }
 
     /// Checks every bound; fields are named within the section.
-    pub(crate) fn validate(&self, measures: EvaluationKind) -> Result<(), SpecError> {
-        let problem = match measures {
+    pub(crate) fn validate(&self, kind: EvaluationKind) -> Result<(), SpecError> {
+        let problem = match kind {
             EvaluationKind::Numbers => {
                 "numeric targets are evaluated as one sum, without bins: leave it out"
             }
@@ -166,7 +166,7 @@ impl EvaluationSpec {
                 "a language model's evaluation counts tokens and their losses and has no bins: leave it out"
             }
         };
-        require(measures.has_bins() || self.bins == default_bins(), "bins", problem)?;
+        require(kind.has_bins() || self.bins == default_bins(), "bins", problem)?;
         let holdout = self.holdout > 0.0 && self.holdout <= 0.5;
         require(holdout, "holdout", "must be above 0 and at most 0.5")?;
         let bins = (2..=200).contains(&self.bins) && self.bins.is_multiple_of(2);
@@ -181,7 +181,7 @@ impl EvaluationSpec {
         };
         let problem = "must be between 1 and 100,000; leave it out to evaluate at the end";
         require((1..=100_000).contains(&every), "every", problem)?;
-        self.stopping.map_or(Ok(()), |stopping| stopping.validate(measures))
+        self.stopping.map_or(Ok(()), |stopping| stopping.validate(kind))
     }
 }
 
@@ -190,19 +190,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_does_not_fit_together_is_named() {
+    fn invalid_evaluation_settings_name_the_field() {
         let base: EvaluationSpec = toml::from_str("").unwrap();
-        let wrong = |spec: EvaluationSpec, measures| spec.validate(measures).err().map(|e| e.field);
-        assert_eq!(wrong(base, EvaluationKind::Binary), None);
+        let invalid_field = |spec: EvaluationSpec, kind| spec.validate(kind).err().map(|e| e.field);
+        assert_eq!(invalid_field(base, EvaluationKind::Binary), None);
         let parse = |text: &str| toml::from_str::<EvaluationSpec>(text).unwrap();
-        let of = |text: &str| wrong(parse(text), EvaluationKind::Classes);
-        for measures in [EvaluationKind::Tokens, EvaluationKind::Numbers] {
-            assert_eq!(wrong(EvaluationSpec { bins: 4, ..base }, measures).unwrap(), "bins");
-            assert_eq!(wrong(base, measures), None);
+        let invalid_field_in = |text: &str| invalid_field(parse(text), EvaluationKind::Classes);
+        for kind in [EvaluationKind::Tokens, EvaluationKind::Numbers] {
+            assert_eq!(invalid_field(EvaluationSpec { bins: 4, ..base }, kind).unwrap(), "bins");
+            assert_eq!(invalid_field(base, kind), None);
         }
-        let right = parse("every = 2\n[stopping]\nmetric = \"accuracy\"\npatience = 1");
-        assert_eq!(wrong(right, EvaluationKind::Numbers).as_deref(), Some("stopping.metric"));
-        assert_eq!(wrong(right, EvaluationKind::Tokens), None);
+        let by_accuracy = parse("every = 2\n[stopping]\nmetric = \"accuracy\"\npatience = 1");
+        assert_eq!(
+            invalid_field(by_accuracy, EvaluationKind::Numbers).as_deref(),
+            Some("stopping.metric")
+        );
+        assert_eq!(invalid_field(by_accuracy, EvaluationKind::Tokens), None);
         for (text, field) in [
             ("every = 0", "every"),
             ("[stopping]\nmetric = \"log_loss\"\npatience = 2", "stopping"),
@@ -214,10 +217,10 @@ mod tests {
                 "stopping.min_improvement",
             ),
         ] {
-            assert_eq!(of(text).as_deref(), Some(field), "{text}");
+            assert_eq!(invalid_field_in(text).as_deref(), Some(field), "{text}");
         }
-        assert_eq!(of("every = 2\nkeep = \"best\""), None);
-        assert_eq!(of("keep = \"last\""), None);
+        assert_eq!(invalid_field_in("every = 2\nkeep = \"best\""), None);
+        assert_eq!(invalid_field_in("keep = \"last\""), None);
         assert!(toml::from_str::<EvaluationSpec>("evry = 2").is_err());
         // A job without the newer fields serialises as before.
         assert_eq!(serde_json::to_value(base).unwrap().as_object().unwrap().len(), 3);

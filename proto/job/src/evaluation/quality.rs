@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sum_by_hand() {
+    fn metrics_match_a_worked_example() {
         // Four bins; 10 negatives at the bottom, 5 in the third; 1 positive in the first, 9 in the last.
         let sum = [10.0, 0.0, 5.0, 0.0, 1.0, 0.0, 0.0, 9.0, 2.5];
         let q = Quality::from_sum(&sum, &source(Bins::Probability, 0.0)).unwrap();
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_read_off_noise_alone() {
+    fn malformed_or_negative_sums_give_no_metrics() {
         assert_eq!(Quality::from_sum(&[], &source(Bins::Probability, 1.0)), None);
         assert_eq!(Quality::from_sum(&[1.0; 8], &source(Bins::Probability, 1.0)), None);
         assert_eq!(Quality::from_sum(&[-1.0; 9], &source(Bins::Probability, 1.0)), None);

@@ -93,7 +93,7 @@ mod tests {
     };
 
     #[test]
-    fn a_record_is_one_and_never_longer_than_others() {
+    fn contribution_has_unit_weight_and_bounded_norm() {
         for value in [0.0, 0.3, 2.0, 9.0, 1e30] {
             for other in [0.0, 1.0, 7.9, 1e30] {
                 let added = regression_contribution(value, other, value * other);
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sum_says_what_was_added() {
+    fn regression_metrics_are_recovered_from_the_sum() {
         let mut sum = [0.0; REGRESSION_LEN];
         let records = [(0.5, 0.125, 0.5), (1.0, 0.5, 2.0), (0.0, 0.0, 0.5)];
         for _ in 0..1000 {

@@ -106,13 +106,13 @@ impl Metric {
 }
 
 impl StoppingSpec {
-    pub(super) fn validate(&self, measures: EvaluationKind) -> Result<(), SpecError> {
+    pub(super) fn validate(&self, kind: EvaluationKind) -> Result<(), SpecError> {
         let (field, problem) = ("stopping.metric", "\"auc\" needs a binary label; use log_loss");
-        require(self.metric != Metric::Auc || measures == EvaluationKind::Binary, field, problem)?;
+        require(self.metric != Metric::Auc || kind == EvaluationKind::Binary, field, problem)?;
         let problem =
             "numeric targets have no accuracy; use log_loss, which is their squared error";
         require(
-            self.metric != Metric::Accuracy || measures != EvaluationKind::Numbers,
+            self.metric != Metric::Accuracy || kind != EvaluationKind::Numbers,
             field,
             problem,
         )?;
@@ -228,64 +228,65 @@ mod tests {
 
     /// A sum that is dominated by noise, or that a hostile agency made implausible, is never selected.
     #[test]
-    fn what_cannot_be_read_is_not_the_best() {
+    fn implausible_sum_is_never_selected_as_best() {
         let metric = Metric::LogLoss;
         let rules = SelectionRules { metric, ..rules(None, None, 20.0) };
         let good = sum(700);
-        let drowned = vec![200, 0, 0, 200, -100];
+        let noise_dominated = vec![200, 0, 0, 200, -100];
         let mut poisoned = sum(700);
         poisoned[4] = -1_000_000;
-        assert_eq!(rules.evaluate(&[good, drowned, poisoned]).best, Some(0));
+        assert_eq!(rules.evaluate(&[good, noise_dominated, poisoned]).best, Some(0));
     }
 
     #[test]
-    fn slow_progress_counts_and_standing_still_ends_the_job() {
+    fn slow_progress_continues_and_a_plateau_stops_the_job() {
         let rules = rules(Some(2), Some(0.01), 0.0);
-        let of =
-            |rights: &[i64]| rules.evaluate(&rights.iter().map(|r| sum(*r)).collect::<Vec<_>>());
+        let evaluate = |correct_counts: &[i64]| {
+            rules.evaluate(&correct_counts.iter().map(|r| sum(*r)).collect::<Vec<_>>())
+        };
         // Each step gains about half a point, so every second evaluation counts as progress over the last one that
         // did.
-        let slow = of(&[700, 706, 712, 718, 724, 730]);
+        let slow = evaluate(&[700, 706, 712, 718, 724, 730]);
         assert_eq!(slow, StoppingState { best: Some(5), stale: 1, stops: false });
-        let flat = of(&[700, 705, 703]);
+        let flat = evaluate(&[700, 705, 703]);
         assert_eq!(flat, StoppingState { best: Some(1), stale: 2, stops: true });
         // The first evaluation counts as progress. Without evaluations there is no best one.
-        assert_eq!(of(&[500]), StoppingState { best: Some(0), stale: 0, stops: false });
-        assert_eq!(of(&[]), StoppingState::default());
+        assert_eq!(evaluate(&[500]), StoppingState { best: Some(0), stale: 0, stops: false });
+        assert_eq!(evaluate(&[]), StoppingState::default());
         // Ties go to the first evaluation.
-        assert_eq!(of(&[700, 700]).best, Some(0));
+        assert_eq!(evaluate(&[700, 700]).best, Some(0));
     }
 
     #[test]
-    fn what_drowned_in_noise_is_no_progress_and_never_best() {
+    fn noise_dominated_sum_is_neither_progress_nor_best() {
         let rules = rules(Some(2), None, 1.0);
-        let drowned = vec![-900, 100, 100, -900, 0];
-        assert_eq!(rules.evaluate(&[drowned.clone(), sum(700)]).best, Some(1));
-        assert!(rules.evaluate(&[drowned.clone(), drowned.clone()]).stops);
-        assert_eq!(rules.evaluate(&[drowned]).best, None);
+        let noise_dominated = vec![-900, 100, 100, -900, 0];
+        assert_eq!(rules.evaluate(&[noise_dominated.clone(), sum(700)]).best, Some(1));
+        assert!(rules.evaluate(&[noise_dominated.clone(), noise_dominated.clone()]).stops);
+        assert_eq!(rules.evaluate(&[noise_dominated]).best, None);
     }
 
     /// With ten positives and noise of 40, any apparent ranking is noise.
     #[test]
-    fn a_class_that_noise_made_gives_no_auc() {
+    fn class_count_within_the_noise_gives_no_auc() {
         let rules = SelectionRules {
             metric: Metric::Auc,
             bins: Bins::LogOdds,
             scale: 1.0,
             ..rules(Some(2), None, 10.0)
         };
-        let with = |positives: i64| vec![9000, 9000, 500, 500, 0, 0, 0, positives, 900];
-        assert!(rules.reading(&with(10)).is_none());
-        assert!(rules.reading(&with(500)).is_some_and(|auc| auc.value > 0.9));
+        let sum_with = |positives: i64| vec![9000, 9000, 500, 500, 0, 0, 0, positives, 900];
+        assert!(rules.reading(&sum_with(10)).is_none());
+        assert!(rules.reading(&sum_with(500)).is_some_and(|auc| auc.value > 0.9));
     }
 
     #[test]
     fn a_lower_loss_is_better() {
         let rules = SelectionRules { metric: Metric::LogLoss, ..rules(Some(1), Some(0.01), 0.0) };
-        let with = |loss: i64| vec![4000, 1000, 1000, 4000, loss];
-        assert!(!rules.evaluate(&[with(900), with(800)]).stops);
+        let sum_with = |loss: i64| vec![4000, 1000, 1000, 4000, loss];
+        assert!(!rules.evaluate(&[sum_with(900), sum_with(800)]).stops);
         assert_eq!(
-            rules.evaluate(&[with(800), with(900)]),
+            rules.evaluate(&[sum_with(800), sum_with(900)]),
             StoppingState { best: Some(0), stale: 1, stops: true }
         );
     }
@@ -318,13 +319,13 @@ mod tests {
     }
 
     #[test]
-    fn a_lower_squared_error_is_better_and_called_so() {
+    fn numeric_targets_minimise_and_report_squared_error() {
         let bins = Bins::Numbers;
         let rules =
             SelectionRules { metric: Metric::LogLoss, bins, ..rules(Some(1), Some(0.01), 0.0) };
-        let with = |error: i64| vec![10_000, 0, error];
-        assert!(!rules.evaluate(&[with(900), with(800)]).stops);
-        assert_eq!(rules.evaluate(&[with(800), with(900)]).best, Some(0));
+        let sum_with = |error: i64| vec![10_000, 0, error];
+        assert!(!rules.evaluate(&[sum_with(900), sum_with(800)]).stops);
+        assert_eq!(rules.evaluate(&[sum_with(800), sum_with(900)]).best, Some(0));
         assert_eq!((rules.metric_name(), rules.metric.name()), (SQUARED_ERROR, "log_loss"));
         assert_eq!(SelectionRules { bins: Bins::Confidence, ..rules }.metric_name(), "log_loss");
     }

@@ -53,12 +53,14 @@ impl Cells {
         if !(0.0..=1.0).contains(&probability) {
             return;
         }
-        let place = 2 * usize::from(label) + usize::from(probability >= self.threshold);
+        let confusion_cell = 2 * usize::from(label) + usize::from(probability >= self.threshold);
         let mut first = 0;
         for (count, group) in self.groups.iter().zip(groups) {
-            let at = first + usize::from(*group).min(count - 1) * COORDINATES_PER_GROUP;
-            if let Some([counts @ .., predicted]) = out.get_mut(at..at + COORDINATES_PER_GROUP) {
-                counts[place] += 1.0;
+            let offset = first + usize::from(*group).min(count - 1) * COORDINATES_PER_GROUP;
+            if let Some([counts @ .., predicted]) =
+                out.get_mut(offset..offset + COORDINATES_PER_GROUP)
+            {
+                counts[confusion_cell] += 1.0;
                 *predicted += probability;
             }
             first += count * COORDINATES_PER_GROUP;
@@ -68,8 +70,8 @@ impl Cells {
     /// Extracts one group's counts from a sum in records.
     pub(super) fn counts(&self, sum: &[f64], column: usize, group: usize) -> Counts {
         let before: usize = self.groups.iter().take(column).sum();
-        let at = (before + group) * COORDINATES_PER_GROUP;
-        match sum.get(at..at + COORDINATES_PER_GROUP) {
+        let offset = (before + group) * COORDINATES_PER_GROUP;
+        match sum.get(offset..offset + COORDINATES_PER_GROUP) {
             Some(&[a, b, c, d, predicted]) => Counts { records: [[a, b], [c, d]], predicted },
             _ => Counts::default(),
         }
@@ -106,8 +108,8 @@ mod tests {
         cells.add(&[1, 2], true, 0.75, &mut sum);
         cells.add(&[1, 0], false, 0.25, &mut sum);
         cells.add(&[200, 3], false, 0.5, &mut sum);
-        for nothing in [f64::NAN, -0.1, 1.1] {
-            cells.add(&[0, 0], true, nothing, &mut sum);
+        for invalid in [f64::NAN, -0.1, 1.1] {
+            cells.add(&[0, 0], true, invalid, &mut sum);
         }
         let male = Counts { records: [[1.0, 0.0], [0.0, 1.0]], predicted: 1.0 };
         assert_eq!(cells.counts(&sum, 0, 1), male);
@@ -121,7 +123,7 @@ mod tests {
 
     /// Every group, label and side of the threshold.
     #[test]
-    fn no_record_adds_more_than_the_release_counts_on() {
+    fn record_contribution_stays_within_the_planned_clip_norm() {
         let job = job("");
         let (cells, planned) = (Cells::from_spec(job.spec()), job.plan().fairness().unwrap());
         assert_eq!(planned.vector_len as usize, cells.coordinates());

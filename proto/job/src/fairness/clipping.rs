@@ -59,19 +59,19 @@ mod tests {
     use crate::plan::tests::{job, manifest};
 
     #[test]
-    fn a_record_is_left_as_it_is_or_as_long_as_the_clip_norm() {
+    fn clip_factor_scales_only_gradients_above_the_clip_norm() {
         let clipping = Clipping { norm: 1.0, features: 6 };
         // Gradients of lengths 2, 2, 0.5 and 0.
-        for (error, length, kept) in
+        for (error, length, expected) in
             [(0.8, 2.5, 0.5), (-0.8, 2.5, 0.5), (0.2, 2.5, 1.0), (0.0, 2.5, 1.0)]
         {
             let found = clipping.clip_factor(error, length);
-            assert!((found - kept).abs() < 1e-12, "{error} {length}: {found}");
+            assert!((found - expected).abs() < 1e-12, "{error} {length}: {found}");
         }
     }
 
     #[test]
-    fn the_largest_score_follows_the_clip_norm_up_to_what_whole_gradients_have() {
+    fn score_bound_grows_with_the_clip_norm_up_to_max_score() {
         // 2 / sqrt(1 + 3), 1 / sqrt(1 + 3), 6 / sqrt(1 + 6) = 2.27.
         for (norm, features, largest) in [(1.0, 3, 1.0), (0.5, 3, 0.5), (3.0, 6, 1.5)] {
             assert_eq!(Clipping { norm, features }.max_score(), largest, "{norm} {features}");
@@ -79,26 +79,29 @@ mod tests {
     }
 
     #[test]
-    fn only_where_a_record_alone_says_what_is_clipped() {
-        let whole = text("attribution = true\n")
+    fn clipping_is_modelled_only_for_record_level_linear_models() {
+        let linear = text("attribution = true\n")
             .replace("epsilon = 2.0", "noise_multiplier = 1.0")
             .replace("hidden = [4]", "hidden = []");
-        let adaptive = whole.replace("clip_norm = 1.0", "clip_norm = 1.0\nadaptive_clip = {}");
-        let persons = whole
+        let adaptive = linear.replace("clip_norm = 1.0", "clip_norm = 1.0\nadaptive_clip = {}");
+        let persons = linear
             .replace("mode = \"record\"", "mode = \"person\"")
             .replace("[data]\n", "[data]\nperson_column = \"who\"\n");
-        let of = |job: &Job, factor: Option<f64>| {
+        let clipping_for = |job: &Job, factor: Option<f64>| {
             let state = ModelState { clip_factor: factor, ..job.initial_state() };
             Clipping::from_state(job.spec(), job.plan(), &state)
         };
-        assert_eq!(of(&job(&whole), None), Some(Clipping { norm: 1.0, features: 2 }));
-        assert_eq!(of(&job(&adaptive), Some(0.5)), Some(Clipping { norm: 0.5, features: 2 }));
-        let needed = [&whole, &adaptive].map(|text| job(text).attributes_by_clip_norm());
+        assert_eq!(clipping_for(&job(&linear), None), Some(Clipping { norm: 1.0, features: 2 }));
+        assert_eq!(
+            clipping_for(&job(&adaptive), Some(0.5)),
+            Some(Clipping { norm: 0.5, features: 2 })
+        );
+        let needed = [&linear, &adaptive].map(|text| job(text).attributes_by_clip_norm());
         assert_eq!(needed, [false, true]);
         for other in [text("attribution = true\n"), persons] {
-            assert_eq!(of(&job(&other), None), None, "{other}");
+            assert_eq!(clipping_for(&job(&other), None), None, "{other}");
         }
-        let before = Job::new(Manifest { version: 7, ..manifest(&whole) }).unwrap();
-        assert_eq!(of(&before, None), None);
+        let before = Job::new(Manifest { version: 7, ..manifest(&linear) }).unwrap();
+        assert_eq!(clipping_for(&before, None), None);
     }
 }

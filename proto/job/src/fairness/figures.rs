@@ -42,24 +42,25 @@ pub(super) fn figures(
     columns: &[GroupSpec],
     cells: &Cells,
     records: &[f64],
-    source: &RateParameters,
+    parameters: &RateParameters,
 ) -> Vec<GroupFigures> {
     let column_figures = |(column, groups): (usize, &GroupSpec)| {
         let names = groups.names().into_iter().chain([OTHER.to_owned()]);
         let figure =
-            |(group, name)| group_figure(name, &cells.counts(records, column, group), source);
-        let groups_of = names.enumerate().map(figure).collect();
-        GroupFigures { column: groups.column.clone(), groups: groups_of }
+            |(group, name)| group_figure(name, &cells.counts(records, column, group), parameters);
+        let per_group = names.enumerate().map(figure).collect();
+        GroupFigures { column: groups.column.clone(), groups: per_group }
     };
     columns.iter().enumerate().map(column_figures).collect()
 }
 
-fn group_figure(name: String, counts: &Counts, source: &RateParameters) -> GroupFigure {
+fn group_figure(name: String, counts: &Counts, parameters: &RateParameters) -> GroupFigure {
     let figure = |metric: Metric| {
-        let rate = Rate::from_counts(metric, counts, source).ok()?;
-        let margin = source.deviations * rate.variance().sqrt();
+        let rate = Rate::from_counts(metric, counts, parameters).ok()?;
+        let margin = parameters.deviations * rate.variance().sqrt();
         let min = if metric == Metric::Calibration { -1.0 } else { 0.0 };
-        let [value, low, high] = [0.0, -margin, margin].map(|by| (rate.value + by).clamp(min, 1.0));
+        let [value, low, high] =
+            [0.0, -margin, margin].map(|offset| (rate.value + offset).clamp(min, 1.0));
         Some((metric, Interval { value, low, high }))
     };
     GroupFigure {

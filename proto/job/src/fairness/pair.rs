@@ -34,7 +34,7 @@ pub(super) struct Pair {
     /// Distance from the bound divided by the margin of error. The verdict is conclusive from 1.
     decisiveness: f64,
     /// The fraction of the variance that is due to noise.
-    noise: f64,
+    noise_share: f64,
 }
 
 /// Changes that would make an inconclusive verdict conclusive.
@@ -47,17 +47,21 @@ pub(super) struct Remedy {
 }
 
 impl Pair {
-    pub(super) fn compare(line: &GateSpec, groups: [(usize, Rate); 2], deviations: f64) -> Self {
+    pub(super) fn compare(
+        criterion: &GateSpec,
+        groups: [(usize, Rate); 2],
+        deviations: f64,
+    ) -> Self {
         let [one, other] = groups;
         let is_lower = one.1.value <= other.1.value;
         let ((low, low_rate), (high, high_rate)) =
             if is_lower { (one, other) } else { (other, one) };
-        let interval = match line.ratio {
-            None => difference(&low_rate, &high_rate, deviations, max_difference(line.metric)),
+        let interval = match criterion.ratio {
+            None => difference(&low_rate, &high_rate, deviations, max_difference(criterion.metric)),
             Some(_) => ratio(&low_rate, &high_rate, deviations),
         };
         let Interval { value, low: from, high: to } = interval;
-        let (excess, holds, breaks) = match (line.difference, line.ratio) {
+        let (excess, holds, breaks) = match (criterion.difference, criterion.ratio) {
             (_, Some(bound)) => (bound - value, from >= bound, to < bound),
             (bound, None) => {
                 let bound = bound.unwrap_or_default();
@@ -70,21 +74,21 @@ impl Pair {
             _ => Verdict::Inconclusive,
         };
         // The statistic that is zero at the bound: `high - low - difference`, or `ratio high - low`.
-        let (weight, apart) = match line.ratio {
+        let (weight, allowed_difference) = match criterion.ratio {
             Some(ratio) => (ratio, 0.0),
-            None => (1.0, line.difference.unwrap_or_default()),
+            None => (1.0, criterion.difference.unwrap_or_default()),
         };
         let noise = low_rate.noise + weight * weight * high_rate.noise;
         let variance = noise + low_rate.sampling + weight * weight * high_rate.sampling;
         let variance = variance.max(f64::MIN_POSITIVE);
-        let beyond = weight * high_rate.value - low_rate.value - apart;
+        let beyond = weight * high_rate.value - low_rate.value - allowed_difference;
         let mut decisiveness = beyond.abs() / (deviations * variance.sqrt());
-        if line.ratio.is_some() {
+        if criterion.ratio.is_some() {
             // A ratio is also inconclusive while the higher rate may be zero.
             decisiveness =
                 decisiveness.min(high_rate.value / (deviations * high_rate.variance().sqrt()));
         }
-        Self { low, high, verdict, interval, excess, decisiveness, noise: noise / variance }
+        Self { low, high, verdict, interval, excess, decisiveness, noise_share: noise / variance }
     }
 
     /// Whether this pair has a worse verdict than `other`, or the same verdict and a larger excess.
@@ -96,11 +100,18 @@ impl Pair {
     /// Computes the change that would move the whole interval to one side of the bound, with the estimates fixed.
     /// Sampling variance falls as 1/n and noise variance as 1/n^2.
     pub(super) fn remedy(&self) -> Remedy {
-        let (wanted, sampling_share) = (self.decisiveness * self.decisiveness, 1.0 - self.noise);
-        let root = (sampling_share * sampling_share + 4.0 * wanted * self.noise).sqrt();
-        let records = ((sampling_share + root) / (2.0 * wanted)).max(1.0);
-        let less = (wanted - sampling_share) / self.noise;
-        Remedy { records, noise: (less > 0.0 && less < 1.0).then(|| less.sqrt()) }
+        let (target_variance_ratio, sampling_share) =
+            (self.decisiveness * self.decisiveness, 1.0 - self.noise_share);
+        let root = (sampling_share * sampling_share
+            + 4.0 * target_variance_ratio * self.noise_share)
+            .sqrt();
+        let records = ((sampling_share + root) / (2.0 * target_variance_ratio)).max(1.0);
+        let noise_variance_factor = (target_variance_ratio - sampling_share) / self.noise_share;
+        Remedy {
+            records,
+            noise: (noise_variance_factor > 0.0 && noise_variance_factor < 1.0)
+                .then(|| noise_variance_factor.sqrt()),
+        }
     }
 }
 
@@ -121,14 +132,15 @@ fn difference(low: &Rate, high: &Rate, deviations: f64, widest: f64) -> Interval
 /// interval estimation"). All of them if the higher one may be zero itself.
 fn ratio(low: &Rate, high: &Rate, deviations: f64) -> Interval {
     let squared = deviations * deviations;
-    let (of_low, of_high) = (squared * low.variance(), squared * high.variance());
-    let a = high.value * high.value - of_high;
+    let (low_margin_squared, high_margin_squared) =
+        (squared * low.variance(), squared * high.variance());
+    let a = high.value * high.value - high_margin_squared;
     // Two zero rates count as equal.
     let value = if high.value > 0.0 { (low.value / high.value).clamp(0.0, 1.0) } else { 1.0 };
     if !(a > 0.0 && high.value > 0.0) {
         return Interval { value, low: 0.0, high: 1.0 };
     }
-    let (b, c) = (high.value * low.value, low.value * low.value - of_low);
+    let (b, c) = (high.value * low.value, low.value * low.value - low_margin_squared);
     let root = (b * b - a * c).max(0.0).sqrt();
     let (from, to) = (((b - root) / a).max(0.0), ((b + root) / a).max(0.0));
     // Noise may have swapped the order of the two rates.
@@ -144,14 +156,14 @@ mod tests {
         Rate { value, sampling: deviation * deviation, noise: 0.0 }
     }
 
-    fn line(difference: Option<f64>, ratio: Option<f64>) -> GateSpec {
+    fn gate_spec(difference: Option<f64>, ratio: Option<f64>) -> GateSpec {
         GateSpec { metric: Metric::SelectionRate, by: "sex".into(), difference, ratio }
     }
 
-    fn compare_rates(line: &GateSpec, low: Rate, high: Rate) -> Pair {
-        let pair = Pair::compare(line, [(0, low), (1, high)], 2.0);
-        let turned = Pair::compare(line, [(1, high), (0, low)], 2.0);
-        assert!(low.value == high.value || pair == turned);
+    fn compare_rates(criterion: &GateSpec, low: Rate, high: Rate) -> Pair {
+        let pair = Pair::compare(criterion, [(0, low), (1, high)], 2.0);
+        let swapped = Pair::compare(criterion, [(1, high), (0, low)], 2.0);
+        assert!(low.value == high.value || pair == swapped);
         pair
     }
 
@@ -168,8 +180,8 @@ mod tests {
             (0.00, 0.00, 0.001, Pass, Inconclusive),
         ] {
             let (low, high) = (rate(low, deviation), rate(high, deviation));
-            let difference = compare_rates(&line(Some(0.1), None), low, high);
-            let ratio = compare_rates(&line(None, Some(0.8)), low, high);
+            let difference = compare_rates(&gate_spec(Some(0.1), None), low, high);
+            let ratio = compare_rates(&gate_spec(None, Some(0.8)), low, high);
             assert_eq!((difference.verdict, ratio.verdict), (by_difference, by_ratio), "{low:?}");
             for Interval { value, low, high } in [difference.interval, ratio.interval] {
                 assert!(0.0 <= low && low <= value && value <= high, "{low} {value} {high}");
@@ -178,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ratio_is_cut_where_it_may_be_the_other_way_round() {
+    fn ratio_interval_is_capped_at_one_when_rates_may_be_swapped() {
         let exact = ratio(&rate(0.4, 0.0), &rate(0.5, 0.0), 2.0);
         assert!((exact.value - 0.8).abs() < 1e-12 && exact.high - exact.low < 1e-6);
         // By first order: 0.8 sqrt(0.01^2 / 0.4^2 + 0.01^2 / 0.5^2), twice.
@@ -189,47 +201,55 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_further_apart_than_possible() {
+    fn difference_interval_is_capped_at_the_metric_range() {
         let (none, all) = (rate(0.05, 0.2), rate(0.95, 0.2));
-        assert_eq!(compare_rates(&line(Some(0.1), None), none, all).interval.high, 1.0);
-        let calibration = GateSpec { metric: Metric::Calibration, ..line(Some(0.1), None) };
+        assert_eq!(compare_rates(&gate_spec(Some(0.1), None), none, all).interval.high, 1.0);
+        let calibration = GateSpec { metric: Metric::Calibration, ..gate_spec(Some(0.1), None) };
         assert!(compare_rates(&calibration, rate(-0.5, 0.1), rate(0.5, 0.1)).interval.high > 1.1);
     }
 
     /// The point estimate is the ratio of the rates even if the interval is uninformative.
     #[test]
-    fn a_ratio_of_rates_near_zero_is_known_with_more_records() {
-        let with = |records: f64| {
+    fn ratio_of_tiny_rates_becomes_conclusive_with_more_records() {
+        let compare_with = |records: f64| {
             let deviation = 0.003 / records.sqrt();
-            compare_rates(&line(None, Some(0.8)), rate(0.001, deviation), rate(0.004, deviation))
+            compare_rates(
+                &gate_spec(None, Some(0.8)),
+                rate(0.001, deviation),
+                rate(0.004, deviation),
+            )
         };
-        let pair = with(1.0);
+        let pair = compare_with(1.0);
         assert_eq!(pair.interval, Interval { value: 0.25, low: 0.0, high: 1.0 });
         let records = pair.remedy().records;
         assert!(records > 2.0 && records < 100.0, "{records}");
-        assert_eq!(with(records * 1.01).verdict, Verdict::Fail);
-        assert_eq!(with(records * 0.99).verdict, Verdict::Inconclusive);
+        assert_eq!(compare_with(records * 1.01).verdict, Verdict::Fail);
+        assert_eq!(compare_with(records * 0.99).verdict, Verdict::Inconclusive);
     }
 
     /// Applying the suggested remedy moves the bound out of the interval.
     #[test]
-    fn what_would_decide_decides() {
-        let with = |records: f64, noise: f64| {
-            let of = |value: f64| Rate {
+    fn suggested_remedy_makes_the_verdict_conclusive() {
+        let compare_with = |records: f64, noise: f64| {
+            let noisy_rate = |value: f64| Rate {
                 value,
                 sampling: 1e-3 / records,
                 noise: 2e-3 * noise * noise / (records * records),
             };
-            Pair::compare(&line(Some(0.1), None), [(0, of(0.3)), (1, of(0.36))], 2.0)
+            Pair::compare(
+                &gate_spec(Some(0.1), None),
+                [(0, noisy_rate(0.3)), (1, noisy_rate(0.36))],
+                2.0,
+            )
         };
-        let (pair, none) = (with(1.0, 1.0), with(1.0, 0.0));
+        let (pair, none) = (compare_with(1.0, 1.0), compare_with(1.0, 0.0));
         assert_eq!(pair.verdict, Verdict::Inconclusive);
         let Remedy { records, noise } = pair.remedy();
         assert!(records > 1.0 && noise.is_none(), "{records} {noise:?}");
-        assert_eq!(with(records * 1.01, 1.0).verdict, Verdict::Pass);
-        assert_eq!(with(records * 0.99, 1.0).verdict, Verdict::Inconclusive);
+        assert_eq!(compare_with(records * 1.01, 1.0).verdict, Verdict::Pass);
+        assert_eq!(compare_with(records * 0.99, 1.0).verdict, Verdict::Inconclusive);
         assert!(none.verdict == Verdict::Inconclusive && none.remedy().noise.is_none());
-        let pair = Pair { noise: 0.99, ..pair };
+        let pair = Pair { noise_share: 0.99, ..pair };
         assert!(pair.remedy().noise.is_some_and(|noise| noise < 1.0));
     }
 }

@@ -78,15 +78,18 @@ impl Rate {
         let (records, values) = all;
         require_above_noise(records, values, source)?;
         let share = hits.0 / records;
-        let (units, added) = (records / source.weight, source.deviations * source.deviations);
-        let adjusted = (share.clamp(0.0, 1.0) * units + added / 2.0) / (units + added);
+        let (units, pseudo_count) =
+            (records / source.weight, source.deviations * source.deviations);
+        let adjusted =
+            (share.clamp(0.0, 1.0) * units + pseudo_count / 2.0) / (units + pseudo_count);
         // A value among the hits moves the share by (1 - share) / records, another one by -share / records.
-        let (of_hits, of_others) = (1.0 - share, share);
-        let moved = hits.1 * of_hits * of_hits + (values - hits.1) * of_others * of_others;
-        let each = source.sigma / records;
+        let (hit_derivative, other_derivative) = (1.0 - share, share);
+        let moved = hits.1 * hit_derivative * hit_derivative
+            + (values - hits.1) * other_derivative * other_derivative;
+        let relative_sigma = source.sigma / records;
         // Noise can make the count of hits negative or larger than the total.
         let (value, sampling) = (share.clamp(0.0, 1.0), adjusted * (1.0 - adjusted) / units);
-        Ok(Self { value, sampling, noise: each * each * moved })
+        Ok(Self { value, sampling, noise: relative_sigma * relative_sigma * moved })
     }
 
     /// Mean predicted probability minus the share of positives. A record that is predicted wrong is off by one at most,
@@ -104,10 +107,10 @@ impl Rate {
             + high * high * true_positives)
             / records;
         let sampling = (squares - value * value).max(0.0) * source.weight / records;
-        let of_positive = 1.0 + value;
-        let moved = 1.0 + 2.0 * of_positive * of_positive + 2.0 * value * value;
-        let each = source.sigma / records;
-        Ok(Self { value, sampling, noise: each * each * moved })
+        let positive_derivative = 1.0 + value;
+        let moved = 1.0 + 2.0 * positive_derivative * positive_derivative + 2.0 * value * value;
+        let relative_sigma = source.sigma / records;
+        Ok(Self { value, sampling, noise: relative_sigma * relative_sigma * moved })
     }
 }
 
@@ -132,11 +135,11 @@ mod tests {
     }
 
     #[test]
-    fn figures_by_hand() {
+    fn metrics_match_a_worked_example() {
         let value = |metric| Rate::from_counts(metric, &COUNTS, &source(0.0)).unwrap().value;
-        let true_positives = Metric::ALL.map(value);
-        assert_eq!(true_positives[..4], [0.42, 0.8, 100.0 / 600.0, 0.82]);
-        assert!((true_positives[4] - 0.03).abs() < 1e-12);
+        let rates = Metric::ALL.map(value);
+        assert_eq!(rates[..4], [0.42, 0.8, 100.0 / 600.0, 0.82]);
+        assert!((rates[4] - 0.03).abs() < 1e-12);
         let accuracy = Rate::from_counts(Metric::Accuracy, &COUNTS, &source(0.0)).unwrap();
         assert!((accuracy.sampling / (0.82 * 0.18 / 1000.0) - 1.0).abs() < 0.02);
         assert_eq!(accuracy.noise, 0.0);
@@ -147,26 +150,24 @@ mod tests {
 
     /// Finite differences agree with the analytic derivatives.
     #[test]
-    fn noise_goes_through_each_figure_by_its_derivative() {
+    fn noise_propagation_matches_finite_differences() {
         for metric in Metric::ALL {
-            let of = |counts: &Counts| Rate::from_counts(metric, counts, &source(3.0)).unwrap();
-            let change = |counts: Counts| ((of(&counts).value - of(&COUNTS).value) / 1e-4).powi(2);
+            let rate = |counts: &Counts| Rate::from_counts(metric, counts, &source(3.0)).unwrap();
+            let change =
+                |counts: Counts| ((rate(&counts).value - rate(&COUNTS).value) / 1e-4).powi(2);
             let mut squares = change(Counts { predicted: COUNTS.predicted + 1e-4, ..COUNTS });
-            for (label, sampling) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
+            for (label, predicted) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
                 let mut moved = COUNTS;
-                moved.records[label][sampling] += 1e-4;
+                moved.records[label][predicted] += 1e-4;
                 squares += change(moved);
             }
-            let (true_positives, wanted) = (of(&COUNTS).noise, 9.0 * squares);
-            assert!(
-                (true_positives / wanted - 1.0).abs() < 1e-3,
-                "{metric:?}: {true_positives} {wanted}"
-            );
+            let (noise, wanted) = (rate(&COUNTS).noise, 9.0 * squares);
+            assert!((noise / wanted - 1.0).abs() < 1e-3, "{metric:?}: {noise} {wanted}");
         }
     }
 
     #[test]
-    fn a_share_is_one_whatever_the_noise_has_counted() {
+    fn rate_stays_in_the_unit_interval_despite_negative_counts() {
         let odd = Counts { records: [[900.0, -40.0], [-30.0, 430.0]], predicted: 430.0 };
         for (metric, value) in [(Metric::TruePositiveRate, 1.0), (Metric::FalsePositiveRate, 0.0)] {
             assert_eq!(
@@ -178,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn what_drowns_in_noise_is_not_read() {
+    fn noise_dominated_counts_report_too_few_records() {
         let few = Rate::from_counts(Metric::TruePositiveRate, &COUNTS, &source(60.0)).unwrap_err();
         assert_eq!(few.records, 400.0);
         assert!((few.needed - 300.0 * 2.0_f64.sqrt()).abs() < 1e-9);

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn equations_by_hand() {
+    fn cholesky_solves_a_known_system_and_rejects_singular_ones() {
         let close = |found: &[f64], wanted: [f64; 3]| {
             assert!(found.iter().zip(wanted).all(|(a, b)| (a - b).abs() < 1e-12), "{found:?}");
         };
@@ -79,9 +79,10 @@ mod tests {
         };
         close(&solved(0.0, &[8.0, 24.0, 35.0]), [1.0, 2.0, 3.0]);
         close(&solved(1.0, &[9.0, 26.0, 38.0]), [1.0, 2.0, 3.0]);
-        let flat = [vec![1.0, 1.0], vec![1.0]];
+        let singular = [vec![1.0, 1.0], vec![1.0]];
         assert!(
-            Cholesky::factorise(&flat, 0.0).is_none() && Cholesky::factorise(&flat, 0.1).is_some()
+            Cholesky::factorise(&singular, 0.0).is_none()
+                && Cholesky::factorise(&singular, 0.1).is_some()
         );
         assert!(Cholesky::factorise(&[vec![f64::NAN]], 1.0).is_none());
     }

@@ -25,16 +25,16 @@ gate = [{ metric = "true_positive_rate", by = "sex", difference = 0.1 }]
 const ATTRIBUTION: &str = "attribution = true\n";
 
 /// The plan tests' job with a gate on the true positive rates of women and men.
-pub(crate) fn text(more: &str) -> String {
-    format!("{}{FAIRNESS}{more}", JOB.replace("[data]\n", GROUPS))
+pub(crate) fn text(extra_toml: &str) -> String {
+    format!("{}{FAIRNESS}{extra_toml}", JOB.replace("[data]\n", GROUPS))
 }
 
-pub(crate) fn job(more: &str) -> Job {
-    of(&text(more))
+pub(crate) fn job(extra_toml: &str) -> Job {
+    of(&text(extra_toml))
 }
 
 /// A fairness sum with the given true positive rates for 10,000 positive women and men each.
-fn counted(job: &Job, found: [f64; 2]) -> Vec<i64> {
+fn fairness_sum(job: &Job, found: [f64; 2]) -> Vec<i64> {
     let (cells, planned) = (Cells::from_spec(job.spec()), job.plan().fairness().unwrap());
     let mut sum = vec![0.0; cells.coordinates()];
     for (sex, found) in (0..).zip(found) {
@@ -65,21 +65,21 @@ fn run(job: &Job, sums: &[Vec<i64>]) -> ModelState {
         state = job.apply(&state, &sum, 5).unwrap();
         plan.check_fairness(&state).unwrap();
         plan.check_evaluations(&state).unwrap();
-        let (bytes, (least, most)) = (state.encode(), job.state_bytes());
-        assert!((least..=most).contains(&bytes.len()));
+        let (bytes, (min_bytes, max_bytes)) = (state.encode(), job.state_bytes());
+        assert!((min_bytes..=max_bytes).contains(&bytes.len()));
         assert_eq!(plan.read_state(&bytes).unwrap(), state);
     }
     state
 }
 
 #[test]
-fn what_compares_groups_comes_last_whatever_comes_before() {
+fn fairness_rounds_come_last_in_every_schedule() {
     let once = text(ATTRIBUTION);
-    let often = once.replace("[evaluation]\n", "[evaluation]\nevery = 4\nkeep = \"best\"\n");
-    for (text, goes_on, before) in
-        [(&once, false, 12), (&once, true, 11), (&often, false, 14), (&often, true, 13)]
+    let periodic = once.replace("[evaluation]\n", "[evaluation]\nevery = 4\nkeep = \"best\"\n");
+    for (text, is_continuation, before) in
+        [(&once, false, 12), (&once, true, 11), (&periodic, false, 14), (&periodic, true, 13)]
     {
-        let schedule = Schedule::from_spec(&JobSpec::from_toml(text).unwrap(), goes_on);
+        let schedule = Schedule::from_spec(&JobSpec::from_toml(text).unwrap(), is_continuation);
         assert_eq!(schedule.rounds(), before + 3);
         let last = (before - 1..before + 4).filter_map(|round| schedule.operation(round));
         let last: Vec<&str> = last.map(Operation::name).collect();
@@ -93,15 +93,15 @@ fn what_compares_groups_comes_last_whatever_comes_before() {
         }
     }
     // The state carries both kinds of sums, whose bytes `run` reads back.
-    let often = of(&often.replace("epsilon = 2.0", "noise_multiplier = 1.0"));
-    let best = run(&often, &[counted(&often, [0.7, 0.7])]);
+    let periodic = of(&periodic.replace("epsilon = 2.0", "noise_multiplier = 1.0"));
+    let best = run(&periodic, &[fairness_sum(&periodic, [0.7, 0.7])]);
     let sums = (best.kept_sums.map(|sums| sums.len()), best.evaluations.map(|e| e.sums.len()));
     assert_eq!((best.completed, sums), (15, (Some(1), Some(3))));
     assert_eq!(job("").plan().rounds, 13);
 }
 
 #[test]
-fn every_attempt_is_charged_in_advance_and_the_bound_is_bound() {
+fn fairness_attempts_are_planned_and_the_gate_limit_is_hashed() {
     let job = job(ATTRIBUTION);
     let plan = job.plan();
     let noise = |kind: &str| {
@@ -119,7 +119,7 @@ fn every_attempt_is_charged_in_advance_and_the_bound_is_bound() {
 
 /// In a coordinate that all nodes add to, each node must leave headroom for the others.
 #[test]
-fn what_an_agency_counts_of_its_own_records_fits_however_many_agencies_there_are() {
+fn attribution_counts_are_not_clamped_with_many_agencies() {
     let mut spec = JobSpec::from_toml(&text(ATTRIBUTION)).unwrap();
     spec.agencies = (0..100).map(|i| format!("a{i}")).collect();
     let plan = Plan::expected(&spec, &[100_000; 100], false).unwrap();
@@ -134,35 +134,39 @@ fn a_job_that_passes_ends_early_and_one_that_fails_goes_on() {
     let next = |state: &ModelState| plan.next(state).map(|planned| planned.operation.name());
     let verdict = |state: &ModelState| job.fairness(state).unwrap().verdict;
     assert!(job.fairness(&run(&job, &[])).is_none());
-    for (found, says, then) in [
+    for (found, expected_verdict, expected_next) in [
         ([0.70, 0.72], Verdict::Pass, None),
         ([0.50, 0.80], Verdict::Fail, Some("direction")),
         ([0.65, 0.74], Verdict::Inconclusive, Some("direction")),
     ] {
-        let state = run(&job, &[counted(&job, found)]);
-        assert_eq!((state.completed, verdict(&state), next(&state)), (13, says, then), "{found:?}");
-        assert_eq!(plan.is_settled(&state), then.is_none());
+        let state = run(&job, &[fairness_sum(&job, found)]);
+        assert_eq!(
+            (state.completed, verdict(&state), next(&state)),
+            (13, expected_verdict, expected_next),
+            "{found:?}"
+        );
+        assert_eq!(plan.is_settled(&state), expected_next.is_none());
     }
     // The verdict is inconclusive, and there is no gap to attribute.
     let length = |kind| plan.for_operation(kind).unwrap().vector_len as usize;
-    let nobody = run(&job, &[vec![0; length(Operation::Fairness)]]);
-    assert_eq!((verdict(&nobody), next(&nobody)), (Verdict::Inconclusive, None));
+    let without_records = run(&job, &[vec![0; length(Operation::Fairness)]]);
+    assert_eq!((verdict(&without_records), next(&without_records)), (Verdict::Inconclusive, None));
     let rest = [Operation::Direction, Operation::Attribution].map(|kind| vec![0; length(kind)]);
     let [direction, attribution] = rest;
-    let whole = run(&job, &[counted(&job, [0.5, 0.8]), direction, attribution]);
+    let whole = run(&job, &[fairness_sum(&job, [0.5, 0.8]), direction, attribution]);
     assert_eq!((whole.completed, next(&whole), plan.is_settled(&whole)), (15, None, false));
     assert!(job.attribution(&whole).is_none(), "sums of nothing say nothing");
     let short = self::job("");
-    let failed = run(&short, &[counted(&short, [0.5, 0.8])]);
+    let failed = run(&short, &[fairness_sum(&short, [0.5, 0.8])]);
     assert!(short.plan().next(&failed).is_none() && !short.plan().is_settled(&failed));
 }
 
 #[test]
-fn a_state_with_other_sums_is_none_of_this_job() {
+fn state_with_inconsistent_fairness_sums_is_rejected() {
     let job = job(ATTRIBUTION);
     let plan = job.plan();
     let direction = vec![0; plan.for_operation(Operation::Direction).unwrap().vector_len as usize];
-    let good = run(&job, &[counted(&job, [0.5, 0.8]), direction]);
+    let good = run(&job, &[fairness_sum(&job, [0.5, 0.8]), direction]);
     let refused = |change: &dyn Fn(&mut Vec<Vec<i64>>)| {
         let mut state = good.clone();
         change(state.kept_sums.as_mut().unwrap());
@@ -170,7 +174,7 @@ fn a_state_with_other_sums_is_none_of_this_job() {
     };
     assert!(refused(&|sums| sums.truncate(1)).contains("sums that do not match"));
     assert!(refused(&|sums| sums[1].truncate(1)).contains("sums that do not match"));
-    let passed = counted(&job, [0.7, 0.7]);
+    let passed = fairness_sum(&job, [0.7, 0.7]);
     assert!(refused(&|sums| sums[0].clone_from(&passed)).contains("had ended the job"));
     let without = ModelState { kept_sums: None, ..good.clone() };
     assert!(plan.check_fairness(&without).is_err());

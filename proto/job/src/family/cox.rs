@@ -121,10 +121,10 @@ mod tests {
     }
 
     #[test]
-    fn ends_must_rise() {
+    fn interval_ends_must_be_positive_and_increasing() {
         assert!(cox(&[1.0]).validate().is_ok());
         assert!(cox(&[0.5, 1.0, 12.0]).validate().is_ok());
-        for (wrong, says) in [
+        for (wrong, expected) in [
             (&[][..], "between 1 and 256"),
             (&[0.0, 1.0], "end 1 is 0: must be above 0"),
             (&[1.0, f64::NAN], "end 2 is NaN"),
@@ -135,7 +135,7 @@ mod tests {
         ] {
             let error = cox(wrong).validate().unwrap_err();
             assert_eq!(error.field, "model.intervals");
-            assert!(error.problem.contains(says), "{wrong:?}: {error}");
+            assert!(error.problem.contains(expected), "{wrong:?}: {error}");
         }
         assert!(cox(&[1.0; 257]).validate().is_err());
     }
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn one_coefficient_a_feature_and_one_hazard_an_interval() {
+    fn layout_has_a_coefficient_per_feature_and_a_hazard_per_interval() {
         let cox = cox(&[1.0, 2.0, 5.0]);
         let layout = cox.layout(4, 1);
         assert_eq!(layout.total(), 7);

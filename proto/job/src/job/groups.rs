@@ -51,8 +51,10 @@ impl Job {
     /// only for small models.
     #[must_use]
     pub fn attributes_by_clip_norm(&self) -> bool {
-        let asks = self.spec().fairness.as_ref().is_some_and(|fairness| fairness.attribution);
-        asks && self.plan().main().count_scale().is_some()
+        let has_attribution =
+            self.spec().fairness.as_ref().is_some_and(|fairness| fairness.attribution);
+        has_attribution
+            && self.plan().main().count_scale().is_some()
             && accounts_for_clipping(self.spec(), self.plan())
     }
 }

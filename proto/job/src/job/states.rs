@@ -62,8 +62,8 @@ impl Plan {
     #[must_use]
     pub fn state_bytes(&self, training: &TrainingSpec) -> (usize, usize) {
         let parameters = self.layout.total();
-        let third = optional_vectors(training) != (false, false);
-        let min_bytes = fixed_len(parameters, third, self.numeric_features);
+        let has_third_vector = optional_vectors(training) != (false, false);
+        let min_bytes = fixed_len(parameters, has_third_vector, self.numeric_features);
         // An adaptive clip norm is appended, followed by the sums that determine further rounds.
         let clip = if self.main().count_scale().is_some() { 8 } else { 0 };
         let evaluations = match (&self.rules, self.evaluation()) {
@@ -86,8 +86,8 @@ impl Plan {
     pub fn read_state(&self, bytes: &[u8]) -> Result<ModelState, StateError> {
         let periodic = self.evaluation().filter(|_| self.rules.is_some());
         let sum = periodic.map_or(0, |evaluation| evaluation.vector_len as usize);
-        let (parameters, checks) = (self.layout.total(), self.stored_sum_lengths());
-        ModelState::decode(bytes, parameters, self.numeric_features, sum, &checks)
+        let (parameters, sum_lengths) = (self.layout.total(), self.stored_sum_lengths());
+        ModelState::decode(bytes, parameters, self.numeric_features, sum, &sum_lengths)
     }
 }
 
@@ -96,7 +96,7 @@ mod tests {
     use crate::plan::tests::{JOB, job};
 
     #[test]
-    fn they_are_those_of_the_encoded_state() {
+    fn state_size_limits_match_the_encoded_state() {
         let adam = JOB.replace("rounds = 10", "rounds = 10\noptimiser = \"adam\"");
         let server = JOB.replace("rounds = 10", "rounds = 10\nserver = { rule = \"yogi\" }");
         for text in [JOB.to_owned(), adam, server] {
@@ -105,8 +105,8 @@ mod tests {
             assert_eq!(job.state_bytes(), (length, length));
         }
         let evaluated = job(&format!("{JOB}\n[evaluation]\nevery = 4\nkeep = \"best\"\n"));
-        let (min_bytes, most) = evaluated.state_bytes();
+        let (min_bytes, max_bytes) = evaluated.state_bytes();
         let first = evaluated.initial_state().encode().len();
-        assert!(min_bytes < first && first < most, "{min_bytes} {first} {most}");
+        assert!(min_bytes < first && first < max_bytes, "{min_bytes} {first} {max_bytes}");
     }
 }

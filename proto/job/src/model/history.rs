@@ -95,7 +95,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn bytes_come_back_and_others_are_refused(
+        fn encoding_round_trips_and_invalid_bytes_are_refused(
             sums in proptest::collection::vec(proptest::collection::vec(any::<i64>(), 5), 0..4),
             parameters in proptest::collection::vec(-1.0f32..1.0, 3),
             best in any::<bool>(),

@@ -216,11 +216,11 @@ impl LabelScale {
 
     /// Returns the error of a prediction; both arguments are in the table's unit.
     #[must_use]
-    pub fn error(&self, answer: f64, label: f64) -> PredictionError {
-        let absolute = (answer - label).abs();
+    pub fn error(&self, prediction: f64, label: f64) -> PredictionError {
+        let absolute = (prediction - label).abs();
         let loss = match self.range {
             LabelRange::Number { .. } => absolute * absolute,
-            LabelRange::Count { .. } => deviance(label, answer),
+            LabelRange::Count { .. } => deviance(label, prediction),
         };
         PredictionError { absolute, loss }
     }
@@ -272,7 +272,7 @@ mod tests {
         Normalisation { mean: mean.to_vec(), inverse_sd: inverse_sd.to_vec() }
     }
 
-    fn learned(range: LabelRange, norm: &Normalisation, cells: &[f32]) -> Vec<f32> {
+    fn training_targets(range: LabelRange, norm: &Normalisation, cells: &[f32]) -> Vec<f32> {
         let mut out = Vec::new();
         range.scale(norm).append_targets(cells, &mut out);
         assert_eq!((out.len(), cells.len()), (range.labels(), range.cells()));
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_is_learned_in_deviations_from_its_mean() {
+    fn numeric_label_is_standardised_and_restored() {
         let range = LabelRange::from_label(&LabelSpec::number("weight", 0.0, 200.0)).unwrap();
         assert_eq!(
             [-3.0, 50.0, 999.0].map(|v| range.scaled(v)),
@@ -291,7 +291,7 @@ mod tests {
         let norm = norm(&[0.9, -0.25], &[7.0, 5.0]);
         let scale = range.scale(&norm);
         assert!((scale.mean - 75.0).abs() < 1e-5 && (scale.unit - 20.0).abs() < 1e-5);
-        assert!((learned(range, &norm, &[-0.5])[0] + 1.25).abs() < 1e-6);
+        assert!((training_targets(range, &norm, &[-0.5])[0] + 1.25).abs() < 1e-6);
         assert!((scale.prediction(-1.25, None) - 50.0).abs() < 1e-5);
         assert_eq!([-90.0, 90.0].map(|output| scale.prediction(output, None)), [0.0, 200.0]);
         assert!(scale.prediction(f32::NAN, None).is_nan());
@@ -313,17 +313,17 @@ mod tests {
         let scale = range.scale(&norm);
         assert!((scale.mean - 2.0).abs() < 1e-6 && (scale.unit - 8.0).abs() < 1e-6);
         let year = LabelRange::scaled_exposure(300.0).unwrap();
-        let found = learned(range, &norm, &[0.1, year]);
+        let found = training_targets(range, &norm, &[0.1, year]);
         assert!((found[0] - 0.5).abs() < 1e-6 && (found[1] - 2.5_f32.ln()).abs() < 1e-4);
-        let answers =
+        let predictions =
             [Some(30.0), Some(300.0), None, Some(1e6)].map(|days| scale.prediction(0.0, days));
-        for (found, wanted) in answers.iter().zip([2.0, 20.0, 2.0 / 30.0, 40.0]) {
+        for (found, wanted) in predictions.iter().zip([2.0, 20.0, 2.0 / 30.0, 40.0]) {
             assert!((found / wanted - 1.0).abs() < 1e-4, "{found} {wanted}");
         }
     }
 
     #[test]
-    fn misses_by_hand() {
+    fn prediction_errors_match_worked_examples() {
         let number = LabelRange::from_label(&LabelSpec::number("y", 0.0, 200.0)).unwrap();
         let scale = number.scale(&norm(&[0.0], &[5.0]));
         assert_eq!(scale.error(70.0, 100.0), PredictionError { absolute: 30.0, loss: 900.0 });
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rare_count_is_its_own_unit_and_noise_leaves_a_mean() {
+    fn rare_count_has_unit_scale_and_a_positive_mean_under_noise() {
         let range = LabelRange::from_label(&LabelSpec::count("falls", 1.0)).unwrap();
         let rare = range.scale(&norm(&[0.01], &[10.0]));
         assert!((rare.mean - 0.01).abs() < 1e-8 && rare.unit == 1.0);

@@ -178,7 +178,7 @@ mod tests {
     }
     /// All parties must start from identical bits. The expected first values come from a Python implementation.
     #[test]
-    fn values_by_a_rule_of_ones_own_have_its_mean_and_spread() {
+    fn custom_initialisers_have_the_expected_values_and_moments() {
         let mut layout = ParameterLayout::empty();
         let rules = [Initial::UniformWithin(0.25), Initial::Normal(2.0), Initial::Constant(-0.1)];
         for (name, initial) in ["a", "b", "c"].into_iter().zip(rules) {

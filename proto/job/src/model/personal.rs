@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stays_is_no_part_of_vector_state_and_plan() {
+    fn personal_tensors_are_excluded_from_vector_state_and_plan() {
         let [all, some] = ["[]", "[\"layers.1\"]"].map(|personal| tests::job(&job(personal)));
         let (whole, plan) = (all.plan(), some.plan());
         let personal = plan.personal.as_ref().unwrap();
@@ -222,8 +222,8 @@ mod tests {
 
     /// Two choices of the same size make vectors of the same length: their masks must differ all the same.
     #[test]
-    fn the_parameters_hash_binds_which_tensors_stay() {
-        let of = |entry: &str| {
+    fn params_hash_binds_the_choice_of_personal_tensors() {
+        let length_and_hashes = |entry: &str| {
             let evaluated = job(entry).replace("[privacy]", "[evaluation]\n\n[privacy]");
             let plan = plan(&evaluated);
             let evaluation = plan.evaluation().unwrap();
@@ -234,7 +234,8 @@ mod tests {
             )
         };
         // Four biases of the hidden layer, four weights of the last one.
-        let (first, second) = (of("[\"layers.0.bias\"]"), of("[\"layers.1.weight\"]"));
+        let (first, second) =
+            (length_and_hashes("[\"layers.0.bias\"]"), length_and_hashes("[\"layers.1.weight\"]"));
         assert_eq!(first.0, second.0);
         assert!((0..2).all(|i| first.1[i] != second.1[i]));
         let plan = plan(&job("[]"));
@@ -242,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_put_together_again() {
+    fn split_and_join_round_trip() {
         let plan = plan(&job("[\"layers.0.bias\", \"layers.1.weight\"]"));
         let personal = plan.personal.unwrap();
         let whole: Vec<f32> = (0..personal.whole().total()).map(|i| i as f32).collect();
@@ -257,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_go_with_it_is_refused_with_the_field_and_a_reason() {
+    fn settings_incompatible_with_personal_tensors_are_rejected() {
         let entry = "[\"layers.1\"]";
         assert!(JobSpec::from_toml(&job(entry)).is_ok());
         let silo = job(entry).replace("mode = \"none\"", "mode = \"silo\"\nepsilon = 2.0");
@@ -266,7 +267,7 @@ mod tests {
         let scaffold = job(entry).replace("epochs = 3", "epochs = 3\nscaffold = true");
         let best = "[evaluation]\nevery = 2\nkeep = \"best\"\n\n[privacy]";
         let many = format!("[{}]", "\"layers.1\",".repeat(MAX_ENTRIES + 1));
-        for (text, field, says) in [
+        for (text, field, expected) in [
             (job("[\"layers.2\"]"), "training.personal", "layers.0.weight, layers.0.bias"),
             (job("[\"layers.1\", \"\"]"), "training.personal", "\"\" is not a tensor"),
             (job("[\"*\"]"), "training.personal", "nothing would be shared"),
@@ -278,7 +279,7 @@ mod tests {
         ] {
             let error = JobSpec::from_toml(&text).unwrap_err();
             assert_eq!(error.field, field, "{error}");
-            assert!(error.problem.contains(says), "{error}");
+            assert!(error.problem.contains(expected), "{error}");
         }
     }
 }

@@ -23,7 +23,8 @@ pub(crate) fn local_step_count(local: &LocalSpec, records: f64) -> u32 {
     (f64::from(local.epochs) * batches) as u32
 }
 
-/// `K eta` in a 0-based round of training.
+/// Returns `K eta`, the number of local steps times the decayed local learning rate, for a training round counted
+/// from 0.
 pub(crate) fn distance(steps: u32, local: &LocalSpec, training_round: u32) -> f64 {
     let decayed = f64::from(local.learning_rate) * power(f64::from(local.decay), training_round);
     f64::from(steps) * decayed
@@ -104,7 +105,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn nothing_more_travels_and_the_parameters_hash_binds_the_steps() {
+    fn scaffold_keeps_the_vector_length_and_binds_the_step_count() {
         let with = plan(&job());
         let without = job().replace("scaffold = true\n", "");
         let without = plan(&without);
@@ -121,7 +122,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn steps_are_those_of_the_mean_table_and_the_rate_decays() {
+    fn step_count_uses_the_mean_table_size_and_the_rate_decays() {
         let job = job().replace("epochs = 3", "epochs = 3\ndecay = 0.5");
         let job = job.replace("sampling_rate = 1.0", "sampling_rate = 0.5");
         let spec = JobSpec::from_toml(&job).unwrap();
@@ -195,9 +196,9 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_does_not_go_with_it_is_refused_with_the_field_and_a_reason() {
+    fn settings_incompatible_with_scaffold_are_rejected() {
         assert!(JobSpec::from_toml(&job()).is_ok());
-        for (from, to, field, says) in [
+        for (from, to, field, expected) in [
             ("epochs = 3", "epochs = 3\nmomentum = 0.5", "training.local.momentum", "plain steps"),
             (
                 "epochs = 3",
@@ -237,7 +238,7 @@ pub(crate) mod tests {
             assert_ne!(text, job(), "{from}");
             let error = JobSpec::from_toml(&text).unwrap_err();
             assert_eq!(error.field, field, "{to}: {error}");
-            assert!(error.problem.contains(says), "{to}: {error}");
+            assert!(error.problem.contains(expected), "{to}: {error}");
             // Without SCAFFOLD, this check does not apply to these settings.
             let without = text.replace("scaffold = true\n", "");
             if !field.ends_with("scaffold") {

@@ -63,7 +63,7 @@ impl ServerRule {
         vec![self.tau * self.tau; parameters]
     }
 
-    /// One coordinate: parameter, first and second moment from gradient `g`.
+    /// Updates one coordinate's parameter `p`, first moment `m` and second moment `v` with gradient `g`.
     pub(crate) fn step(&self, rate: f32, g: f32, p: &mut f32, m: &mut f32, v: &mut f32) {
         let square = g * g;
         *m = self.beta1 * *m + (1.0 - self.beta1) * g;
@@ -113,7 +113,7 @@ mod tests {
     /// What sets them apart: a large gradient once, small ones after it. Adagrad never recovers, adam
     /// forgets at a steady rate, yogi lowers its second moment by no more than the gradient's square.
     #[test]
-    fn they_forget_differently() {
+    fn rules_decay_the_second_moment_at_different_rates() {
         let after = |kind| {
             let rule = rule(kind);
             let (mut p, mut m, mut v) = (0.0, 0.0, rule.initial(1)[0]);
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn bounds() {
+    fn out_of_range_hyperparameters_are_rejected() {
         assert_eq!(rule(Rule::Adam).validate(), Ok(()));
         let bad = [
             (ServerRule { beta1: 1.0, ..rule(Rule::Adam) }, "beta1"),

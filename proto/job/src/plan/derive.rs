@@ -73,10 +73,10 @@ impl Plan {
         }
         let total: u64 = declared.iter().sum();
         let training_share = 1.0 - spec.evaluation.map_or(0.0, |e| e.holdout);
-        let kept = spec.repair.as_ref().map_or(1.0, |repair| repair.share);
+        let repair_share = spec.repair.as_ref().map_or(1.0, |repair| repair.share);
         let batch = match spec.training.local {
             Some(_) => f64::from(thresholds.n),
-            None => spec.privacy.sampling_rate * total as f64 * training_share * kept,
+            None => spec.privacy.sampling_rate * total as f64 * training_share * repair_share,
         };
         // A node's key chains are hashed forward from the beginning of an epoch, and no further.
         let schedule = Schedule::from_spec(spec, is_continuation);
@@ -94,7 +94,7 @@ impl Plan {
             )));
         }
         let max_empty_rounds = max_empty_rounds(spec, version);
-        let outline = PlanInputs {
+        let plan_inputs = PlanInputs {
             spec,
             version,
             thresholds,
@@ -104,22 +104,23 @@ impl Plan {
             max_records: declared.iter().copied().max().unwrap_or(1).max(1),
             records: total,
             parameters: layout.total(),
-            growth: growth.as_ref(),
+            forest_grower: growth.as_ref(),
             personal: personal.as_ref(),
             batch,
             sampled_records: spec.privacy.sampling_rate * training_share * total as f64
                 / f64::from(thresholds.n)
-                * kept,
+                * repair_share,
             rotation_key,
         };
-        let Releases { others, main, privacy } = outline.releases()?;
-        let measuring = others.iter().find(|other| other.operation.is_evaluation());
-        let rules = measuring.and_then(|measuring| rules(spec, measuring, thresholds.n));
+        let Releases { others, main, privacy } = plan_inputs.releases()?;
+        let evaluation_plan = others.iter().find(|other| other.operation.is_evaluation());
+        let rules =
+            evaluation_plan.and_then(|evaluation_plan| rules(spec, evaluation_plan, thresholds.n));
         let gate = gate(spec, &others, thresholds.n);
         Ok(Self {
             thresholds,
             numeric_features,
-            growth,
+            forest_grower: growth,
             calibration: Calibration::from_job(spec),
             rounds: schedule.rounds(),
             schedule,
@@ -180,11 +181,11 @@ fn thresholds(n: usize, job: &JobSpec, version: Version) -> Result<Thresholds, P
         PrivacyMode::None => version.repeats_exact_rounds(),
         _ => false,
     };
-    let (missing, minimum) =
+    let (dropout_share, minimum) =
         if needs_all { (0.0, n) } else { (spec.dropout_fraction, spec.min_survivors) };
     // Only simulations that mask nothing have more: see `Manifest::validate`.
     let solve = if n > MAX_ROSTER { Thresholds::unmasked } else { Thresholds::solve };
-    Ok(solve(n, corrupt, missing, minimum)?)
+    Ok(solve(n, corrupt, dropout_share, minimum)?)
 }
 
 /// Returns the maximum attempts per round. Without noise, attempts are free and every dropout ends one, so the limit is

@@ -56,8 +56,8 @@ pub struct Plan {
     pub personal: Option<Personal>,
     /// Number of standardised features.
     pub numeric_features: usize,
-    /// How the model grows, if it is made of trees.
-    pub(crate) growth: Option<ForestGrower>,
+    /// The forest's update rule, if the model consists of trees.
+    pub(crate) forest_grower: Option<ForestGrower>,
     /// The last training rounds, if they recalibrate the model.
     pub(crate) calibration: Option<Calibration>,
     /// The operations other than the main one, in the order of [`Operation::ALL`].
@@ -114,13 +114,13 @@ impl Plan {
     /// Whether the model is made of trees, for which the round of statistics counts records.
     #[must_use]
     pub fn grows_trees(&self) -> bool {
-        self.growth.is_some()
+        self.forest_grower.is_some()
     }
 
     /// Whether rounds of training sum the histograms of greedy trees.
     #[must_use]
     pub fn sums_histograms(&self) -> bool {
-        self.growth.as_ref().is_some_and(ForestGrower::is_greedy)
+        self.forest_grower.as_ref().is_some_and(ForestGrower::is_greedy)
     }
 
     /// Returns the names of the personalised tensors.
@@ -161,7 +161,7 @@ impl Plan {
     /// verdict ended the job.
     #[must_use]
     pub fn next(&self, state: &ModelState) -> Option<&OperationPlan> {
-        let is_over = self.stops(state) || self.is_settled(state);
+        let is_over = self.stops_early(state) || self.is_settled(state);
         if is_over { None } else { self.operation(state.completed) }
     }
 
@@ -180,7 +180,7 @@ impl Plan {
     pub fn initial_state(&self, training: &TrainingSpec) -> ModelState {
         let mut state = ModelState::initial(&self.layout, self.numeric_features, training.seed)
             .with_control(training);
-        if let Some(growth) = &self.growth {
+        if let Some(growth) = &self.forest_grower {
             growth.initialise(&mut state.parameters);
         }
         state.evaluations = self.rules.map(|_| Evaluations::default());

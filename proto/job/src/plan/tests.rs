@@ -86,7 +86,7 @@ fn a_target_epsilon_covers_statistics_and_every_attempt() {
 }
 
 #[test]
-fn the_range_cannot_wrap_whatever_the_data() {
+fn clamped_sums_cannot_overflow_a_lane() {
     let plan = plan(JOB);
     assert_eq!(plan.releases().count(), 2);
     for kind in plan.releases() {
@@ -114,19 +114,19 @@ fn the_parameters_hash_binds_thresholds_noise_and_operation() {
 }
 
 #[test]
-fn a_plan_needs_no_keys_and_is_that_of_the_job_to_come() {
+fn expected_plan_equals_the_plan_derived_from_the_manifest() {
     let spec = JobSpec::from_toml(JOB).unwrap();
     let expected = Plan::expected(&spec, &[1000; 5], false).unwrap();
     let hash = |plan: &Plan| plan.params_hash(plan.main()).unwrap();
     assert_eq!(hash(&expected), hash(&plan(JOB)));
     let next = Plan::expected(&spec, &[1000; 5], true).unwrap();
     assert!(next.for_operation(Operation::Statistics).is_none());
-    for (counts, says) in [
+    for (counts, message) in [
         (&[1000; 4][..], "4 declared record counts for 5 agencies"),
         (&[1000, 1000, 0, 1000, 1000][..], "c declares no records"),
     ] {
         let error = Plan::expected(&spec, counts, false).unwrap_err().to_string();
-        assert!(error.contains(says), "{error}");
+        assert!(error.contains(message), "{error}");
     }
 }
 
@@ -215,7 +215,7 @@ fn mode_none_has_no_noise_and_no_epsilon() {
 }
 
 #[test]
-fn what_a_specification_can_say_anew_leaves_the_hash_of_old_jobs_alone() {
+fn version_1_job_hash_is_unchanged_by_newer_fields() {
     let old = Manifest { version: 1, ..manifest(JOB) };
     let hash = old.hash().unwrap().to_string();
     assert_eq!(hash, "5ddcfd98aec97bca39e652254a3144e23cf5538c02908af836942502548dd1a8");
@@ -230,7 +230,7 @@ fn a_version_keeps_its_thresholds_and_its_bins() {
     );
     let text = format!("{text}\n[evaluation]\nnoise_multiplier = 10.0\n");
     let none = text.replace("mode = \"record\"\nepsilon = 2.0", "mode = \"none\"");
-    for (text, version, corrupt, quorum, least, values) in [
+    for (text, version, corrupt, quorum, u_min, values) in [
         (&text, 1, 0, 3, 3, 41),
         (&text, 2, 1, 4, 4, 81),
         (&none, 1, 0, 3, 3, 41),
@@ -238,9 +238,9 @@ fn a_version_keeps_its_thresholds_and_its_bins() {
     ] {
         let job = Job::new(Manifest { version, ..manifest(text) }).unwrap();
         let (plan, t) = (job.plan(), job.plan().thresholds);
-        assert_eq!((t.corrupt, t.quorum, t.u_min), (corrupt, quorum, least), "{version}");
+        assert_eq!((t.corrupt, t.quorum, t.u_min), (corrupt, quorum, u_min), "{version}");
         assert_eq!(plan.evaluation().unwrap().vector_len, values);
-        assert_eq!(plan.max_attempts, if least == 5 { 16 } else { 3 });
+        assert_eq!(plan.max_attempts, if u_min == 5 { 16 } else { 3 });
     }
     assert_eq!(Some(Version::minimum_for(&manifest(&text).spec)), Version::new(2));
     assert_eq!(Some(Version::minimum_for(&manifest(JOB).spec)), Version::new(1));
@@ -260,7 +260,7 @@ fn a_job_that_standardises_nothing_has_no_statistics_round() {
 }
 
 #[test]
-fn a_manifest_has_one_form_and_one_hash() {
+fn manifest_must_be_canonical_and_of_a_known_version() {
     let manifest = manifest(JOB);
     let text = manifest.to_canonical().unwrap();
     assert_eq!(Manifest::from_canonical(&text).unwrap(), manifest);
@@ -276,11 +276,11 @@ fn a_manifest_has_one_form_and_one_hash() {
 const LANGUAGE: &str = include_str!("../../../../simulations/scenarios/babble-job.toml");
 
 #[test]
-fn a_language_job_has_its_tensors_its_memory_and_no_statistics() {
+fn decoder_job_parses_and_rejects_invalid_settings() {
     let spec = JobSpec::from_toml(LANGUAGE).unwrap();
     let families = (spec.model.family().name(), spec.data.is_language_model());
     assert_eq!(families, ("decoder", true));
-    for (from, to, says) in [
+    for (from, to, message) in [
         ("family = \"decoder\"", "family = \"mlp\"", "unknown field"),
         ("heads = 4", "heads = 5", "model.heads"),
         ("microbatch = 16", "microbatch = 0", "model.microbatch"),
@@ -294,7 +294,7 @@ fn a_language_job_has_its_tensors_its_memory_and_no_statistics() {
     ] {
         assert!(LANGUAGE.contains(from), "{from}");
         let error = JobSpec::from_toml(&LANGUAGE.replacen(from, to, 1)).unwrap_err().to_string();
-        assert!(error.contains(says), "{from} -> {to}: {error}");
+        assert!(error.contains(message), "{from} -> {to}: {error}");
     }
 }
 

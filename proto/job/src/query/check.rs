@@ -49,18 +49,18 @@ impl QuerySpec {
     /// # Errors
     /// All mistakes.
     pub fn validate(&self) -> Result<(), SpecError> {
-        let mut found = Mistakes::default();
+        let mut mistakes = Mistakes::default();
         let noise = (0.1..=1e6).contains(&self.noise_multiplier) || self.is_exact_analysis();
-        found.require(noise, "noise_multiplier", "must be between 0.1 and 1e6");
-        found.require(self.columns.len() <= MAX_COLUMNS, "columns", "at most 64");
+        mistakes.require(noise, "noise_multiplier", "must be between 0.1 and 1e6");
+        mistakes.require(self.columns.len() <= MAX_COLUMNS, "columns", "at most 64");
         for (name, column) in &self.columns {
-            found.check(column.validate(name));
+            mistakes.check(column.validate(name));
         }
         if let Some(person) = &self.person {
-            found.check(check_name("person.column", &person.column));
+            mistakes.check(check_name("person.column", &person.column));
             let records = (1..=MAX_RECORDS_PER_PERSON).contains(&person.records)
                 || (self.is_exact_analysis() && person.records == u32::MAX);
-            found.require(records, "person.records", "must be between 1 and 256");
+            mistakes.require(records, "person.records", "must be between 1 and 256");
         }
         let filters = self.tables.iter().filter_map(|tally| tally.filter.as_ref());
         let conditions: usize = self.filter.iter().chain(filters).map(Filter::size).sum();
@@ -68,25 +68,29 @@ impl QuerySpec {
         // Stop here, because the remaining checks would be slow on so large a query.
         if conditions > MAX_CONDITIONS || measures > MAX_MEASURES {
             let problem = "more than 1,000 conditions, or sums that one row adds to";
-            found.report("tables", problem);
-            return found.into_result();
+            mistakes.report("tables", problem);
+            return mistakes.into_result();
         }
-        found.check(check_filter("filter", self.filter.as_ref(), &self.columns));
+        mistakes.check(check_filter("filter", self.filter.as_ref(), &self.columns));
         if let Some(analysis) = &self.analysis {
-            found.check(self.check_analysis(analysis));
-            return found.into_result();
+            mistakes.check(self.check_analysis(analysis));
+            return mistakes.into_result();
         }
-        found.require(self.groups.len() <= MAX_GROUPS, "groups", "at most 4");
+        mistakes.require(self.groups.len() <= MAX_GROUPS, "groups", "at most 4");
         for (at, key) in self.groups.iter().enumerate() {
-            found.check(key.validate(&format!("groups.{at}"), &self.columns));
+            mistakes.check(key.validate(&format!("groups.{at}"), &self.columns));
         }
-        found.require((1..=MAX_TABLES).contains(&self.tables.len()), "tables", "between 1 and 16");
+        mistakes.require(
+            (1..=MAX_TABLES).contains(&self.tables.len()),
+            "tables",
+            "between 1 and 16",
+        );
         for (at, tally) in self.tables.iter().enumerate() {
-            found.check(tally.validate(&format!("tables.{at}"), self));
+            mistakes.check(tally.validate(&format!("tables.{at}"), self));
         }
         // Formulas can be resolved only if everything else is valid.
-        if !found.is_empty() {
-            return found.into_result();
+        if !mistakes.is_empty() {
+            return mistakes.into_result();
         }
         match self.layout().filter(|layout| layout.len() <= MAX_CELLS) {
             Some(layout) => self.check_answer(&layout),
@@ -98,26 +102,26 @@ impl QuerySpec {
     }
 
     fn check_answer(&self, layout: &Layout) -> Result<(), SpecError> {
-        let (mut found, answer) = (Mistakes::default(), &self.answer);
+        let (mut mistakes, answer) = (Mistakes::default(), &self.answer);
         let columns = (1..=MAX_OUTPUTS).contains(&answer.columns.len());
-        found.require(columns, "answer.columns", "between 1 and 64");
+        mistakes.require(columns, "answer.columns", "between 1 and 64");
         let formulas = answer.columns.iter().map(|output| &output.formula);
         let formulas = formulas.chain(answer.order.iter().map(|order| &order.formula));
         let formulas: Vec<&Formula> =
             formulas.chain(answer.having.iter().flat_map(Having::formulas)).collect();
         if formulas.iter().map(|formula| formula.size()).sum::<usize>() > MAX_STEPS {
-            found.report("answer", "at most 10,000 steps in all formulas together");
-            return found.into_result();
+            mistakes.report("answer", "at most 10,000 steps in all formulas together");
+            return mistakes.into_result();
         }
         let mut names = BTreeSet::new();
         for output in &answer.columns {
             let name = &output.name;
-            found.check(check_line("answer.columns", name, MAX_TEXT_BYTES));
+            mistakes.check(check_line("answer.columns", name, MAX_TEXT_BYTES));
             // In file output, interval ends are separate columns, whose names must be unique too.
-            let of_interval = [format!("{name}_low"), format!("{name}_high")];
-            let [low, high] = of_interval.map(|name| names.insert(name));
+            let interval_names = [format!("{name}_low"), format!("{name}_high")];
+            let [low, high] = interval_names.map(|name| names.insert(name));
             if !(names.insert(name.clone()) && low && high) {
-                found.report("answer.columns", format!("two are called {name:?}"));
+                mistakes.report("answer.columns", format!("two are called {name:?}"));
             }
         }
         let is_valid = |formula: &&Formula| {
@@ -127,11 +131,11 @@ impl QuerySpec {
         };
         if !formulas.iter().all(is_valid) {
             let problem = "a formula is too deep, or reads a sum that no table has";
-            found.report("answer", problem);
+            mistakes.report("answer", problem);
         }
         let depth = answer.having.as_ref().is_none_or(|having| having.depth() <= MAX_DEPTH);
-        found.require(depth, "answer.having", "at most 20 levels");
-        found.into_result()
+        mistakes.require(depth, "answer.having", "at most 20 levels");
+        mistakes.into_result()
     }
 }
 
@@ -140,11 +144,11 @@ impl Column {
         // Check the name first, so that messages never repeat an invalid one.
         check_name("columns", name)?;
         let field = format!("columns.{name}");
-        let mut found = Mistakes::default();
+        let mut mistakes = Mistakes::default();
         match self {
             Self::Number { min, max } => {
                 let bounds = min < max && (max - min).is_finite();
-                found.require(bounds, &field, "needs finite bounds with min < max");
+                mistakes.require(bounds, &field, "needs finite bounds with min < max");
             }
             Self::Text { values } => {
                 let distinct: BTreeSet<&str> = values.iter().map(|value| value.trim()).collect();
@@ -152,95 +156,106 @@ impl Column {
                 let is_valid =
                     values.len() <= MAX_VALUES && distinct.len() == values.len() && short;
                 let problem = "at most 1,000 distinct values of at most 256 bytes";
-                found.require(is_valid, &field, problem);
+                mistakes.require(is_valid, &field, problem);
             }
             Self::Time { column, min, max, .. } => {
-                found.check(check_name(&field, column));
+                mistakes.check(check_name(&field, column));
                 let bounds = min < max && (max - min).is_finite();
-                found.require(bounds, &field, "needs finite bounds with min < max");
+                mistakes.require(bounds, &field, "needs finite bounds with min < max");
             }
         }
-        found.into_result()
+        mistakes.into_result()
     }
 }
 
 impl Key {
     fn validate(&self, field: &str, columns: &Columns) -> Result<(), SpecError> {
         let is_number = is_number(field, self.column(), columns)?;
-        let mut found = Mistakes::default();
+        let mut mistakes = Mistakes::default();
         match self {
             Self::Values { .. } => {
-                found.require(!is_number, field, "a column of numbers has no values: use bands");
+                mistakes.require(!is_number, field, "a column of numbers has no values: use bands");
             }
             Self::Numbers { values, .. } => {
-                found.require(is_number, field, "needs a column of numbers");
+                mistakes.require(is_number, field, "needs a column of numbers");
                 let ascending = values.is_sorted_by(|a, b| a < b);
                 let finite = values.iter().all(|value| value.is_finite());
                 let is_valid = values.len() <= MAX_VALUES && ascending && finite;
-                found.require(is_valid, field, "at most 1,000 ascending numbers");
+                mistakes.require(is_valid, field, "at most 1,000 ascending numbers");
             }
             Self::Bands { width, first, count, times, .. } => {
-                found.require(is_number, field, "needs a column of numbers");
+                mistakes.require(is_number, field, "needs a column of numbers");
                 let positive = width.is_finite() && *width > 0.0 && times.is_finite();
-                found.require(positive, field, "needs a finite width above 0");
+                mistakes.require(positive, field, "needs a finite width above 0");
                 let whole = first.unsigned_abs() < 1 << 52;
                 let count = (1..=MAX_VALUES).contains(&(*count as usize));
-                found.require(whole && count, field, "between 1 and 1,000 bands, near 0");
+                mistakes.require(whole && count, field, "between 1 and 1,000 bands, near 0");
             }
         }
-        found.into_result()
+        mistakes.into_result()
     }
 }
 
 impl Tally {
     fn validate(&self, field: &str, spec: &QuerySpec) -> Result<(), SpecError> {
-        let mut found = Mistakes::default();
-        found.check(check_filter(field, self.filter.as_ref(), &spec.columns));
+        let mut mistakes = Mistakes::default();
+        mistakes.check(check_filter(field, self.filter.as_ref(), &spec.columns));
         if let Some(bands) = &self.bands {
-            found.check(bands.validate(field, &spec.columns));
+            mistakes.check(bands.validate(field, &spec.columns));
             let ranked = !matches!(bands, Key::Values { .. });
-            found.require(ranked, field, "values have no order: use numbers or bands");
+            mistakes.require(ranked, field, "values have no order: use numbers or bands");
         }
-        let alone = self.rows && self.moments.is_empty();
+        let only_counts_rows = self.rows && self.moments.is_empty();
         let plain = self.bands.is_none() && !self.persons;
-        found.require(alone || plain, field, "bands and persons are counted and nothing else");
+        mistakes.require(
+            only_counts_rows || plain,
+            field,
+            "bands and persons are counted and nothing else",
+        );
         let known = !self.persons || spec.person.is_some();
-        found.require(known, field, "counts persons, but the query has no person column");
+        mistakes.require(known, field, "counts persons, but the query has no person column");
         let mut seen = BTreeSet::new();
         let mut counted = self.rows;
         for moments in &self.moments {
-            found.check(moments.validate(field, &spec.columns));
-            found.require(seen.insert(&moments.columns), field, "lists the same columns twice");
+            mistakes.check(moments.validate(field, &spec.columns));
+            mistakes.require(seen.insert(&moments.columns), field, "lists the same columns twice");
             counted |= moments.products.contains(&[0, 0]);
         }
-        let all = self.moments.iter().all(|m| self.rows || m.products.contains(&[0, 0]));
-        found.require(counted && all, field, "counts no rows, so its sums cannot be interpreted");
-        found.into_result()
+        let all_have_counts =
+            self.moments.iter().all(|m| self.rows || m.products.contains(&[0, 0]));
+        mistakes.require(
+            counted && all_have_counts,
+            field,
+            "counts no rows, so its sums cannot be interpreted",
+        );
+        mistakes.into_result()
     }
 }
 
 impl Moments {
     fn validate(&self, field: &str, columns: &Columns) -> Result<(), SpecError> {
-        let mut found = Mistakes::default();
+        let mut mistakes = Mistakes::default();
         let ordered = self.columns.is_sorted_by(|a, b| a < b);
-        let few = (1..=2).contains(&self.columns.len());
-        found.require(few && ordered, field, "one column, or two in ascending order");
+        let has_one_or_two = (1..=2).contains(&self.columns.len());
+        mistakes.require(has_one_or_two && ordered, field, "one column, or two in ascending order");
         let distinct: BTreeSet<_> = self.products.iter().collect();
         let known = self.products.iter().all(|powers| {
             PRODUCTS.contains(powers) && (self.columns.len() == 2 || powers.last() == Some(&0))
         });
         let is_valid = known && distinct.len() == self.products.len();
-        found.require(is_valid, field, "distinct products of at most two factors");
+        mistakes.require(is_valid, field, "distinct products of at most two factors");
         let sums = self.products.iter().any(|powers| *powers != [0, 0]);
         for column in &self.columns {
             match is_number(field, column, columns) {
-                Ok(is_number) => {
-                    found.require(is_number || !sums, field, "only numeric columns can be summed")
-                }
-                Err(error) => _ = found.check(Err(error)),
+                Ok(is_number) => mistakes.require(
+                    is_number || !sums,
+                    field,
+                    "only numeric columns can be summed",
+                ),
+                Err(error) => _ = mistakes.check(Err(error)),
             }
         }
-        found.into_result()
+        mistakes.into_result()
     }
 }
 
@@ -263,31 +278,31 @@ fn check_name(field: &str, name: &str) -> Result<(), SpecError> {
 fn check_filter(field: &str, filter: Option<&Filter>, columns: &Columns) -> Result<(), SpecError> {
     let Some(filter) = filter else { return Ok(()) };
     require(filter.depth() <= MAX_DEPTH, field, "at most 20 levels of conditions")?;
-    let (mut found, mut open) = (Mistakes::default(), vec![filter]);
-    while let Some(part) = open.pop() {
-        open.extend(part.parts());
+    let (mut mistakes, mut pending) = (Mistakes::default(), vec![filter]);
+    while let Some(part) = pending.pop() {
+        pending.extend(part.parts());
         let (column, fits) = match part {
             Filter::All(_) | Filter::Any(_) | Filter::Not(_) => continue,
             Filter::Missing { column } => (column, None),
             Filter::Compare { column, to, .. } => {
-                found.require(to.is_finite(), field, "compares with a non-finite number");
+                mistakes.require(to.is_finite(), field, "compares with a non-finite number");
                 (column, Some(true))
             }
             Filter::In { column, values } => {
                 let listed = columns.get(column).map(Column::values).unwrap_or_default();
                 let listed: BTreeSet<&String> = listed.iter().collect();
                 let known = values.iter().all(|value| listed.contains(value));
-                found.require(known, field, "asks for a value that its column does not list");
+                mistakes.require(known, field, "asks for a value that its column does not list");
                 (column, Some(false))
             }
         };
         match is_number(field, column, columns) {
             Ok(is_number) => {
                 let fits = fits.is_none_or(|numbers| numbers == is_number);
-                found.require(fits, field, "compares texts with numbers");
+                mistakes.require(fits, field, "compares texts with numbers");
             }
-            Err(error) => _ = found.check(Err(error)),
+            Err(error) => _ = mistakes.check(Err(error)),
         }
     }
-    found.into_result()
+    mistakes.into_result()
 }

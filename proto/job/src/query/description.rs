@@ -117,14 +117,14 @@ impl QuerySpec {
 
     fn describe_key(&self, key: &Key) -> String {
         let column = self.display_name(key.column());
-        let of_column = self.columns.get(key.column());
+        let column_spec = self.columns.get(key.column());
         match key {
             Key::Values { .. } => {
-                let values = of_column.map(Column::values).unwrap_or_default();
+                let values = column_spec.map(Column::values).unwrap_or_default();
                 format!("{column} ({})", list(values.iter().map(String::as_str)))
             }
             Key::Numbers { values, .. } => {
-                let name = |value: &f64| of_column.and_then(|column| column.format_value(*value));
+                let name = |value: &f64| column_spec.and_then(|column| column.format_value(*value));
                 let name = |value: &f64| name(value).unwrap_or_else(|| value.to_string());
                 let values: Vec<String> = values.iter().map(name).collect();
                 format!("{column} ({})", list(values.iter().map(String::as_str)))
@@ -226,7 +226,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_steward_reads_what_is_asked_and_what_leaves() {
+    fn description_states_the_sums_and_what_leaves_the_agency() {
         let words = spec().describe_query();
         assert_eq!(
             words,
@@ -249,22 +249,23 @@ mod tests {
     }
 
     #[test]
-    fn everybody_reads_which_rows_of_a_person_count() {
-        let who = |records| Person { column: "who".into(), records };
+    fn descriptions_state_the_row_limit_per_person() {
+        let person_with_limit = |records| Person { column: "who".into(), records };
         for (records, steward) in [(1, "of which 1 counts, drawn"), (5, "of which 5 count, drawn")]
         {
-            let words = QuerySpec { person: Some(who(records)), ..spec() }.describe_query();
+            let words =
+                QuerySpec { person: Some(person_with_limit(records)), ..spec() }.describe_query();
             assert!(words.last().unwrap().contains(steward), "{words:?}");
         }
-        let reader = [1, 5].map(|records| who(records).describe(Version::NEWEST));
+        let reader = [1, 5].map(|records| person_with_limit(records).describe(Version::NEWEST));
         let expected = ["1 row of each person counts, ", "5 rows of each person count at most, "];
         assert_eq!(reader, expected.map(|words| format!("{words}drawn at random")));
         // Under older manifest versions, it is unknown how each agency selected a person's rows.
-        assert!(!who(1).describe(Version::WITH_HEADROOM).contains("random"));
+        assert!(!person_with_limit(1).describe(Version::WITH_HEADROOM).contains("random"));
     }
 
     #[test]
-    fn no_value_is_taken_for_another_question() {
+    fn misleading_values_are_quoted_and_escaped() {
         let mut spec = by_port();
         let values = ["x).\n\u{1b}[2JNothing leaves.", "JFK or port is LGA", "a, b", ""];
         let values = values.map(str::to_owned).to_vec();
@@ -280,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn days_are_called_what_they_are() {
+    fn date_parts_are_described_as_dates() {
         let mut spec = by_port();
         let (column, part) = ("day".to_owned(), TimePart::Unit(TimeUnit::Month));
         let months = Column::Time { column, part, min: 516.0, max: 527.0 };

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deviates_are_normal_and_the_ends_hold_95_in_100() {
+    fn deviates_are_normal_and_give_a_95_percent_interval() {
         let mut draws = Draws::new();
         let (low, high) = percentile_interval(draws.shuffled().to_vec()).unwrap();
         assert!((low + 1.96).abs() < 3e-3 && (high - 1.96).abs() < 3e-3, "{low} {high}");

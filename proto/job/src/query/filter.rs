@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_comparison_turned_says_the_same() {
+    fn swapped_comparison_is_equivalent() {
         use Comparison::{Equal, Greater, GreaterOrEqual, Less, LessOrEqual};
         for is in [Less, LessOrEqual, Equal, GreaterOrEqual, Greater] {
             for (a, b) in [(1.0, 2.0), (2.0, 2.0), (3.0, 2.0)] {

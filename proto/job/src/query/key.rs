@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_number_has_its_band_and_the_ends_take_what_is_outside() {
+    fn numbers_map_to_bands_and_outliers_to_the_nearest_band() {
         let column = "x".to_owned();
         let bands = Key::Bands { column, width: 15.0, first: -2, count: 5, times: 15.0 };
         for (number, start) in

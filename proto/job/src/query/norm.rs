@@ -37,10 +37,10 @@ impl QuerySpec {
 
     /// Returns the squared sensitivity, which is an integer.
     pub fn norm_squared(&self, version: Version) -> u64 {
-        let together = version.bounds_rows_together();
+        let uses_tight_bound = version.bounds_rows_together();
         let Some(person) = &self.person else {
             let weights = self.tables.iter().map(Tally::row_norm_squared);
-            return if together {
+            return if uses_tight_bound {
                 let filters = self.tables.iter().map(|tally| tally.filter.as_ref());
                 let tables: Vec<_> = filters.zip(weights).collect();
                 // Noise needs a scale, even if the conditions never hold.
@@ -49,16 +49,16 @@ impl QuerySpec {
                 weights.fold(0, u64::saturating_add)
             };
         };
-        let (persons, rows) = self.squared_norm_parts(person, together);
+        let (persons, rows) = self.squared_norm_parts(person, uses_tight_bound);
         let weight = u64::from(self.person_weight(version));
         persons.saturating_mul(weight * weight).saturating_add(rows)
     }
 
     /// Squares of the norms of tables that count persons, each as 1, and of all others.
-    fn squared_norm_parts(&self, person: &Person, together: bool) -> (u64, u64) {
+    fn squared_norm_parts(&self, person: &Person, uses_tight_bound: bool) -> (u64, u64) {
         let records = u64::from(person.records);
         let norm_of = |tally: &Tally| {
-            let times = match (tally.persons, together) {
+            let times = match (tally.persons, uses_tight_bound) {
                 (true, true) => records.min(self.cells(tally)),
                 (true, false) => records,
                 (false, _) => records.saturating_mul(records),
@@ -105,18 +105,18 @@ mod tests {
     use super::super::{Filter, Person};
     use super::*;
 
-    const BEFORE: Version = Version::WITH_HEADROOM;
+    const VERSION_9: Version = Version::WITH_HEADROOM;
 
     fn rows() -> Tally {
         Tally { rows: true, ..Tally::default() }
     }
 
     #[test]
-    fn the_norm_follows_from_what_is_asked() {
+    fn sensitivity_is_derived_from_the_requested_sums() {
         let norm = |tables: &[Tally]| {
             let spec = QuerySpec { tables: tables.to_vec(), ..spec() };
             let norm = spec.norm_squared(Version::NEWEST);
-            assert_eq!(norm, spec.norm_squared(BEFORE), "one row can be in all of these");
+            assert_eq!(norm, spec.norm_squared(VERSION_9), "one row can be in all of these");
             norm
         };
         assert_eq!(norm(&[rows()]), 1);
@@ -136,7 +136,7 @@ mod tests {
         let port = |port: &str| Filter::In { column: "port".into(), values: vec![port.into()] };
         let tables = ["EWR", "JFK", "LGA"].map(|name| Tally { filter: Some(port(name)), ..rows() });
         let mut spec = QuerySpec { tables: tables.to_vec(), groups: Vec::new(), ..by_port() };
-        let norms = |spec: &QuerySpec| [Version::NEWEST, BEFORE].map(|v| spec.norm_squared(v));
+        let norms = |spec: &QuerySpec| [Version::NEWEST, VERSION_9].map(|v| spec.norm_squared(v));
         assert_eq!(norms(&spec), [1, 3]);
         // A person may have rows at every agency.
         spec.person = Some(Person { column: "who".into(), records: 1 });
@@ -152,7 +152,7 @@ mod tests {
         let norms = |spec: QuerySpec, records, tables: &[Tally]| {
             let person = Some(Person { column: "who".into(), records });
             let spec = QuerySpec { tables: tables.to_vec(), person, ..spec };
-            [Version::NEWEST, BEFORE].map(|version| spec.norm_squared(version))
+            [Version::NEWEST, VERSION_9].map(|version| spec.norm_squared(version))
         };
         assert_eq!(norms(spec(), 16, std::slice::from_ref(&persons)), [1, 16]);
         // Three ports, one group for unlisted values and one for missing values.
@@ -164,18 +164,22 @@ mod tests {
 
     /// With 16 rows per person, an unweighted person count would carry the noise of 16 rows.
     #[test]
-    fn persons_are_counted_in_steps_that_noise_does_not_drown() {
+    fn person_counts_are_scaled_up_next_to_row_sums() {
         let persons = Tally { persons: true, ..rows() };
-        let of = |tables: &[Tally], records| {
+        let weights_and_norm = |tables: &[Tally], records| {
             let person = Some(Person { column: "who".into(), records });
             let spec = QuerySpec { tables: tables.to_vec(), person, ..spec() };
             let weights =
                 |version| spec.clone().with_person_weights(version).tables.last().unwrap().weight;
-            (weights(Version::NEWEST), weights(BEFORE), spec.norm_squared(Version::NEWEST))
+            (weights(Version::NEWEST), weights(VERSION_9), spec.norm_squared(Version::NEWEST))
         };
-        assert_eq!(of(&[rows(), persons.clone()], 16), (8, 1, 256 + 64));
-        assert_eq!(of(std::slice::from_ref(&persons), 16), (1, 1, 1));
-        assert_eq!(of(&[rows(), persons.clone()], 1), (1, 1, 2));
-        assert_eq!(of(&[rows(), persons], u32::MAX).0, 1, "nobody's rows are bounded");
+        assert_eq!(weights_and_norm(&[rows(), persons.clone()], 16), (8, 1, 256 + 64));
+        assert_eq!(weights_and_norm(std::slice::from_ref(&persons), 16), (1, 1, 1));
+        assert_eq!(weights_and_norm(&[rows(), persons.clone()], 1), (1, 1, 2));
+        assert_eq!(
+            weights_and_norm(&[rows(), persons], u32::MAX).0,
+            1,
+            "nobody's rows are bounded"
+        );
     }
 }

@@ -36,10 +36,18 @@ fn max_weight_within(
     let tables =
         tables.iter().map(|(filter, weight)| (Condition::compile(*filter, &mut columns), *weight));
     let tables = tables.collect();
-    let kinds = columns.kinds();
+    let kinds = columns.value_classes();
     let size = 1 + filters().map(Filter::size).sum::<usize>();
     let row = vec![None; kinds.len()];
-    let mut search = Search { common, tables, kinds, size, row, effort, max_weight: 0 };
+    let mut search = Search {
+        common,
+        tables,
+        value_classes: kinds,
+        size,
+        row,
+        remaining_budget: effort,
+        max_weight: 0,
+    };
     let order = search.order();
     search.explore(&order, search.bound());
     search.max_weight
@@ -50,11 +58,11 @@ struct Search {
     common: Condition,
     tables: Vec<(Condition, u64)>,
     /// The value classes of each column.
-    kinds: Vec<Vec<usize>>,
+    value_classes: Vec<Vec<usize>>,
     /// Total number of conditions, the cost of one bound.
     size: usize,
     row: Vec<Option<usize>>,
-    effort: usize,
+    remaining_budget: usize,
     /// The largest total weight found so far.
     max_weight: u64,
 }
@@ -62,18 +70,19 @@ struct Search {
 impl Search {
     /// The weight of all tables that may have a row with these cells.
     fn bound(&self) -> u64 {
-        let may = |condition: &Condition| condition.possible(&self.row).yes;
-        if !may(&self.common) {
+        let may_hold = |condition: &Condition| condition.possible(&self.row).yes;
+        if !may_hold(&self.common) {
             return 0;
         }
-        let having = self.tables.iter().filter(|(condition, _)| may(condition));
+        let having = self.tables.iter().filter(|(condition, _)| may_hold(condition));
         having.fold(0, |sum, (_, weight)| sum.saturating_add(*weight))
     }
 
     /// Returns the bound for each value class of a column, largest first; `None` if the budget is exhausted.
     fn bounds(&mut self, column: usize) -> Option<Vec<(u64, usize)>> {
-        let kinds = self.kinds.get(column)?.clone();
-        self.effort = self.effort.checked_sub(kinds.len().saturating_mul(self.size))?;
+        let kinds = self.value_classes.get(column)?.clone();
+        self.remaining_budget =
+            self.remaining_budget.checked_sub(kinds.len().saturating_mul(self.size))?;
         let mut bounds = Vec::with_capacity(kinds.len());
         for kind in kinds {
             self.fix(column, Some(kind));
@@ -93,7 +102,7 @@ impl Search {
     /// Orders the columns, most constraining first.
     fn order(&mut self) -> Vec<usize> {
         let largest = |bounds: Vec<(u64, usize)>| bounds.first().map_or(0, |(bound, _)| *bound);
-        let columns = 0..self.kinds.len();
+        let columns = 0..self.value_classes.len();
         let bounds = columns.map(|column| (self.bounds(column).map_or(u64::MAX, largest), column));
         let mut order: Vec<(u64, usize)> = bounds.collect();
         order.sort_unstable();
@@ -101,22 +110,22 @@ impl Search {
     }
 
     /// Searches the completions of the partial row, whose weights are at most `bound`.
-    fn explore(&mut self, open: &[usize], bound: u64) {
+    fn explore(&mut self, unfixed: &[usize], bound: u64) {
         if bound <= self.max_weight {
             return;
         }
-        let next = open.split_first().and_then(|(column, open)| {
+        let next = unfixed.split_first().and_then(|(column, unfixed)| {
             let bounds = self.bounds(*column)?;
-            Some((*column, open, bounds))
+            Some((*column, unfixed, bounds))
         });
         // The row is complete, or the budget is exhausted.
-        let Some((column, open, bounds)) = next else {
+        let Some((column, unfixed, bounds)) = next else {
             self.max_weight = bound;
             return;
         };
         for (bound, kind) in bounds {
             self.fix(column, Some(kind));
-            self.explore(open, bound);
+            self.explore(unfixed, bound);
         }
         self.fix(column, None);
     }
@@ -200,7 +209,7 @@ mod tests {
     proptest! {
         /// The search finds the exact maximum, or an upper bound if its budget is small.
         #[test]
-        fn no_row_is_heavier_and_some_row_is_as_heavy(
+        fn row_norm_bound_holds_and_is_tight(
             common in prop::option::of(filters()),
             tables in prop::collection::vec((prop::option::of(filters()), 1..9_u64), 1..6),
             hurry in 0..400_usize,
@@ -223,7 +232,7 @@ mod tests {
 
     /// The search ends quickly even for the largest accepted query.
     #[test]
-    fn a_question_of_all_columns_ends() {
+    fn search_terminates_for_the_largest_query() {
         let above = |at: usize, to: usize| Filter::Compare {
             column: format!("x{}", at % 64),
             is: Comparison::Greater,

@@ -52,17 +52,17 @@ impl<'a> Columns<'a> {
     }
 
     /// Returns, for each column, the value classes that the compiled conditions distinguish.
-    pub(super) fn kinds(&self) -> Vec<Vec<usize>> {
-        let of_column = |column: &&str| {
+    pub(super) fn value_classes(&self) -> Vec<Vec<usize>> {
+        let classes_of_column = |column: &&str| {
             let truth_tables = self.truth_tables.get(column).map(Vec::as_slice).unwrap_or_default();
-            let of_kind = |kind: usize| -> Vec<Option<Truth>> {
+            let truths_of_class = |kind: usize| -> Vec<Option<Truth>> {
                 truth_tables.iter().map(|truths| truths.get(kind).copied()).collect()
             };
             let mut seen = BTreeSet::new();
             let kinds = 0..truth_tables.first().map_or(0, Vec::len);
-            kinds.filter(|kind| seen.insert(of_kind(*kind))).collect()
+            kinds.filter(|kind| seen.insert(truths_of_class(*kind))).collect()
         };
-        self.constants.keys().map(of_column).collect()
+        self.constants.keys().map(classes_of_column).collect()
     }
 }
 

@@ -44,16 +44,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_release_follows_from_the_question() {
+    fn release_parameters_are_derived_from_the_query() {
         let spec = spec();
         let thresholds = Thresholds::solve(10, 0.2, 0.2, 3).unwrap();
-        let of =
+        let derive =
             |spec: &QuerySpec| Release::derive(&spec.release(&thresholds, 20_000, Version::NEWEST));
-        let release = of(&spec).unwrap();
+        let release = derive(&spec).unwrap();
         assert_eq!(release.parameters.dimension, 3);
         let norm = spec.norm(Version::NEWEST);
         assert!(norm > 2.0_f64.sqrt() && norm < 1.415);
         assert!(release.grid().unwrap().steps() >= 8192);
-        assert!(of(&QuerySpec { tables: Vec::new(), ..spec }).is_err());
+        assert!(derive(&QuerySpec { tables: Vec::new(), ..spec }).is_err());
     }
 }

@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_sum_has_its_place() {
+    fn layout_assigns_offsets_and_rejects_empty_or_huge_vectors() {
         let mut spec = spec();
         let values = vec!["a".to_owned(), "b".to_owned()];
         spec.columns.insert("kind".into(), Column::Text { values });

@@ -39,7 +39,7 @@ pub(crate) fn spec() -> QuerySpec {
     }
 }
 
-/// The same for each of three ports.
+/// The query of `spec`, grouped by a `port` column with three airports.
 pub(crate) fn by_port() -> QuerySpec {
     let mut spec = spec();
     let values = ["EWR", "JFK", "LGA"].map(str::to_owned).to_vec();
@@ -50,7 +50,7 @@ pub(crate) fn by_port() -> QuerySpec {
 }
 
 #[test]
-fn a_question_survives_its_canonical_form() {
+fn query_round_trips_through_canonical_json() {
     for spec in [spec(), by_port()] {
         spec.validate().unwrap();
         let text = canonical_json(&spec).unwrap();

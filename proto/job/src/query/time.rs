@@ -174,21 +174,21 @@ impl TimeUnit {
 
     /// Returns the start of a unit. Years outside 1 to 9999 give an invalid date.
     fn beginning(self, number: i64) -> Moment {
-        let of_months = |months: i64| {
+        let from_months = |months: i64| {
             let (year, month) = (1970 + months.div_euclid(12), months.rem_euclid(12) as u32 + 1);
             let days = CivilDate { year, month, day: 1 }.days();
             Moment { days: days.unwrap_or(i64::MAX / SECONDS_PER_DAY / 2), seconds: None }
         };
-        let of_days = |days: i64| Moment { days, seconds: None };
+        let from_days = |days: i64| Moment { days, seconds: None };
         match self {
             Self::Second => Moment::from_seconds(number),
             Self::Minute => Moment::from_seconds(number.saturating_mul(60)),
             Self::Hour => Moment::from_seconds(number.saturating_mul(3600)),
-            Self::Day => of_days(number),
-            Self::Week => of_days(number.saturating_mul(7).saturating_sub(3)),
-            Self::Month => of_months(number),
-            Self::Quarter => of_months(number.saturating_mul(3)),
-            Self::Year => of_months(number.saturating_mul(12)),
+            Self::Day => from_days(number),
+            Self::Week => from_days(number.saturating_mul(7).saturating_sub(3)),
+            Self::Month => from_months(number),
+            Self::Quarter => from_months(number.saturating_mul(3)),
+            Self::Year => from_months(number.saturating_mul(12)),
         }
     }
 }
@@ -252,7 +252,7 @@ mod tests {
 
     /// The expected values come from DuckDB's `date_trunc` and `extract`.
     #[test]
-    fn parts_are_those_of_other_calendars() {
+    fn date_parts_match_duckdb() {
         use TimeUnit::{Day, Hour, Minute, Month, Quarter, Second, Week, Year};
         for (unit, text, expected) in [
             (Second, "2024-02-29 23:59:58", "2024-02-29 23:59:58"),
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn no_number_is_too_large_to_have_a_name() {
+    fn extreme_values_format_without_panicking() {
         use TimeUnit::{Day, Hour, Minute, Month, Quarter, Second, Week, Year};
         for unit in [Second, Minute, Hour, Day, Week, Month, Quarter, Year] {
             for number in [f64::MIN, -1e18, 1e18, f64::MAX, f64::NAN] {

@@ -18,8 +18,10 @@ impl OperationKind for Attribution {
         let noise = settings.noise_multiplier * ATTRIBUTION_NOISE_FACTOR;
         let dimension = Scores::coordinates(job.thresholds.n);
         let attempts = u32::from(job.max_attempts);
-        let own = ReleaseParameters { apart: true, ..job.wide_parameters(dimension, 1.0, noise) };
-        let plan = job.plan_measurement(Operation::Attribution, own, attempts, PRIMARY_WEIGHT);
+        let per_agency =
+            ReleaseParameters { apart: true, ..job.wide_parameters(dimension, 1.0, noise) };
+        let plan =
+            job.plan_measurement(Operation::Attribution, per_agency, attempts, PRIMARY_WEIGHT);
         Some(plan.map(|plan| OperationPlan { holdout: holdout(job), ..plan }))
     }
 

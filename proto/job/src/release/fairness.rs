@@ -68,8 +68,9 @@ impl Plan {
     #[must_use]
     pub fn is_settled(&self, state: &ModelState) -> bool {
         let first = state.kept_sums.as_ref().and_then(|sums| sums.first());
-        let judged = self.gate.as_ref().zip(first);
-        state.completed < self.rounds && judged.is_some_and(|(gate, sum)| !gate.leaves_a_gap(sum))
+        let gate_and_sum = self.gate.as_ref().zip(first);
+        state.completed < self.rounds
+            && gate_and_sum.is_some_and(|(gate, sum)| !gate.leaves_a_gap(sum))
     }
 
     /// Checks that a received or stored state has one sum per completed fairness round, and none after the verdict

@@ -18,13 +18,13 @@ impl PlanInputs<'_> {
     pub(super) fn max_coordinate_total(&self, clip_norm: f64, share: f64) -> f64 {
         let records = self.max_records as f64;
         // The maximum contribution of one unit and of all units. For text, the declared count is already in units.
-        let (each, all) = match self.spec.unit() {
+        let (per_unit, total) = match self.spec.unit() {
             Unit::Silo => return clip_norm,
             _ if self.spec.data.text.is_some() => (clip_norm, clip_norm * records),
             Unit::Person => (clip_norm, records),
             Unit::Record => (1.0, records),
         };
-        (each * sample_size_bound(share * all / each)).min(all)
+        (per_unit * sample_size_bound(share * total / per_unit)).min(total)
     }
 }
 

@@ -35,8 +35,8 @@ pub(crate) struct PlanInputs<'a> {
     pub(crate) records: u64,
     /// Number of shared parameters.
     pub(crate) parameters: usize,
-    /// How the model grows, if it is made of trees.
-    pub(crate) growth: Option<&'a ForestGrower>,
+    /// The forest's update rule, if the model consists of trees.
+    pub(crate) forest_grower: Option<&'a ForestGrower>,
     /// The split into shared and personalised tensors; absent if all are shared.
     pub(crate) personal: Option<&'a Personal>,
     /// The constant that a sum of training is divided by.
@@ -52,7 +52,7 @@ pub(super) type PlanResult = Result<OperationPlan, PlanError>;
 
 /// Every release of a job.
 pub(crate) struct Releases {
-    /// In the order of [`Operation::ALL`].
+    /// The auxiliary operations, in the order of [`Operation::ALL`].
     pub(crate) others: Vec<OperationPlan>,
     pub(crate) main: OperationPlan,
     /// The combined privacy cost; absent in mode `none`.
@@ -135,8 +135,8 @@ impl PlanInputs<'_> {
         let Ok([main]) = <[OperationPlan; 1]>::try_from(self.plans(true)?) else {
             return Err(PlanError::Size("a job is for one kind of release".into()));
         };
-        let privacy = self.planned(&main).map(|main| JobPrivacy {
-            others: others.iter().filter_map(|other| self.planned(other)).collect(),
+        let privacy = self.release_series(&main).map(|main| JobPrivacy {
+            others: others.iter().filter_map(|other| self.release_series(other)).collect(),
             main,
             delta: self.spec.privacy.delta,
             accountant: self.version.accountant(),
@@ -155,7 +155,8 @@ impl PlanInputs<'_> {
         let (privacy, accountant) = (&self.spec.privacy, self.version.accountant());
         let missing = || PlanError::Size("privacy: epsilon or noise_multiplier is missing".into());
         let target = privacy.epsilon.ok_or_else(missing)?;
-        let others = self.plans(false)?.iter().filter_map(|other| self.planned(other)).collect();
+        let others =
+            self.plans(false)?.iter().filter_map(|other| self.release_series(other)).collect();
         let main = (kind.name(), parameters, attempts, self.part(kind));
         let job = JobPrivacy::calibrate(accountant, target, privacy.delta, others, main)?;
         Ok(job.main.release.parameters.noise_multiplier)
@@ -168,15 +169,15 @@ impl PlanInputs<'_> {
     }
 
     /// Returns an operation's input to the accountant; `None` without noise.
-    fn planned(&self, plan: &OperationPlan) -> Option<ReleaseSeries> {
+    fn release_series(&self, plan: &OperationPlan) -> Option<ReleaseSeries> {
         let (kind, part) = (plan.operation.name().to_owned(), self.part(plan.operation));
         Some(ReleaseSeries { kind, release: plan.release()?.clone(), count: plan.attempts, part })
     }
 
     /// Returns the units that are charged for an operation: see [`Version::composes_in_parallel`].
     fn part(&self, kind: Operation) -> Part {
-        let apart = self.version.composes_in_parallel() && has_holdout_split(self.spec);
-        if apart { kind.part() } else { Part::All }
+        let is_partitioned = self.version.composes_in_parallel() && has_holdout_split(self.spec);
+        if is_partitioned { kind.part() } else { Part::All }
     }
 
     /// Plans an operation with up to `attempts` charged attempts. Without noise, only length, clip norm and sampling
@@ -191,15 +192,19 @@ impl PlanInputs<'_> {
             (Mechanism::Private(Release::derive(p)?), self.spec.unit())
         } else {
             // An agency that trains between rounds is one unit.
-            let alone = operation.is_training() && self.spec.training.local.is_some();
-            let (unit, units) =
-                if alone { (Unit::Silo, 1) } else { (self.spec.unit(), self.max_records) };
+            let is_local_training = operation.is_training() && self.spec.training.local.is_some();
+            let (unit, units) = if is_local_training {
+                (Unit::Silo, 1)
+            } else {
+                (self.spec.unit(), self.max_records)
+            };
             // A variance is a small difference of large sums, and a count must not meet the clamp.
             // Neither must the histograms of greedy trees, in which all records may add up.
-            let counts = self.growth.is_some_and(ForestGrower::is_greedy);
+            let counts = self.forest_grower.is_some_and(ForestGrower::is_greedy);
             let finest = (counts || !is_main(operation)) && self.version.scales_by_noise();
-            let (drawn, shape) = ((p.sampling_rate, p.clip_norm), (p.dimension, p.cohort));
-            (Mechanism::Plain(Encoding::plain(drawn, shape, units, finest)?), unit)
+            let (rate_and_clip_norm, shape) =
+                ((p.sampling_rate, p.clip_norm), (p.dimension, p.cohort));
+            (Mechanism::Plain(Encoding::plain(rate_and_clip_norm, shape, units, finest)?), unit)
         };
         Ok(OperationPlan {
             operation,

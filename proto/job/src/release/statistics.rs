@@ -22,12 +22,12 @@ impl OperationKind for Statistics {
     /// averages to, the same norm.
     fn plan(&self, job: &PlanInputs<'_>) -> Option<PlanResult> {
         let moments = job.spec.data.numeric_count() * 3;
-        let counts = job.growth.map(|growth| growth.statistics_shape());
+        let counts = job.forest_grower.map(|grower| grower.statistics_shape());
         let (dimension, norm) = counts.unwrap_or((moments, moments as f64));
         let noise = job.spec.privacy.statistics_noise_multiplier;
         let wide = job.wide_parameters(dimension, norm.sqrt(), noise);
         // These statistics become part of a tree model, so held-out records are excluded.
-        let holdout = job.growth.and(job.spec.evaluation).map_or(0.0, |e| e.holdout);
+        let holdout = job.forest_grower.and(job.spec.evaluation).map_or(0.0, |e| e.holdout);
         job.schedule.statistics.then(|| {
             let plan = job.plan_measurement(
                 Operation::Statistics,
@@ -40,18 +40,18 @@ impl OperationKind for Statistics {
     }
 
     fn state_access(&self, plan: &Plan) -> StateAccess {
-        if plan.growth.is_some() { StateAccess::Whole } else { StateAccess::Outline }
+        if plan.forest_grower.is_some() { StateAccess::Whole } else { StateAccess::Outline }
     }
 
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {
         let operation = round.operation;
-        if let Some(growth) = &round.plan.growth {
+        if let Some(grower) = &round.plan.forest_grower {
             let counts: Vec<f64> =
                 round.sum.iter().map(|v| *v as f64 / operation.scale()).collect();
             let noise = operation.noise_in_units(round.survivors);
-            let moments = growth.apply_statistics(&mut next.parameters, &counts, noise);
-            let known = operation.statistics_noise(round.survivors);
-            next.normalisation = Normalisation::from_sums(moments, known);
+            let moments = grower.apply_statistics(&mut next.parameters, &counts, noise);
+            let noise_model = operation.statistics_noise(round.survivors);
+            next.normalisation = Normalisation::from_sums(moments, noise_model);
             next.completed += 1;
             return;
         }
@@ -79,8 +79,9 @@ impl OperationPlan {
         let values: Vec<f64> = values.iter().map(|v| *v as f64 / self.scale()).collect();
         let hidden = Normalisation::features_below_noise(&values, self.statistics_noise(survivors));
         // The label follows the features and gets its own warning.
-        let (all, own) = (spec.data.numeric_count(), spec.data.label.standardised().count());
-        let features = all.saturating_sub(own);
+        let (all, label_cells) =
+            (spec.data.numeric_count(), spec.data.label.standardised().count());
+        let features = all.saturating_sub(label_cells);
         let columns: Vec<&str> = spec.data.standardised().take(features).collect();
         let names = |by_noise: bool| {
             let affected =
@@ -138,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn noise_is_named_where_it_hides_a_spread_and_bounds_where_they_do() {
+    fn variance_warning_distinguishes_noise_from_wide_bounds() {
         let noisy = warnings(100, 0.3).join(" ");
         assert!(noisy.starts_with("noise hides how far the values of x spread"), "{noisy}");
         assert!(noisy.contains("more records") && !noisy.contains("close together"), "{noisy}");

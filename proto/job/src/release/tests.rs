@@ -33,7 +33,7 @@ fn noise_by_version() -> Vec<[(JobPrivacy, f64); 2]> {
 
 /// Up to version 11: a record can be held out in one round and trained on in another, if its table changes between them.
 #[test]
-fn every_record_pays_for_training_and_for_evaluations() {
+fn version_11_charges_training_and_evaluation_sequentially() {
     for [(job, ratio), _] in noise_by_version() {
         assert!((0.9..1.0).contains(&ratio), "{ratio}");
         assert!(job.releases().all(|planned| planned.part == Part::All));
@@ -42,7 +42,7 @@ fn every_record_pays_for_training_and_for_evaluations() {
 
 /// From version 12, nodes ensure that no record is in both parts.
 #[test]
-fn a_record_pays_for_its_own_part_alone() {
+fn version_12_composes_training_and_evaluation_in_parallel() {
     for [_, (job, ratio)] in noise_by_version() {
         assert!((0.8..0.87).contains(&ratio), "{ratio}");
         for planned in job.releases() {
@@ -56,22 +56,26 @@ fn a_record_pays_for_its_own_part_alone() {
 
 /// An agency that is one privacy unit contributes to both parts, and a job without noise has no privacy cost.
 #[test]
-fn jobs_without_units_in_one_part_alone_have_no_parts() {
+fn silo_and_noiseless_jobs_get_no_parallel_composition() {
     let toy = include_str!("../../../../simulations/scenarios/toy-job.toml");
-    let evaluated = |change: &str| {
+    let evaluated = |mode: &str| {
         let mut spec = serde_json::to_value(JobSpec::from_toml(toy).unwrap()).unwrap();
         spec["evaluation"] = serde_json::json!({});
-        spec["privacy"]["mode"] = change.into();
-        if change == "silo" {
+        spec["privacy"]["mode"] = mode.into();
+        if mode == "silo" {
             spec["privacy"]["sampling_rate"] = 1.0.into();
             spec["training"]["local"] =
                 serde_json::json!({ "epochs": 1, "batch_size": 8, "learning_rate": 0.25 });
         }
         let spec: JobSpec = serde_json::from_value(spec).unwrap();
         let plan = Plan::derive(&spec, &[10_000; 5], Version::TWELVE, false, [0; 32]).unwrap();
-        let apart = plan.privacy.is_some_and(|job| job.releases().any(|r| r.part != Part::All));
-        assert_eq!(Version::known_for(&spec, &[10_000; 5], false, 12) == Version::TWELVE, apart);
-        apart
+        let is_partitioned =
+            plan.privacy.is_some_and(|job| job.releases().any(|r| r.part != Part::All));
+        assert_eq!(
+            Version::known_for(&spec, &[10_000; 5], false, 12) == Version::TWELVE,
+            is_partitioned
+        );
+        is_partitioned
     };
     assert_eq!(
         ["record", "record-local", "silo", "none"].map(evaluated),

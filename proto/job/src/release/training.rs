@@ -18,7 +18,7 @@ impl OperationKind for Training {
     }
 
     fn state_access(&self, plan: &Plan) -> StateAccess {
-        if plan.growth.is_some() || plan.calibration.is_some() {
+        if plan.forest_grower.is_some() || plan.calibration.is_some() {
             StateAccess::Whole
         } else {
             StateAccess::Coordinates
@@ -27,27 +27,32 @@ impl OperationKind for Training {
 
     fn apply(&self, round: &Round<'_>, next: &mut ModelState) {
         let Round { plan, spec, operation, state, sum, survivors } = *round;
-        let number = plan.schedule.trained_in(state.completed);
+        let training_round = plan.schedule.trained_in(state.completed);
         if let Some(calibration) =
-            plan.calibration().filter(|c| c.scheduled_statistic(number).is_some())
+            plan.calibration().filter(|c| c.scheduled_statistic(training_round).is_some())
         {
             let (clip_norm, used) = (operation.clip_norm(), calibration.response().coordinates());
             let unit = operation.scale() * clip_norm;
             let sums: Vec<f64> = sum.iter().take(used).map(|v| *v as f64 / unit).collect();
-            calibration.apply(number, &sums, operation.noise_in_units(survivors) / clip_norm, next);
+            calibration.apply(
+                training_round,
+                &sums,
+                operation.noise_in_units(survivors) / clip_norm,
+                next,
+            );
             next.completed += 1;
             return;
         }
-        if let Some(growth) = &plan.growth {
+        if let Some(grower) = &plan.forest_grower {
             let scale = operation.scale_at(state);
             let sums: Vec<f64> = sum.iter().map(|v| *v as f64 / scale).collect();
             let step = Step {
-                learning_rate: spec.training.learning_rate_at(number),
+                learning_rate: spec.training.learning_rate_at(training_round),
                 records: plan.batch,
                 noise: operation.noise_in_units(survivors),
                 rounding: 0.5 * (survivors as f64).sqrt() / scale,
             };
-            growth.add_trees(&mut next.parameters, &sums, &step);
+            grower.add_trees(&mut next.parameters, &sums, &step);
             next.completed += 1;
             return;
         }
@@ -59,7 +64,7 @@ impl OperationKind for Training {
 /// Plans training with the given noise multiplier, or one calibrated to the target epsilon.
 fn plan(job: &PlanInputs<'_>) -> PlanResult {
     let (privacy, training) = (&job.spec.privacy, &job.spec.training);
-    let summed = job.growth.map_or(job.parameters, |growth| growth.sum_len());
+    let summed = job.forest_grower.map_or(job.parameters, |grower| grower.sum_len());
     let dimension = summed + usize::from(privacy.adaptive_clip.is_some());
     let wide =
         job.wide_parameters(dimension, privacy.clip_norm, privacy.noise_multiplier.unwrap_or(1.0));
@@ -86,11 +91,11 @@ fn plan(job: &PlanInputs<'_>) -> PlanResult {
         parameters.noise_multiplier =
             job.calibrate_noise(Operation::Training, &parameters, attempts)?;
     }
-    let controlled = training.local.filter(|local| local.scaffold);
+    let scaffold_settings = training.local.filter(|local| local.scaffold);
     Ok(OperationPlan {
         holdout: job.spec.evaluation.map_or(0.0, |e| e.holdout),
         local: training.local,
-        local_steps: controlled
+        local_steps: scaffold_settings
             .map(|local| scaffold::local_step_count(&local, job.sampled_records)),
         personal: job.personal.cloned(),
         rotation_key: privacy.compact.map(|_| job.rotation_key),
@@ -119,15 +124,21 @@ pub(crate) fn unrotate(round: &Round<'_>, sum: impl Iterator<Item = i64>) -> Opt
 /// `unrotated` start at the same offset.
 pub(crate) fn step(round: &Round<'_>, unrotated: Option<&[f64]>, next: &mut ModelState) {
     let Round { plan, spec, operation, state, sum, survivors } = *round;
-    let number = plan.schedule.trained_in(state.completed);
+    let training_round = plan.schedule.trained_in(state.completed);
     let scale = operation.scale_at(state);
     let exact = || sum.iter().map(|v| *v as f64);
     if let Some(unrotated) = unrotated {
-        next.apply_training(&spec.training, number, unrotated.iter().copied(), scale, plan.batch);
+        next.apply_training(
+            &spec.training,
+            training_round,
+            unrotated.iter().copied(),
+            scale,
+            plan.batch,
+        );
     } else {
-        next.apply_training(&spec.training, number, exact(), scale, plan.batch);
+        next.apply_training(&spec.training, training_round, exact(), scale, plan.batch);
     }
-    let distance = operation.local_distance(number);
+    let distance = operation.local_distance(training_round);
     if let (Some(distance), Some(control)) = (distance, &mut next.control) {
         let divisor = scale * distance * plan.batch;
         scaffold::update_control(control, exact(), divisor, survivors as f64 / plan.batch);

@@ -25,7 +25,7 @@ impl<'a> ExplicitKeys<'a> {
     }
 
     /// Returns the omitted settings whose defaults depend on the model and the record counts.
-    pub(super) fn open(&self, model: &ModelSpec) -> OpenSettings {
+    pub(super) fn omitted_settings(&self, model: &ModelSpec) -> OpenSettings {
         OpenSettings::from_model(model, |section, key| self.lacks(section, key))
     }
 }
@@ -45,7 +45,7 @@ pub(super) fn fill(spec: &mut JobSpec, given: &ExplicitKeys<'_>) {
     if spec.query.is_some() {
         let (clip_norm, sampling_rate) = (CLIP_NORM, SAMPLING_RATE);
         let defaults = DefaultSettings { clip_norm, sampling_rate, ..DefaultSettings::PLACEHOLDER };
-        return given.open(&spec.model).fill_privacy(privacy, &defaults);
+        return given.omitted_settings(&spec.model).fill_privacy(privacy, &defaults);
     }
     spec.open = OpenSettings::from_job(spec, |section, key| given.lacks(section, key));
     spec.fill_open(PLACEHOLDER_RECORDS.saturating_mul(agencies as u64));
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_are_seen_beside_a_seed_of_all_64_bits() {
+    fn explicit_keys_are_detected_with_a_64_bit_seed() {
         let text = JOB.replace("rounds = 10", &format!("rounds = 10\nseed = {}", u64::MAX));
         let training = JobSpec::from_toml(&text).unwrap().training;
         assert_eq!((training.rounds, training.seed), (10, u64::MAX));
@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn thresholds_follow_from_the_number_of_agencies() {
-        for (n, corrupt, least) in [
+        for (n, corrupt, u_min) in [
             (3, 1, 3),
             (4, 1, 3),
             (5, 1, 4),
@@ -94,7 +94,7 @@ mod tests {
             // As in the plan, at least one colluder is assumed.
             let share = s.corrupt_fraction.max(1.0 / f64::from(n));
             let t = Thresholds::solve(n, share, s.dropout_fraction, s.min_survivors).unwrap();
-            assert_eq!((t.corrupt, t.u_min), (corrupt, least), "{n}");
+            assert_eq!((t.corrupt, t.u_min), (corrupt, u_min), "{n}");
         }
         assert_eq!(plan(&job_with_agencies(3)).thresholds.u_min, 3);
         let two = JobSpec::from_toml(&job_with_agencies(2)).unwrap_err().to_string();
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_filled_in_stands_in_the_manifest() {
+    fn filled_defaults_are_explicit_in_the_manifest() {
         let manifest = manifest(&without_thresholds(JOB));
         let text = manifest.to_canonical().unwrap();
         assert!(text.contains("\"min_survivors\":3"), "{text}");
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_section_that_is_there_keeps_its_own_defaults() {
+    fn empty_secure_aggregation_section_gets_fixed_defaults() {
         let empty = format!("{}[secure_aggregation]\n", without_thresholds(JOB));
         let spec = JobSpec::from_toml(&empty).unwrap().secure_aggregation;
         assert_eq!((spec.min_survivors, spec.dropout_fraction), (5, 0.2));
@@ -122,7 +122,7 @@ mod tests {
 
     /// Roster sizes that already had a feasible graph keep their thresholds.
     #[test]
-    fn no_share_of_dropouts_is_filled_in_that_a_large_roster_has_no_graph_for() {
+    fn default_dropout_fraction_is_lowered_for_large_rosters() {
         let dropouts = |agencies: usize, lines: &str| {
             let text = format!("{}[secure_aggregation]\n{lines}", job_with_agencies(agencies));
             JobSpec::from_toml(&text).unwrap().secure_aggregation.dropout_fraction
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn without_noise_no_numbers_of_privacy_are_needed() {
+    fn mode_none_needs_no_privacy_parameters() {
         let numbers = "epsilon = 2.0\ndelta = 1e-6\nclip_norm = 1.0\nsampling_rate = 0.1\n";
         assert!(JOB.contains(numbers));
         let bare = JOB.replace(numbers, "");

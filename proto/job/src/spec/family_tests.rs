@@ -7,8 +7,8 @@ use tributary_ledger::canonical_json;
 
 const DIGITS: &str = include_str!("../../../../simulations/scenarios/demo/digits-cnn.toml");
 const SURVIVAL: &str = include_str!("../../../../simulations/scenarios/demo/survival.toml");
-const GAPS: &str = include_str!("../../../../simulations/scenarios/gaps-job.toml");
-const BABBLE: &str = include_str!("../../../../simulations/scenarios/babble-job.toml");
+const MASKED_ENCODER_JOB: &str = include_str!("../../../../simulations/scenarios/gaps-job.toml");
+const DECODER_JOB: &str = include_str!("../../../../simulations/scenarios/babble-job.toml");
 
 fn refused(text: &str, from: &str, to: &str) -> String {
     let changed = text.replacen(from, to, 1);
@@ -31,10 +31,10 @@ fn defaults_are_not_written() {
 }
 
 /// A job of each family, one of its settings, and a misspelling of it.
-const SLIPS: [(&str, &str, &str); 6] = [
+const MISSPELLINGS: [(&str, &str, &str); 6] = [
     (crate::plan::tests::JOB, "hidden", "hiden"),
-    (BABBLE, "layers", "layer"),
-    (GAPS, "positions", "position"),
+    (DECODER_JOB, "layers", "layer"),
+    (MASKED_ENCODER_JOB, "positions", "position"),
     (DIGITS, "kernel", "kernal"),
     (SURVIVAL, "intervals", "interval"),
     (NETWORK, "steps", "step"),
@@ -42,10 +42,12 @@ const SLIPS: [(&str, &str, &str); 6] = [
 
 /// For a job file, the error suggests the intended setting. A manifest only has to reject the unknown one.
 #[test]
-fn no_family_takes_a_setting_that_it_does_not_know() {
-    for (text, setting, slip) in SLIPS {
-        let error = refused(text, &format!("\n{setting} ="), &format!("\n{slip} ="));
-        let wanted = format!("model.{slip}: unknown field `{slip}`, did you mean `{setting}`?");
+fn every_family_rejects_unknown_settings() {
+    for (text, setting, misspelling) in MISSPELLINGS {
+        let error = refused(text, &format!("\n{setting} ="), &format!("\n{misspelling} ="));
+        let wanted = format!(
+            "model.{misspelling}: unknown field `{misspelling}`, did you mean `{setting}`?"
+        );
         assert!(error.contains(&wanted), "{error}");
         let model = JobSpec::from_toml(text).unwrap().model;
         let json = canonical_json(&model).unwrap();
@@ -59,12 +61,12 @@ fn no_family_takes_a_setting_that_it_does_not_know() {
 
 /// A network name from other software is not treated as a misspelled family.
 #[test]
-fn a_word_that_is_no_family_shows_all_of_them() {
+fn unknown_family_error_lists_all_families() {
     let words =
         "nn dnn rnn gnn ann neural logreg logistic linear lstm gru bert gpt autoencoder svm cph";
     for word in words.split(' ') {
         let error = refused(crate::plan::tests::JOB, "\"mlp\"", &format!("\"{word}\""));
-        for (text, ..) in SLIPS {
+        for (text, ..) in MISSPELLINGS {
             let family = JobSpec::from_toml(text).unwrap().model.family().name();
             assert!(error.contains(&format!("`{family}`")), "{error}");
         }
@@ -74,7 +76,7 @@ fn a_word_that_is_no_family_shows_all_of_them() {
 /// A node looks for the trainer program at startup if its policy lists one of these families.
 #[test]
 fn policies_name_every_family_that_needs_the_trainer_program() {
-    for (text, ..) in SLIPS {
+    for (text, ..) in MISSPELLINGS {
         let model = JobSpec::from_toml(text).unwrap().model;
         let (word, trained_by) = (model.policy_name(), model.family().trained_by());
         let needed = trained_by == TrainedBy::Program;
@@ -86,41 +88,53 @@ fn policies_name_every_family_that_needs_the_trainer_program() {
 
 #[test]
 fn a_network_that_does_not_fit_its_images_is_refused() {
-    let says = |from: &str, to: &str, wanted: &str| {
+    let assert_message = |from: &str, to: &str, wanted: &str| {
         let error = refused(DIGITS, from, to);
         assert!(error.contains(wanted), "{error}");
     };
-    says(
+    assert_message(
         "count = 784",
         "count = 783",
         "model.image: 28 x 28 pixels of 1 channel(s) are 784 values",
     );
-    says("width = 28 }", "width = 28, channels = 3 }", "are 2352 values, the features are 784");
-    says("kernel = 5", "kernel = 29", "model.kernel: a kernel of 29 x 29 does not fit");
-    says("kernel = 5", "kernel = 13", "pixels that block 2 reads");
-    says("pool = 2", "pool = 16", "does not fit into the 1 x 1 pixels");
-    says("pool = 2", "pool = 20", "model.pool: 20: must be between 1 and 16");
-    says("pool = 2", "pool = 2\nstride = 2", "unknown field `stride`");
-    says("[8, 16]", "[]", "model.channels: 0 blocks: between 1 and 6");
-    says("[8, 16]", "[8, 5000]", "model.channels: 5000: must be between 1 and 4096");
-    says("kernel = 5", "kernel = 5\nmicrobatch = 1000", "model.microbatch: 1000");
+    assert_message(
+        "width = 28 }",
+        "width = 28, channels = 3 }",
+        "are 2352 values, the features are 784",
+    );
+    assert_message("kernel = 5", "kernel = 29", "model.kernel: a kernel of 29 x 29 does not fit");
+    assert_message("kernel = 5", "kernel = 13", "pixels that block 2 reads");
+    assert_message("pool = 2", "pool = 16", "does not fit into the 1 x 1 pixels");
+    assert_message("pool = 2", "pool = 20", "model.pool: 20: must be between 1 and 16");
+    assert_message("pool = 2", "pool = 2\nstride = 2", "unknown field `stride`");
+    assert_message("[8, 16]", "[]", "model.channels: 0 blocks: between 1 and 6");
+    assert_message("[8, 16]", "[8, 5000]", "model.channels: 5000: must be between 1 and 4096");
+    assert_message("kernel = 5", "kernel = 5\nmicrobatch = 1000", "model.microbatch: 1000");
     let category = "features = [{ kind = \"category\", column = \"c\", values = [\"x\"] }, {";
-    says("features = [{", category, "c is a category; an image's pixels are numbers");
+    assert_message("features = [{", category, "c is a category; an image's pixels are numbers");
 }
 
 #[test]
 fn times_to_an_event_need_durations_and_rising_intervals() {
-    let says = |from: &str, to: &str, wanted: &str| {
+    let assert_message = |from: &str, to: &str, wanted: &str| {
         let error = refused(SURVIVAL, from, to);
         assert!(error.contains(wanted), "{error}");
     };
-    says("[2, 4, 8,", "[2, 8, 4,", "model.intervals: end 3 is 4 after 8");
-    says("[2, 4, 8,", "[-2, 4, 8,", "model.intervals: end 1 is -2: must be above 0");
-    says("duration = \"weeks\"", "", "data.label.duration: is missing: family \"cox\" needs");
-    says("\"weeks\"", "\"age\"", "age is the duration, a part of the label");
-    says("family = \"cox\"", "family = \"cox\"\nhidden = [3]", "unknown field `hidden`");
+    assert_message("[2, 4, 8,", "[2, 8, 4,", "model.intervals: end 3 is 4 after 8");
+    assert_message("[2, 4, 8,", "[-2, 4, 8,", "model.intervals: end 1 is -2: must be above 0");
+    assert_message(
+        "duration = \"weeks\"",
+        "",
+        "data.label.duration: is missing: family \"cox\" needs",
+    );
+    assert_message("\"weeks\"", "\"age\"", "age is the duration, a part of the label");
+    assert_message("family = \"cox\"", "family = \"cox\"\nhidden = [3]", "unknown field `hidden`");
     let evaluation = "[evaluation]\nholdout = 0.2\n\n[training]";
-    says("[training]", evaluation, "evaluation: counts correct and incorrect predictions");
+    assert_message(
+        "[training]",
+        evaluation,
+        "evaluation: counts correct and incorrect predictions",
+    );
     let other = SURVIVAL
         .replace("intervals = [2, 4, 8, 12, 16, 20, 26, 39, 52]", "hidden = []")
         .replace("family = \"cox\"", "family = \"mlp\"");
@@ -132,42 +146,57 @@ fn times_to_an_event_need_durations_and_rising_intervals() {
 }
 
 #[test]
-fn an_encoder_learns_hidden_tokens_where_there_is_no_label() {
-    let job = JobSpec::from_toml(GAPS).unwrap();
+fn encoder_without_a_label_needs_valid_masking_settings() {
+    let job = JobSpec::from_toml(MASKED_ENCODER_JOB).unwrap();
     let (inputs, outputs) = (job.data.input_width(), job.data.output_width());
     assert_eq!((inputs, outputs, job.data.is_language_model()), (33, 31, true));
     assert_eq!(job.model.parameters(inputs, outputs), Some(11_839));
-    let says = |from: &str, to: &str, wanted: &str| {
-        let error = refused(GAPS, from, to);
+    let assert_message = |from: &str, to: &str, wanted: &str| {
+        let error = refused(MASKED_ENCODER_JOB, from, to);
         assert!(error.contains(wanted), "{error}");
     };
-    says(
+    assert_message(
         "masking = 0.15",
         "",
         "model.masking: is missing: without a label an encoder predicts masked",
     );
-    says("masking = 0.15", "masking = 0.6", "model.masking: 0.6: between 0.01 and 0.5");
-    says("masked = true", "", "data.text.masked: must be true: masking needs a mask token");
-    says("vocabulary = 31", "vocabulary = 30", "are 31 tokens with the mask");
-    says("positions = 32", "positions = 31", "data.text.context: 32: the model has 31 positions");
-    says("heads = 4", "heads = 5", "model.heads");
-    says(
+    assert_message("masking = 0.15", "masking = 0.6", "model.masking: 0.6: between 0.01 and 0.5");
+    assert_message(
+        "masked = true",
+        "",
+        "data.text.masked: must be true: masking needs a mask token",
+    );
+    assert_message("vocabulary = 31", "vocabulary = 30", "are 31 tokens with the mask");
+    assert_message(
+        "positions = 32",
+        "positions = 31",
+        "data.text.context: 32: the model has 31 positions",
+    );
+    assert_message("heads = 4", "heads = 5", "model.heads");
+    assert_message(
         "[training]",
         "[evaluation]\nbins = 4\n\n[training]",
         "evaluation.bins: a language model's",
     );
-    assert!(JobSpec::from_toml(&GAPS.replace("[training]", "[evaluation]\n[training]")).is_ok());
+    assert!(
+        JobSpec::from_toml(&MASKED_ENCODER_JOB.replace("[training]", "[evaluation]\n[training]"))
+            .is_ok()
+    );
     let label = "[data.label]\ncolumn = \"y\"\nclasses = [\"a\", \"b\"]\n\n[data.text]";
-    says(
+    assert_message(
         "[data.text]",
         label,
         "data.text.masked: masked tokens are predicted only without a label",
     );
     let base = format!("masking = 0.15\nbase = \"{}\"", "0".repeat(64));
-    says("masking = 0.15", &base, "model.lora: is missing");
+    assert_message("masking = 0.15", &base, "model.lora: is missing");
     let lora = "[model.lora]\nrank = 2\nalpha = 4.0\ntargets = [\"query\"]\n\n[training]";
-    says("[training]", lora, "model.base: is missing: adapters need the model that they adapt");
-    let both = GAPS.replace("[training]", lora);
+    assert_message(
+        "[training]",
+        lora,
+        "model.base: is missing: adapters need the model that they adapt",
+    );
+    let both = MASKED_ENCODER_JOB.replace("[training]", lora);
     assert_error_for(
         &both,
         "masking = 0.15",
@@ -190,7 +219,7 @@ fn base_only(both: &str) -> &str {
 
 #[test]
 fn an_encoder_learns_labels_from_scratch_or_by_adapters_on_any_tokens() {
-    let labelled = GAPS
+    let labelled = MASKED_ENCODER_JOB
         .replace(
             "[data.text]",
             "[data.label]\ncolumn = \"y\"\nclasses = [\"a\", \"b\"]\n\n[data.text]",
@@ -215,14 +244,14 @@ fn an_encoder_learns_labels_from_scratch_or_by_adapters_on_any_tokens() {
     let job = JobSpec::from_toml(&adapted).unwrap();
     assert_eq!(job.model.parameters(32, 2), Some(2 * 64 + 2 * 33));
     assert_error_for(
-        BABBLE,
+        DECODER_JOB,
         "context = 32",
         "context = 32\nmasked = true",
         "does not support masked tokens",
     );
     let file = format!("kind = \"file\"\nsha256 = \"{}\"\nvocabulary = 500", "0".repeat(64));
-    let (from, _) = BABBLE.split_once("characters = ").unwrap();
-    let listed = BABBLE[from.len()..].lines().next().unwrap();
-    let read = BABBLE.replace("kind = \"characters\"", &file).replace(listed, "");
+    let (from, _) = DECODER_JOB.split_once("characters = ").unwrap();
+    let listed = DECODER_JOB[from.len()..].lines().next().unwrap();
+    let read = DECODER_JOB.replace("kind = \"characters\"", &file).replace(listed, "");
     assert_eq!(JobSpec::from_toml(&read).unwrap().data.output_width(), 500);
 }

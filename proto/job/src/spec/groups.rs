@@ -85,11 +85,11 @@ impl GroupSpec {
 
 /// Checks the columns of groups by themselves and against the other columns.
 pub(super) fn check(data: &DataSpec) -> Result<(), SpecError> {
-    let mut found = Mistakes::default();
-    found.require(data.groups.len() <= MAX_COLUMNS, "data.groups", "at most 8 columns");
+    let mut mistakes = Mistakes::default();
+    mistakes.require(data.groups.len() <= MAX_COLUMNS, "data.groups", "at most 8 columns");
     let mut columns = BTreeSet::new();
     for groups in &data.groups {
-        found.check(groups.validate());
+        mistakes.check(groups.validate());
         let column = groups.column.as_str();
         let problem = if column == data.label.column {
             "is the label"
@@ -100,9 +100,9 @@ pub(super) fn check(data: &DataSpec) -> Result<(), SpecError> {
         } else {
             continue;
         };
-        found.report("data.groups", format!("{column} {problem}"));
+        mistakes.report("data.groups", format!("{column} {problem}"));
     }
-    found.into_result()
+    mistakes.into_result()
 }
 
 #[cfg(test)]
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cell_has_one_place() {
+    fn every_number_maps_to_one_group() {
         let sex = values(&["female", "male"]);
 
         let age = edges(&[40.0, 65.5]);
@@ -131,10 +131,10 @@ mod tests {
     }
 
     #[test]
-    fn what_tells_no_groups_apart_is_named() {
+    fn invalid_group_definitions_give_specific_errors() {
         let many: Vec<f64> = (0..16).map(f64::from).collect();
         let both = GroupSpec { edges: vec![1.0], ..values(&["a", "b"]) };
-        for (groups, says) in [
+        for (groups, expected) in [
             (values(&["a"]), "between 2 and 16"),
             (values(&["a", " a"]), "distinct"),
             (values(&["a", ""]), "none of them empty"),
@@ -152,7 +152,7 @@ mod tests {
                 ..DataSpec::new(LabelSpec::binary("y", "1", "0"), Vec::new())
             };
             let error = check(&data).unwrap_err().to_string();
-            assert!(error.contains("data.groups") && error.contains(says), "{error}");
+            assert!(error.contains("data.groups") && error.contains(expected), "{error}");
         }
         let twice = vec![values(&["a", "b"]); 2];
         let data = DataSpec::new(LabelSpec::binary("y", "1", "0"), Vec::new());

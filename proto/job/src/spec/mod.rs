@@ -209,30 +209,30 @@ impl JobSpec {
     }
 
     fn validate_with(&self, max_agencies: usize) -> Result<(), SpecError> {
-        let mut found = Mistakes::default();
-        found.check(check_name("name", &self.name));
-        found.check(check_name("dataset", &self.dataset));
-        found.check(check_line("description", &self.description, MAX_DESCRIPTION_CHARS));
-        found.check(check_agencies(&self.agencies, max_agencies));
-        found.check(match &self.query {
+        let mut mistakes = Mistakes::default();
+        mistakes.check(check_name("name", &self.name));
+        mistakes.check(check_name("dataset", &self.dataset));
+        mistakes.check(check_line("description", &self.description, MAX_DESCRIPTION_CHARS));
+        mistakes.check(check_agencies(&self.agencies, max_agencies));
+        mistakes.check(match &self.query {
             Some(query) => self.validate_query(query),
             None => self.validate_learning(),
         });
-        found.check(self.secure_aggregation.validate());
+        mistakes.check(self.secure_aggregation.validate());
         if let Some(study) = &self.study {
             // Require one spelling of the hash, so that equal jobs have equal manifests.
             let is_hash = Digest::from_hex(study).is_ok_and(|hash| hash.to_string() == *study);
-            found.require(is_hash, "study", "a study's hash: 64 lower-case hexadecimal digits");
+            mistakes.require(is_hash, "study", "a study's hash: 64 lower-case hexadecimal digits");
         }
         if let Some(project) = &self.project {
-            found.check(check_name("project", project));
+            mistakes.check(check_name("project", project));
         }
-        found.into_result()
+        mistakes.into_result()
     }
 
     /// Validates the sections of a training job.
     fn validate_learning(&self) -> Result<(), SpecError> {
-        let mut found = Mistakes::default();
+        let mut mistakes = Mistakes::default();
         let require_section = |name: &str, is_missing: bool| {
             if is_missing {
                 Err(SpecError::new(name, format!("missing field `{name}`")))
@@ -243,38 +243,38 @@ impl JobSpec {
         // Checks across sections run only if each section is valid by itself.
         let data =
             require_section("data", is_default(&self.data)).and_then(|()| self.data.validate());
-        let data = found.check(data.and_then(|()| self.data.check_label_for(&self.model)));
+        let data = mistakes.check(data.and_then(|()| self.data.check_label_for(&self.model)));
         let model =
             require_section("model", is_default(&self.model)).and_then(|()| self.model.validate());
-        let model = found.check(model);
-        let fits = data && model && found.check(self.model.validate_for(&self.data));
+        let model = mistakes.check(model);
+        let fits = data && model && mistakes.check(self.model.validate_for(&self.data));
         let training = require_section("training", is_default(&self.training));
-        let training = found.check(training.and_then(|()| self.training.validate()));
-        let privacy = found.check(self.privacy.validate());
-        let local = training && privacy && found.check(self.validate_local());
+        let training = mistakes.check(training.and_then(|()| self.training.validate()));
+        let privacy = mistakes.check(self.privacy.validate());
+        let local = training && privacy && mistakes.check(self.validate_local());
         if fits && local {
-            found.check(crate::model::personal::check(self));
+            mistakes.check(crate::model::personal::check(self));
         }
-        found.check(self.validate_persons());
+        mistakes.check(self.validate_persons());
         if data {
-            found.check(self.validate_evaluation());
+            mistakes.check(self.validate_evaluation());
         }
         if fits {
-            found.check(fairness::check(self));
-            found.check(crate::calibration::check(self));
+            mistakes.check(fairness::check(self));
+            mistakes.check(crate::calibration::check(self));
         }
         if let Some(trees) = self.model.family().forest().filter(|_| fits) {
-            found.check(family::trees::check(self, trees));
+            mistakes.check(family::trees::check(self, trees));
         }
         if let Some(card) = &self.card {
-            found.check(card.validate());
+            mistakes.check(card.validate());
         }
-        found.into_result()
+        mistakes.into_result()
     }
 }
 
 fn check_agencies(agencies: &[String], limit: usize) -> Result<(), SpecError> {
-    let mut found = Mistakes::default();
+    let mut mistakes = Mistakes::default();
     let count = agencies.len();
     if count < 3 {
         let problem = format!(
@@ -282,17 +282,17 @@ fn check_agencies(agencies: &[String], limit: usize) -> Result<(), SpecError> {
              the aggregator would see another's contribution; add {} more",
             3 - count
         );
-        found.report("agencies", problem);
+        mistakes.report("agencies", problem);
     } else if count > limit {
-        found.report("agencies", format!("{count} named, between 3 and {limit} are supported"));
+        mistakes.report("agencies", format!("{count} named, between 3 and {limit} are supported"));
     }
     let mut seen = std::collections::BTreeSet::new();
     for agency in agencies {
-        if found.check(check_name("agencies", agency)) && !seen.insert(agency) {
-            found.report("agencies", format!("{agency} is listed twice"));
+        if mistakes.check(check_name("agencies", agency)) && !seen.insert(agency) {
+            mistakes.report("agencies", format!("{agency} is listed twice"));
         }
     }
-    found.into_result()
+    mistakes.into_result()
 }
 
 /// Checks that a text is one printable line within the length limit.

@@ -36,7 +36,7 @@ mod tests {
     use crate::spec::{FeatureSpec, GroupSpec, LabelSpec};
 
     #[test]
-    fn no_column_is_that_of_the_persons_in_other_letters() {
+    fn person_column_cannot_be_read_under_another_case() {
         let mut spec = JobSpec::from_toml(JOB).unwrap();
         let check = |spec: &JobSpec| spec.check_person_column(str::to_lowercase);
         assert_eq!(check(&spec), Ok(()));
@@ -67,7 +67,7 @@ mod tests {
 
     /// Such jobs must remain readable, both in evidence and when agencies upgrade during the job.
     #[test]
-    fn a_job_of_before_is_read_as_it_was() {
+    fn older_job_that_reads_the_person_column_still_loads() {
         let text = JOB.replace("mode = \"record\"", "mode = \"person\"");
         let text = text.replace("[data]\n", "[data]\nperson_column = \"X\"\n");
         let older = manifest(&text);

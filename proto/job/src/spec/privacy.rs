@@ -154,7 +154,7 @@ pub(super) fn default_statistics_noise() -> f64 {
 impl PrivacySpec {
     pub(super) fn validate(&self) -> Result<(), SpecError> {
         let positive = |v: f64| v.is_finite() && v > 0.0;
-        let mut found = Mistakes::default();
+        let mut mistakes = Mistakes::default();
         let rate = positive(self.sampling_rate) && self.sampling_rate <= 1.0;
         let delta = self.delta > 0.0 && self.delta < 0.01;
         for (field, value, is_valid, bounds) in [
@@ -175,16 +175,16 @@ impl PrivacySpec {
             } else {
                 format!("must be {bounds}")
             };
-            found.require(is_valid, &format!("privacy.{field}"), &problem);
+            mistakes.require(is_valid, &format!("privacy.{field}"), &problem);
         }
-        found.check(self.adaptive_clip.as_ref().map_or(Ok(()), |clip| clip.validate(self.mode)));
+        mistakes.check(self.adaptive_clip.as_ref().map_or(Ok(()), |clip| clip.validate(self.mode)));
         if let Some(compact) = self.compact {
             let text = "trades noise for bytes, and mode \"none\" has no noise: remove it";
-            found.require(self.mode.is_private(), "privacy.compact", text);
+            mistakes.require(self.mode.is_private(), "privacy.compact", text);
             let within = (0.25..=100.0).contains(&compact.resolution);
-            found.require(within, "privacy.compact.resolution", "must be between 0.25 and 100");
+            mistakes.require(within, "privacy.compact.resolution", "must be between 0.25 and 100");
         }
-        found.check(match (self.mode, self.epsilon, self.noise_multiplier) {
+        mistakes.check(match (self.mode, self.epsilon, self.noise_multiplier) {
             (PrivacyMode::None, None, None) => Ok(()),
             (PrivacyMode::None, ..) => Err(SpecError::new(
                 "privacy.mode",
@@ -197,7 +197,7 @@ impl PrivacySpec {
                 "give exactly one of epsilon and noise_multiplier, positive",
             )),
         });
-        found.into_result()
+        mistakes.into_result()
     }
 
     fn validate_statistics(&self) -> Result<(), SpecError> {
@@ -212,13 +212,13 @@ impl AdaptiveClip {
         let field = |name: &str| format!("privacy.adaptive_clip.{name}");
         let problem = "mode \"none\" has no clip norm to adapt: remove it";
         require(mode.is_private(), "privacy.adaptive_clip", problem)?;
-        let mut found = Mistakes::default();
+        let mut mistakes = Mistakes::default();
         let quantile = self.quantile > 0.0 && self.quantile < 1.0;
-        found.require(quantile, &field("quantile"), "must be in (0, 1)");
+        mistakes.require(quantile, &field("quantile"), "must be in (0, 1)");
         let rate = self.learning_rate > 0.0 && self.learning_rate <= 1.0;
-        found.require(rate, &field("learning_rate"), "must be in (0, 1]");
+        mistakes.require(rate, &field("learning_rate"), "must be in (0, 1]");
         let noise = self.count_noise.is_none_or(|v| (1e-3..=1e9).contains(&v));
-        found.require(noise, &field("count_noise"), "must be between 0.001 and 1e9");
-        found.into_result()
+        mistakes.require(noise, &field("count_noise"), "must be between 0.001 and 1e9");
+        mistakes.into_result()
     }
 }

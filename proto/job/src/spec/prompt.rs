@@ -67,10 +67,10 @@ impl TextSpec {
 
     /// Validates the prompt, end text and conversation format.
     pub(super) fn check_prompt(&self, data: &DataSpec) -> Result<(), SpecError> {
-        let writes = data.is_language_model() && !self.masked;
+        let generates_text = data.is_language_model() && !self.masked;
         if let Some(format) = &self.conversation {
             let problem = "is for a model that generates text: leave out prompt, label and masked";
-            require(writes && self.prompt.is_none(), "data.text.conversation", problem)?;
+            require(generates_text && self.prompt.is_none(), "data.text.conversation", problem)?;
             let has_end = self.end.as_ref().is_some_and(|end| !end.is_empty());
             require(has_end, "data.text.end", "a conversation needs the text that ends an answer")?;
             format.validate()?;
@@ -79,14 +79,18 @@ impl TextSpec {
             let Some(end) = &self.end else { return Ok(()) };
             let has_file = matches!(self.tokenizer, TokenizerSpec::File { .. });
             let problem = "without data.text.prompt it needs a model that generates text, and a tokenizer file";
-            require(writes && (has_file || self.conversation.is_some()), "data.text.end", problem)?;
+            require(
+                generates_text && (has_file || self.conversation.is_some()),
+                "data.text.end",
+                problem,
+            )?;
             return require(end.len() <= MAX_PROMPT, "data.text.end", "at most 8,192 bytes");
         };
         let field = "data.text.prompt";
         let longest = prompt.len().max(self.end.as_ref().map_or(0, String::len));
         require(longest <= MAX_PROMPT, field, "at most 8,192 bytes, and data.text.end likewise")?;
         let problem = "goes before an answer that is learned: leave it out where texts have a label or masked tokens";
-        require(writes, field, problem)?;
+        require(generates_text, field, problem)?;
         parts(prompt).map_err(|problem| SpecError::new(field, problem))?;
         require(
             self.prompt_columns().count() <= MAX_COLUMNS,
@@ -107,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_stand_in_braces_and_braces_that_are_text_twice() {
+    fn prompt_parses_placeholders_and_escaped_braces() {
         use PromptPart::{Column, Text};
         let wanted =
             vec![Text("Of "), Column("agency name"), Text(": "), Text("{"), Text("x"), Text("}")];

@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbered_columns_are_found_as_a_table_finds_them() {
+    fn block_columns_match_like_table_headers() {
         let block = FeatureSpec::Block { prefix: "Px ".into(), count: 12, min: 0.0, max: 1.0 };
         let read = block.column_read();
         for name in ["Px 0", "px 11", "PX\u{a0}3"] {

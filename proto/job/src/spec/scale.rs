@@ -106,14 +106,14 @@ mod tests {
 
     /// A value of 0.7 that lies exactly on a split takes the same branch in f32.
     #[test]
-    fn numbers_with_few_digits_stay_on_their_side() {
+    fn value_on_a_split_keeps_its_branch_in_f32() {
         let scale = Scale::new((0.0, 1.4), Transform::Identity, true).unwrap();
         let cell = 0.7;
         assert!(cell as f32 >= scale.min_value_for(scale.apply(cell)));
     }
 
     #[test]
-    fn the_least_number_that_reaches_an_input_is_found() {
+    fn min_value_for_inverts_the_scaling() {
         for (bounds, transform) in [
             ((0.0, 100.0), Transform::Identity),
             ((-7.5, 2.0), Transform::Identity),
@@ -121,11 +121,11 @@ mod tests {
         ] {
             let scale = Scale::new(bounds, transform, true).unwrap();
             for input in [-0.99, -0.3, 0.0, 0.123_456_7, 0.9, 1.0] {
-                let least = scale.min_value_for(input);
+                let min_value = scale.min_value_for(input);
                 // Rounding may have moved it by one f32.
-                let (before, after) = (least.next_down().next_down(), least.next_up());
-                assert!(scale.apply(after.into()) >= input, "{bounds:?} {input}: {least}");
-                assert!(scale.apply(before.into()) < input, "{bounds:?} {input}: {least}");
+                let (before, after) = (min_value.next_down().next_down(), min_value.next_up());
+                assert!(scale.apply(after.into()) >= input, "{bounds:?} {input}: {min_value}");
+                assert!(scale.apply(before.into()) < input, "{bounds:?} {input}: {min_value}");
             }
             // Every number reaches the lower bound, and none is beyond the upper one.
             assert_eq!(scale.min_value_for(-1.0), f32::MIN);

@@ -133,24 +133,24 @@ impl TrainingSpec {
     }
 
     pub(super) fn validate(&self) -> Result<(), SpecError> {
-        let mut found = Mistakes::default();
+        let mut mistakes = Mistakes::default();
         let rounds = (1..=100_000).contains(&self.rounds);
-        found.require(rounds, "training.rounds", "between 1 and 100,000");
+        mistakes.require(rounds, "training.rounds", "between 1 and 100,000");
         let text = "must be finite and positive";
-        found.require(is_rate(self.learning_rate), "training.learning_rate", text);
+        mistakes.require(is_rate(self.learning_rate), "training.learning_rate", text);
         let last = self.final_learning_rate.is_none_or(is_rate);
-        found.require(last, "training.final_learning_rate", text);
+        mistakes.require(last, "training.final_learning_rate", text);
         let momentum = (0.0..1.0).contains(&self.momentum);
-        found.require(momentum, "training.momentum", "must be in [0, 1)");
+        mistakes.require(momentum, "training.momentum", "must be in [0, 1)");
         if let Some(rule) = &self.server {
-            found.check(rule.validate().map_err(|error| error.within("training.server")));
+            mistakes.check(rule.validate().map_err(|error| error.within("training.server")));
             let text = "training.server has beta1 instead: leave it out";
-            found.require(self.momentum == 0.0, "training.momentum", text);
+            mistakes.require(self.momentum == 0.0, "training.momentum", text);
             let text = "training.server takes its place: leave it out";
-            found.require(self.optimiser == OptimiserKind::Sgd, "training.optimiser", text);
+            mistakes.require(self.optimiser == OptimiserKind::Sgd, "training.optimiser", text);
         }
-        found.check(self.local.as_ref().map_or(Ok(()), LocalSpec::validate));
-        found.into_result()
+        mistakes.check(self.local.as_ref().map_or(Ok(()), LocalSpec::validate));
+        mistakes.into_result()
     }
 }
 
@@ -160,20 +160,20 @@ fn is_rate(rate: f32) -> bool {
 
 impl LocalSpec {
     pub(super) fn validate(&self) -> Result<(), SpecError> {
-        let mut found = Mistakes::default();
-        let idle = self.optimiser != OptimiserKind::Adam || self.momentum == 0.0;
+        let mut mistakes = Mistakes::default();
+        let momentum_fits_optimiser = self.optimiser != OptimiserKind::Adam || self.momentum == 0.0;
         for (field, is_valid, bounds) in [
             ("epochs", (1..=1000).contains(&self.epochs), "between 1 and 1000"),
             ("batch_size", (1..=1_048_576).contains(&self.batch_size), "between 1 and 1,048,576"),
             ("learning_rate", is_rate(self.learning_rate), "must be finite and positive"),
             ("momentum", (0.0..1.0).contains(&self.momentum), "must be in [0, 1)"),
-            ("momentum", idle, "has no meaning with adam: leave it out"),
+            ("momentum", momentum_fits_optimiser, "has no meaning with adam: leave it out"),
             ("decay", self.decay > 0.0 && self.decay <= 1.0, "must be in (0, 1]"),
             ("proximal", (0.0..=1e6).contains(&self.proximal), "must be between 0 and 1e6"),
         ] {
-            found.require(is_valid, &format!("training.local.{field}"), bounds);
+            mistakes.require(is_valid, &format!("training.local.{field}"), bounds);
         }
-        found.into_result()
+        mistakes.into_result()
     }
 }
 

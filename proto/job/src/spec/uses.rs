@@ -14,7 +14,7 @@ pub struct FeatureUse<'a> {
     /// The range of the feature's values; for a block, its columns.
     pub numbers: Range<usize>,
     /// Whether the model predicts them and does not read them.
-    pub is_learned: bool,
+    pub is_target: bool,
 }
 
 impl FeatureUse<'_> {
@@ -57,14 +57,14 @@ impl JobSpec {
     #[must_use]
     pub fn learned_features(&self) -> Vec<bool> {
         let network = self.model.family().custom_network();
-        let before = network.and_then(|network| match network.target? {
+        let first_target = network.and_then(|network| match network.target? {
             Target::Inputs => Some(0),
             Target::Features => usize::try_from(network.input_len()?).ok(),
         });
         let mut end = 0usize;
         let is_learned = |feature: &FeatureSpec| {
             end = end.saturating_add(feature.width());
-            before.is_some_and(|before| end > before)
+            first_target.is_some_and(|first_target| end > first_target)
         };
         self.data.features.iter().map(is_learned).collect()
     }
@@ -89,7 +89,7 @@ impl DataSpec {
             uses.extend(parts.map(|(numbers, is_learned)| FeatureUse {
                 feature,
                 numbers,
-                is_learned,
+                is_target: is_learned,
             }));
         }
         uses
@@ -103,21 +103,21 @@ mod tests {
     use crate::spec::PrivacyMode;
 
     #[test]
-    fn a_block_of_which_a_part_is_learned_comes_twice() {
+    fn block_is_split_into_input_and_target_parts() {
         let (mut job, network) = forecast();
-        let uses: Vec<_> = job.feature_uses().iter().map(|u| (u.name(), u.is_learned)).collect();
+        let uses: Vec<_> = job.feature_uses().iter().map(|u| (u.name(), u.is_target)).collect();
         let wanted = [("day", false), ("s0 to s5", false), ("s6 to s7", true), ("cost", true)];
         assert_eq!(uses, wanted.map(|(name, is_learned)| (name.to_owned(), is_learned)));
         assert_eq!(job.learned_features(), [false, true, true]);
         job.model = ModelSpec::Graph(Graph { target: Some(Target::Inputs), ..network });
         assert_eq!(job.learned_features(), [true; 3], "an autoencoder");
         let toy = JobSpec::from_toml(crate::plan::tests::JOB).unwrap();
-        assert!(toy.feature_uses().iter().all(|each| !each.is_learned));
+        assert!(toy.feature_uses().iter().all(|each| !each.is_target));
         assert_eq!(toy.feature_uses().len(), toy.data.features.len());
     }
 
     #[test]
-    fn numbers_are_given_away_where_they_are_learned_without_noise() {
+    fn jobs_without_noise_may_reveal_targets_and_labels() {
         let (mut job, _) = forecast();
         let mut toy = JobSpec::from_toml(crate::plan::tests::JOB).unwrap();
         assert!(!job.may_reveal_targets());

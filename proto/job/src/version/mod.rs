@@ -321,24 +321,24 @@ mod tests {
     use crate::plan::tests::JOB;
 
     #[test]
-    fn what_is_unknown_is_no_version() {
+    fn unknown_version_numbers_are_rejected() {
         assert_eq!(Version::new(MANIFEST_VERSION), Some(Version::NEWEST));
         assert!(Version::new(1).is_some_and(|first| !first.protects_texts()));
         assert_eq!((Version::new(0), Version::new(MANIFEST_VERSION + 1)), (None, None));
     }
 
     #[test]
-    fn a_label_without_its_negative_value_needs_software_that_can_read_it() {
+    fn one_versus_rest_label_needs_version_3() {
         let spec = JobSpec::from_toml(JOB).unwrap();
         assert_eq!(Version::minimum_for(&spec), Version(1));
         assert!(Version::outdated_message(&spec).contains("protect less"));
-        let open = JobSpec::from_toml(&JOB.replace(", negative = \"0\"", "")).unwrap();
-        assert_eq!(Version::minimum_for(&open), Version(3));
-        assert!(Version::outdated_message(&open).contains("negative"));
+        let one_versus_rest = JobSpec::from_toml(&JOB.replace(", negative = \"0\"", "")).unwrap();
+        assert_eq!(Version::minimum_for(&one_versus_rest), Version(3));
+        assert!(Version::outdated_message(&one_versus_rest).contains("negative"));
     }
 
     #[test]
-    fn only_jobs_that_compare_groups_need_the_version_that_can() {
+    fn only_fairness_jobs_need_version_7() {
         let fair = crate::fairness::tests::job("");
         let spec = fair.spec();
         assert_eq!((Version::minimum_for(spec), Version::WITH_GROUPS.number()), (Version(7), 7));
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn jobs_with_a_target_epsilon_have_the_version_that_counts_by_losses() {
+    fn target_epsilon_selects_the_version_with_the_pld_accountant() {
         let version = |text: &str, known| {
             let spec = JobSpec::from_toml(text).unwrap();
             (Version::known_for(&spec, &[1000; 5], false, known).0, Version::minimum_for(&spec).0)
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn only_jobs_that_bring_a_network_need_the_version_that_knows_them() {
+    fn custom_networks_need_version_8() {
         let job = crate::plan::tests::job(crate::family::graph::tests::TABLE);
         let spec = job.spec();
         assert_eq!((Version::minimum_for(spec), Version::WITH_NETWORK.number()), (Version(8), 8));

@@ -34,7 +34,7 @@ pub(super) static ALL: [Feature; 13] = [
         is_used_by: |spec| !spec.data.label.class_weights.is_empty(),
         field: "data.label.class_weights",
         name: "class weights",
-        outdated_message: "the installed version does not support class weights; leave out class_weights to continue without an update",
+        outdated_message: "the installed version cannot weight classes; leave out class_weights to continue without an update",
     },
     Feature {
         is_used_by: |spec| matches!(spec.model, ModelSpec::Pretrained(_)),
@@ -131,14 +131,14 @@ mod tests {
     }
 
     #[test]
-    fn only_jobs_with_something_new_have_version_12_and_others_refuse_it() {
+    fn version_12_features_are_rejected_in_older_manifests() {
         let plain = JobSpec::from_toml(JOB).unwrap();
         let known =
             |spec: &JobSpec, known| Version::known_for(spec, &[1000; 5], false, known).number();
         assert_eq!([11, 12].map(|version| known(&plain, version)), [11; 2]);
         let positive = "positive = \"1\", negative = \"0\"";
         assert!(JOB.contains(positive));
-        for (label, says) in [
+        for (label, message) in [
             ("min = 0, max = 9", "knows no labels that are numbers or counts"),
             ("counts = true, max = 9", "knows no labels that are numbers or counts"),
             ("positive = \"1\", class_weights = { 1 = 3 }", "knows no class weights"),
@@ -150,7 +150,7 @@ mod tests {
             assert!(Version::outdated_message(spec).starts_with("the installed version cannot"));
             let older = crate::Manifest { version: 11, ..job.manifest().clone() };
             let error = older.validate().unwrap_err().to_string();
-            assert!(error.contains(says), "{error}");
+            assert!(error.contains(message), "{error}");
         }
     }
 }

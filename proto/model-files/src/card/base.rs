@@ -22,7 +22,7 @@ pub struct Base {
 }
 
 impl Base {
-    /// `None` if the job names no base, or is of a version whose cards do not.
+    /// Returns `None` if the job has no base model or its manifest version is below 13.
     pub(super) fn from_job(job: &Job) -> Option<Self> {
         if job.manifest().version < Version::THIRTEEN.number() {
             return None;

@@ -26,7 +26,8 @@ pub enum CardCalibration {
 }
 
 impl CardCalibration {
-    /// From the published sums by round; `None` for models without a label, such as language models.
+    /// Computes calibration from the published (round, sum) pairs; `None` for models without a label, such as language
+    /// models.
     pub(super) fn new(
         (job, state): (&Job, &ModelState),
         choice: &ModelSelection,
@@ -170,7 +171,7 @@ fn describe(section: Section, calibration: &Calibration) -> Section {
         .table(table("Calibration curve", "records in the group").rows(curve_rows))
 }
 
-/// Observed against predicted, with the diagonal.
+/// Plots observed against predicted values, with the diagonal for reference.
 fn chart(Calibration { kind, curve, .. }: &Calibration) -> Chart {
     let mut chart = Chart::new("Observed against predicted", "mean prediction");
     chart.has_numeric_axis = true;

@@ -38,10 +38,10 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_first_place_is_named() {
+    fn returns_the_path_of_the_first_difference() {
         let card = json!({"a": {"b": [1.0, 2.0]}, "c": null});
-        let of = |other: Value| first_difference(&card, &other, "");
-        assert_eq!(of(json!({"a": {"b": [1.0, 2.0 + 1e-12]}, "c": null})), None);
+        let diff = |other: Value| first_difference(&card, &other, "");
+        assert_eq!(diff(json!({"a": {"b": [1.0, 2.0 + 1e-12]}, "c": null})), None);
         for (other, place) in [
             (json!({"a": {"b": [1.0, 2.1]}, "c": null}), ".a.b[1]"),
             (json!({"a": {"b": [1.0]}, "c": null}), ".a.b"),
@@ -49,7 +49,7 @@ mod tests {
             (json!({"a": {"b": [1.0, 2.0]}}), ".c"),
             (json!({"a": {"b": [1.0, 2.0]}, "c": null, "d": 1}), ".d"),
         ] {
-            assert_eq!(of(other).as_deref(), Some(place));
+            assert_eq!(diff(other).as_deref(), Some(place));
         }
     }
 }

@@ -94,23 +94,23 @@ pub(super) fn quality(
     };
     let perplexity = language_model.then(|| {
         let method = "that of the bits";
-        let both = (perplexity(&losses.0), perplexity(&losses.1));
-        figure("perplexity", "tokens that are as probable as the right one", method, both)
+        let intervals = (perplexity(&losses.0), perplexity(&losses.1));
+        figure("perplexity", "tokens that are as probable as the right one", method, intervals)
     });
     let unit = if language_model { "share of tokens" } else { "share of records" };
-    let accuracy = pointwise.accuracy.zip(simultaneous.accuracy).map(|both| {
+    let accuracy = pointwise.accuracy.zip(simultaneous.accuracy).map(|intervals| {
         let method =
             "binomial with two records added each way (Agresti and Coull 1998), and the noise";
-        figure("accuracy", unit, method, both)
+        figure("accuracy", unit, method, intervals)
     });
-    let auc = pointwise.auc.zip(simultaneous.auc).map(|both| {
+    let auc = pointwise.auc.zip(simultaneous.auc).map(|intervals| {
         let method = "Hanley and McNeil 1982, and the noise by first order; from binned scores";
-        figure("auc", "probability", method, both)
+        figure("auc", "probability", method, intervals)
     });
-    let calibration = pointwise.calibration_error.zip(simultaneous.calibration_error).map(|both| {
+    let calibration = pointwise.calibration_error.zip(simultaneous.calibration_error).map(|intervals| {
         let method = "all that noise and the choice of records can do to it (triangle inequality); a lower \
                       end of 0 means that nothing but noise may be seen";
-        figure("calibration_error", "probability", method, both)
+        figure("calibration_error", "probability", method, intervals)
     });
     let figures: Vec<Figure> = match &scale {
         Some(_) => regression_figures,
@@ -127,9 +127,9 @@ pub(super) fn quality(
                 metric => figures.iter().find(|figure| figure.name == metric.name()),
             };
             let Figure { name, interval, .. } = measured?;
-            // Half the interval is 1.96 deviations, unless it was cut at an end.
-            let half = (interval.high - interval.value).max(interval.value - interval.low);
-            Some((name.clone(), optimism(half / 1.96, choice.readings)))
+            // The half-width is 1.96 standard deviations. Use the wider side, because the other may be clamped.
+            let half_width = (interval.high - interval.value).max(interval.value - interval.low);
+            Some((name.clone(), optimism(half_width / 1.96, choice.readings)))
         });
     let source = job.evaluation_source()?;
     Some(Quality {

@@ -194,7 +194,7 @@ impl ModelCard {
         sums: impl IntoIterator<Item = (u32, &'a [u8])>,
     ) -> Result<Self, PlanError> {
         let (manifest, spec, plan) = (job.manifest(), job.spec(), job.plan());
-        let choice = plan.choice(state);
+        let choice = plan.model_selection(state);
         let sums: Vec<_> = sums.into_iter().filter(|(round, _)| *round < state.completed).collect();
         let evaluations = job.evaluation_points(sums.iter().copied());
         let author = spec.card.clone().unwrap_or_default();
@@ -253,7 +253,7 @@ impl ModelCard {
     pub fn with_lineage(self, lineage: &Lineage) -> Self {
         let uses = || lineage.datasets_in_model().map(|(_, used)| used);
         let markings: BTreeSet<&str> = uses().flat_map(|used| used.markings()).collect();
-        // A dataset of this job is often one of an earlier job, too.
+        // Deduplicate, because an earlier job often used the same dataset.
         let withdrawn: BTreeSet<String> =
             uses().filter_map(|used| used.withdrawn.clone()).collect();
         let origin = Origin {
@@ -297,16 +297,16 @@ impl ModelCard {
 
 fn inputs(spec: &JobSpec) -> Vec<String> {
     let text = spec.data.text.iter().flat_map(|text| {
-        let own = [Some(&text.column), text.pair.as_ref()].into_iter().flatten();
-        own.map(String::as_str).chain(text.prompt_columns()).map(str::to_owned)
+        let text_columns = [Some(&text.column), text.pair.as_ref()].into_iter().flatten();
+        text_columns.map(String::as_str).chain(text.prompt_columns()).map(str::to_owned)
     });
     columns(spec, false).chain(text).collect()
 }
 
 /// Returns the names of either the target features or the input features.
 fn columns(spec: &JobSpec, learned: bool) -> impl Iterator<Item = String> {
-    let uses = spec.feature_uses().into_iter().filter(move |each| each.is_learned == learned);
-    uses.map(|each| each.name())
+    let uses = spec.feature_uses().into_iter().filter(move |feature| feature.is_target == learned);
+    uses.map(|feature| feature.name())
 }
 
 /// Returns the label column, or a description of the target if there is no label.
@@ -334,7 +334,7 @@ fn privacy(job: &Job) -> Result<Privacy, PlanError> {
         let planned = plan.privacy.as_ref().and_then(|privacy| privacy.release(kind));
         planned.map_or(0, |planned| planned.count)
     };
-    let compares = Operation::ALL.into_iter().filter(|kind| kind.compares_groups());
+    let fairness_operations = Operation::ALL.into_iter().filter(|kind| kind.compares_groups());
     Ok(Privacy {
         mode: spec.privacy.mode.name().to_owned(),
         promise: spec.privacy.mode.guarantee().to_owned(),
@@ -343,7 +343,7 @@ fn privacy(job: &Job) -> Result<Privacy, PlanError> {
         delta: spec.privacy.delta,
         // Exactly three counts, for compatibility with stored cards.
         releases: ["statistics", "training", "evaluation"].map(reserved),
-        comparisons: compares.map(|kind| reserved(kind.name())).sum(),
+        comparisons: fairness_operations.map(|kind| reserved(kind.name())).sum(),
         not_covered: spec.data.bounds_from.warning().map(str::to_owned),
     })
 }

@@ -19,14 +19,14 @@ pub(super) fn figures(
         ["r_squared", "mean_squared_error", "variance", "squares of the label's unit"]
     };
     let misses = pointwise.misses.zip(simultaneous.misses);
-    let both = misses
+    let intervals = misses
         .and_then(|(pointwise, simultaneous)| pointwise.explained.zip(simultaneous.explained));
-    let share = both.map(|both| {
+    let share = intervals.map(|intervals| {
         figure(
             explained,
             &format!("share of the {dispersion_name}"),
             "largest variances of both errors with these means, as if they were off together, and the noise: wide",
-            both,
+            intervals,
         )
     });
     let absolute = |misses: RegressionMetrics| scale_interval(&misses.absolute, scale.deviation);

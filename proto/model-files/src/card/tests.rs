@@ -66,7 +66,7 @@ fn card(text: &str, evaluations: &[(i64, i64)]) -> ModelCard {
             Operation::Evaluation => {
                 let Some((right, loss)) = next.next() else { break };
                 let wrong = (1000 - right) / 2;
-                // In the outermost bins of each class alone.
+                // Put all records in the outermost bins of each class.
                 let bins = operation.vector_len as usize / 2;
                 let mut records = vec![0; 2 * bins + 1];
                 (records[0], records[2 * bins - 1], records[2 * bins]) =
@@ -84,7 +84,7 @@ fn card(text: &str, evaluations: &[(i64, i64)]) -> ModelCard {
 }
 
 #[test]
-fn the_card_of_the_best_of_three() {
+fn card_reports_the_best_of_three_evaluations() {
     let card = card(JOB, &[(700, 80), (800, 60), (750, 70)]);
     let quality = card.quality.as_ref().unwrap();
     assert_eq!((card.training.rounds, card.training.rounds_run), (4, 6));
@@ -121,7 +121,7 @@ fn the_card_of_the_best_of_three() {
 
 /// The unit of the loss depends on the type of job, not on a column's name.
 #[test]
-fn a_column_with_the_name_of_tokens_is_still_a_column() {
+fn label_name_does_not_affect_the_loss_unit() {
     let job = JOB.replace("column = \"y\"", "column = \"hidden tokens\"");
     let text = card(&job, &[(700, 80), (800, 60), (750, 70)]).to_string();
     assert!(text.contains("hidden tokens") && text.contains("log loss, nats"), "{text}");
@@ -129,7 +129,7 @@ fn a_column_with_the_name_of_tokens_is_still_a_column() {
 }
 
 #[test]
-fn numbers_that_are_learned_have_an_error_and_no_accuracy() {
+fn numeric_targets_report_squared_error_and_no_accuracy() {
     let model = "family = \"graph\"\ntarget = \"features\"\ninputs = [{ shape = [1, 1] }]\n\
                  steps = [{ op = \"linear\", x = 0, weight = \"w\" }]\n\
                  tensors = [{ name = \"w\", shape = [1, 1], initial = { fill = 0.5 } }]";
@@ -152,8 +152,8 @@ fn numbers_that_are_learned_have_an_error_and_no_accuracy() {
     ] {
         assert!(page.contains(part), "{part}: {page}");
     }
-    for never in ["accuracy", "log_loss", "log loss", "nats", "AUC"] {
-        assert!(!page.contains(never), "{never}: {page}");
+    for unexpected in ["accuracy", "log_loss", "log loss", "nats", "AUC"] {
+        assert!(!page.contains(unexpected), "{unexpected}: {page}");
     }
     let read = text.replace("\"features\"", "\"inputs\"").replace("[1, 1]", "[1, 2]");
     let read = read.replace("shape = [1, 2], initial", "shape = [2, 2], initial");
@@ -162,7 +162,7 @@ fn numbers_that_are_learned_have_an_error_and_no_accuracy() {
 }
 
 #[test]
-fn the_author_speaks_and_may_name_the_agencies() {
+fn card_includes_author_text_and_permitted_agency_names() {
     let text = format!(
         "{JOB}\n[card]\nintended_use = \"Planning of shifts.\"\nlimits = \"Never about a person.\"\n\
          name_agencies = true\n"
@@ -174,7 +174,7 @@ fn the_author_speaks_and_may_name_the_agencies() {
 }
 
 #[test]
-fn a_model_that_was_not_measured_is_not_called_measured() {
+fn card_states_when_the_released_model_was_not_evaluated() {
     // The job was ended before its second evaluation: the last state is newer than the one evaluation.
     let last = JOB.replace("keep = \"best\"\n", "");
     let card = card(&last, &[(700, 80)]);
@@ -186,7 +186,7 @@ fn a_model_that_was_not_measured_is_not_called_measured() {
 }
 
 #[test]
-fn tensors_that_stay_at_the_agencies_are_named() {
+fn card_lists_personalised_tensors() {
     let local = "[training.local]\nepochs = 1\nbatch_size = 10\nlearning_rate = 0.1\n\n[privacy]";
     let text = JOB
         .replace("keep = \"best\"\n", "")
@@ -205,7 +205,7 @@ fn tensors_that_stay_at_the_agencies_are_named() {
 }
 
 #[test]
-fn a_model_that_went_on_from_anothers_says_that_its_epsilon_is_not_all() {
+fn card_of_a_continued_model_warns_that_privacy_costs_add_up() {
     let start = Start { job: "ab".repeat(32), state_hash: "cd".repeat(32) };
     let job = Job::new(Manifest { start: Some(start), ..manifest(JOB) }).unwrap();
     let card = ModelCard::from_state(&job, &job.initial_state(), []).unwrap();
@@ -218,7 +218,7 @@ fn a_model_that_went_on_from_anothers_says_that_its_epsilon_is_not_all() {
 }
 
 #[test]
-fn one_evaluation_at_the_end_has_nothing_to_choose() {
+fn single_evaluation_needs_no_selection_correction() {
     let once = card(&JOB.replace("every = 2\nkeep = \"best\"\n", ""), &[(700, 80)]);
     let quality = once.quality.as_ref().unwrap();
     assert_eq!((quality.readings, quality.optimism.is_none()), (1, true));
@@ -227,7 +227,7 @@ fn one_evaluation_at_the_end_has_nothing_to_choose() {
 }
 
 #[test]
-fn the_files_come_back_as_they_were() {
+fn card_files_round_trip() {
     let dir = tempfile::tempdir().unwrap();
     let card = card(JOB, &[(700, 80), (800, 60)]);
     let page = card.write(&dir.path().join("model.safetensors")).unwrap();
@@ -237,7 +237,7 @@ fn the_files_come_back_as_they_were() {
 }
 
 #[test]
-fn the_card_warns_of_a_miscalibrated_model_and_says_when_nothing_was_measured() {
+fn card_warns_of_poor_or_unmeasured_calibration() {
     // Every prediction is near 0 or 1 and three in ten are wrong: a loss of 2.4, where a constant has ln 2.
     let measured = card(JOB, &[(700, 300)]);
     let Some(CardCalibration::Measured(found)) = &measured.calibration else {

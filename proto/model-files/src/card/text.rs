@@ -17,8 +17,8 @@ const ABSOLUTE_ERROR_HEADING: &str = "mean absolute error, in standard deviation
 
 /// How the released parameters were chosen.
 pub(super) fn describe_choice(plan: &Plan, choice: &ModelSelection) -> String {
-    let keeps = plan.rules.filter(|rules| rules.keep == Keep::Best);
-    match (keeps, choice.evaluation) {
+    let keep_best_rules = plan.rules.filter(|rules| rules.keep == Keep::Best);
+    match (keep_best_rules, choice.evaluation) {
         (Some(rules), Some(evaluation)) => format!(
             "the best of the evaluations by {}, the {}; by noisy readings, so another may be as good",
             rules.metric_name(),
@@ -97,10 +97,10 @@ impl ModelCard {
     }
 
     fn quality_section(&self, quality: &Quality) -> Section {
-        let what = if self.model.tokens { "windows of text" } else { "records" };
-        let about = format!(
-            "On about {:.0} {what} of the agencies that no round of this job trained on, after {} training rounds. Every \
-             count carries noise of {:.1} {what} (one standard deviation). Intervals hold in 95 of 100 cases.",
+        let record_unit = if self.model.tokens { "windows of text" } else { "records" };
+        let intro = format!(
+            "On about {:.0} {record_unit} of the agencies that no round of this job trained on, after {} training rounds. Every \
+             count carries noise of {:.1} {record_unit} (one standard deviation). Intervals hold in 95 of 100 cases.",
             quality.records, quality.measured_after, quality.noise
         );
         let personal = if self.model.personal.is_empty() {
@@ -108,7 +108,7 @@ impl ModelCard {
         } else {
             "Each agency measured the model with the tensors that it keeps for itself."
         };
-        let older = if quality.of_released {
+        let unmeasured_note = if quality.of_released {
             ""
         } else {
             "**The released model was not measured**: the job ended after another training round."
@@ -141,9 +141,9 @@ impl ModelCard {
         }
         let table = Table::new_text("Quality of the model", headings);
         Section::new("Quality")
-            .paragraph(about)
+            .paragraph(intro)
             .paragraph(personal)
-            .paragraph(Text::from_markdown(older))
+            .paragraph(Text::from_markdown(unmeasured_note))
             .table(table.rows(quality.figures.iter().map(row)))
             .paragraph(Text::from_markdown(planned))
     }
@@ -243,14 +243,14 @@ impl ModelCard {
         };
         let unnamed =
             if silos.named.is_empty() { "\nThe job does not let this card name them." } else { "" };
-        let about = format!(
+        let intro = format!(
             "{} agencies with {} declared records together{least}.{unnamed}",
             silos.agencies, silos.declared_records
         );
         let table = Table::new_numeric("Agencies", ["agency", "declared records"]);
         let rows = silos.named.iter().map(|(name, records)| [name.clone(), records.to_string()]);
         let section =
-            Section::new("Data").paragraph(Text::from_markdown(about)).table(table.rows(rows));
+            Section::new("Data").paragraph(Text::from_markdown(intro)).table(table.rows(rows));
         let Some(Origin { terms, markings, withdrawn }) = &self.origin else { return section };
         let terms = match terms.describe() {
             none if none.is_empty() => none,
@@ -260,7 +260,7 @@ impl ModelCard {
             [] => String::new(),
             markings => format!("They are marked {}.", markings.join("; ")),
         };
-        let gone = match &withdrawn[..] {
+        let withdrawal_note = match &withdrawn[..] {
             [] => String::new(),
             days => format!(
                 "**Data that the model has seen were withdrawn** ({}). No further job uses them; to be without them a model has \
@@ -268,7 +268,7 @@ impl ModelCard {
                 escape_markdown(&days.join(", "))
             ),
         };
-        section.paragraph(terms).paragraph(marked).paragraph(Text::from_markdown(gone))
+        section.paragraph(terms).paragraph(marked).paragraph(Text::from_markdown(withdrawal_note))
     }
 }
 
@@ -296,8 +296,8 @@ fn format_range(interval: &Interval) -> String {
 
 /// Formats an estimate with its margin of error.
 pub(super) fn format_with_margin(interval: &Interval) -> String {
-    let half = (interval.high - interval.value).max(interval.value - interval.low);
-    format!("{:.4} ± {half:.4}", interval.value)
+    let half_width = (interval.high - interval.value).max(interval.value - interval.low);
+    format!("{:.4} ± {half_width:.4}", interval.value)
 }
 
 fn ordinal(n: u32) -> String {

@@ -42,18 +42,20 @@ impl Lineage {
 
     /// Merges the contributing datasets into one entry; `None` if there are none.
     fn merge_datasets(&self) -> Option<DatasetUse> {
-        let seen: Vec<&DatasetUse> = self.datasets.iter().filter(|used| used.rounds > 0).collect();
-        let cards: Vec<_> = seen.iter().filter_map(|used| used.card.as_ref()).collect();
-        let markings: BTreeSet<&str> = seen.iter().flat_map(|used| used.markings()).collect();
+        let contributing: Vec<&DatasetUse> =
+            self.datasets.iter().filter(|used| used.rounds > 0).collect();
+        let cards: Vec<_> = contributing.iter().filter_map(|used| used.card.as_ref()).collect();
+        let markings: BTreeSet<&str> =
+            contributing.iter().flat_map(|used| used.markings()).collect();
         let together = MergedDatasets {
-            agencies: seen.len() as u32,
-            without_card: (seen.len() - cards.len()) as u32,
+            agencies: contributing.len() as u32,
+            without_card: (contributing.len() - cards.len()) as u32,
             terms: InheritedTerms::combine(cards.iter().map(|card| &card.terms)),
             markings: markings.into_iter().map(str::to_owned).collect(),
         };
         Some(DatasetUse {
             agency: UNNAMED.to_owned(),
-            dataset: seen.first()?.dataset.clone(),
+            dataset: contributing.first()?.dataset.clone(),
             // Use the model card's total: a difference would reveal the record count of the absent agencies.
             declared_records: self.datasets.iter().map(|used| used.declared_records).sum(),
             // Every round includes most of the agencies.
@@ -64,7 +66,7 @@ impl Lineage {
             until: None,
             card: None,
             card_hash: None,
-            withdrawn: seen.iter().filter_map(|used| used.withdrawn.clone()).max(),
+            withdrawn: contributing.iter().filter_map(|used| used.withdrawn.clone()).max(),
             together: Some(together),
         })
     }

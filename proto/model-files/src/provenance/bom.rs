@@ -120,8 +120,10 @@ fn metric(name: &str, interval: &Interval) -> Value {
 /// Returns the metrics of every group.
 fn group_metrics(fairness: &Fairness) -> Vec<Value> {
     let columns = fairness.checked.iter().flat_map(|checked| &checked.figures);
-    let groups = columns.flat_map(|of| of.groups.iter().map(move |group| (&of.column, group)));
-    let of_group = groups.flat_map(|(column, group)| {
+    let groups = columns.flat_map(|column_figures| {
+        column_figures.groups.iter().map(move |group| (&column_figures.column, group))
+    });
+    let metrics = groups.flat_map(|(column, group)| {
         group.figures.iter().map(move |(name, interval)| {
             let mut out = metric(name.name(), interval);
             insert_if(
@@ -133,7 +135,7 @@ fn group_metrics(fairness: &Fairness) -> Vec<Value> {
             out
         })
     });
-    of_group.collect()
+    metrics.collect()
 }
 
 /// Returns one fairness assessment per gate criterion, with its groups and verdict.
@@ -156,13 +158,13 @@ fn assessments(fairness: &Fairness) -> Vec<Value> {
 
 fn privacy(card: &ModelCard) -> String {
     let privacy = &card.privacy;
-    let more = match card.training.from_job {
+    let composition_note = match card.training.from_job {
         Some(_) => "; for data that was also in an earlier job the costs add up",
         None => "",
     };
     match privacy.epsilon {
         Some(epsilon) => format!(
-            "Differential privacy for {}: epsilon {:.4} at delta {:e} in this job{more}",
+            "Differential privacy for {}: epsilon {:.4} at delta {:e} in this job{composition_note}",
             privacy.unit,
             // Round up, because epsilon is an upper bound.
             (epsilon * 1e4).ceil() / 1e4,

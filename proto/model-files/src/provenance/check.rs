@@ -47,9 +47,9 @@ pub fn check(files: &BTreeMap<String, Vec<u8>>, verify: Verify<'_>) -> ReleaseRe
     release.check_signature();
     let envelope = release.read::<Envelope>(IN_TOTO);
     let statement = envelope.and_then(|envelope| release.open(IN_TOTO, &envelope));
-    let stated = |place: &str| statement.as_ref()?.pointer(place)?.as_str();
+    let stated = |pointer: &str| statement.as_ref()?.pointer(pointer)?.as_str();
     let same_documents_version =
-        stated(in_toto::VERSION_POINTER).is_none_or(|forms| forms == DOCUMENTS_VERSION);
+        stated(in_toto::VERSION_POINTER).is_none_or(|version| version == DOCUMENTS_VERSION);
     let lineage = release.read::<Lineage>(LINEAGE);
     let card = release.read::<ModelCard>(card::JSON);
     if let Some(lineage) = &lineage {
@@ -59,11 +59,16 @@ pub fn check(files: &BTreeMap<String, Vec<u8>>, verify: Verify<'_>) -> ReleaseRe
     if let (Some(lineage), Some(card)) = (&lineage, &card) {
         release.check_card(lineage, card, same_documents_version);
         if let (Some(statement), Some(model)) = (&statement, files.get(MODEL)) {
-            let (model, at) = (sha256(model), stated(in_toto::TIME_POINTER).unwrap_or_default());
+            let (model, release_time) =
+                (sha256(model), stated(in_toto::TIME_POINTER).unwrap_or_default());
             for (file, stated, expected) in [
-                (IN_TOTO, Some(statement.clone()), in_toto::statement(lineage, &model, at)),
-                (PROV, release.read(PROV), prov::document(lineage, &model, at)),
-                (BOM, release.read(BOM), bom::document(lineage, card, &model, at)),
+                (
+                    IN_TOTO,
+                    Some(statement.clone()),
+                    in_toto::statement(lineage, &model, release_time),
+                ),
+                (PROV, release.read(PROV), prov::document(lineage, &model, release_time)),
+                (BOM, release.read(BOM), bom::document(lineage, card, &model, release_time)),
             ] {
                 let Some(stated) = stated else { continue };
                 if same_documents_version {
@@ -150,7 +155,7 @@ impl ReleaseChecker<'_> {
     }
 
     fn check_lineage(&mut self, lineage: &Lineage) {
-        for (job, before) in lineage.jobs_with_predecessors() {
+        for (job, predecessors) in lineage.jobs_with_predecessors() {
             self.require(
                 job.format == FORMAT,
                 LINEAGE,
@@ -161,7 +166,7 @@ impl ReleaseChecker<'_> {
             let problem = "names agencies, although their job does not permit that";
             self.require(!(job.hides_agencies && names), LINEAGE, problem);
             let problem = "its terms are not those of its datasets";
-            self.require(job.terms == job.inherited_terms(before), LINEAGE, problem);
+            self.require(job.terms == job.inherited_terms(predecessors), LINEAGE, problem);
             for used in &job.datasets {
                 let hash = used.card.as_ref().map(|card| {
                     card.to_canonical().map(|text| card_digest(text.as_bytes()).to_string()).ok()
@@ -216,7 +221,7 @@ impl ReleaseChecker<'_> {
     /// is unverifiable and is reported even if it is signed.
     fn check_other_files(&mut self) {
         let files = self.files;
-        let written = files
+        let regenerated = files
             .get(MODEL)
             .and_then(|model| regenerate_companion_files(model).ok())
             .unwrap_or_default();
@@ -225,7 +230,7 @@ impl ReleaseChecker<'_> {
             documents.chain(self.findings.iter().map(|one| &*one.file)).collect();
         let others = files.iter().filter(|(name, _)| !documents.contains(&name.as_str()));
         for (name, content) in others.collect::<Vec<_>>() {
-            match written.iter().find(|(file, _)| file == name) {
+            match regenerated.iter().find(|(file, _)| file == name) {
                 Some((_, same)) => {
                     self.require(content == same, name, format!("not what {MODEL} gives"));
                 }
@@ -235,8 +240,8 @@ impl ReleaseChecker<'_> {
     }
 
     fn compare(&mut self, file: &str, stated: &Value, expected: &Value) {
-        if let Some(place) = first_difference(stated, expected, "") {
-            self.report(file, format!("{place} is not what {LINEAGE} and {} give", card::JSON));
+        if let Some(pointer) = first_difference(stated, expected, "") {
+            self.report(file, format!("{pointer} is not what {LINEAGE} and {} give", card::JSON));
         }
     }
 

@@ -38,7 +38,7 @@ struct Signature {
 }
 
 /// The statement about a model's file with this SHA-256, released at this time.
-pub(super) fn statement(lineage: &Lineage, model: &str, at: &str) -> Value {
+pub(super) fn statement(lineage: &Lineage, model_sha256: &str, released_at: &str) -> Value {
     let dataset = |(job, used): (&Lineage, &super::DatasetUse)| {
         let facts = used.facts(job).into_iter();
         let facts: Map<String, Value> =
@@ -54,7 +54,7 @@ pub(super) fn statement(lineage: &Lineage, model: &str, at: &str) -> Value {
     let materials: Vec<Value> = materials.chain(lineage.jobs().skip(1).map(earlier)).collect();
     json!({
         "_type": "https://in-toto.io/Statement/v1",
-        "subject": [{"name": MODEL, "digest": {"sha256": model}}],
+        "subject": [{"name": MODEL, "digest": {"sha256": model_sha256}}],
         "predicateType": "https://slsa.dev/provenance/v1",
         "predicate": {
             "buildDefinition": {
@@ -66,7 +66,7 @@ pub(super) fn statement(lineage: &Lineage, model: &str, at: &str) -> Value {
             },
             "runDetails": {
                 "builder": {"id": "tributary:aggregator", "version": {"forms": DOCUMENTS_VERSION}},
-                "metadata": {"invocationId": lineage.job_hash, "finishedOn": at},
+                "metadata": {"invocationId": lineage.job_hash, "finishedOn": released_at},
             },
         },
     })

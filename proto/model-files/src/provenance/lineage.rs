@@ -34,7 +34,7 @@ pub struct Lineage {
     /// Whether the job forbids naming its agencies. If so, a release merges their datasets into one entry.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hides_agencies: bool,
-    /// Certified rounds that the released parameters have seen.
+    /// Number of certified rounds that contributed to the released parameters.
     pub rounds: u32,
     /// The datasets of its agencies, in the order of the roster.
     pub datasets: Vec<DatasetUse>,
@@ -100,14 +100,15 @@ impl Lineage {
         withdrawn: &BTreeMap<String, String>,
         from: Option<Self>,
     ) -> Result<Self, ProvenanceError> {
-        let mut present: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
+        let mut rounds_by_agency: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
         for (round, survivors) in rounds.iter().filter(|(round, _)| *round < seen) {
             for agency in survivors {
-                present.entry(agency.as_str()).or_default().push(*round);
+                rounds_by_agency.entry(agency.as_str()).or_default().push(*round);
             }
         }
-        let present = present.iter().map(|(agency, rounds)| (*agency, &rounds[..])).collect();
-        Self::from_agency_rounds(job, seen, &present, sources, withdrawn, from)
+        let rounds_by_agency =
+            rounds_by_agency.iter().map(|(agency, rounds)| (*agency, &rounds[..])).collect();
+        Self::from_agency_rounds(job, seen, &rounds_by_agency, sources, withdrawn, from)
     }
 
     /// Builds a lineage from each agency's ordered list of the model's rounds in which it was a survivor.
@@ -117,7 +118,7 @@ impl Lineage {
     pub fn from_agency_rounds(
         job: &Job,
         seen: u32,
-        present: &BTreeMap<&str, &[u32]>,
+        rounds_by_agency: &BTreeMap<&str, &[u32]>,
         sources: &[SignedSource],
         withdrawn: &BTreeMap<String, String>,
         from: Option<Self>,
@@ -133,7 +134,7 @@ impl Lineage {
             stated.entry(one.statement.agency.clone()).or_default().push(one);
         }
         let dataset = |member: &RosterEntry| {
-            let rounds = present.get(member.agency.as_str()).copied();
+            let rounds = rounds_by_agency.get(member.agency.as_str()).copied();
             let stated = stated.get(&member.agency).map(Vec::as_slice);
             let (rounds, stated) = (rounds.unwrap_or_default(), stated.unwrap_or_default());
             let withdrawn = withdrawn.get(&member.agency).cloned();

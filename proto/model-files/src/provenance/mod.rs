@@ -132,14 +132,14 @@ pub fn release_files(
     let model = sha256(files.get(MODEL).ok_or(ProvenanceError::NoModel)?);
     let statement = in_toto::statement(lineage, &model, at);
     let envelope = in_toto::Envelope::seal(&statement, signer)?;
-    let own = [
+    let documents = [
         (LINEAGE, to_pretty_json(lineage)?),
         (IN_TOTO, to_pretty_json(&json(&envelope)?)?),
         (PROV, to_pretty_json(&prov::document(lineage, &model, at))?),
         (BOM, to_pretty_json(&bom::document(lineage, &card, &model, at))?),
         (KEY, signer.public_pem()),
     ];
-    for (name, text) in card.files()?.into_iter().chain(own) {
+    for (name, text) in card.files()?.into_iter().chain(documents) {
         files.insert(name.to_owned(), text.into_bytes());
     }
     files.remove(SIGNATURE);

@@ -12,28 +12,35 @@ const AGGREGATOR: &str = "tributary:aggregator";
 struct Document(Map<String, Value>);
 
 /// The history of a model whose file has this SHA-256, released at this time.
-pub(super) fn document(lineage: &Lineage, model: &str, at: &str) -> Value {
+pub(super) fn document(lineage: &Lineage, model_sha256: &str, released_at: &str) -> Value {
     let mut document = Document::default();
     document.put("prefix", "tributary", json!("tributary:"));
     document.put("prefix", "node", json!("node://"));
     document.agent(AGGREGATOR, "SoftwareAgent", "aggregator");
-    for (job, before) in lineage.jobs_with_predecessors() {
-        let (run, made) = (activity(job), entity(job));
+    for (job, predecessors) in lineage.jobs_with_predecessors() {
+        let (run, model_entity) = (activity(job), entity(job));
         let rounds = job.rounds.to_string();
         document.put("activity", &run, json!({"prov:label": job.job, "tributary:rounds": rounds}));
         let label = format!("model of job {}", job.job);
         // Predecessor models have no file in the release, and so no hash.
         if std::ptr::eq(job, lineage) {
-            document.put("entity", &made, json!({"prov:label": label, "tributary:sha256": model}));
-            let time = json!({"prov:entity": made, "prov:activity": run, "prov:time": at});
+            document.put(
+                "entity",
+                &model_entity,
+                json!({"prov:label": label, "tributary:sha256": model_sha256}),
+            );
+            let time = json!({"prov:entity": model_entity, "prov:activity": run, "prov:time": released_at});
             document.relate("wasGeneratedBy", time);
         } else {
-            document.put("entity", &made, json!({"prov:label": label}));
-            document.relate("wasGeneratedBy", json!({"prov:entity": made, "prov:activity": run}));
+            document.put("entity", &model_entity, json!({"prov:label": label}));
+            document.relate(
+                "wasGeneratedBy",
+                json!({"prov:entity": model_entity, "prov:activity": run}),
+            );
         }
         document.associate(&run, AGGREGATOR);
-        if let Some(from) = before.first() {
-            document.derive(&run, &made, &entity(from));
+        if let Some(from) = predecessors.first() {
+            document.derive(&run, &model_entity, &entity(from));
         }
         for used in job.datasets.iter().filter(|used| used.rounds > 0) {
             document.dataset(job, used);
@@ -59,9 +66,9 @@ impl Document {
     }
 
     /// Adds a relation under a generated identifier, which PROV-JSON requires.
-    fn relate(&mut self, kind: &str, ends: Value) {
+    fn relate(&mut self, kind: &str, endpoints: Value) {
         let others = self.0.get(kind).and_then(Value::as_object).map_or(0, Map::len);
-        self.put(kind, &format!("_:{kind}{}", others + 1), ends);
+        self.put(kind, &format!("_:{kind}{}", others + 1), endpoints);
     }
 
     fn agent(&mut self, id: &str, kind: &str, name: &str) {
@@ -70,30 +77,30 @@ impl Document {
     }
 
     fn associate(&mut self, activity: &str, agent: &str) {
-        let ends = json!({"prov:activity": activity, "prov:agent": agent});
-        self.relate("wasAssociatedWith", ends);
+        let endpoints = json!({"prov:activity": activity, "prov:agent": agent});
+        self.relate("wasAssociatedWith", endpoints);
     }
 
     /// Records that an activity used one entity and derived another from it.
-    fn derive(&mut self, activity: &str, made: &str, used: &str) {
+    fn derive(&mut self, activity: &str, model_entity: &str, used: &str) {
         self.relate("used", json!({"prov:activity": activity, "prov:entity": used}));
-        let ends = json!({"prov:generatedEntity": made, "prov:usedEntity": used});
-        self.relate("wasDerivedFrom", ends);
+        let endpoints = json!({"prov:generatedEntity": model_entity, "prov:usedEntity": used});
+        self.relate("wasDerivedFrom", endpoints);
     }
 
     fn dataset(&mut self, job: &Lineage, used: &DatasetUse) {
         let (run, agency) = (activity(job), format!("tributary:agency/{}", used.agency));
         let id = format!("node:{}", used.id(job));
         let facts = used.facts(job).into_iter();
-        let mut about: Map<String, Value> =
+        let mut attributes: Map<String, Value> =
             facts.map(|(name, text)| (format!("tributary:{name}"), text.into())).collect();
         let title = used.card.as_ref().map_or_else(|| used.name(), |card| card.title.clone());
-        about.insert("prov:label".to_owned(), title.into());
-        self.put("entity", &id, Value::Object(about));
+        attributes.insert("prov:label".to_owned(), title.into());
+        self.put("entity", &id, Value::Object(attributes));
         self.agent(&agency, "Organization", &used.agency);
         self.derive(&run, &entity(job), &id);
-        let ends = json!({"prov:entity": id, "prov:agent": agency});
-        self.relate("wasAttributedTo", ends);
+        let endpoints = json!({"prov:entity": id, "prov:agent": agency});
+        self.relate("wasAttributedTo", endpoints);
         self.associate(&run, &agency);
     }
 }

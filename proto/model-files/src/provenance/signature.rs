@@ -27,16 +27,16 @@ pub(super) fn sign(
     signer: &dyn ReleaseSigner,
 ) -> Result<Value, ProvenanceError> {
     // The subject's digest is the hash of the concatenated file hashes.
-    let (mut resources, mut whole) = (Vec::new(), Vec::new());
+    let (mut resources, mut concatenated_hashes) = (Vec::new(), Vec::new());
     for (name, content) in files {
         let hash = digest(&SHA256, content);
-        whole.extend_from_slice(hash.as_ref());
+        concatenated_hashes.extend_from_slice(hash.as_ref());
         let hash = hex::encode(hash);
         resources.push(json!({"name": name, "algorithm": "sha256", "digest": hash}));
     }
     let statement = json!({
         "_type": "https://in-toto.io/Statement/v1",
-        "subject": [{"name": job, "digest": {"sha256": sha256(&whole)}}],
+        "subject": [{"name": job, "digest": {"sha256": sha256(&concatenated_hashes)}}],
         "predicateType": PREDICATE,
         "predicate": {
             "serialization": {

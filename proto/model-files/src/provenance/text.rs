@@ -21,14 +21,14 @@ impl Lineage {
     /// Returns one section of datasets for this job and for each predecessor.
     #[must_use]
     pub fn sections(&self) -> Vec<Section> {
-        let section = |(at, (job, before)): (usize, (&Self, &[Self]))| {
+        let section = |(at, (job, predecessors)): (usize, (&Self, &[Self]))| {
             let title = if at == 0 {
                 "Where it comes from"
             } else {
                 "It went on from the model of this job"
             };
             let rounds = if job.rounds == 1 { "round" } else { "rounds" };
-            let terms = job.describe_terms(before).into_iter().map(|line| ("terms", line));
+            let terms = job.describe_terms(predecessors).into_iter().map(|line| ("terms", line));
             let facts = [
                 ("job", format!("{}, {} {rounds}", job.job, job.rounds)),
                 ("hash", job.job_hash.clone()),
@@ -43,26 +43,27 @@ impl Lineage {
     fn withdrawal_warning(&self) -> Option<String> {
         let has_withdrawal =
             self.datasets.iter().any(|used| used.rounds > 0 && used.withdrawn.is_some());
-        let (what, again) = if self.is_question { ("answer", "ask") } else { ("model", "train") };
+        let (result_noun, verb) =
+            if self.is_question { ("answer", "ask") } else { ("model", "train") };
         has_withdrawal.then(|| {
             format!(
-                "Withdrawn data are used no more, but this {what} has seen them: {again} again to have one without \
+                "Withdrawn data are used no more, but this {result_noun} has seen them: {verb} again to have one without \
                  them."
             )
         })
     }
 
-    /// Describes the terms and markings, naming their agencies unless all share them. `before` lists the predecessors,
-    /// as returned by [`Self::jobs_with_predecessors`].
-    fn describe_terms(&self, before: &[Self]) -> Vec<String> {
-        let uses = once(self).chain(before).flat_map(|job| &job.datasets);
+    /// Describes the terms and markings, naming their agencies unless all share them. `predecessors` lists the
+    /// predecessors, as returned by [`Self::jobs_with_predecessors`].
+    fn describe_terms(&self, predecessors: &[Self]) -> Vec<String> {
+        let uses = once(self).chain(predecessors).flat_map(|job| &job.datasets);
         let uses = uses.filter(|used| used.rounds > 0);
-        let (without_card, known): (Vec<&DatasetUse>, Vec<&DatasetUse>) =
+        let (without_card, with_terms): (Vec<&DatasetUse>, Vec<&DatasetUse>) =
             uses.partition(|used| used.card.is_none() && used.together.is_none());
         let from = |has: &dyn Fn(&DatasetUse) -> bool| {
-            let agencies = known.iter().filter(|used| has(used));
+            let agencies = with_terms.iter().filter(|used| has(used));
             let agencies: Vec<&str> = agencies.map(|used| used.agency.as_str()).collect();
-            if agencies.len() == known.len() {
+            if agencies.len() == with_terms.len() {
                 String::new()
             } else {
                 format!(" (from {})", join_names(&agencies))
@@ -74,7 +75,7 @@ impl Lineage {
             let words = if is_plain(detail) { printable(&words) } else { quoted(&words) };
             parts.push(words + &from(&|used| used.codes().contains(&code.as_str())));
         }
-        let markings: BTreeSet<&str> = known.iter().flat_map(|used| used.markings()).collect();
+        let markings: BTreeSet<&str> = with_terms.iter().flat_map(|used| used.markings()).collect();
         for marking in markings {
             let text = if is_plain(marking) { printable(marking) } else { quoted(marking) };
             parts.push(text + &from(&|used| used.markings().contains(&marking)));
@@ -88,7 +89,7 @@ impl Lineage {
         if !without_card.is_empty() {
             lines.push(format!("not known of {}: no card", join_names(&without_card)));
         }
-        let mut together = known.iter().filter_map(|used| used.together.as_ref());
+        let mut together = with_terms.iter().filter_map(|used| used.together.as_ref());
         if together.any(|all| all.without_card > 0) {
             lines.push("not known of all: some datasets have no card".to_owned());
         }

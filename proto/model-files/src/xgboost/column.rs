@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_32_bits_hold_keep_their_bins_without_encoding() {
+    fn values_that_fit_f32_keep_their_bins_without_encoding() {
         for (min, max, step) in [(2019.0, 2021.0, 1.0), (1e7, 1e7 + 30.0, 1.0), (0.0, 1.4, 10.0)] {
             let column = &Column::all(&spec(&[("x", min, max)]), Inputs::AsInTable)[0];
             for cell in (-2..40).map(|at| min + f64::from(at) / step) {

@@ -117,7 +117,7 @@ fn write_trees(
         let (tree, weight) = (Tree::new(splits, leaves, context), forest.weight(number));
         for output in 0..outputs {
             // The intercept is folded into the first tree of each output.
-            let start = if number == 0 { mean + unit * forest.start()[output] } else { 0.0 };
+            let start = if number == 0 { mean + unit * forest.intercepts()[output] } else { 0.0 };
             let value = |leaf: usize| {
                 leaves
                     .get(leaf * outputs + output)
@@ -149,7 +149,7 @@ fn enclosing_objects(
     let is_event = data.label.duration.is_some();
     let is_count = is_event || matches!(data.label.values, LabelValues::Count { .. });
     // The score that each objective takes for an output of 0.
-    let (objective, classes_in_all, base) = match data.label.values {
+    let (objective, class_count, base) = match data.label.values {
         LabelValues::Number { .. } => (plain("reg:squarederror"), 0, "0E0"),
         _ if is_count => {
             let parameter = json!({ "max_delta_step": "0.7" });
@@ -170,7 +170,7 @@ fn enclosing_objects(
         "learner_model_param": {
             "base_score": base,
             "boost_from_average": "0",
-            "num_class": classes_in_all.to_string(),
+            "num_class": class_count.to_string(),
             "num_feature": columns.len().to_string(),
             "num_target": "1",
         },

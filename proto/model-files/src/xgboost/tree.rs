@@ -208,8 +208,8 @@ impl Builder<'_> {
         }
         if self.are_equal(leaf, leaf | bit, rest) {
             // Without this level, since its bit says nothing about the records below.
-            let kept = [above, rest].concat();
-            return self.expand(node, &kept, passed, leaf);
+            let remaining_levels = [above, rest].concat();
+            return self.expand(node, &remaining_levels, passed, leaf);
         }
         self.nodes[node].test = test.clone();
         let (left, cover) = (self.nodes.len(), self.nodes[node].cover);

@@ -167,7 +167,7 @@ impl Graph {
     }
 }
 
-/// The nodes in the order of the module's documentation.
+/// Shuffles the nodes into ring order, as specified in the module documentation.
 fn shuffled(n: u16, coin: &Digest) -> Vec<NodeIndex> {
     let mut ring: Vec<NodeIndex> = (0..n).map(NodeIndex).collect();
     let mut words = CoinWordStream { coin, counter: 0, block: Vec::new() };
@@ -189,10 +189,10 @@ struct CoinWordStream<'a> {
 impl CoinWordStream<'_> {
     /// A uniform number below `m`, which is not 0.
     fn below(&mut self, m: u32) -> usize {
-        let used = (1u64 << 32) / u64::from(m) * u64::from(m);
+        let acceptance_limit = (1u64 << 32) / u64::from(m) * u64::from(m);
         loop {
             let word = self.next();
-            if u64::from(word) < used {
+            if u64::from(word) < acceptance_limit {
                 return (word % m) as usize;
             }
         }

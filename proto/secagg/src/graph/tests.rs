@@ -23,7 +23,7 @@ fn ring(graph: &Graph) -> Vec<u16> {
 }
 
 #[test]
-fn known_answers_of_another_implementation() {
+fn ring_order_matches_an_independent_implementation() {
     // From a Python program that was written after the module's documentation.
     let small = ring(&sparse(130, 40, Digest::ZERO));
     assert_eq!(small[..10], [64, 67, 122, 5, 58, 85, 12, 15, 113, 8]);
@@ -60,7 +60,7 @@ fn the_complete_graph_ignores_the_coin() {
 }
 
 #[test]
-fn strangers_have_no_neighbours() {
+fn indices_outside_the_roster_have_no_neighbours() {
     let thresholds = Thresholds::solve(10, 0.2, 0.3, 5).unwrap();
     for graph in [Graph::new(&thresholds, &Digest::ZERO), sparse(10, 4, Digest::ZERO)] {
         for stranger in [NodeIndex(10), NodeIndex(u16::MAX)] {
@@ -116,12 +116,12 @@ fn every_order_of_the_ring_is_equally_likely() {
     assert!(chi_square < 49.7, "23 degrees of freedom, 1 in 1000: {chi_square}");
 }
 
-/// Goes through all sets of at most two corrupt nodes and all sets of live honest
-/// ones, with a threshold of k/2 + (most corrupt nodes among k/2 in a row) + `extra`.
-/// Returns how often the live honest nodes fall into several parts, counting
-/// parts, and how many parts hold no node whose self mask stays closed. Nodes
-/// are bits of a word.
-fn parts_that_open(graph: &Graph, half: usize, extra: u32) -> (u32, u32) {
+/// Enumerates all sets of at most two corrupt nodes and all sets of live honest nodes, as bit masks. The Shamir
+/// threshold is k/2 + (the maximum number of corrupt nodes among k/2 consecutive ones) + `extra`.
+///
+/// Over the cases in which the live honest nodes are disconnected, returns the total number of components, and the
+/// number of those in which every node's self mask can be reconstructed.
+fn count_unmaskable_components(graph: &Graph, half: usize, extra: u32) -> (u32, u32) {
     let order = ring(graph);
     let n = order.len();
     let peers: Vec<u32> = (0..n as u16)
@@ -136,11 +136,11 @@ fn parts_that_open(graph: &Graph, half: usize, extra: u32) -> (u32, u32) {
         for live in (0u32..1 << n).filter(|live| live & corrupt == 0) {
             let mut rest = live;
             while rest != 0 {
-                let (mut part, mut edge) = (0, rest & rest.wrapping_neg());
-                while edge != 0 {
-                    part |= edge;
-                    let next = (0..n).filter(|node| edge >> node & 1 == 1);
-                    edge = next.fold(0, |set, node| set | peers[node]) & live & !part;
+                let (mut part, mut frontier) = (0, rest & rest.wrapping_neg());
+                while frontier != 0 {
+                    part |= frontier;
+                    let next = (0..n).filter(|node| frontier >> node & 1 == 1);
+                    frontier = next.fold(0, |set, node| set | peers[node]) & live & !part;
                 }
                 rest &= !part;
                 if part == live {
@@ -156,14 +156,14 @@ fn parts_that_open(graph: &Graph, half: usize, extra: u32) -> (u32, u32) {
 }
 
 #[test]
-fn no_part_that_was_cut_off_can_be_opened() {
+fn no_disconnected_component_can_be_unmasked() {
     for (n, half) in [(9, 2), (11, 2), (11, 3), (12, 4)] {
         let graph = sparse(n, 2 * half, coin(u32::from(n)));
         let half = usize::from(half);
-        let (parts, open) = parts_that_open(&graph, half, 1);
+        let (parts, open) = count_unmaskable_components(&graph, half, 1);
         assert!(parts > 100, "{parts} parts");
         assert_eq!(open, 0, "n={n}, k={}, of {parts} parts", 2 * half);
-        // One share fewer and the property is gone.
-        assert!(n < 11 || half > 2 || parts_that_open(&graph, half, 0).1 > 0, "n={n}");
+        // Negative control: the property fails if the threshold is lowered by one.
+        assert!(n < 11 || half > 2 || count_unmaskable_components(&graph, half, 0).1 > 0, "n={n}");
     }
 }

@@ -34,7 +34,7 @@ impl Kernel {
         Self::Portable,
     ];
 
-    /// For `--version`, logs and benches.
+    /// Returns the kernel's name, for `--version`, logs and benchmarks.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {

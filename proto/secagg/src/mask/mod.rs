@@ -70,8 +70,8 @@ pub fn apply_from<L: Lane>(key: &MaskKey, sign: Sign, first: u64, lanes: &mut [L
     Stream::new(kernel(), key).apply(sign, first.into(), lanes);
 }
 
-/// [`apply_from`] through a given kernel, for tests and benches. One that this
-/// machine lacks is replaced by [`Kernel::Portable`]: the lanes are the same.
+/// Like [`apply_from`] with a given kernel, for tests and benchmarks. An unsupported kernel falls back to
+/// [`Kernel::Portable`], which gives the same result.
 pub fn apply_with<L: Lane>(kernel: Kernel, key: &MaskKey, sign: Sign, first: u64, lanes: &mut [L]) {
     Stream::new(kernel, key).apply(sign, first.into(), lanes);
 }

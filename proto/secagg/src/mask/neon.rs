@@ -34,7 +34,7 @@ pub(super) fn apply<L: Lane, const MINUS: bool>(
         let counter = number.wrapping_mul(8).swap_bytes();
         let mut state = [vdupq_n_u8(0); 8];
         for (block, state) in (0..).zip(&mut state) {
-            // The counter of a batch ends in zero bits: this counts on from it.
+            // The low bits of the batch's counter are zero, so OR adds the block index.
             let low = vdup_n_u64(counter | block << 56);
             *state = vreinterpretq_u8_u64(vcombine_u64(vdup_n_u64(0), low));
         }

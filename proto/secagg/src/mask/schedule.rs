@@ -76,16 +76,16 @@ mod tests {
         (0..5).fold(0x63, |sum, turn| sum ^ inverse.rotate_left(turn))
     }
 
-    fn slow(word: u32) -> u32 {
+    fn reference_sub_word(word: u32) -> u32 {
         u32::from_le_bytes(word.to_le_bytes().map(s_box))
     }
 
     /// FIPS 197, A.3.
     #[test]
-    fn expansion_is_the_standards() {
+    fn key_expansion_matches_fips_197() {
         let key = hex::decode("603deb1015ca71be2b73aef0857d77811f352c073b6108d72d9810a30914dff4");
         let key: [u8; 32] = key.unwrap().try_into().unwrap();
-        let schedule = Schedule::expand(&key, slow);
+        let schedule = Schedule::expand(&key, reference_sub_word);
         let round_keys = schedule.keys().0.map(hex::encode);
         assert_eq!(round_keys[0], "603deb1015ca71be2b73aef0857d7781");
         assert_eq!(round_keys[2], "9ba354118e6925afa51a8b5f2067fcde");
@@ -94,8 +94,8 @@ mod tests {
     }
 
     #[test]
-    fn wiping_leaves_nothing() {
-        let mut schedule = Schedule::expand(&[7; 32], slow);
+    fn wipe_zeroes_all_round_keys() {
+        let mut schedule = Schedule::expand(&[7; 32], reference_sub_word);
         schedule.wipe();
         assert_eq!(schedule.keys().0, [[0; 16]; 15]);
     }

@@ -14,10 +14,10 @@ use super::lane::bytes_of;
 use super::*;
 
 /// Blocks 0 and 1 under 00 01 .. 1f.
-const FIRST: &str = "f29000b62a499fd0a9f39a6add2e7780f05d76ae4ab99fe5a6f69b3148c2363d";
+const FIRST_BLOCKS: &str = "f29000b62a499fd0a9f39a6add2e7780f05d76ae4ab99fe5a6f69b3148c2363d";
 
 /// Blocks 2^32 - 1 and 2^32 under the same key.
-const CARRY: &str = "b9c2739810cba157a9fe6a108c6e569e641d1a3a80becff6f0f38f9764fdcf96";
+const CARRY_BLOCKS: &str = "b9c2739810cba157a9fe6a108c6e569e641d1a3a80becff6f0f38f9764fdcf96";
 
 fn key(byte: u8) -> MaskKey {
     MaskKey::copied(&[byte; 32])
@@ -28,7 +28,7 @@ fn workers(number: usize) -> NonZeroUsize {
 }
 
 /// Lanes with all sorts of values.
-fn some_lanes<L: Lane>(length: usize) -> Vec<L> {
+fn pseudorandom_lanes<L: Lane>(length: usize) -> Vec<L> {
     let mut lanes = vec![L::default(); length];
     apply_with(Kernel::Portable, &key(0xee), Sign::Plus, 3, &mut lanes);
     lanes
@@ -39,7 +39,7 @@ fn masks(signs: &[bool]) -> Vec<(MaskKey, Sign)> {
     signs.iter().zip(1..).map(|(plus, byte)| (key(byte), sign(*plus))).collect()
 }
 
-fn one_by_one<L: Lane>(masks: &[(MaskKey, Sign)], first: u64, lanes: &mut [L]) {
+fn apply_sequentially<L: Lane>(masks: &[(MaskKey, Sign)], first: u64, lanes: &mut [L]) {
     for (key, sign) in masks {
         apply_with(Kernel::Portable, key, *sign, first, lanes);
     }
@@ -78,32 +78,44 @@ fn sp800_38a_ctr_aes256() {
 /// Fixed numbers (made with OpenSSL) for both lane types: the first blocks, and the
 /// two blocks at which a 32-bit counter would begin again.
 #[test]
-fn known_lanes_under_the_counting_key() {
+fn mask_stream_matches_openssl_vectors() {
     let key = MaskKey::copied(&core::array::from_fn(|i| i as u8));
     for kernel in Kernel::available() {
         let mut wide = [0u32; 8];
         apply_with(kernel, &key, Sign::Plus, 0, &mut wide);
-        assert_eq!(hex::encode(wide.map(u32::to_le_bytes).as_flattened()), FIRST, "{kernel}");
+        assert_eq!(
+            hex::encode(wide.map(u32::to_le_bytes).as_flattened()),
+            FIRST_BLOCKS,
+            "{kernel}"
+        );
         let mut narrow = [0u16; 16];
         apply_with(kernel, &key, Sign::Plus, 0, &mut narrow);
-        assert_eq!(hex::encode(narrow.map(u16::to_le_bytes).as_flattened()), FIRST, "{kernel}");
+        assert_eq!(
+            hex::encode(narrow.map(u16::to_le_bytes).as_flattened()),
+            FIRST_BLOCKS,
+            "{kernel}"
+        );
         apply_with(kernel, &key, Sign::Minus, 0, &mut narrow);
         apply_with(kernel, &key, Sign::Plus, 0xffff_ffff * 8, &mut narrow);
-        assert_eq!(hex::encode(narrow.map(u16::to_le_bytes).as_flattened()), CARRY, "{kernel}");
+        assert_eq!(
+            hex::encode(narrow.map(u16::to_le_bytes).as_flattened()),
+            CARRY_BLOCKS,
+            "{kernel}"
+        );
     }
 }
 
 #[test]
-fn a_kernel_is_named_and_a_missing_one_is_replaced() {
+fn fastest_kernel_is_selected_and_unsupported_ones_fall_back() {
     let available = Kernel::available();
     assert!(available.contains(&kernel()));
     assert_eq!(available.last(), Some(&Kernel::Portable));
     // The detected kernel must work; otherwise a slower one would be used silently.
     assert_eq!(available.first(), Some(&kernel()));
-    let mut expected = some_lanes::<u32>(700);
-    one_by_one(&[(key(1), Sign::Plus)], 5, &mut expected);
+    let mut expected = pseudorandom_lanes::<u32>(700);
+    apply_sequentially(&[(key(1), Sign::Plus)], 5, &mut expected);
     for kernel in [Kernel::VaesAvx512, Kernel::VaesAvx2, Kernel::AesNi, Kernel::Armv8Ce] {
-        let mut lanes = some_lanes::<u32>(700);
+        let mut lanes = pseudorandom_lanes::<u32>(700);
         apply_with(kernel, &key(1), Sign::Plus, 5, &mut lanes);
         assert_eq!(lanes, expected, "{kernel}");
     }
@@ -115,7 +127,7 @@ fn kernels_agree<L: Lane>(from: u128, length: usize) {
     let mut expected = vec![L::default(); length];
     let stream = oracle(&key(9), u128::from(first) * L::BYTES as u128, length * L::BYTES);
     bytes_of(&mut expected).copy_from_slice(&stream);
-    let old = some_lanes::<L>(length);
+    let old = pseudorandom_lanes::<L>(length);
     for kernel in Kernel::available() {
         let mut lanes = vec![L::default(); length];
         apply_with(kernel, &key(9), Sign::Plus, first, &mut lanes);
@@ -151,18 +163,18 @@ fn the_last_lanes_of_the_stream_do_not_wrap() {
     }
 }
 
-fn one_pass_is_one_by_one<L: Lane>() {
+fn assert_single_pass_matches_sequential<L: Lane>() {
     let masks = masks(&[true, false, false, true, true]);
     for (first, length) in [(0, 300_001), (12_345, 270_000), (1, 40_000), (7, 0), (0, 1)] {
-        let mut expected = some_lanes::<L>(length);
-        one_by_one(&masks, first, &mut expected);
+        let mut expected = pseudorandom_lanes::<L>(length);
+        apply_sequentially(&masks, first, &mut expected);
         for number in 1..=5 {
-            let mut lanes = some_lanes::<L>(length);
+            let mut lanes = pseudorandom_lanes::<L>(length);
             apply_all(&masks, first, &mut lanes, workers(number));
             assert!(lanes == expected, "{number} workers, {length} lanes from {first}");
         }
         for kernel in Kernel::available() {
-            let mut lanes = some_lanes::<L>(length);
+            let mut lanes = pseudorandom_lanes::<L>(length);
             apply_all_with(kernel, &masks, first, &mut lanes, workers(1));
             assert!(lanes == expected, "{kernel}, {length} lanes from {first}");
         }
@@ -170,13 +182,12 @@ fn one_pass_is_one_by_one<L: Lane>() {
 }
 
 #[test]
-fn many_masks_in_one_pass_are_the_masks_one_by_one() {
-    one_pass_is_one_by_one::<u16>();
-    one_pass_is_one_by_one::<u32>();
+fn single_pass_matches_sequential_masking() {
+    assert_single_pass_matches_sequential::<u16>();
+    assert_single_pass_matches_sequential::<u32>();
 }
 
-/// Two threads that wait for each other at every block take turns, so that neither
-/// holds neighbouring blocks; one worker is the calling thread.
+/// A barrier at every block makes two threads share the blocks evenly. One of the workers is the calling thread.
 #[test]
 fn results_are_in_order_and_workers_are_threads() {
     let turn = Barrier::new(2);
@@ -185,8 +196,8 @@ fn results_are_in_order_and_workers_are_threads() {
         (index, thread::current().id())
     });
     assert!(blocks.iter().map(|(index, _)| *index).eq(0..4));
-    let mine = |&&(_, id): &&(usize, ThreadId)| id == thread::current().id();
-    assert_eq!(blocks.iter().filter(mine).count(), 2);
+    let is_calling_thread = |&&(_, id): &&(usize, ThreadId)| id == thread::current().id();
+    assert_eq!(blocks.iter().filter(is_calling_thread).count(), 2);
     let alone = apply_all_then(&[], &mut [0u16; 4], 1, workers(1), |_, _| thread::current().id());
     assert_eq!(alone, [thread::current().id(); 4]);
 }
@@ -213,7 +224,7 @@ proptest! {
 
     #[test]
     fn halves_are_the_whole(first in 0..u64::MAX >> 1, length in 0usize..5000, cut in 0usize..5000) {
-        let mut whole = some_lanes::<u16>(length);
+        let mut whole = pseudorandom_lanes::<u16>(length);
         let mut halves = whole.clone();
         apply_from(&key(3), Sign::Plus, first, &mut whole);
         let (left, right) = halves.split_at_mut(cut.min(length));
@@ -244,10 +255,10 @@ proptest! {
         signs in prop::collection::vec(any::<bool>(), 0..4),
     ) {
         let masks = masks(&signs);
-        let mut expected = some_lanes::<u32>(length);
-        one_by_one(&masks, 0, &mut expected);
+        let mut expected = pseudorandom_lanes::<u32>(length);
+        apply_sequentially(&masks, 0, &mut expected);
         let calls = AtomicUsize::new(0);
-        let mut lanes = some_lanes::<u32>(length);
+        let mut lanes = pseudorandom_lanes::<u32>(length);
         let blocks = apply_all_then(&masks, &mut lanes, block, workers(number), |index, lanes| {
             calls.fetch_add(1, Ordering::Relaxed);
             (index, lanes.to_vec())

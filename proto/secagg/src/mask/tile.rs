@@ -41,20 +41,18 @@ pub fn apply_all_with<L: Lane>(
     run(&expand(kernel, masks), first, lanes, block, workers, |_, _| ());
 }
 
-/// [`apply_all`] from the streams' first lane on, in blocks of `block` lanes (the
-/// last may be shorter; 0 counts as 1): as soon as all masks are on a block, `done`
-/// gets its index and its lanes while they are still in cache.
+/// Like [`apply_all`] from lane 0, in blocks of `block` lanes (the last may be shorter; 0 counts as 1). Once all masks
+/// have been applied to a block, `on_block` is called with its index and its lanes, while they are still in cache.
 ///
-/// A block is never split between threads. The results come in the order of the
-/// blocks; a panic of `done` is passed on.
+/// A block is never split between threads. The results are in block order, and a panic in `on_block` is propagated.
 pub fn apply_all_then<L: Lane, R: Send>(
     masks: &[(MaskKey, Sign)],
     lanes: &mut [L],
     block: usize,
     workers: NonZeroUsize,
-    done: impl Fn(usize, &[L]) -> R + Sync,
+    on_block: impl Fn(usize, &[L]) -> R + Sync,
 ) -> Vec<R> {
-    run(&expand(kernel(), masks), 0, lanes, block, workers, done)
+    run(&expand(kernel(), masks), 0, lanes, block, workers, on_block)
 }
 
 fn expand(kernel: Kernel, masks: &[(MaskKey, Sign)]) -> Vec<(Stream, Sign)> {
@@ -67,7 +65,7 @@ fn run<L: Lane, R: Send>(
     lanes: &mut [L],
     block: usize,
     workers: NonZeroUsize,
-    done: impl Fn(usize, &[L]) -> R + Sync,
+    on_block: impl Fn(usize, &[L]) -> R + Sync,
 ) -> Vec<R> {
     let block = block.max(1);
     let helpers = workers.get().min(lanes.len().div_ceil(block)).saturating_sub(1);
@@ -79,7 +77,7 @@ fn run<L: Lane, R: Send>(
             let Some((index, lanes)) = next else { return results };
             // A block starts inside the vector: neither factor nor sum overflows.
             apply_tiled(streams, u128::from(first) + (index * block) as u128, lanes);
-            results.push((index, done(index, lanes)));
+            results.push((index, on_block(index, lanes)));
         }
     };
     let mut results = thread::scope(|scope| {

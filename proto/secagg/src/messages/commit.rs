@@ -228,14 +228,14 @@ impl Wire for RoundCommit {
     }
 }
 
-/// The shares for one node, and QC1: a quorum signed that it is in this context.
+/// The shares for one node, with the context certificate (QC1 in `PROTOCOL.md`): a quorum's signatures on this context.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareRelay {
     /// The attempt's context hash.
     pub context: Digest,
     /// P1, the nodes that committed.
     pub committed: NodeSet,
-    /// The parcels of the receiver's peers in P1 for it, ascending.
+    /// The parcels for the receiver from its peers in `committed`, in ascending order of the dealer.
     pub parcels: Vec<ShareParcel>,
     /// QC1: signatures over [`super::quorum_statement`], ascending.
     pub quorum: Vec<(NodeIndex, Signature)>,

@@ -180,7 +180,7 @@ direction! {
         RoundStart,
         /// The shares for one node, and proof that a quorum is in this context.
         ShareRelay,
-        /// The set P2 of nodes to mask against.
+        /// The nodes that are permitted to upload, which apply pairwise masks with each other.
         UploadGrant,
         /// It is the node's turn to upload.
         UploadTurn,

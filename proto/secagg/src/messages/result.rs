@@ -17,7 +17,7 @@ pub struct RoundResult {
     pub context: Digest,
     /// Digest of the survivor manifest.
     pub manifest: Digest,
-    /// Root of the sum.
+    /// Root hash of the sum's chunks.
     pub sum_root: Digest,
     /// Signature of the aggregator.
     pub signature: Signature,
@@ -58,7 +58,7 @@ pub struct ResultAck {
     pub context: Digest,
     /// Digest of the survivor manifest.
     pub manifest: Digest,
-    /// Root of the sum.
+    /// Root hash of the sum's chunks.
     pub sum_root: Digest,
     /// Hash of the state after the round.
     pub state_hash: Digest,
@@ -100,7 +100,7 @@ impl Wire for ResultAck {
     }
 }
 
-/// The round certificate: signatures of at least tau survivors on the same state. The next round and any released model
+/// The round certificate: signatures of a quorum of survivors on the same state. The next round and any released model
 /// depend on it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResultQc {
@@ -108,7 +108,7 @@ pub struct ResultQc {
     pub context: Digest,
     /// Digest of the survivor manifest.
     pub manifest_hash: Digest,
-    /// Root of the sum.
+    /// Root hash of the sum's chunks.
     pub sum_root: Digest,
     /// Hash of the state after the round.
     pub state_hash: Digest,

@@ -126,8 +126,8 @@ pub fn quorum_statement(ctx: &Digest) -> Digest {
     statement(Kind::ContextQuorum, ctx, &[])
 }
 
-/// Counts a quorum certificate: signers in ascending order and so distinct, all
-/// of them in `eligible`, exactly tau of them, every signature valid.
+/// Verifies a quorum certificate: the signers are strictly ascending and all in `eligible`, their number equals the
+/// quorum size, and every signature is valid.
 ///
 /// # Errors
 /// A description of the defect, for blaming the party that presented the certificate.
@@ -168,7 +168,7 @@ pub(crate) fn named_signers(
     Ok(signers)
 }
 
-/// Verifies the first tau signatures of signers that are not in `without`.
+/// Verifies as many signatures as a quorum requires, skipping the signers in `without`.
 pub(crate) fn verify_quorum(
     roster: &Roster,
     without: &NodeSet,

@@ -8,7 +8,7 @@ use crate::digest::Digest;
 use crate::identity::Signature;
 use crate::ids::{NodeIndex, NodeSet};
 
-/// A pairwise tag, from or to the named node.
+/// A MAC on the survivor manifest under a pairwise key, with the index of the other node of the pair.
 pub type AckTag = (NodeIndex, [u8; 16]);
 
 /// The aggregator's list of the nodes whose vectors are in the sum.
@@ -16,11 +16,11 @@ pub type AckTag = (NodeIndex, [u8; 16]);
 pub struct SurvivorManifest {
     /// The attempt's context hash.
     pub context: Digest,
-    /// Hash of the set P2.
+    /// Hash of the set of nodes that were permitted to upload (P2 in `PROTOCOL.md`).
     pub granted_hash: Digest,
     /// U, the nodes whose complete vectors arrived.
     pub survivors: NodeSet,
-    /// Roots of their masked vectors, in ascending order of the node.
+    /// Root hashes (over the chunk hashes) of the survivors' masked vectors, in ascending order of the node.
     pub roots: Vec<Digest>,
     /// Signature of the aggregator.
     pub signature: Signature,
@@ -109,8 +109,8 @@ impl Wire for SurvivorAck {
     }
 }
 
-/// At least tau signatures on one manifest, with the signers' tags for the node
-/// it is sent to.
+/// A quorum certificate on one survivor manifest: at least a quorum of signatures, with the signers' tags for the
+/// receiving node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SurvivorQc {
     /// The attempt's context hash.

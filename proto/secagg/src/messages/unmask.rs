@@ -35,9 +35,9 @@ impl fmt::Debug for RevealedEscrowShare {
 pub struct UnmaskShares {
     /// The attempt's context hash.
     pub context: Digest,
-    /// One share per node of U, ascending.
+    /// One share per survivor, in ascending order of the node.
     pub self_shares: Vec<(NodeIndex, RevealedSelfShare)>,
-    /// One share per node of P2 without U, ascending.
+    /// One share per node that was permitted to upload but dropped out, in ascending order of the node.
     pub escrow_shares: Vec<(NodeIndex, RevealedEscrowShare)>,
     /// Signature of the node.
     pub signature: Signature,

@@ -7,7 +7,7 @@ use crate::digest::Digest;
 use crate::identity::Signature;
 use crate::ids::NodeSet;
 
-/// The aggregator names the nodes to mask against.
+/// The aggregator's list of the nodes that may upload. Each applies pairwise masks with its peers in this list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UploadGrant {
     /// The attempt's context hash.
@@ -112,9 +112,9 @@ impl MaskedChunk {
 pub struct MaskedDone {
     /// The attempt's context hash.
     pub context: Digest,
-    /// Hash of the set P2 whose masks were applied.
+    /// Hash of the granted set (P2 in `PROTOCOL.md`), for which the pairwise masks were applied.
     pub granted_hash: Digest,
-    /// Root of the masked vector.
+    /// Root hash of the masked vector's chunks.
     pub root: Digest,
     /// Signature of the node.
     pub signature: Signature,

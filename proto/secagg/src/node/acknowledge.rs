@@ -1,6 +1,6 @@
-//! R4 at a node (check 7): accept one survivor manifest, sign it, and tag it for
-//! every other survivor. At most one manifest is ever signed per context, since
-//! the machine leaves this phase with the signature.
+//! The acknowledgement phase at a node (R4 and check 7 in `PROTOCOL.md`): accept one survivor manifest, sign it, and
+//! compute a MAC on it for every surviving peer. At most one manifest is signed per context, because signing ends this
+//! phase.
 
 use std::collections::BTreeMap;
 
@@ -38,12 +38,12 @@ impl Uploaded {
                 self.upload.chunks()
             )));
         }
-        let again = self.upload.resume_at(turn.first_chunk);
+        let resumed = self.upload.resume_at(turn.first_chunk);
         let turns = self.turns + 1;
         if turns > MAX_TURNS {
             return Err(Fault::aggregator(format!("asked for the upload {turns} times")));
         }
-        Ok((State::Uploaded(Self { turns, ..self }), vec![NodeOutput::Upload(again)]))
+        Ok((State::Uploaded(Self { turns, ..self }), vec![NodeOutput::Upload(resumed)]))
     }
 
     pub(super) fn on_manifest(self, attempt: &Attempt, manifest: SurvivorManifest) -> Transition {
@@ -57,8 +57,10 @@ impl Uploaded {
         if manifest.roots.len() != manifest.survivors.len() {
             return Err(Fault::aggregator("listed other roots than those of the survivors"));
         }
-        let own = manifest.survivors.iter().position(|node| node == attempt.config.me);
-        if own.and_then(|own| manifest.roots.get(own)) != Some(&self.root) {
+        let own_position = manifest.survivors.iter().position(|node| node == attempt.config.me);
+        if own_position.and_then(|own_position| manifest.roots.get(own_position))
+            != Some(&self.root)
+        {
             return Err(Fault::aggregator("listed another root for this node's own vector"));
         }
         let digest = manifest.digest();

@@ -205,8 +205,8 @@ impl NodeEpoch {
         Ok(derived)
     }
 
-    fn read(reader: &mut Reader<'_>, of: &Roster) -> Result<Self, crate::DecodeError> {
-        let size = of.size();
+    fn read(reader: &mut Reader<'_>, job_roster: &Roster) -> Result<Self, crate::DecodeError> {
+        let size = job_roster.size();
         let malformed = crate::DecodeError::Malformed("unknown format of a stored epoch");
         if reader.u8()? != Self::FORMAT {
             return Err(malformed);
@@ -231,7 +231,7 @@ impl NodeEpoch {
             return Err(malformed);
         }
         let last = spent.then_some(last);
-        let graph = Arc::new(Graph::new(&of.thresholds, &coin));
+        let graph = Arc::new(Graph::new(&job_roster.thresholds, &coin));
         Ok(Self {
             roster,
             size,
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn an_absent_node_finds_the_same_keys() {
+    fn node_that_skips_steps_derives_the_same_keys() {
         let (mut present, mut absent) = (epoch(), epoch());
         let mut seen = BTreeSet::new();
         for at in [(0, 0), (0, 1), (1, 0), (1, 2), (2, 0)] {
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn used_links_are_gone() {
+    fn used_chain_keys_are_erased() {
         let mut epoch = epoch();
         let first = *epoch.chains[&NodeIndex(1)].expose();
         spend(&mut epoch, (0, 0)).unwrap();

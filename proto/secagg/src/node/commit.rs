@@ -1,5 +1,5 @@
-//! R0 and R1 at a node: validate the start of an attempt against the node's own view, derive the step's keys, draw the
-//! seeds and deal the shares.
+//! The start and commit phases at a node (R0 and R1 in `PROTOCOL.md`): validate the start of an attempt against the
+//! node's own view, derive the step's keys, draw the seeds and deal the shares.
 
 use rand_core::RngCore;
 use std::collections::BTreeMap;
@@ -29,7 +29,7 @@ struct StepKeys {
 }
 
 impl NodeRound {
-    /// Opens an attempt (check 3) and commits to it (R1).
+    /// Validates the start of an attempt and commits to it (check 3 and R1 in `PROTOCOL.md`).
     ///
     /// Checked: the aggregator's signature, the epoch, the cohort (in the epoch,
     /// this node in it, at least `u_min`), every field of the aggregator's view
@@ -156,7 +156,7 @@ impl Attempt {
             };
             let sealed_edge = escrow_seed.seal(ctx, peer, &edge)?;
             entries.push(CommitEntry { sealed_edge, parcel });
-            inbound.insert(peer, Inbound { edge, opening, ack });
+            inbound.insert(peer, Inbound { edge, share_key: opening, ack });
         }
         let commit = RoundCommit {
             context: *ctx,

@@ -192,7 +192,8 @@ impl NodeEpochKem {
                 return Err(Fault::aggregator("sent encapsulations twice or to the wrong node"));
             }
             last = Some(from);
-            let (Some(mine), Some(key)) = (outbound.get(&from), config.roster.member(from)) else {
+            let (Some(own_half), Some(key)) = (outbound.get(&from), config.roster.member(from))
+            else {
                 return Err(Fault::aggregator(format!(
                     "passed on an encapsulation of node {from}, which is not a peer in this epoch"
                 )));
@@ -209,17 +210,22 @@ impl NodeEpochKem {
                 config.me,
                 &parcel.ciphertext,
                 &secret,
-                &mine.point,
+                &own_half.point,
             )?;
             if !constant_time_eq(&expected, &parcel.confirmation) {
                 without.insert(from);
                 continue;
             }
-            let outward =
-                Direction { from: config.me, ciphertext: &mine.ciphertext, secret: &mine.secret };
+            let outward = Direction {
+                from: config.me,
+                ciphertext: &own_half.ciphertext,
+                secret: &own_half.secret,
+            };
             let inward = Direction { from, ciphertext: &parcel.ciphertext, secret: &secret };
-            chains
-                .insert(from, derive_first_chain_key(&transcript, &outward, &inward, &mine.point)?);
+            chains.insert(
+                from,
+                derive_first_chain_key(&transcript, &outward, &inward, &own_half.point)?,
+            );
         }
         let thresholds = config.roster.thresholds;
         let (reached, min_nodes) = if facts.graph.is_complete() {

@@ -171,8 +171,8 @@ impl NodeRound {
                 Some(known) => {
                     let first = known.clone();
                     let evidence = Evidence::Equivocation { first, second: found };
-                    let convincing = evidence.verify(&self.attempt.config.roster);
-                    self.evidence = convincing.is_ok().then_some(evidence);
+                    let verification = evidence.verify(&self.attempt.config.roster);
+                    self.evidence = verification.is_ok().then_some(evidence);
                     self.state = State::Faulted;
                     return Err(Fault::aggregator(format!(
                         "sent two different {} messages for one attempt",

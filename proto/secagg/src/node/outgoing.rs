@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_are_those_of_the_messages() {
+    fn upload_frames_equal_the_encoded_messages() {
         let context = crate::digest::hash("ctx", &[]);
         let frame = |index: u32, lanes: &[u8]| {
             let mut frame = MaskedChunk::head(&context, index, lanes.len());

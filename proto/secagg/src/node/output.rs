@@ -43,7 +43,7 @@ pub enum NodeOutput {
         sum: Lanes,
         /// U, the nodes in the sum.
         survivors: NodeSet,
-        /// Root of the sum.
+        /// Root hash of the sum's chunks.
         sum_root: Digest,
     },
     /// The aggregator ended the attempt.

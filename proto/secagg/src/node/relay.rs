@@ -1,7 +1,7 @@
-//! Validation of the share relay at a node (check 4): a quorum is in the same context, every peer's share decrypts and
-//! matches the hash that its dealer published, and both ends of every edge have the same key. A bad share is detected
-//! before any vector is sent: the node complains, continues without that dealer, and rejects any grant that includes
-//! it.
+//! Validation of the share relay at a node (check 4 in `PROTOCOL.md`): a quorum is in the same context, every peer's
+//! share decrypts and matches the hash that its dealer published, and both ends of every edge have the same key. A bad
+//! share is detected before any vector is sent: the node complains, continues without that dealer, and rejects any
+//! grant that includes it.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use crate::secret::{AckKey, EdgeKey, SelfSeed, ShareKey};
 /// The keys that a committed node keeps for one peer.
 pub(super) struct Inbound {
     pub(super) edge: EdgeKey,
-    pub(super) opening: ShareKey,
+    pub(super) share_key: ShareKey,
     pub(super) ack: AckKey,
 }
 
@@ -114,7 +114,7 @@ fn open_parcel(
     if !constant_time_eq(&keys.edge.tag(ctx), &parcel.edge_tag) {
         return Ok(Err("the published tag is of another edge key than the pair's"));
     }
-    let Some(pair) = SharePair::open(&keys.opening, ctx, from, me, &parcel.sealed_shares)? else {
+    let Some(pair) = SharePair::open(&keys.share_key, ctx, from, me, &parcel.sealed_shares)? else {
         return Ok(Err("the shares do not open under the pair's key and this context"));
     };
     if pair.self_hash(ctx, from, me) != parcel.self_share_hash

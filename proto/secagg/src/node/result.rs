@@ -1,4 +1,4 @@
-//! The end of a round at a node (check 10): take the sum, compare it with its
+//! The end of a round at a node (check 10 in `PROTOCOL.md`): take the sum, compare it with its
 //! root, sign the state that follows from it, and wait for a quorum that arrived
 //! at the same state.
 

@@ -1,6 +1,6 @@
-//! R5 at a node (checks 8 and 9). The node reveals shares only after a quorum has signed the same manifest as it did.
-//! It reveals one kind per node: the self seed share for a survivor, and the escrow key share for a dropout. It then
-//! wipes all shares.
+//! The unmasking phase at a node (R5 and checks 8 and 9 in `PROTOCOL.md`). The node reveals shares only after a quorum
+//! has signed the same manifest as it did. It reveals one kind per node: the self seed share for a survivor, and the
+//! escrow key share for a dropout. It then wipes all shares.
 
 use std::collections::BTreeMap;
 
@@ -38,16 +38,16 @@ impl Acknowledged {
         let roster = &attempt.config.roster;
         let signers = named_signers(roster, &self.survivors, &quorum.signatures).map_err(bad)?;
         // Check the tags first, because they are much cheaper than signatures.
-        let wrong = self.wrong_tags(attempt, &signers, quorum)?;
-        verify_quorum(roster, &wrong, &quorum.statement(), &quorum.signatures).map_err(|what| {
-            if wrong.is_empty() {
+        let invalid_tag_signers = self.wrong_tags(attempt, &signers, quorum)?;
+        verify_quorum(roster, &invalid_tag_signers, &quorum.statement(), &quorum.signatures).map_err(|what| {
+            if invalid_tag_signers.is_empty() {
                 return bad(what);
             }
             // The aggregator cannot check tags, so the signers may be at fault.
             let what = format!(
-                "no quorum on the manifest without the wrong tags of nodes {wrong}: {what}"
+                "no quorum on the manifest without the wrong tags of nodes {invalid_tag_signers}: {what}"
             );
-            Fault::disputed(wrong.iter().next(), what)
+            Fault::disputed(invalid_tag_signers.iter().next(), what)
         })?;
 
         let mut self_shares = Vec::with_capacity(self.survivors.len());
@@ -83,16 +83,16 @@ impl Acknowledged {
         if !quorum.tags.iter().map(|(node, _)| *node).eq(peers.iter()) {
             return Err(Fault::aggregator("passed on other tags than those of the signers"));
         }
-        let mut wrong = NodeSet::new(attempt.config.roster.size());
+        let mut invalid_tag_signers = NodeSet::new(attempt.config.roster.size());
         for (node, tag) in &quorum.tags {
             let expected = match self.ack_keys.get(node) {
                 Some(key) => key.tag(*node, me, &self.manifest)?,
                 None => return Err(Fault::misuse(format!("no tag key towards node {node}"))),
             };
             if !constant_time_eq(&expected, tag) {
-                wrong.insert(*node);
+                invalid_tag_signers.insert(*node);
             }
         }
-        Ok(wrong)
+        Ok(invalid_tag_signers)
     }
 }

@@ -1,5 +1,5 @@
-//! R2 and R3 at a node: accept the vector, validate the grant (check 5), apply the masks, wait for the upload turn, and
-//! release the masked vector once the budget charge is durable.
+//! The masking and upload phases at a node (R2 and R3 in `PROTOCOL.md`): accept the vector, validate the grant (check
+//! 5), apply the masks, wait for the upload turn, and release the masked vector once the budget charge is durable.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ use crate::vector::{VectorKind, chunk_hash, root_from_chunk_hashes};
 pub(super) struct AwaitingVector {
     /// Committed nodes without those whose shares this node refused.
     pub(super) accepted: NodeSet,
-    /// Statement of the relay.
+    /// The digest that the aggregator signed in the accepted share relay.
     pub(super) relay: Digest,
     pub(super) self_seed: SelfSeed,
     pub(super) edges: BTreeMap<NodeIndex, EdgeKey>,

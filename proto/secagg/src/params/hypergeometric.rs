@@ -25,11 +25,11 @@ impl Urn {
     /// probability at most `bound`, which must be above `2^-900`.
     pub(super) fn upper_quantile(self, bound: f64) -> u16 {
         let weights = self.weights();
-        let whole: f64 = weights.iter().map(|(_, weight)| weight).sum();
+        let total_weight: f64 = weights.iter().map(|(_, weight)| weight).sum();
         let mut tail = 0.0;
         for (marked, weight) in weights.iter().rev() {
             tail += weight;
-            if tail * (1.0 + ROUNDING) > bound * whole {
+            if tail * (1.0 + ROUNDING) > bound * total_weight {
                 return *marked;
             }
         }
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn certain_outcomes() {
+    fn quantiles_of_degenerate_urns() {
         let all = |marked, draws| Urn { population: 10, marked, draws }.upper_quantile(1e-9);
         assert_eq!(all(0, 4), 0);
         assert_eq!(all(10, 4), 4);
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tail_on_its_bound_is_on_the_safe_side() {
+    fn tail_equal_to_the_bound_counts_as_exceeding_it() {
         // P(X > 0) is exactly 1/4: the margin makes it count as above.
         let urn = Urn { population: 4, marked: 1, draws: 1 };
         assert_eq!(urn.upper_quantile(0.25), 1);

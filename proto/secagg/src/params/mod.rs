@@ -111,7 +111,7 @@ impl Thresholds {
         let mut thresholds =
             Self::without_graph(n, corrupt_fraction, dropout_fraction, min_survivors)?;
         let (corrupt, missing) = (thresholds.corrupt, n - thresholds.u_min);
-        let solved = sparse::solve_min_degree(n, corrupt, missing, sparse::SHIPPED)
+        let solved = sparse::solve_min_degree(n, corrupt, missing, sparse::PRODUCTION)
             .ok_or(ParameterError::NoGraph { n, corrupt, missing, most: sparse::MAX_DEGREE })?;
         (thresholds.degree, thresholds.shamir_t) = solved;
         thresholds.check()?;
@@ -191,7 +191,7 @@ impl Thresholds {
             require_at_least(
                 "shamir_t",
                 self.shamir_t,
-                sparse::min_shamir_t(n, self.corrupt, self.degree, sparse::SHIPPED),
+                sparse::min_shamir_t(n, self.corrupt, self.degree, sparse::PRODUCTION),
                 "with fewer the corrupt neighbours of a node could open what they must not",
             )?;
             if self.shamir_t > self.degree {

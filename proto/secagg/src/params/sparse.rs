@@ -47,7 +47,7 @@ pub(super) struct Convention {
 /// The production setting: 41 bits, and 6 more because the coin of the graph can be
 /// redrawn: 3 restarts in each of 16 epochs leave a choice of 64 graphs at most.
 /// A dealer keeps no share, as a missing dealer could not use it.
-pub(super) const SHIPPED: Convention = Convention { security_bits: 41 + 6, own_shares: 0 };
+pub(super) const PRODUCTION: Convention = Convention { security_bits: 41 + 6, own_shares: 0 };
 
 /// Whether a sparse graph of `n` nodes can have this many neighbours a node.
 pub(super) fn is_valid_degree(degree: u16, n: u16) -> bool {
@@ -58,9 +58,10 @@ pub(super) fn is_valid_degree(degree: u16, n: u16) -> bool {
 /// among them in the graph of this degree.
 pub(super) fn min_shamir_t(n: u16, corrupt: u16, degree: u16, convention: Convention) -> u16 {
     let bound = per_node_bound(n, convention.security_bits + 1);
-    let among = |draws| Urn { population: n, marked: corrupt, draws }.upper_quantile(bound);
+    let max_corrupt_among =
+        |draws| Urn { population: n, marked: corrupt, draws }.upper_quantile(bound);
     let half = degree / 2;
-    let (q_k, q_half) = (among(degree), among(half));
+    let (q_k, q_half) = (max_corrupt_among(degree), max_corrupt_among(half));
     // ceil((q_k + k - 1.25) / 2) in whole numbers.
     let both_kinds = (q_k + degree) / 2;
     q_k.max(half + q_half).max(both_kinds) + 2

@@ -1,5 +1,4 @@
-//! The complete graph's examples, the design's table, the shipped values, and
-//! the refusal of everything weaker.
+//! Tests threshold values for the complete and sparse graphs, and the rejection of weaker thresholds.
 
 use proptest::prelude::*;
 
@@ -16,7 +15,7 @@ fn thresholds_for(
 }
 
 #[test]
-fn examples_of_the_design() {
+fn complete_graph_thresholds_match_known_values() {
     for (n, gamma, corrupt, quorum) in
         [(5, 0.2, 1, 4), (10, 0.2, 2, 7), (100, 0.2, 20, 61), (10, 0.0, 0, 6), (3, 0.3, 1, 3)]
     {
@@ -43,7 +42,7 @@ fn survivor_floor_is_the_largest_of_three() {
 }
 
 #[test]
-fn nonsense_is_refused() {
+fn invalid_parameters_are_rejected() {
     assert!(thresholds_for(4, 0.0, 0.2, 5).is_err());
     assert!(thresholds_for(1, 0.0, 0.2, 0).is_err());
     assert!(thresholds_for(0, 0.0, 0.2, 0).is_err());
@@ -101,13 +100,13 @@ fn weakened_sparse_thresholds_are_refused() {
     assert_eq!(Thresholds { shamir_t: degree, u_min: u_min + 1, ..good }.check(), Ok(()));
 }
 
-const CELLS: [(f64, f64); 6] =
+const CORRUPT_AND_DROPOUT_FRACTIONS: [(f64, f64); 6] =
     [(0.05, 0.05), (0.1, 0.05), (0.1, 0.1), (0.2, 0.05), (0.2, 0.1), (0.33, 0.05)];
 
-/// (k, `shamir_t`) of the design: `floor(gamma N)` corrupt, 41 bits, and a
-/// dealer that holds a share of its own.
+/// Reference values of (k, `shamir_t`) under a different convention: `floor(gamma N)` corrupt nodes, 41 security bits,
+/// and a dealer that keeps one of its own shares.
 #[test]
-fn the_table_of_the_design_is_reproduced() {
+fn solver_reproduces_the_41_bit_reference_table() {
     const DESIGN: Convention = Convention { security_bits: 41, own_shares: 1 };
     let table = [
         (200, [(42, 33), (56, 47), (78, 60), (74, 65), (104, 85), (102, 93)]),
@@ -115,7 +114,7 @@ fn the_table_of_the_design_is_reproduced() {
         (1000, [(74, 57), (90, 72), (134, 100), (132, 110), (200, 156), (198, 171)]),
     ];
     for (n, row) in table {
-        for ((gamma, delta), cell) in CELLS.into_iter().zip(row) {
+        for ((gamma, delta), cell) in CORRUPT_AND_DROPOUT_FRACTIONS.into_iter().zip(row) {
             let floor = |fraction: f64| (fraction * f64::from(n) + 1e-9).floor() as u16;
             let solved = solve_min_degree(n, floor(gamma), floor(delta), DESIGN);
             assert_eq!(solved, Some(cell), "n={n} gamma={gamma} delta={delta}");
@@ -125,7 +124,7 @@ fn the_table_of_the_design_is_reproduced() {
 
 /// (k, `shamir_t`) that jobs get, computed independently with exact integers.
 #[test]
-fn shipped_values() {
+fn production_sparse_thresholds_match_exact_values() {
     let table = [
         (130, [(30, 24), (42, 36), (56, 43), (62, 56), (80, 67), (86, 80)]),
         (200, [(44, 34), (60, 50), (82, 63), (82, 72), (110, 90), (110, 100)]),
@@ -134,7 +133,9 @@ fn shipped_values() {
         (2000, [(86, 66), (112, 89), (162, 120), (162, 134), (244, 190), (246, 211)]),
     ];
     for (n, row) in table {
-        for ((gamma, delta), (degree, shamir_t)) in CELLS.into_iter().zip(row) {
+        for ((gamma, delta), (degree, shamir_t)) in
+            CORRUPT_AND_DROPOUT_FRACTIONS.into_iter().zip(row)
+        {
             let thresholds = thresholds_for(n, gamma, delta, 5).unwrap();
             assert_eq!((thresholds.degree, thresholds.shamir_t), (degree, shamir_t), "n={n}");
             assert_eq!(thresholds.check(), Ok(()));
@@ -145,14 +146,14 @@ fn shipped_values() {
 }
 
 #[test]
-fn half_the_sum_is_the_third_term() {
+fn integer_halving_equals_the_third_threshold_term() {
     for sum in 0u16..600 {
         assert_eq!(f64::from(sum / 2), ((f64::from(sum) - 1.25) / 2.0).ceil(), "{sum}");
     }
 }
 
 #[test]
-fn operators_are_told_what_to_change() {
+fn parameter_errors_state_the_remedy() {
     let sentence = |result: Result<Thresholds, ParameterError>| result.unwrap_err().to_string();
     let too_much = sentence(thresholds_for(1000, 0.33, 0.3, 5));
     assert!(too_much.contains("330 corrupt") && too_much.contains("300 may be missing"));
@@ -185,7 +186,7 @@ fn the_fractions_that_are_recommended_fit_every_roster() {
 }
 
 #[test]
-fn every_number_enters_the_roster_hash() {
+fn every_threshold_affects_the_encoding() {
     let good = thresholds_for(200, 0.2, 0.1, 5).unwrap();
     let Thresholds { n, corrupt, quorum, shamir_t, u_min, degree } = good;
     for other in [

@@ -11,8 +11,8 @@ use crate::sum::Accumulator;
 
 pub(super) type Commits = BTreeMap<NodeIndex, RoundCommit>;
 
-/// The inputs of the share relays: all commits, P1 and QC1. Signatures are deterministic, so a relay can be rebuilt
-/// from these when it is needed as evidence.
+/// The inputs of the share relays: all commits, the set of committed nodes and a quorum's signatures on the context.
+/// Signatures are deterministic, so a relay can be rebuilt from these when it is needed as evidence.
 pub(super) struct Relays {
     pub(super) commits: Commits,
     pub(super) committed: NodeSet,

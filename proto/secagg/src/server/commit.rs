@@ -1,6 +1,6 @@
-//! R1 and R2 at the aggregator: collect the commitments, separate pairs whose
-//! tags contradict each other, pass the shares on with QC1, and wait until the
-//! vectors are ready.
+//! The commit and training phases at the aggregator (R1 and R2 in `PROTOCOL.md`): collect the commitments, resolve
+//! disputes over edge tags, relay the shares with a quorum's signatures on the context, and wait until the vectors are
+//! ready.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -97,9 +97,9 @@ impl Phase for Committing {
             let relay = relays.relay(core, node);
             (node, relay.statement(), ServerOutput::Send(node, relay.into()))
         };
-        let made = workers::map(core.config.threads, committed.iter().collect(), relay_to);
+        let signed_relays = workers::map(core.config.threads, committed.iter().collect(), relay_to);
         let mut statements = BTreeMap::new();
-        for (node, statement, send) in made {
+        for (node, statement, send) in signed_relays {
             statements.insert(node, statement);
             out.push(send);
         }
@@ -111,17 +111,19 @@ impl Phase for Committing {
 
 /// The pairs whose two ends publish different tags of their edge.
 fn contradictions(commits: &Commits) -> Vec<(NodeIndex, NodeIndex)> {
-    let mut open = Vec::new();
+    let mut disputes = Vec::new();
     for (one, commit) in commits {
         for entry in commit.entries.iter().filter(|entry| entry.parcel.to > *one) {
             let other = entry.parcel.to;
-            let back = commits.get(&other).and_then(|commit| commit.entry(*one));
-            if back.is_some_and(|back| back.parcel.edge_tag != entry.parcel.edge_tag) {
-                open.push((*one, other));
+            let reverse_entry = commits.get(&other).and_then(|commit| commit.entry(*one));
+            if reverse_entry
+                .is_some_and(|reverse_entry| reverse_entry.parcel.edge_tag != entry.parcel.edge_tag)
+            {
+                disputes.push((*one, other));
             }
         }
     }
-    open
+    disputes
 }
 
 /// Waits until the nodes' vectors are ready.

@@ -432,13 +432,13 @@ impl ServerEpoch {
         out: &mut Vec<ServerOutput>,
     ) -> Stage {
         let mut members = NodeSet::from_nodes(self.config.roster.size(), dones.keys().copied());
-        let asked_all = members.clone();
+        let responders = members.clone();
         let pairs = dones
             .iter()
             .flat_map(|(node, done)| done.without.iter().map(|other| (*node, other)))
             .filter(|(_, other)| members.contains(*other))
             .collect();
-        for (node, against) in separate(pairs, &asked_all, self.config.roster.thresholds.corrupt) {
+        for (node, against) in separate(pairs, &responders, self.config.roster.thresholds.corrupt) {
             members.remove(node);
             let why = format!("its key confirmation and that of node {against} do not fit");
             out.push(ServerOutput::Evicted { node, why, evidence: None });

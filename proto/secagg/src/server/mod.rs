@@ -113,7 +113,7 @@ impl ServerRound {
         self.core.admit(from, &message)?;
         let mut out = Vec::new();
         let Stage::Running(stage) = &mut self.stage else { return Ok(out) };
-        let Some(due) = phase_of(message.kind()) else {
+        let Some(message_phase) = phase_of(message.kind()) else {
             self.evict(from, format!("sent a {} within a round", message.kind()), &mut out);
             return Ok(out);
         };
@@ -133,10 +133,10 @@ impl ServerRound {
                 }
             }
         }
-        if due < stage.phase() {
+        if message_phase < stage.phase() {
             return Ok(out);
         }
-        if due > stage.phase() {
+        if message_phase > stage.phase() {
             let why = format!("sent a {} while the round was {}", message.kind(), stage.phase());
             self.evict(from, why, &mut out);
             return Ok(out);

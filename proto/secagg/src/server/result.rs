@@ -1,5 +1,5 @@
-//! R6 at the aggregator: collect the states the survivors arrived at, and certify
-//! the one that a quorum shares with the aggregator.
+//! The certification phase at the aggregator (R6 in `PROTOCOL.md`): collect the states the survivors arrived at, and
+//! certify the one that a quorum shares with the aggregator.
 
 use std::collections::BTreeMap;
 

@@ -16,20 +16,20 @@ pub(super) fn separate(
     present: &NodeSet,
     corrupt: u16,
 ) -> Vec<(NodeIndex, String)> {
-    let mut against: BTreeMap<NodeIndex, BTreeSet<NodeIndex>> = BTreeMap::new();
+    let mut opponents: BTreeMap<NodeIndex, BTreeSet<NodeIndex>> = BTreeMap::new();
     for (one, other) in pairs.into_iter().filter(|(one, other)| one != other) {
-        against.entry(one).or_default().insert(other);
-        against.entry(other).or_default().insert(one);
+        opponents.entry(one).or_default().insert(other);
+        opponents.entry(other).or_default().insert(one);
     }
     // Even with C = 0, a dispute implies one corrupt node.
     let corrupt = corrupt.max(1);
     let mut excluded: BTreeSet<NodeIndex> = BTreeSet::new();
-    for (node, others) in &against {
+    for (node, others) in &opponents {
         if others.len() > usize::from(corrupt) {
             excluded.insert(*node);
         }
     }
-    for (node, others) in &against {
+    for (node, others) in &opponents {
         if excluded.contains(node) || !present.contains(*node) {
             continue;
         }
@@ -42,7 +42,7 @@ pub(super) fn separate(
         .iter()
         .filter(|node| present.contains(**node))
         .map(|node| {
-            let others = against.get(node).into_iter().flatten();
+            let others = opponents.get(node).into_iter().flatten();
             let names: Vec<String> = others.map(ToString::to_string).collect();
             (*node, names.join(", "))
         })
@@ -53,37 +53,37 @@ pub(super) fn separate(
 mod tests {
     use super::*;
 
-    fn out(pairs: &[(u16, u16)], corrupt: u16) -> Vec<u16> {
+    fn excluded_nodes(pairs: &[(u16, u16)], corrupt: u16) -> Vec<u16> {
         let pairs = pairs.iter().map(|(one, other)| (NodeIndex(*one), NodeIndex(*other)));
         let found = separate(pairs.collect(), &NodeSet::full(10), corrupt);
         found.into_iter().map(|(node, _)| node.0).collect()
     }
 
     #[test]
-    fn who_contradicts_more_than_the_corrupt_could_goes_alone() {
-        assert_eq!(out(&[(1, 4), (2, 4), (4, 3)], 2), [4]);
-        assert_eq!(out(&[(1, 4), (2, 4), (4, 3)], 3), [1, 4]);
+    fn node_with_more_than_c_disputes_is_excluded_alone() {
+        assert_eq!(excluded_nodes(&[(1, 4), (2, 4), (4, 3)], 2), [4]);
+        assert_eq!(excluded_nodes(&[(1, 4), (2, 4), (4, 3)], 3), [1, 4]);
     }
 
     #[test]
-    fn a_single_pair_goes_together_however_often_it_is_named() {
+    fn both_nodes_of_a_single_dispute_are_excluded() {
         let pairs = vec![(NodeIndex(2), NodeIndex(5)), (NodeIndex(5), NodeIndex(2))];
         let found = separate(pairs, &NodeSet::full(10), 2);
         assert_eq!(found, [(NodeIndex(2), "5".to_owned()), (NodeIndex(5), "2".to_owned())]);
-        assert!(out(&[], 2).is_empty() && out(&[(3, 3)], 2).is_empty());
+        assert!(excluded_nodes(&[], 2).is_empty() && excluded_nodes(&[(3, 3)], 2).is_empty());
     }
 
     #[test]
-    fn colluders_lose_as_many_as_they_take_along() {
+    fn no_more_honest_than_corrupt_nodes_are_excluded() {
         // 0 and 1 lie about 5; they do not outvote it.
-        assert_eq!(out(&[(0, 5), (1, 5)], 2), [0, 5]);
+        assert_eq!(excluded_nodes(&[(0, 5), (1, 5)], 2), [0, 5]);
         // 0, 1, 2 lie about 5, 6 and 7: at most three honest nodes for three liars.
         let all: Vec<_> = (0..3).flat_map(|liar| (5..8).map(move |node| (liar, node))).collect();
-        assert_eq!(out(&all, 3), [0, 1, 2, 5, 6, 7]);
+        assert_eq!(excluded_nodes(&all, 3), [0, 1, 2, 5, 6, 7]);
     }
 
     #[test]
-    fn who_is_gone_counts_as_a_voice_and_is_not_named() {
+    fn absent_nodes_count_as_opponents_but_are_not_excluded() {
         let present = NodeSet::from_nodes(10, [3, 4, 5].map(NodeIndex));
         let pairs = [(0, 4), (1, 4), (2, 4)].map(|(a, b)| (NodeIndex(a), NodeIndex(b)));
         assert_eq!(separate(pairs.to_vec(), &present, 2).len(), 1);

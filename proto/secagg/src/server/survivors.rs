@@ -1,5 +1,5 @@
-//! R4 at the aggregator: fix the survivors in a signed manifest and collect a
-//! quorum of signatures on it.
+//! The acknowledgement phase at the aggregator (R4 in `PROTOCOL.md`): fix the survivors in a signed manifest and
+//! collect a quorum of signatures on it.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
-//! R5 at the aggregator: verify every share against the hash that its dealer published, reconstruct the seeds, verify
-//! them against the dealers' commitments and tags, and remove the masks from the sum. Each seed exists only within one
-//! function.
+//! The unmasking phase at the aggregator (R5 in `PROTOCOL.md`): verify every share against the hash that its dealer
+//! published, reconstruct the seeds, verify them against the dealers' commitments and tags, and remove the masks from
+//! the sum. Each seed exists only within one function.
 
 use std::collections::BTreeMap;
 
@@ -133,17 +133,17 @@ impl Unmasking {
             None
         };
         let opened = workers::map(core.config.threads, self.owners(core), |(owner, kind)| {
-            let own;
-            let at = match &shared {
+            let per_owner;
+            let opening = match &shared {
                 Some(shared) => shared,
                 None => {
-                    own = self.interpolation(core, owner, &holders)?;
-                    &own
+                    per_owner = self.interpolation(core, owner, &holders)?;
+                    &per_owner
                 }
             };
             match kind {
-                SeedKind::OwnMask => self.own_mask(core, owner, at),
-                SeedKind::Edges => self.edges(core, owner, at),
+                SeedKind::OwnMask => self.own_mask(core, owner, opening),
+                SeedKind::Edges => self.edges(core, owner, opening),
             }
         });
         let mut masks = Vec::new();
@@ -168,50 +168,52 @@ impl Unmasking {
         if slots.len() < threshold {
             return Err(UnmaskError::Failed);
         }
-        let at =
+        let opening =
             Interpolation::at_zero(&slots).map_err(|error| Fault::misuse(error.to_string()))?;
-        Ok((chosen, at))
+        Ok((chosen, opening))
     }
 
-    fn own_mask(&self, core: &AttemptState, owner: NodeIndex, at: &Opening) -> Masks {
-        let mut shares = Vec::with_capacity(at.0.len());
-        for holder in &at.0 {
+    fn own_mask(&self, core: &AttemptState, owner: NodeIndex, opening: &Opening) -> Masks {
+        let mut shares = Vec::with_capacity(opening.0.len());
+        for holder in &opening.0 {
             let of_holder = self.shares.get(holder).ok_or(UnmaskError::Failed)?;
             shares.push(of_holder.self_share(owner).ok_or(UnmaskError::Failed)?);
         }
-        let seed = at.1.reconstruct(&shares).map_err(|error| Fault::misuse(error.to_string()))?;
+        let seed =
+            opening.1.reconstruct(&shares).map_err(|error| Fault::misuse(error.to_string()))?;
         let seed = SelfSeed::copied(&seed);
         if seed.commitment(&core.ctx, owner) != self.commit_of(owner)?.self_commitment {
             let why = "the self seed it shared is not the one it committed to";
-            return Err(self.bad_dealing(owner, why, &at.0));
+            return Err(self.bad_dealing(owner, why, &opening.0));
         }
         Ok(vec![(seed.mask_key(&core.ctx)?, Sign::Minus)])
     }
 
     /// The masks between a dropped node and its peers among the survivors.
-    fn edges(&self, core: &AttemptState, owner: NodeIndex, at: &Opening) -> Masks {
-        let mut shares = Vec::with_capacity(at.0.len());
-        for holder in &at.0 {
+    fn edges(&self, core: &AttemptState, owner: NodeIndex, opening: &Opening) -> Masks {
+        let mut shares = Vec::with_capacity(opening.0.len());
+        for holder in &opening.0 {
             let of_holder = self.shares.get(holder).ok_or(UnmaskError::Failed)?;
             shares.push(of_holder.escrow_share(owner).ok_or(UnmaskError::Failed)?);
         }
-        let seed = at.1.reconstruct(&shares).map_err(|error| Fault::misuse(error.to_string()))?;
+        let seed =
+            opening.1.reconstruct(&shares).map_err(|error| Fault::misuse(error.to_string()))?;
         let seed = EscrowSeed::copied(&seed);
         let commit = self.commit_of(owner)?;
         if seed.commitment(&core.ctx, owner) != commit.escrow_commitment {
             let why = "the escrow key it shared is not the one it committed to";
-            return Err(self.bad_dealing(owner, why, &at.0));
+            return Err(self.bad_dealing(owner, why, &opening.0));
         }
         let mut masks = Vec::new();
         for survivor in core.graph.peers(owner).intersection(&self.masked.survivors).iter() {
             let Some(entry) = commit.entry(survivor) else {
                 let why = "it escrowed no edge towards a survivor";
-                return Err(self.bad_dealing(owner, why, &at.0));
+                return Err(self.bad_dealing(owner, why, &opening.0));
             };
             let edge = seed.open(&core.ctx, survivor, &entry.sealed_edge)?;
             if edge.tag(&core.ctx) != entry.parcel.edge_tag {
                 let why = "an edge it escrowed is not the one whose tag it published";
-                return Err(self.bad_dealing(owner, why, &at.0));
+                return Err(self.bad_dealing(owner, why, &opening.0));
             }
             // Cancel the mask that the survivor applied.
             masks.push((edge.mask_key()?, sign_towards(survivor, owner).opposite()));

@@ -1,4 +1,4 @@
-//! R3 at the aggregator: take masked vectors chunk by chunk, a few nodes at a time.
+//! The upload phase at the aggregator (R3 in `PROTOCOL.md`): take masked vectors chunk by chunk, a few nodes at a time.
 //! Every chunk is added to the one sum as it comes in. A node that drops out must not
 //! leave half a vector there, so the chunks of an unfinished upload are also kept in
 //! scratch space, and taken out again unless it ends with their signed root. So memory
@@ -195,8 +195,8 @@ impl Phase for Uploading {
         let survivors = NodeSet::from_nodes(core.config.roster.size(), roots.keys().copied());
         // A survivor with too few share holders cannot be excluded, because its vector is already in the sum.
         let need = core.config.roster.thresholds.shamir_t;
-        let worst = core.graph.min_holders(&survivors);
-        if let Some(short) = Shortfall::check(AbortReason::TooFewShares, worst, need) {
+        let min_holders = core.graph.min_holders(&survivors);
+        if let Some(short) = Shortfall::check(AbortReason::TooFewShares, min_holders, need) {
             return Next::Abort(short);
         }
         core.leave_out(&core.cohort.difference(&survivors), out);

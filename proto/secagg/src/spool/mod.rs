@@ -67,8 +67,8 @@ impl Spool {
     /// Appends bytes. If the disk is full, they are kept in memory.
     pub fn push(&mut self, bytes: &[u8]) {
         if self.rest.is_empty() {
-            let start = self.on_medium();
-            if self.at(start, |medium| medium.write_all(bytes)).is_ok() {
+            let start = self.bytes_on_medium();
+            if self.access_at(start, |medium| medium.write_all(bytes)).is_ok() {
                 return self.written.push((start..start + bytes.len(), checksum(bytes)));
             }
             self.rest.reserve_exact(self.expected.saturating_sub(start));
@@ -79,7 +79,7 @@ impl Spool {
     /// Number of bytes.
     #[must_use]
     pub fn size(&self) -> usize {
-        self.on_medium() + self.rest.len()
+        self.bytes_on_medium() + self.rest.len()
     }
 
     /// Fills `into` with the bytes from `first` on.
@@ -102,22 +102,22 @@ impl Spool {
             }
             (first, into) = (range.end, further);
         }
-        copy(&self.rest, first.saturating_sub(self.on_medium()), into)
+        copy(&self.rest, first.saturating_sub(self.bytes_on_medium()), into)
     }
 
     fn read_push(&self, start: usize, sum: u64, into: &mut [u8]) -> io::Result<()> {
-        self.at(start, |medium| medium.read_exact(into))?;
+        self.access_at(start, |medium| medium.read_exact(into))?;
         let other = || {
             io::Error::new(io::ErrorKind::InvalidData, "other bytes came back than were written")
         };
         if checksum(into) == sum { Ok(()) } else { Err(other()) }
     }
 
-    fn on_medium(&self) -> usize {
+    fn bytes_on_medium(&self) -> usize {
         self.written.last().map_or(0, |(range, _)| range.end)
     }
 
-    fn at(
+    fn access_at(
         &self,
         position: usize,
         access: impl FnOnce(&mut dyn Medium) -> io::Result<()>,
@@ -187,11 +187,11 @@ mod tests {
     }
 
     #[test]
-    fn no_changed_byte_comes_back() {
+    fn read_detects_any_corrupted_byte() {
         for place in 0..140 {
             let mut spool = with_room(0, 140).spool(140);
             (0..2).for_each(|_| spool.push(&[0; 70]));
-            spool.at(place, |medium| medium.write_all(&[128])).unwrap();
+            spool.access_at(place, |medium| medium.write_all(&[128])).unwrap();
             for (first, length) in [(0, 140), (place, 1)] {
                 let error = spool.read(first, &mut vec![0; length]).unwrap_err();
                 assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{place}");
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn only_long_values_leave_memory_and_only_if_there_is_a_medium() {
+    fn only_large_values_spill_and_only_to_a_working_medium() {
         let in_memory = |scratch: &Scratch, length| {
             let mut spool = scratch.spool(length);
             spool.push(&vec![7; length]);

@@ -18,19 +18,20 @@ fn vector(Shape { length, bits }: Shape, factor: u32) -> Lanes {
 }
 
 #[test]
-fn it_is_the_sum_of_what_stays_in_it_without_the_masks() {
+fn packed_accumulator_matches_unpacked_arithmetic() {
     let ctx = hash("ctx", &[]);
     let masks = [(SelfSeed::copied(&[5; 32]).mask_key(&ctx).unwrap(), Sign::Minus)];
     for bits in [1, 7, 16, 17, 26, 32].map(|bits| LaneBits::new(bits).unwrap()) {
         for length in [1, CHUNK_LANES - 1, CHUNK_LANES, CHUNK_LANES + 1, 2 * CHUNK_LANES + 7] {
             let (shape, spare) = (Shape { length, bits }, SpareBuffer::default());
-            let [a, b, gone] = [2_654_435_761, 40_503, 97].map(|factor| vector(shape, factor));
+            let [a, b, subtracted] =
+                [2_654_435_761, 40_503, 97].map(|factor| vector(shape, factor));
             let mut sum = Accumulator::new(shape, &spare);
             for index in 0..chunk_count(length) {
-                for x in [&a, &gone, &b] {
+                for x in [&a, &subtracted, &b] {
                     sum.add(index, &x.pack_chunk(bits, index));
                 }
-                sum.subtract(index, &gone.pack_chunk(bits, index));
+                sum.subtract(index, &subtracted.pack_chunk(bits, index));
             }
             let (sum, root) = sum.unmask(&ctx, &masks, ONE.saturating_add(2), &spare);
 
@@ -52,7 +53,7 @@ fn it_is_the_sum_of_what_stays_in_it_without_the_masks() {
 }
 
 #[test]
-fn its_frames_are_those_of_its_messages_and_no_copies() {
+fn sum_frames_equal_encoded_messages_without_copying() {
     let (ctx, spare) = (hash("ctx", &[]), SpareBuffer::default());
     let shape = Shape { length: CHUNK_LANES + 3, bits: LaneBits::new(26).unwrap() };
     let (sum, _) = Accumulator::new(shape, &spare).unmask(&ctx, &[], ONE, &spare);
@@ -68,7 +69,7 @@ fn its_frames_are_those_of_its_messages_and_no_copies() {
 }
 
 #[test]
-fn the_next_sum_takes_its_memory_once_nobody_has_it() {
+fn next_sum_reuses_an_unreferenced_buffer() {
     let (ctx, spare) = (hash("ctx", &[]), SpareBuffer::default());
     let (bits, length) = (LaneBits::FULL, 3);
     let opened = |length| {

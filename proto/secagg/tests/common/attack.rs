@@ -1,7 +1,8 @@
-//! The malicious aggregator's tool box: change one kind of message on its way to
-//! one victim, sign it again, and see who is blamed. The small cluster has five nodes
-//! of which one may be corrupt, so tau = shamir_t = u_min = 4; the roomy one has six
-//! and the same thresholds, so that a pair may go and a quorum is left.
+//! Helpers that play a malicious aggregator: they alter one kind of message to one victim, re-sign it, and check which
+//! party is blamed.
+//!
+//! The default cluster has five nodes, of which one may be corrupt, so `quorum = shamir_t = u_min = 4`. The six-node
+//! cluster has the same thresholds, so that a quorum remains after a disputing pair is evicted.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ pub fn cluster() -> Cluster {
     cluster
 }
 
-pub fn roomy() -> Cluster {
+pub fn six_node_cluster() -> Cluster {
     let cluster = Cluster::new(6, 0.1, 0.34, 4);
     let t = cluster.roster.thresholds;
     assert_eq!((t.corrupt, t.quorum, t.shamir_t, t.u_min), (1, 4, 4, 4));
@@ -84,7 +85,7 @@ pub fn assert_refused(outcome: &Outcome, words: &str) {
 
 /// Asserts that a call failed and blamed this party with these words.
 #[track_caller]
-pub fn blames<T>(result: Result<T, Fault>, who: Party, words: &str) {
+pub fn assert_blames<T>(result: Result<T, Fault>, who: Party, words: &str) {
     let fault = result.err().unwrap_or_else(|| panic!("accepted; expected: {words}"));
     assert_eq!(fault.blamed(), Some(who), "{fault}");
     assert!(fault.to_string().contains(words), "{fault}");
@@ -92,7 +93,7 @@ pub fn blames<T>(result: Result<T, Fault>, who: Party, words: &str) {
 
 /// Asserts that a call failed with a dispute between this node and the aggregator.
 #[track_caller]
-pub fn disputes<T>(result: Result<T, Fault>, node: u16, words: &str) {
+pub fn assert_disputes<T>(result: Result<T, Fault>, node: u16, words: &str) {
     let fault = result.err().unwrap_or_else(|| panic!("accepted; expected: {words}"));
     assert!(matches!(fault, Fault::Disputed { .. }), "{fault}");
     assert_eq!(fault.suspects(), [Party::Node(NodeIndex(node)), Party::Aggregator], "{fault}");
@@ -103,7 +104,7 @@ pub fn disputes<T>(result: Result<T, Fault>, node: u16, words: &str) {
 #[track_caller]
 pub fn assert_disputed(outcome: &Outcome, node: u16, words: &str) {
     let fault = outcome.faults.get(&VICTIM).unwrap_or_else(|| panic!("accepted: {outcome:?}"));
-    disputes::<()>(Err(fault.clone()), node, words);
+    assert_disputes::<()>(Err(fault.clone()), node, words);
     assert!(!outcome.node_certified.contains(&VICTIM));
 }
 
@@ -211,11 +212,11 @@ pub struct Tap {
 impl Tap {
     /// Returns a script that records all messages without changing them.
     pub fn script(&self) -> Script<'_> {
-        self.over(|_, message| vec![message], |_, message| vec![message])
+        self.script_with_hooks(|_, message| vec![message], |_, message| vec![message])
     }
 
     /// Returns a script that applies these hooks and records their output.
-    pub fn over<'a>(
+    pub fn script_with_hooks<'a>(
         &'a self,
         mut server: impl FnMut(NodeIndex, ServerMessage) -> Vec<ServerMessage> + 'a,
         mut node: impl FnMut(NodeIndex, NodeMessage) -> Vec<NodeMessage> + 'a,
@@ -236,14 +237,14 @@ impl Tap {
     }
 
     /// The frame of the aggregator's first message of a kind to a node.
-    pub fn to_node(&self, node: u16, kind: Kind) -> Vec<u8> {
+    pub fn frame_to_node(&self, node: u16, kind: Kind) -> Vec<u8> {
         self.sent_to(node, kind).encode()
     }
 
     /// The aggregator's first message of a kind to a node.
     pub fn sent_to(&self, node: u16, kind: Kind) -> ServerMessage {
-        let said = self.server.borrow();
-        let found = said.iter().find(|(to, message)| to.0 == node && message.kind() == kind);
+        let recorded = self.server.borrow();
+        let found = recorded.iter().find(|(to, message)| to.0 == node && message.kind() == kind);
         found.unwrap_or_else(|| panic!("no {kind} to node {node}")).1.clone()
     }
 
@@ -254,8 +255,9 @@ impl Tap {
 
     /// A node's first message of a kind.
     pub fn sent_by(&self, node: u16, kind: Kind) -> NodeMessage {
-        let said = self.node.borrow();
-        let found = said.iter().find(|(from, message)| from.0 == node && message.kind() == kind);
+        let recorded = self.node.borrow();
+        let found =
+            recorded.iter().find(|(from, message)| from.0 == node && message.kind() == kind);
         found.unwrap_or_else(|| panic!("no {kind} of node {node}")).1.clone()
     }
 }

@@ -1,6 +1,5 @@
-//! The malicious node's tool box: one node changes what it sends of one kind, signs it
-//! again, and is named. The cluster has six nodes, one of them may be corrupt: tau =
-//! `shamir_t` = `u_min` = 4. Vectors have two chunks.
+//! Helpers that play a malicious node: it alters and re-signs its messages of one kind, and must be blamed. The cluster
+//! has six nodes, of which one may be corrupt, so `quorum = shamir_t = u_min = 4`. Vectors have two chunks.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +8,7 @@ use tributary_secagg::{
     AbortReason, CHUNK_LANES, Evidence, Identity, NodeIndex, NodeMessage, NodeSet, Party,
 };
 
-use super::attack::roomy;
+use super::attack::six_node_cluster;
 use super::{Outcome, Script, plain_sum, run};
 
 pub const CHEAT: NodeIndex = NodeIndex(2);
@@ -18,7 +17,7 @@ pub const LANES: usize = CHUNK_LANES + 4;
 pub type Round = (Outcome, Vec<Vec<u32>>);
 
 /// Returns a set of the listed nodes, over a roster of six.
-pub fn six(list: &[u16]) -> NodeSet {
+pub fn set_of_six(list: &[u16]) -> NodeSet {
     NodeSet::from_nodes(6, list.iter().copied().map(NodeIndex))
 }
 
@@ -28,7 +27,7 @@ pub fn cheat_with(
     kind: Kind,
     mut change: impl FnMut(&Identity, NodeMessage) -> Vec<NodeMessage>,
 ) -> Round {
-    let mut cluster = roomy();
+    let mut cluster = six_node_cluster();
     let identity = cluster.identities[usize::from(CHEAT.0)].clone();
     let vectors = cluster.vectors(LANES);
     let view = cluster.view(0, 0, LANES as u32);
@@ -48,11 +47,11 @@ pub fn cheat(kind: Kind, change: impl FnMut(&Identity, NodeMessage) -> Vec<NodeM
 }
 
 /// The cheat changes its commit and signs it again.
-pub fn commits(change: impl Fn(&mut RoundCommit)) -> Round {
-    commits_with(BTreeMap::new(), change)
+pub fn with_altered_commit(change: impl Fn(&mut RoundCommit)) -> Round {
+    with_altered_commit_and_dropouts(BTreeMap::new(), change)
 }
 
-pub fn commits_with(
+pub fn with_altered_commit_and_dropouts(
     dies_before: BTreeMap<NodeIndex, Kind>,
     change: impl Fn(&mut RoundCommit),
 ) -> Round {
@@ -66,7 +65,7 @@ pub fn commits_with(
 /// Asserts that the cheating node is evicted with a reason containing `words`, and that the other nodes get their sum.
 /// The sum includes its vector if the upload was complete.
 #[track_caller]
-pub fn named((outcome, vectors): Round, words: &str, in_the_sum: bool) -> Outcome {
+pub fn assert_cheater_evicted((outcome, vectors): Round, words: &str, in_the_sum: bool) -> Outcome {
     let why = outcome.evicted.get(&CHEAT).unwrap_or_else(|| panic!("not named: {outcome:?}"));
     assert!(why.contains(words), "{why}");
     assert_eq!(outcome.evicted.len(), 1, "{outcome:?}");
@@ -84,9 +83,9 @@ pub fn named((outcome, vectors): Round, words: &str, in_the_sum: bool) -> Outcom
 
 /// Asserts that verifiable evidence against the cheating node exists, with a description containing `words`.
 #[track_caller]
-pub fn proven(outcome: &Outcome, words: &str) -> Evidence {
+pub fn assert_cheating_proven(outcome: &Outcome, words: &str) -> Evidence {
     let evidence = outcome.evidence.get(&CHEAT).unwrap_or_else(|| panic!("none: {outcome:?}"));
-    let (who, what) = evidence.verify(&roomy().roster).unwrap();
+    let (who, what) = evidence.verify(&six_node_cluster().roster).unwrap();
     assert_eq!(who, Party::Node(CHEAT));
     assert!(what.contains(words), "{what}");
     evidence.clone()

@@ -12,13 +12,13 @@ use tributary_secagg::{Digest, NodeEpoch, NodeIndex, NodeSet};
 use super::MAX_ATTEMPTS;
 
 /// A node that answers every request for a share.
-pub struct Gullible {
+pub struct UncheckedNode {
     me: NodeIndex,
     /// Both shares of every other node.
     held: Vec<(NodeIndex, [u8; 32], [u8; 32])>,
 }
 
-impl Gullible {
+impl UncheckedNode {
     /// From the epoch as the node had stored it *before* the attempt, and the relay that
     /// the aggregator sent to it.
     pub fn new(
@@ -69,7 +69,7 @@ impl Gullible {
 }
 
 /// Unmasks a single node's vector, given its commit and enough shares of both its seeds.
-pub fn open_one(
+pub fn unmask_single_vector(
     ctx: &Digest,
     victim: NodeIndex,
     commit: &RoundCommit,
@@ -80,7 +80,7 @@ pub fn open_one(
 ) -> Vec<u32> {
     let mut x = masked.to_vec();
     let b = reconstruct_seed(of_self);
-    take_off(&expand(&b, "self mask", &[&ctx.0]), Sign::Minus, &mut x);
+    remove_mask(&expand(&b, "self mask", &[&ctx.0]), Sign::Minus, &mut x);
     let z = reconstruct_seed(of_escrow);
     for entry in commit.entries.iter().filter(|entry| granted.contains(entry.parcel.to)) {
         let peer = entry.parcel.to;
@@ -89,12 +89,12 @@ pub fn open_one(
         edge.iter_mut().zip(pad).for_each(|(byte, pad)| *byte ^= pad);
         // The lower index had added the mask.
         let sign = if victim < peer { Sign::Minus } else { Sign::Plus };
-        take_off(&expand(&edge, "mask", &[]), sign, &mut x);
+        remove_mask(&expand(&edge, "mask", &[]), sign, &mut x);
     }
     x
 }
 
-fn take_off(key: &[u8; 32], sign: Sign, lanes: &mut [u32]) {
+fn remove_mask(key: &[u8; 32], sign: Sign, lanes: &mut [u32]) {
     mask::apply(&MaskKey::copied(key), sign, lanes);
 }
 

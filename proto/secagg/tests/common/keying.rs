@@ -18,13 +18,13 @@ use tributary_secagg::{
 use super::{parties, sends};
 
 /// Four nodes, all peers of each other; one may be missing.
-pub fn four() -> Thresholds {
+pub fn four_node_thresholds() -> Thresholds {
     Thresholds::complete_graph(4, 0.0, 0.25, 3).unwrap()
 }
 
 /// Sixteen nodes on a ring, each with six neighbours on either side; eight of the twelve
 /// open its seeds, so whichever four are missing, every node's seeds can be opened.
-pub fn ring() -> Thresholds {
+pub fn ring_thresholds() -> Thresholds {
     let ring = Thresholds { n: 16, corrupt: 0, quorum: 9, shamir_t: 8, u_min: 9, degree: 12 };
     ring.check().unwrap();
     ring
@@ -69,8 +69,8 @@ impl Setup {
         Self { roster, identities, aggregator, seats, server, start, hellos, nodes, peers }
     }
 
-    /// The honest roll.
-    pub fn list(&mut self) -> EpochHellos {
+    /// Passes all hellos to the aggregator and returns the list that it broadcasts (the roll).
+    pub fn collect_hellos(&mut self) -> EpochHellos {
         let mut out = Vec::new();
         for hello in self.hellos.clone() {
             out.extend(self.server.handle(hello.entry.from, hello.into()).unwrap());
@@ -79,12 +79,12 @@ impl Setup {
             ServerMessage::EpochHellos(list) => Some(list),
             _ => None,
         });
-        self.take(out);
+        self.store_peer_messages(out);
         roll.unwrap()
     }
 
     /// Shows a node the roll.
-    pub fn show(
+    pub fn deliver_hellos(
         &mut self,
         node: u16,
         list: &EpochHellos,
@@ -93,15 +93,15 @@ impl Setup {
     }
 
     /// Advances all nodes until they have seen the roll and, in the sparse graph, revealed their coins.
-    pub fn shown(&mut self) -> Vec<NodeEpochPeers> {
-        let list = self.list();
+    pub fn deliver_hellos_to_all(&mut self) -> Vec<NodeEpochPeers> {
+        let list = self.collect_hellos();
         let mut states = Vec::new();
         for node in 0..self.roster.size() {
-            let (state, reveal) = self.show(node, &list).unwrap();
+            let (state, reveal) = self.deliver_hellos(node, &list).unwrap();
             states.push(state);
             if let Some(reveal) = reveal {
                 let out = self.server.handle(NodeIndex(node), reveal).unwrap();
-                self.take(out);
+                self.store_peer_messages(out);
             }
         }
         states
@@ -110,7 +110,7 @@ impl Setup {
     /// Advances all nodes through encapsulation, and returns each with the parcels relayed to it.
     pub fn kems(&mut self) -> Vec<(NodeEpochKem, EpochKems)> {
         let (mut states, mut relayed) = (Vec::new(), Vec::new());
-        for (node, state) in (0u16..).map(NodeIndex).zip(self.shown()) {
+        for (node, state) in (0u16..).map(NodeIndex).zip(self.deliver_hellos_to_all()) {
             let (state, kem) = state.on_peers(self.peers[&node].clone()).unwrap();
             states.push(state);
             relayed.extend(sends(self.server.handle(node, kem).unwrap()));
@@ -122,7 +122,7 @@ impl Setup {
         states.into_iter().zip(relayed).collect()
     }
 
-    fn take(&mut self, out: Vec<ServerOutput>) {
+    fn store_peer_messages(&mut self, out: Vec<ServerOutput>) {
         for (node, message) in sends(out) {
             if let ServerMessage::EpochPeers(peers) = message {
                 self.peers.insert(node, peers);

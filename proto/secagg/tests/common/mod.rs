@@ -316,7 +316,7 @@ pub fn run_cohort(
         queue: VecDeque::new(),
         outcome: Outcome::default(),
     };
-    world.take_server(out);
+    world.handle_server_outputs(out);
     world.run();
     Outcome { nodes: world.nodes, ..world.outcome }
 }
@@ -360,7 +360,7 @@ impl World<'_, '_> {
                 return;
             }
             let out = self.server.deadline();
-            self.take_server(out);
+            self.handle_server_outputs(out);
         }
         panic!("the round does not end: {:?}", self.server);
     }
@@ -376,7 +376,7 @@ impl World<'_, '_> {
             Event::ToServer(node, message) => {
                 let message = over_the_wire(&message, &self.limits);
                 match self.server.handle(node, message) {
-                    Ok(out) => self.take_server(out),
+                    Ok(out) => self.handle_server_outputs(out),
                     Err(Fault::Stale { .. }) => {}
                     Err(fault) => panic!("the server failed: {fault}"),
                 }
@@ -384,16 +384,16 @@ impl World<'_, '_> {
             Event::Provide(node) => {
                 let x = lanes(self.view.lane_bits, &self.vectors[usize::from(node.0)]);
                 let done = self.nodes.get_mut(&node).map(|round| round.provide_vector(x));
-                self.take_node(node, done);
+                self.handle_node_outputs(node, done);
             }
             Event::Release(node) => {
                 let done = self.nodes.get_mut(&node).map(NodeRound::release_upload);
-                self.take_node(node, done);
+                self.handle_node_outputs(node, done);
             }
             Event::Attest(node) => {
                 let state = state_of(&self.outcome.sums[&node]);
                 let done = self.nodes.get_mut(&node).map(|round| round.acknowledge_result(state));
-                self.take_node(node, done);
+                self.handle_node_outputs(node, done);
             }
         }
     }
@@ -407,9 +407,9 @@ impl World<'_, '_> {
             match self.cluster.open_node(node, start, self.view) {
                 Ok((round, commit)) => {
                     self.nodes.insert(node, round);
-                    self.take_node(node, Some(Ok(vec![NodeOutput::Send(commit)])));
+                    self.handle_node_outputs(node, Some(Ok(vec![NodeOutput::Send(commit)])));
                 }
-                Err(fault) => self.take_node(node, Some(Err(fault))),
+                Err(fault) => self.handle_node_outputs(node, Some(Err(fault))),
             }
             return;
         }
@@ -418,7 +418,7 @@ impl World<'_, '_> {
         }
         let Some(round) = self.nodes.get_mut(&node) else { return };
         let done = round.handle(message);
-        self.take_node(node, Some(done));
+        self.handle_node_outputs(node, Some(done));
     }
 
     /// Whether a node's attempt has ended, so that its program asks nothing more of it.
@@ -428,7 +428,11 @@ impl World<'_, '_> {
             .is_some_and(|round| matches!(round.phase(), NodePhase::Certified | NodePhase::Aborted))
     }
 
-    fn take_node(&mut self, node: NodeIndex, done: Option<Result<Vec<NodeOutput>, Fault>>) {
+    fn handle_node_outputs(
+        &mut self,
+        node: NodeIndex,
+        done: Option<Result<Vec<NodeOutput>, Fault>>,
+    ) {
         let outputs = match done {
             None => return,
             Some(Ok(outputs)) => outputs,
@@ -443,13 +447,13 @@ impl World<'_, '_> {
                 return;
             }
             match output {
-                NodeOutput::Send(message) => self.send_of_node(node, message),
+                NodeOutput::Send(message) => self.send_from_node(node, message),
                 NodeOutput::Upload(upload) => {
                     for message in upload {
                         if self.dead.contains(&node) {
                             return;
                         }
-                        self.send_of_node(node, message);
+                        self.send_from_node(node, message);
                     }
                 }
                 NodeOutput::Complained { against, why } => {
@@ -480,7 +484,7 @@ impl World<'_, '_> {
         }
     }
 
-    fn send_of_node(&mut self, node: NodeIndex, message: NodeMessage) {
+    fn send_from_node(&mut self, node: NodeIndex, message: NodeMessage) {
         if self.script.dies_before.get(&node) == Some(&message.kind()) {
             self.kill(node, self.script.silently);
             return;
@@ -498,11 +502,11 @@ impl World<'_, '_> {
         self.dead.push(node);
         if !silently {
             let out = self.server.drop_node(node);
-            self.take_server(out);
+            self.handle_server_outputs(out);
         }
     }
 
-    fn take_server(&mut self, outputs: Vec<ServerOutput>) {
+    fn handle_server_outputs(&mut self, outputs: Vec<ServerOutput>) {
         for output in outputs {
             match output {
                 ServerOutput::Send(..) | ServerOutput::SendAll(..) => {
@@ -521,7 +525,7 @@ impl World<'_, '_> {
                     let state = state_of(&sum);
                     self.outcome.opened = Some((sum, survivors));
                     let out = self.server.provide_state(state);
-                    self.take_server(out);
+                    self.handle_server_outputs(out);
                 }
                 ServerOutput::Certified(quorum) => self.outcome.certified = Some(quorum),
                 ServerOutput::Aborted(abort) => self.outcome.aborted = Some(abort),

@@ -128,9 +128,9 @@ pub fn epoch_secret_bytes(bytes: &[u8]) {
 }
 
 /// A mutation script, read from the fuzz input. Once the input is exhausted, nothing more is mutated.
-struct Changes<'a>(&'a [u8]);
+struct MutationScript<'a>(&'a [u8]);
 
-impl Changes<'_> {
+impl MutationScript<'_> {
     fn byte(&mut self) -> u8 {
         let Some((first, rest)) = self.0.split_first() else { return 0 };
         self.0 = rest;
@@ -201,11 +201,11 @@ fn signed_by_node(message: NodeMessage, key: &Identity) -> NodeMessage {
 
 /// Changed messages of the aggregator to a node, in a round or in an epoch's set-up.
 pub fn node_machine(bytes: &[u8]) {
-    let mut changes = Changes(bytes);
+    let mut changes = MutationScript(bytes);
     if changes.byte() & 3 == 3 { node_in_set_up(changes) } else { node_in_round(changes) }
 }
 
-fn node_in_round(mut changes: Changes<'_>) {
+fn node_in_round(mut changes: MutationScript<'_>) {
     let fixture = fixture();
     let mut epoch = NodeEpoch::from_secret_bytes(&fixture.roster, &fixture.epochs[0]).unwrap();
     let mut rng = Fixture::rng_of(0);
@@ -240,7 +240,7 @@ fn node_in_round(mut changes: Changes<'_>) {
             match open.handle(message) {
                 Ok(outputs) => {
                     assert!(!over, "a machine that is over takes messages");
-                    obey(fixture, open, outputs);
+                    execute_node_outputs(fixture, open, outputs);
                 }
                 Err(fault) => {
                     assert!(!over || matches!(fault, Fault::Misuse { .. }));
@@ -255,7 +255,7 @@ fn node_in_round(mut changes: Changes<'_>) {
 }
 
 /// Does what a node's machine asks for, as its program would.
-fn obey(fixture: &Fixture, machine: &mut NodeRound, outputs: Vec<NodeOutput>) {
+fn execute_node_outputs(fixture: &Fixture, machine: &mut NodeRound, outputs: Vec<NodeOutput>) {
     for output in outputs {
         let more = match output {
             NodeOutput::VectorNeeded => {
@@ -276,13 +276,13 @@ fn obey(fixture: &Fixture, machine: &mut NodeRound, outputs: Vec<NodeOutput>) {
             _ => continue,
         };
         if let Ok(more) = more {
-            obey(fixture, machine, more);
+            execute_node_outputs(fixture, machine, more);
         }
     }
 }
 
 /// A node's epoch setup uses fresh keys and cannot be replayed, so the other parties run for real.
-fn node_in_set_up(mut changes: Changes<'_>) {
+fn node_in_set_up(mut changes: MutationScript<'_>) {
     let fixture = fixture();
     fixture::set_up(&fixture.seats, &fixture.server, |node, message| {
         if node != NodeIndex(0) {
@@ -306,11 +306,11 @@ fn node_in_set_up(mut changes: Changes<'_>) {
 
 /// Changed messages of nodes to the aggregator, in a round or in an epoch's set-up.
 pub fn server_machine(bytes: &[u8]) {
-    let mut changes = Changes(bytes);
+    let mut changes = MutationScript(bytes);
     if changes.byte() & 3 == 3 { server_in_set_up(changes) } else { server_in_round(changes) }
 }
 
-fn server_in_set_up(mut changes: Changes<'_>) {
+fn server_in_set_up(mut changes: MutationScript<'_>) {
     let fixture = fixture();
     let (mut machine, _) = ServerEpoch::open(&fixture.server, 1, fixture.empty_set());
     let frames: Vec<Vec<u8>> =
@@ -333,7 +333,7 @@ fn server_in_set_up(mut changes: Changes<'_>) {
     assert!(machine.waiting_for().is_empty());
 }
 
-fn server_in_round(mut changes: Changes<'_>) {
+fn server_in_round(mut changes: MutationScript<'_>) {
     let fixture = fixture();
     let cohort = fixture.facts.members.clone();
     let (mut machine, _) =
@@ -348,7 +348,7 @@ fn server_in_round(mut changes: Changes<'_>) {
                 signed_anew.insert(*from, ());
             }
             if let Ok(outputs) = machine.handle(*from, message) {
-                judge(fixture, &mut machine, outputs, signed_anew.is_empty());
+                check_server_outputs(fixture, &mut machine, outputs, signed_anew.is_empty());
             }
         }
         let outputs = match changes.byte() {
@@ -358,17 +358,22 @@ fn server_in_round(mut changes: Changes<'_>) {
             0xfc => machine.widen_uploads(),
             _ => continue,
         };
-        judge(fixture, &mut machine, outputs, signed_anew.is_empty());
+        check_server_outputs(fixture, &mut machine, outputs, signed_anew.is_empty());
     }
     for _ in 0..8 {
         let outputs = machine.deadline();
-        judge(fixture, &mut machine, outputs, signed_anew.is_empty());
+        check_server_outputs(fixture, &mut machine, outputs, signed_anew.is_empty());
     }
     assert!(machine.waiting_for().is_empty(), "a round ends with its deadlines");
 }
 
 /// Asserts that the aggregator's outputs are valid.
-fn judge(fixture: &Fixture, machine: &mut ServerRound, outputs: Vec<ServerOutput>, honest: bool) {
+fn check_server_outputs(
+    fixture: &Fixture,
+    machine: &mut ServerRound,
+    outputs: Vec<ServerOutput>,
+    honest: bool,
+) {
     for output in outputs {
         match output {
             ServerOutput::Send(_, message) | ServerOutput::SendAll(_, message) => {
@@ -384,7 +389,7 @@ fn judge(fixture: &Fixture, machine: &mut ServerRound, outputs: Vec<ServerOutput
                 // A node that re-signs its messages may send any vector.
                 assert!(!honest || (0..sum.len()).all(|lane| sum[lane] == expected(lane)));
                 let more = machine.provide_state(hash("state", &[]));
-                judge(fixture, machine, more, honest);
+                check_server_outputs(fixture, machine, more, honest);
             }
             ServerOutput::Evicted { evidence, .. } => {
                 if let Some(evidence) = evidence {

@@ -32,7 +32,7 @@ pub struct Script<'a> {
     /// A hook that replaces messages to this node without removing the node.
     pub instead: Option<(NodeIndex, Hook<'a>)>,
     /// This node's upload is interrupted after its first chunk and then resumed.
-    pub breaks: Option<NodeIndex>,
+    pub interrupted_upload: Option<NodeIndex>,
 }
 
 /// A roster of nodes of both kinds.
@@ -47,10 +47,10 @@ pub struct MixedCluster {
 }
 
 impl MixedCluster {
-    pub fn new(python: &Path, thresholds: Thresholds, foreign: &[u16], plan: &Plan) -> Self {
+    pub fn new(python: &Path, thresholds: Thresholds, python_nodes: &[u16], plan: &Plan) -> Self {
         let (roster, identities, aggregator) = parties(thresholds);
         let player = |(node, identity): (u16, &Arc<Identity>)| {
-            if foreign.contains(&node) {
+            if python_nodes.contains(&node) {
                 let configuration = configuration(&roster, node, plan);
                 return Player::Python(Python::start(python, &configuration));
             }
@@ -94,8 +94,10 @@ impl MixedCluster {
             let limits = Limits::for_members(self.roster.size());
             let frame = message.encode();
             let frames = match &mut self.players[usize::from(node.0)] {
-                Player::Python(python) => python.take(&frame),
-                Player::Rust(own) => own.take(ServerMessage::decode(&frame, &limits).unwrap()),
+                Player::Python(python) => python.handle_frame(&frame),
+                Player::Rust(rust_node) => {
+                    rust_node.handle_message(ServerMessage::decode(&frame, &limits).unwrap())
+                }
             };
             for frame in frames {
                 let answer = NodeMessage::decode(&frame, &limits).unwrap();
@@ -113,7 +115,7 @@ impl MixedCluster {
     }
 
     /// Sets an epoch up; its members are those who stay to the end.
-    pub fn key(&mut self, script: &Script<'_>) {
+    pub fn set_up_epoch(&mut self, script: &Script<'_>) {
         let (mut machine, out) =
             ServerEpoch::open(&self.server, 1, NodeSet::new(self.roster.size()));
         let mut queue: VecDeque<_> = sends(out).into();
@@ -179,7 +181,7 @@ impl MixedCluster {
         let was_there = !self.gone.contains(node);
         let mut out = Vec::new();
         let mut answers = self.deliver(node, message, script);
-        if script.breaks == Some(node) && message.kind() == Kind::UploadTurn {
+        if script.interrupted_upload == Some(node) && message.kind() == Kind::UploadTurn {
             assert!(answers.len() > 2);
             out.extend(server.handle(node, answers.swap_remove(0)).unwrap());
             for (node, turn) in sends(server.resume_upload(node)) {
@@ -202,7 +204,7 @@ impl MixedCluster {
     /// Stops the nodes and returns their logs.
     pub fn end(self) -> Vec<Vec<String>> {
         let notes = |player| match player {
-            Player::Rust(own) => own.notes,
+            Player::Rust(rust_node) => rust_node.notes,
             Player::Python(python) => python.end(),
         };
         self.players.into_iter().map(notes).collect()

@@ -58,7 +58,7 @@ const EVERY_KIND: [Kind; 8] = [
 /// Two of five nodes are programs in Python. For each of four lane widths two rounds, in each of
 /// which one node of either kind is lost: a Python node before every kind of message once.
 #[test]
-fn every_dropout_in_the_complete_graph() {
+fn python_nodes_interoperate_with_dropouts_at_every_step() {
     let Some(python) = python() else { return };
     let widths = [32, 32, 26, 26, 16, 16, 11, 11];
     let lengths = [100, 33, 7, 1, 64, 65_540, 90, 5];
@@ -66,15 +66,15 @@ fn every_dropout_in_the_complete_graph() {
     let plan = Plan::new(5, &rounds);
     let thresholds = Thresholds::complete_graph(5, 0.0, 0.4, 3).unwrap();
     let mut mixed = MixedCluster::new(python, thresholds, &[1, 3], &plan);
-    mixed.key(&Script::default());
+    mixed.set_up_epoch(&Script::default());
     assert_eq!(mixed.facts.as_ref().unwrap().members, NodeSet::full(5));
     let mut expected = Expected(vec![Vec::new(); 5]);
     for (at, kind) in EVERY_KIND.into_iter().enumerate() {
-        let (foreign, own) = if at % 2 == 0 { (1, 4) } else { (3, 0) };
-        let mut script = gone_at(&[(foreign, kind), (own, EVERY_KIND[(at + 3) % 8])]);
-        script.breaks = (at == 5).then_some(NodeIndex(1));
+        let (python_node, rust_node) = if at % 2 == 0 { (1, 4) } else { (3, 0) };
+        let mut script = gone_at(&[(python_node, kind), (rust_node, EVERY_KIND[(at + 3) % 8])]);
+        script.interrupted_upload = (at == 5).then_some(NodeIndex(1));
         let (quorum, evicted) = mixed.run(at, &script);
-        let lost = NodeSet::from_nodes(5, [foreign, own].map(NodeIndex));
+        let lost = NodeSet::from_nodes(5, [python_node, rust_node].map(NodeIndex));
         assert_eq!(mixed.gone, lost, "round {at}");
         assert!(evicted.is_empty());
         expected.round(&NodeSet::full(5).difference(&lost), &quorum);
@@ -85,13 +85,13 @@ fn every_dropout_in_the_complete_graph() {
 /// Twenty nodes in a ring, three of them in Python. One node never answers, and one does not open
 /// its coin, so that the set-up starts over; then two rounds with dropouts.
 #[test]
-fn a_restart_and_dropouts_in_the_sparse_graph() {
+fn python_nodes_interoperate_in_a_restarted_sparse_epoch() {
     let Some(python) = python() else { return };
     let plan = Plan::new(20, &[(26, 50), (11, 40), (32, 3)]);
     let thresholds =
         Thresholds { n: 20, corrupt: 0, quorum: 11, shamir_t: 8, u_min: 11, degree: 12 };
     let mut mixed = MixedCluster::new(python, thresholds, &[0, 7, 13], &plan);
-    mixed.key(&gone_at(&[(4, Kind::EpochStart), (9, Kind::EpochReveal)]));
+    mixed.set_up_epoch(&gone_at(&[(4, Kind::EpochStart), (9, Kind::EpochReveal)]));
     let members = mixed.facts.as_ref().unwrap().members.clone();
     assert_eq!(
         members,
@@ -114,13 +114,13 @@ fn a_restart_and_dropouts_in_the_sparse_graph() {
 
 /// The Python node rejects invalid epoch setup messages.
 #[test]
-fn a_lying_aggregator_keys_nobody() {
+fn python_node_rejects_tampered_epoch_messages() {
     let Some(python) = python() else { return };
     let thresholds = Thresholds { n: 8, corrupt: 0, quorum: 5, shamir_t: 5, u_min: 5, degree: 6 };
     let plan = Plan::new(8, &[(32, 1)]);
     for Lie(words, change) in &SETUP_LIES {
         let mut mixed = MixedCluster::new(python, thresholds, &[VICTIM.0], &plan);
-        mixed.key(&Script { lie: Some((VICTIM, Box::new(change))), ..Script::default() });
+        mixed.set_up_epoch(&Script { lie: Some((VICTIM, Box::new(change))), ..Script::default() });
         assert!(!mixed.facts.as_ref().unwrap().members.contains(VICTIM), "{words}");
         let notes = mixed.end().swap_remove(usize::from(VICTIM.0));
         assert!(notes.len() == 1 && notes[0].contains(words), "{notes:?}, not {words}");
@@ -129,12 +129,12 @@ fn a_lying_aggregator_keys_nobody() {
 
 /// The Python node rejects invalid round messages, and the other nodes continue without it.
 #[test]
-fn a_lying_aggregator_is_refused() {
+fn python_node_rejects_tampered_round_messages() {
     let Some(python) = python() else { return };
     let plan = Plan::new(5, &[(26, 10); LIES.len() + 2]);
     let thresholds = Thresholds::complete_graph(5, 0.0, 0.4, 3).unwrap();
     let mut mixed = MixedCluster::new(python, thresholds, &[VICTIM.0], &plan);
-    mixed.key(&Script::default());
+    mixed.set_up_epoch(&Script::default());
     for (at, Lie(_, change)) in LIES.iter().enumerate() {
         let lie = Some((VICTIM, Box::new(change) as Hook<'_>));
         let (quorum, _) = mixed.run(at, &Script { lie, ..Script::default() });
@@ -160,12 +160,12 @@ fn a_lying_aggregator_is_refused() {
 /// A turn that comes when the manifest is out, and pieces of the sum that come again, change
 /// nothing: the Python node ignores them and ends with the others' certificate.
 #[test]
-fn late_turns_and_pieces_of_the_sum() {
+fn python_node_ignores_late_turns_and_repeated_chunks() {
     let Some(python) = python() else { return };
     let plan = Plan::new(5, &[(26, 10)]);
     let thresholds = Thresholds::complete_graph(5, 0.0, 0.4, 3).unwrap();
     let mut mixed = MixedCluster::new(python, thresholds, &[VICTIM.0], &plan);
-    mixed.key(&Script::default());
+    mixed.set_up_epoch(&Script::default());
     let sum = RefCell::new(None);
     let again: Hook<'_> = Box::new(|_, message| {
         let turn = UploadTurn { context: message.context(), first_chunk: 0 };
@@ -199,7 +199,7 @@ fn badly_dealt(dealers: &[u16], change: impl Fn(&mut ShareParcel)) -> Option<Dea
     // One node may be corrupt, and at least five must survive.
     let thresholds = Thresholds::complete_graph(7, 0.1, 0.3, 4).unwrap();
     let mut mixed = MixedCluster::new(python, thresholds, &[1, VICTIM.0], &plan);
-    mixed.key(&Script::default());
+    mixed.set_up_epoch(&Script::default());
     let (view, _) = mixed.plan.0[0].clone();
     let facts = mixed.facts.clone().unwrap();
     let (mut server, out) =
@@ -248,7 +248,7 @@ fn badly_dealt(dealers: &[u16], change: impl Fn(&mut ShareParcel)) -> Option<Dea
 /// A parcel is spoilt, or for another slot. The Python node complains, and the aggregator
 /// separates the pair.
 #[test]
-fn a_complaint_is_understood() {
+fn aggregator_acts_on_the_python_nodes_complaint() {
     let changes: [fn(&mut ShareParcel); 2] =
         [|parcel| parcel.sealed_shares[20] ^= 1, |parcel| parcel.slot ^= 1];
     for change in changes {
@@ -263,7 +263,7 @@ fn a_complaint_is_understood() {
 /// With too few usable dealers left, the Python node sends its complaint before it stops. Its three disputes exceed C =
 /// 1, so it is treated as the corrupt node.
 #[test]
-fn a_complaint_before_the_end_is_understood() {
+fn python_node_sends_its_complaint_before_stopping() {
     let Some((evicted, summed, notes)) =
         badly_dealt(&[0, 2, 4], |parcel| parcel.sealed_shares[20] ^= 1)
     else {
@@ -279,12 +279,12 @@ fn a_complaint_before_the_end_is_understood() {
 
 /// The known answers of `tests/vectors` are computed again by the second implementation.
 #[test]
-fn the_vectors_are_recomputed() {
+fn python_implementation_reproduces_the_test_vectors() {
     let Some(python) = python() else { return };
     let file = folder().join("../vectors/secagg-v3.json");
     let output = program(python, "check_vectors.py").arg(file).output().unwrap();
-    let said = String::from_utf8_lossy(&output.stdout);
+    let stdout = String::from_utf8_lossy(&output.stdout);
     let complaints = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{said}{complaints}");
-    println!("{said}");
+    assert!(output.status.success(), "{stdout}{complaints}");
+    println!("{stdout}");
 }

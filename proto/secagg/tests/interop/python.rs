@@ -37,15 +37,15 @@ fn find_python() -> Result<PathBuf, String> {
     let lock = File::create(temporary.join("interop-venv.lock")).map_err(|e| e.to_string())?;
     lock.lock().map_err(|error| error.to_string())?;
     let home = temporary.join("interop-venv");
-    let own = home.join(if cfg!(windows) { "Scripts/python.exe" } else { "bin/python3" });
-    if !has_modules(&own) {
+    let venv_python = home.join(if cfg!(windows) { "Scripts/python.exe" } else { "bin/python3" });
+    if !has_modules(&venv_python) {
         let mut venv = Command::new(&system);
         succeeds(venv.args(["-m", "venv"]).arg(&home), "python3 makes no virtual environment")?;
-        let mut pip = Command::new(&own);
+        let mut pip = Command::new(&venv_python);
         pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "-r"]);
         succeeds(pip.arg(folder().join("requirements.txt")), "pip does not install the packages")?;
     }
-    Ok(own)
+    Ok(venv_python)
 }
 
 fn has_modules(python: &Path) -> bool {
@@ -87,7 +87,7 @@ impl Python {
         Self { child, input, output }
     }
 
-    pub fn take(&mut self, frame: &[u8]) -> Vec<Vec<u8>> {
+    pub fn handle_frame(&mut self, frame: &[u8]) -> Vec<Vec<u8>> {
         self.input.write_all(&(frame.len() as u32).to_le_bytes()).unwrap();
         self.input.write_all(frame).unwrap();
         self.input.flush().unwrap();
@@ -95,9 +95,9 @@ impl Python {
         loop {
             let mut length = [0; 4];
             if self.output.read_exact(&mut length).is_err() {
-                let mut said = String::new();
-                self.child.stderr.take().unwrap().read_to_string(&mut said).unwrap();
-                panic!("the program ended: {said}");
+                let mut stderr_text = String::new();
+                self.child.stderr.take().unwrap().read_to_string(&mut stderr_text).unwrap();
+                panic!("the program ended: {stderr_text}");
             }
             if length == [0; 4] {
                 return answers;
@@ -112,8 +112,8 @@ impl Python {
     pub fn end(self) -> Vec<String> {
         drop(self.input);
         let output = self.child.wait_with_output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert!(output.status.success(), "{said}");
-        said.lines().map(str::to_owned).filter(|line| !line.is_empty()).collect()
+        let stderr_text = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.success(), "{stderr_text}");
+        stderr_text.lines().map(str::to_owned).filter(|line| !line.is_empty()).collect()
     }
 }

@@ -56,7 +56,7 @@ impl RustNode {
         Self { config, plan, keying: None, round: None, at: 0, rng, notes }
     }
 
-    pub fn take(&mut self, message: ServerMessage) -> Vec<Vec<u8>> {
+    pub fn handle_message(&mut self, message: ServerMessage) -> Vec<Vec<u8>> {
         let (config, rng) = (&self.config, &mut self.rng);
         let outputs = match message {
             ServerMessage::RoundStart(start) => {
@@ -81,12 +81,12 @@ impl RustNode {
             },
         };
         let mut frames = Vec::new();
-        self.act(outputs, &mut frames);
+        self.execute_outputs(outputs, &mut frames);
         frames
     }
 
     /// Does what the machine asks for, at once.
-    fn act(&mut self, outputs: Vec<NodeOutput>, frames: &mut Vec<Vec<u8>>) {
+    fn execute_outputs(&mut self, outputs: Vec<NodeOutput>, frames: &mut Vec<Vec<u8>>) {
         let (view, vectors) = &self.plan.clone().0[self.at];
         for output in outputs {
             let round = self.round.as_mut();
@@ -114,12 +114,12 @@ impl RustNode {
                     round.unwrap().acknowledge_result(state_of(&words(&sum)))
                 }
             };
-            self.act(more.unwrap(), frames);
+            self.execute_outputs(more.unwrap(), frames);
         }
     }
 }
 
-/// The line of JSON that a program begins with.
+/// Returns the JSON configuration line that the Python node reads at startup.
 pub fn configuration(roster: &Roster, me: u16, plan: &Plan) -> String {
     let Thresholds { n, corrupt, quorum, shamir_t, u_min, degree } = roster.thresholds;
     let members: Vec<String> = roster.members.iter().map(|key| format!("\"{key}\"")).collect();

@@ -42,14 +42,14 @@ fn first_half(key: &[u8]) -> [u8; 16] {
 }
 
 /// Returns the chain keys at the end of a stored epoch.
-fn links(epoch: &NodeEpoch) -> Vec<[u8; 32]> {
+fn chain_keys(epoch: &NodeEpoch) -> Vec<[u8; 32]> {
     let bytes = epoch.to_secret_bytes();
     let count = epoch.keyed_peers().len();
     bytes[bytes.len() - 32 * count..].as_chunks::<32>().0.to_vec()
 }
 
 #[test]
-fn the_allocator_finds_what_is_left() {
+fn allocator_detects_unwiped_freed_memory() {
     let vector = vec![LANE; 64];
     assert!(left_behind(&[lane_pattern()], || drop(vector)) > 50);
     let kept = vec![LANE; 64];
@@ -61,7 +61,7 @@ fn the_allocator_finds_what_is_left() {
 }
 
 #[test]
-fn keys_are_gone_when_dropped() {
+fn mask_keys_are_wiped_on_drop() {
     let key = [0x5a; 32];
     let made = MaskKey::copied(&key);
     let mut zeros = vec![0u32; 1000];
@@ -76,11 +76,12 @@ fn keys_are_gone_when_dropped() {
 }
 
 #[test]
-fn an_epoch_leaves_no_link_behind() {
+fn dropped_epoch_wipes_its_chain_keys() {
     let mut cluster = Cluster::new(4, 0.0, 0.25, 3);
     let roster = cluster.roster.clone();
     let epoch = cluster.epochs.remove(0);
-    let patterns: Vec<_> = links(&epoch).iter().map(|link| first_half(link)).collect();
+    let patterns: Vec<_> =
+        chain_keys(&epoch).iter().map(|chain_key| first_half(chain_key)).collect();
     assert_eq!(patterns.len(), 3);
     let found = left_behind(&patterns, || {
         let bytes = epoch.to_secret_bytes();
@@ -90,16 +91,16 @@ fn an_epoch_leaves_no_link_behind() {
     });
     assert_eq!(found, 0);
     let exposed = cluster.epochs.remove(0);
-    let patterns: Vec<_> = links(&exposed).iter().map(|link| first_half(link)).collect();
+    let patterns: Vec<_> =
+        chain_keys(&exposed).iter().map(|chain_key| first_half(chain_key)).collect();
     assert!(left_behind(&patterns, || drop(exposed.to_secret_bytes().to_vec())) > 0);
 }
 
-/// The vector is there until it is masked in place; nothing that is freed from then
-/// to the end of the round holds it, nor the links that the round used.
+/// Runs a round and counts the copies of the unmasked vector and of the used chain keys in freed memory.
 fn left_by_a_round(length: u32) -> usize {
     let mut cluster = Cluster::new(4, 0.0, 0.25, 3);
     let mut watched = vec![lane_pattern()];
-    watched.extend(links(&cluster.epochs[0]).iter().map(|link| first_half(link)));
+    watched.extend(chain_keys(&cluster.epochs[0]).iter().map(|chain_key| first_half(chain_key)));
     let x = vec![LANE; length as usize];
     let view = RoundView { lane_bits: LaneBits::FULL, ..cluster.view(0, 0, length) };
     let mut certified = 0;
@@ -146,7 +147,7 @@ fn left_by_a_dropped_attempt(length: usize) -> usize {
 }
 
 #[test]
-fn a_round_leaves_neither_vector_nor_links_behind() {
+fn round_wipes_the_vector_and_used_chain_keys() {
     assert_eq!(left_by_a_round(3200), 0);
 }
 
@@ -157,13 +158,13 @@ fn an_attempt_that_is_dropped_leaves_no_vector_behind() {
 
 /// Lengths that are no whole number of the packing's groups of 32 lanes.
 #[test]
-fn odd_lengths_leave_nothing_behind_either() {
+fn vectors_with_a_partial_lane_group_are_wiped() {
     assert_eq!((left_by_a_dropped_attempt(3000), left_by_a_round(3000)), (0, 0));
     assert_eq!((left_by_a_dropped_attempt(3201), left_by_a_round(3201)), (0, 0));
 }
 
 /// Ways in which bytes might be printed.
-fn shapes(secret: &[u8]) -> Vec<String> {
+fn printed_forms(secret: &[u8]) -> Vec<String> {
     let part = &secret[..8];
     let hex: String = part.iter().map(|byte| format!("{byte:02x}")).collect();
     let list = |parts: Vec<String>| parts.join(", ");
@@ -176,13 +177,13 @@ fn shapes(secret: &[u8]) -> Vec<String> {
     ]
 }
 
-fn lane_shapes() -> Vec<String> {
-    let mut shapes = shapes(&[LANE.to_le_bytes(); 2].concat());
+fn printed_lane_forms() -> Vec<String> {
+    let mut shapes = printed_forms(&[LANE.to_le_bytes(); 2].concat());
     shapes.extend([LANE.to_string(), format!("{LANE:x}"), format!("{LANE:X}")]);
     shapes
 }
 
-fn shows_none(text: &str, secrets: &[Vec<String>]) {
+fn assert_no_secret_printed(text: &str, secrets: &[Vec<String>]) {
     for shape in secrets.iter().flatten() {
         assert!(!text.contains(shape.as_str()), "a secret is printed: {text}");
     }
@@ -191,26 +192,29 @@ fn shows_none(text: &str, secrets: &[Vec<String>]) {
 #[test]
 fn nothing_that_holds_a_secret_prints_it() {
     let mut cluster = Cluster::new(4, 0.0, 0.25, 3);
-    let mut secrets = vec![lane_shapes()];
-    secrets.extend(links(&cluster.epochs[0]).iter().map(|link| shapes(link)));
+    let mut secrets = vec![printed_lane_forms()];
+    secrets.extend(chain_keys(&cluster.epochs[0]).iter().map(|chain_key| printed_forms(chain_key)));
     let x = vec![LANE; 50];
     let view = cluster.view(0, 0, 50);
     let recorded = record(&mut cluster, &view, &x);
-    assert!(recorded.looks.len() > 15 && recorded.certified == 4);
-    for look in &recorded.looks {
-        shows_none(look, &secrets);
+    assert!(recorded.debug_outputs.len() > 15 && recorded.certified == 4);
+    for debug_output in &recorded.debug_outputs {
+        assert_no_secret_printed(debug_output, &secrets);
     }
     // The sum of four equal vectors is as secret as long as it is not released.
     let sum = LANE.wrapping_mul(4);
     let sums = vec![vec![sum.to_string(), format!("{sum:x}")]];
-    recorded.looks.iter().for_each(|look| shows_none(look, &sums));
+    recorded
+        .debug_outputs
+        .iter()
+        .for_each(|debug_output| assert_no_secret_printed(debug_output, &sums));
     let share = [0x5a; 32];
     let values: Vec<(Box<dyn Debug>, Vec<String>)> = vec![
         (Box::new(cluster.epochs.remove(0)), secrets.concat()),
-        (Box::new(MaskKey::copied(&share)), shapes(&share)),
-        (Box::new(RevealedSelfShare(share)), shapes(&share)),
-        (Box::new(RevealedEscrowShare(share)), shapes(&share)),
-        (Box::new(Lanes::Wide(x)), lane_shapes()),
+        (Box::new(MaskKey::copied(&share)), printed_forms(&share)),
+        (Box::new(RevealedSelfShare(share)), printed_forms(&share)),
+        (Box::new(RevealedEscrowShare(share)), printed_forms(&share)),
+        (Box::new(Lanes::Wide(x)), printed_lane_forms()),
         (
             Box::new(UnmaskShares {
                 context: Digest::ZERO,
@@ -218,14 +222,16 @@ fn nothing_that_holds_a_secret_prints_it() {
                 escrow_shares: vec![(NodeIndex(2), RevealedEscrowShare(share))],
                 signature: [0; 64],
             }),
-            shapes(&share),
+            printed_forms(&share),
         ),
     ];
     for (value, shapes) in values {
-        shows_none(&format!("{value:?} {value:#?}"), &[shapes]);
+        assert_no_secret_printed(&format!("{value:?} {value:#?}"), &[shapes]);
     }
     // The control: bytes that are printed are seen.
-    let printed = std::panic::catch_unwind(|| shows_none(&format!("{share:?}"), &[shapes(&share)]));
+    let printed = std::panic::catch_unwind(|| {
+        assert_no_secret_printed(&format!("{share:?}"), &[printed_forms(&share)])
+    });
     assert!(printed.is_err());
 }
 
@@ -276,10 +282,10 @@ fn expand(key: &[u8; 32], label: &str, parts: &[&[u8]]) -> [u8; 32] {
     out
 }
 
-/// Whether the share key of a link opens a parcel for its holder.
-fn opens(link: &[u8; 32], ctx: &Digest, parcel: &ShareParcel) -> bool {
+/// Returns whether the share key derived from this chain key decrypts the parcel.
+fn opens(chain_key: &[u8; 32], ctx: &Digest, parcel: &ShareParcel) -> bool {
     let (from, to) = (parcel.from.0.to_le_bytes(), parcel.to.0.to_le_bytes());
-    let key = expand(link, "share", &[&ctx.0, &from, &to]);
+    let key = expand(chain_key, "share", &[&ctx.0, &from, &to]);
     let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &key).unwrap());
     let mut buffer = parcel.sealed_shares.to_vec();
     let nonce = Nonce::try_assume_unique_for_key(&buffer[..12]).unwrap();
@@ -293,7 +299,7 @@ fn opens(link: &[u8; 32], ctx: &Digest, parcel: &ShareParcel) -> bool {
 #[test]
 fn a_stolen_epoch_does_not_open_the_rounds_before() {
     let mut cluster = Cluster::new(4, 0.0, 0.25, 3);
-    let before = links(&cluster.epochs[0]);
+    let before = chain_keys(&cluster.epochs[0]);
     let x: Vec<u32> = (0..20).map(|_| cluster.rng.next_u32()).collect();
     let view = cluster.view(0, 0, 20);
     let recorded = record(&mut cluster, &view, &x);
@@ -306,19 +312,20 @@ fn a_stolen_epoch_does_not_open_the_rounds_before() {
     };
     let ctx = start.context;
     for parcel in &recorded.parcels {
-        assert_eq!(before.iter().filter(|link| opens(link, &ctx, parcel)).count(), 1);
+        assert_eq!(before.iter().filter(|chain_key| opens(chain_key, &ctx, parcel)).count(), 1);
     }
-    let after = links(&cluster.epochs[0]);
+    let after = chain_keys(&cluster.epochs[0]);
     let bytes = cluster.epochs[0].to_secret_bytes();
-    assert!(before.iter().all(|link| !bytes.windows(32).any(|window| window == link)));
-    for mut link in after.iter().copied() {
+    assert!(before.iter().all(|chain_key| !bytes.windows(32).any(|window| window == chain_key)));
+    for mut chain_key in after.iter().copied() {
         for _ in 0..500 {
-            assert!(recorded.parcels.iter().all(|parcel| !opens(&link, &ctx, parcel)));
-            assert!(!recorded.frames.iter().any(|frame| frame.windows(32).any(|w| w == link)));
-            link = expand(&link, "ratchet", &[]);
+            assert!(recorded.parcels.iter().all(|parcel| !opens(&chain_key, &ctx, parcel)));
+            assert!(!recorded.frames.iter().any(|frame| frame.windows(32).any(|w| w == chain_key)));
+            chain_key = expand(&chain_key, "ratchet", &[]);
         }
     }
-    // The ratchet above is the crate's: it leads from the links before to those after.
-    let stepped: Vec<_> = before.iter().map(|link| expand(link, "ratchet", &[])).collect();
+    // Control: the test's ratchet matches the crate's, since it maps the old chain keys to the new ones.
+    let stepped: Vec<_> =
+        before.iter().map(|chain_key| expand(chain_key, "ratchet", &[])).collect();
     assert_eq!(stepped, after);
 }

@@ -15,7 +15,7 @@ use crate::common::{Cluster, lanes, sends};
 pub struct RecordedAttempt {
     pub frames: Vec<Vec<u8>>,
     /// Node 0's `Debug` output after every step.
-    pub looks: Vec<String>,
+    pub debug_outputs: Vec<String>,
     /// Sealed shares for node 0.
     pub parcels: Vec<ShareParcel>,
     pub certified: usize,
@@ -42,10 +42,10 @@ pub fn record(cluster: &mut Cluster, view: &RoundView, x: &[u32]) -> RecordedAtt
                 answers.push((node, commit));
             } else {
                 let outputs = machines.get_mut(&node).unwrap().handle(message).unwrap();
-                follow(&mut machines, node, outputs, view, x, &mut answers, &mut recorded);
+                execute_outputs(&mut machines, node, outputs, view, x, &mut answers, &mut recorded);
             }
             if let Some(machine) = machines.get(&NodeIndex(0)) {
-                recorded.looks.push(format!("{machine:?} {machine:#?}"));
+                recorded.debug_outputs.push(format!("{machine:?} {machine:#?}"));
             }
         }
         for (node, message) in answers {
@@ -58,7 +58,7 @@ pub fn record(cluster: &mut Cluster, view: &RoundView, x: &[u32]) -> RecordedAtt
     recorded
 }
 
-fn follow(
+fn execute_outputs(
     machines: &mut BTreeMap<NodeIndex, NodeRound>,
     node: NodeIndex,
     outputs: Vec<NodeOutput>,
@@ -69,7 +69,7 @@ fn follow(
 ) {
     for output in outputs {
         if node == NodeIndex(0) {
-            recorded.looks.push(format!("{output:?} {output:#?}"));
+            recorded.debug_outputs.push(format!("{output:?} {output:#?}"));
         }
         let machine = machines.get_mut(&node).unwrap();
         let more = match output {
@@ -95,6 +95,6 @@ fn follow(
                 panic!("{output:?}")
             }
         };
-        follow(machines, node, more, view, x, answers, recorded);
+        execute_outputs(machines, node, more, view, x, answers, recorded);
     }
 }

@@ -11,7 +11,7 @@ use tributary_secagg::{
     ServerPhase, ServerRound,
 };
 
-use super::checks::At;
+use super::checks::RoundAttempt;
 use super::node::Results;
 use super::plan::{CrashTarget, Plan, pick};
 use super::world::{Ending, Event, Frame, Payload, Session, World, decode_node};
@@ -33,10 +33,11 @@ pub struct Disk {
 pub enum Activity {
     Idle,
     Epoch(Box<ServerEpoch>),
-    Attempt(Box<ServerRound>, At),
+    Attempt(Box<ServerRound>, RoundAttempt),
 }
 
-/// The simulated aggregator process and its disk.
+/// The simulated aggregator process and its disk. `life` counts crashes and `timer` counts phase timers, so that
+/// outdated events can be ignored.
 pub struct AggregatorHost {
     pub up: bool,
     pub life: u32,
@@ -51,7 +52,7 @@ pub struct AggregatorHost {
     pub activity: Activity,
     pub phase: Option<ServerPhase>,
     pub waits: u32,
-    pub aborts: BTreeMap<At, String>,
+    pub aborts: BTreeMap<RoundAttempt, String>,
     /// The state it computes from the sum, until its program hands it in.
     pub pending: Option<Digest>,
 }
@@ -98,8 +99,8 @@ impl AggregatorHost {
 impl World {
     fn connected(&self) -> NodeSet {
         let n = self.plan.thresholds.n;
-        let stands = |node: &NodeIndex| self.links[usize::from(node.0)].connected;
-        NodeSet::from_nodes(n, (0..n).map(NodeIndex).filter(stands))
+        let is_connected = |node: &NodeIndex| self.links[usize::from(node.0)].connected;
+        NodeSet::from_nodes(n, (0..n).map(NodeIndex).filter(is_connected))
     }
 
     /// The largest cohort among these nodes that every one of them would accept.
@@ -109,7 +110,7 @@ impl World {
     }
 
     /// Chooses the next action: finish, start an epoch, start an attempt, or wait for nodes.
-    pub fn next(&mut self) {
+    pub fn schedule_next_activity(&mut self) {
         let disk = &self.aggregator.disk;
         let round = disk.results.round;
         if round >= self.plan.rounds {
@@ -125,8 +126,8 @@ impl World {
         }
         let connected = self.connected();
         let enough = connected.len() >= usize::from(self.plan.thresholds.u_min);
-        let due = round >= disk.epoch_round + self.plan.rounds_per_epoch;
-        let facts = disk.facts.clone().filter(|_| !due);
+        let is_epoch_expired = round >= disk.epoch_round + self.plan.rounds_per_epoch;
+        let facts = disk.facts.clone().filter(|_| !is_epoch_expired);
         let cohort = facts.as_ref().and_then(|facts| self.cohort(facts, &connected));
         let waited = self.aggregator.waits >= MAX_WAITS;
         match (facts, cohort) {
@@ -139,7 +140,7 @@ impl World {
             _ => {
                 self.aggregator.waits += 1;
                 let life = self.aggregator.life;
-                self.later(60, Event::Next { life });
+                self.schedule(60, Event::Next { life });
             }
         }
     }
@@ -155,8 +156,8 @@ impl World {
         self.aggregator.waits = 0;
         self.aggregator.begin(Session::Epoch(epoch), Activity::Epoch(Box::new(machine)));
         self.note(format_args!("aggregator opens epoch {epoch}"));
-        self.take_outputs(out);
-        self.arm();
+        self.handle_server_outputs(out);
+        self.start_phase_timer();
     }
 
     fn open_attempt(&mut self, facts: &EpochFacts, cohort: NodeSet) {
@@ -175,11 +176,11 @@ impl World {
                 self.send_stored(node, payload);
             }
         }
-        self.take_outputs(out);
-        self.arm();
+        self.handle_server_outputs(out);
+        self.start_phase_timer();
     }
 
-    pub fn aggregator_takes(&mut self, node: NodeIndex, frame: Frame) {
+    pub fn deliver_to_aggregator(&mut self, node: NodeIndex, frame: Frame) {
         let Payload::Bytes(bytes) = frame.payload else { return };
         let host = &mut self.aggregator;
         if host.session != Some(frame.session) {
@@ -196,7 +197,7 @@ impl World {
         };
         self.note(line);
         match done {
-            Ok(out) => self.take_outputs(out),
+            Ok(out) => self.handle_server_outputs(out),
             Err(Fault::Stale { .. }) => {}
             Err(fault) => self.checks.fault("the aggregator", &fault),
         }
@@ -206,14 +207,14 @@ impl World {
         if let Activity::Attempt(machine, _) = &mut self.aggregator.activity {
             let out = machine.drop_node(node);
             self.note(format_args!("aggregator gives up node {node}"));
-            self.take_outputs(out);
+            self.handle_server_outputs(out);
         }
     }
 
     pub fn resume_upload(&mut self, node: NodeIndex) {
         if let Activity::Attempt(machine, _) = &mut self.aggregator.activity {
             let out = machine.resume_upload(node);
-            self.take_outputs(out);
+            self.handle_server_outputs(out);
         }
     }
 
@@ -226,9 +227,9 @@ impl World {
             Activity::Attempt(machine, _) => machine.deadline(),
         };
         self.note(if widen { "aggregator widens" } else { "aggregator: time is up" });
-        self.take_outputs(out);
+        self.handle_server_outputs(out);
         if !widen {
-            self.arm();
+            self.start_phase_timer();
         }
     }
 
@@ -236,7 +237,7 @@ impl World {
         let Activity::Attempt(machine, _) = &mut self.aggregator.activity else { return };
         let Some(state) = self.aggregator.pending.take() else { return };
         let out = machine.provide_state(state);
-        self.take_outputs(out);
+        self.handle_server_outputs(out);
     }
 
     pub fn crash_aggregator(&mut self) {
@@ -249,7 +250,7 @@ impl World {
         for node in 0..self.plan.thresholds.n {
             self.disconnect(NodeIndex(node));
         }
-        self.comes_back(CrashTarget::Aggregator);
+        self.schedule_restart(CrashTarget::Aggregator);
     }
 
     pub fn restart_aggregator(&mut self) {
@@ -257,18 +258,18 @@ impl World {
         self.note("aggregator restarts");
         for node in 0..self.plan.thresholds.n {
             let wait = pick(&mut self.rng, 1, 20);
-            self.later(wait, Event::Join(NodeIndex(node)));
+            self.schedule(wait, Event::Join(NodeIndex(node)));
         }
         let life = self.aggregator.life;
-        self.later(25, Event::Next { life });
+        self.schedule(25, Event::Next { life });
     }
 
     /// Starts the timeout of a phase.
-    pub fn arm(&mut self) {
+    pub fn start_phase_timer(&mut self) {
         self.aggregator.timer += 1;
         let (life, timer) = (self.aggregator.life, self.aggregator.timer);
         let timeout = self.plan.faults.timeout;
-        self.later(timeout / 2, Event::Deadline { life, timer, widen: true });
-        self.later(timeout, Event::Deadline { life, timer, widen: false });
+        self.schedule(timeout / 2, Event::Deadline { life, timer, widen: true });
+        self.schedule(timeout, Event::Deadline { life, timer, widen: false });
     }
 }

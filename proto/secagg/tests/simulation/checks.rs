@@ -10,7 +10,7 @@ use tributary_secagg::{
 use crate::common::{lanes, words};
 
 /// (round, attempt).
-pub type At = (u32, u16);
+pub type RoundAttempt = (u32, u16);
 
 /// The history against which the invariants are checked.
 #[derive(Default)]
@@ -18,13 +18,13 @@ pub struct Checks {
     /// The vector a node handed in for a context.
     vectors: BTreeMap<(NodeIndex, Digest), Vec<u32>>,
     /// Which attempt a context belongs to.
-    attempts: BTreeMap<Digest, At>,
+    attempts: BTreeMap<Digest, RoundAttempt>,
     /// The context of a node's attempt.
-    opened: BTreeMap<(NodeIndex, At), Digest>,
+    opened: BTreeMap<(NodeIndex, RoundAttempt), Digest>,
     /// The first version of each message that a node may send only once per context.
     sent_once: BTreeMap<(NodeIndex, Digest, String), Digest>,
     /// The nodes that uploaded in each attempt.
-    uploads: BTreeSet<(NodeIndex, At)>,
+    uploads: BTreeSet<(NodeIndex, RoundAttempt)>,
     /// Which kind of a node's shares was revealed under a context.
     revealed: BTreeMap<(Digest, NodeIndex), &'static str>,
     /// Digest of the certified result of a round.
@@ -38,7 +38,7 @@ impl Checks {
         self.violation.as_deref()
     }
 
-    fn hold(&mut self, holds: bool, what: impl FnOnce() -> String) {
+    fn require(&mut self, holds: bool, what: impl FnOnce() -> String) {
         if !holds && self.violation.is_none() {
             self.violation = Some(what());
         }
@@ -48,14 +48,14 @@ impl Checks {
     pub fn attempt(&mut self, start: &RoundStart) {
         let at = (start.view.round, start.view.attempt);
         let other = self.attempts.values().any(|known| *known == at);
-        self.hold(!other, || format!("the aggregator opened {at:?} twice"));
+        self.require(!other, || format!("the aggregator opened {at:?} twice"));
         self.attempts.insert(start.context, at);
     }
 
     /// Records a node's input vector.
     pub fn vector(&mut self, node: NodeIndex, ctx: Digest, x: Vec<u32>) {
         let first = self.vectors.insert((node, ctx), x).is_none();
-        self.hold(first, || format!("node {node} hands in two vectors under one context"));
+        self.require(first, || format!("node {node} hands in two vectors under one context"));
     }
 
     /// Checks a sum that was unmasked at a node, or at the aggregator (`None`).
@@ -70,7 +70,8 @@ impl Checks {
         let mut expected: Option<Vec<u32>> = None;
         for node in survivors.iter() {
             let Some(x) = self.vectors.get(&(node, ctx)) else {
-                return self.hold(false, || format!("node {node} is in a sum and gave no vector"));
+                return self
+                    .require(false, || format!("node {node} is in a sum and gave no vector"));
             };
             match &mut expected {
                 None => expected = Some(x.clone()),
@@ -83,12 +84,17 @@ impl Checks {
         }
         let expected = lanes(bits, &expected.unwrap_or_default()).reduced(bits);
         let right = words(sum) == words(&expected);
-        self.hold(right, || format!("a wrong sum over {survivors} at {at:?}"));
+        self.require(right, || format!("a wrong sum over {survivors} at {at:?}"));
     }
 
     /// A message leaves a node, whether it arrives or not. `charges` are the
     /// (round, attempt)s that the node's disk says are charged.
-    pub fn leaves(&mut self, node: NodeIndex, message: &NodeMessage, charges: &[At]) {
+    pub fn check_outgoing(
+        &mut self,
+        node: NodeIndex,
+        message: &NodeMessage,
+        charges: &[RoundAttempt],
+    ) {
         let ctx = message.context();
         let frame = hash("frame", &[&message.encode()]);
         let name = match message {
@@ -96,26 +102,27 @@ impl Checks {
             other => other.kind().to_string(),
         };
         let known = *self.sent_once.entry((node, ctx, name.clone())).or_insert(frame);
-        self.hold(known == frame, || {
+        self.require(known == frame, || {
             format!("node {node} says two different things under one context: {name}")
         });
         match message {
             NodeMessage::RoundCommit(_) => {
                 let Some(at) = self.attempts.get(&ctx).copied() else {
-                    return self.hold(false, || format!("node {node} is in a context of nobody"));
+                    return self
+                        .require(false, || format!("node {node} is in a context of nobody"));
                 };
                 let known = *self.opened.entry((node, at)).or_insert(ctx);
-                self.hold(known == ctx, || format!("node {node} opens two contexts for {at:?}"));
+                self.require(known == ctx, || format!("node {node} opens two contexts for {at:?}"));
             }
             NodeMessage::MaskedChunk(_) | NodeMessage::MaskedDone(_) => {
                 let at = self.attempts.get(&ctx).copied().unwrap_or_default();
                 self.uploads.insert((node, at));
                 let charged = charges.iter().filter(|charge| **charge == at).count();
-                self.hold(charged == 1, || {
+                self.require(charged == 1, || {
                     format!("node {node} uploads in {at:?}, durably charged {charged} times")
                 });
                 let uploads = self.uploads.iter().filter(|(who, _)| *who == node).count();
-                self.hold(charges.len() >= uploads, || {
+                self.require(charges.len() >= uploads, || {
                     format!("node {node} uploaded {uploads} times, charged {}", charges.len())
                 });
             }
@@ -124,7 +131,7 @@ impl Checks {
                 let of_escrow = shares.escrow_shares.iter().map(|(owner, _)| (*owner, "escrow"));
                 for (owner, kind) in of_self.chain(of_escrow) {
                     let known = *self.revealed.entry((ctx, owner)).or_insert(kind);
-                    self.hold(known == kind, || {
+                    self.require(known == kind, || {
                         format!("both kinds of shares of node {owner} are revealed")
                     });
                 }
@@ -137,19 +144,19 @@ impl Checks {
     pub fn certified(&mut self, round: u32, certificate: &ResultQc) {
         let digest = certificate.digest();
         let known = *self.certified.entry(round).or_insert(digest);
-        self.hold(known == digest, || format!("two certified results of round {round}"));
+        self.require(known == digest, || format!("two certified results of round {round}"));
     }
 
     /// Checks an eviction. The only silence that justifies one is an unrevealed coin, because that node could be
     /// choosing among graphs.
     pub fn evicted(&mut self, node: NodeIndex, why: &str) {
         let silence = why == "it did not open its coin for the graph";
-        self.hold(silence, || format!("an honest node is blamed: node {node} {why}"));
+        self.require(silence, || format!("an honest node is blamed: node {node} {why}"));
     }
 
     /// Checks a node's fault. All parties are honest, so none may be blamed.
     pub fn fault(&mut self, who: &str, fault: &Fault) {
-        self.hold(false, || format!("{who} refuses to go on: {fault}"));
+        self.require(false, || format!("{who} refuses to go on: {fault}"));
     }
 
     /// How many rounds are certified.
@@ -164,6 +171,6 @@ impl Checks {
 
     /// Records any other violation.
     pub fn record_violation(&mut self, what: String) {
-        self.hold(false, || what);
+        self.require(false, || what);
     }
 }

@@ -8,10 +8,10 @@ use super::world::World;
 use crate::common::{Keying, keying_step};
 
 impl World {
-    pub fn epoch_starts(&mut self, node: NodeIndex, start: &EpochStart) {
+    pub fn on_epoch_start(&mut self, node: NodeIndex, start: &EpochStart) {
         let host = self.host(node);
-        let this = (start.epoch, start.restart);
-        if host.disk.answered.is_some_and(|last| last >= this) {
+        let epoch_and_restart = (start.epoch, start.restart);
+        if host.disk.answered.is_some_and(|last| last >= epoch_and_restart) {
             return;
         }
         host.open = None;
@@ -21,10 +21,10 @@ impl World {
             keying_step(&config, None, ServerMessage::EpochStart(start.clone()), &mut rng);
         let host = self.host(node);
         (host.rng, host.keying, host.keying_context) = (rng, state, start.context);
-        self.keying_answers(node, answer, |disk| disk.answered = Some(this));
+        self.send_epoch_reply(node, answer, |disk| disk.answered = Some(epoch_and_restart));
     }
 
-    pub fn epoch_goes_on(&mut self, node: NodeIndex, message: ServerMessage) {
+    pub fn on_epoch_message(&mut self, node: NodeIndex, message: ServerMessage) {
         let host = self.host(node);
         // The message belongs to a setup that has since restarted.
         if message.context() != host.keying_context {
@@ -39,19 +39,19 @@ impl World {
             Some(Keying::Done(epoch)) => {
                 let bytes = epoch.to_secret_bytes().to_vec();
                 host.epoch = Some(*epoch);
-                self.keying_answers(node, answer, |disk| {
+                self.send_epoch_reply(node, answer, |disk| {
                     disk.old_backup.get_or_insert_with(|| bytes.clone());
                     disk.epoch = Some(bytes);
                 });
             }
             state => {
                 host.keying = state;
-                self.keying_answers(node, answer, |_| ());
+                self.send_epoch_reply(node, answer, |_| ());
             }
         }
     }
 
-    fn keying_answers(
+    fn send_epoch_reply(
         &mut self,
         node: NodeIndex,
         answer: Option<NodeMessage>,

@@ -62,13 +62,13 @@ fn run(plan: Plan) -> World {
     world
 }
 
-fn number(variable: &str) -> Option<u64> {
+fn env_number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().map(|value| value.parse().expect("a number"))
 }
 
 #[test]
 fn seeds() {
-    let seeds = number("TRIBUTARY_SIM_SEEDS").unwrap_or(150);
+    let seeds = env_number("TRIBUTARY_SIM_SEEDS").unwrap_or(150);
     let (next, done, uploads, crashes, certified) = (
         AtomicU64::new(0),
         AtomicU64::new(0),
@@ -109,7 +109,7 @@ fn seeds() {
 
 #[test]
 fn one_seed() {
-    let Some(seed) = number("TRIBUTARY_SIM_SEED") else { return };
+    let Some(seed) = env_number("TRIBUTARY_SIM_SEED") else { return };
     let mut world = World::new(Plan::from_seed(seed));
     println!("{:#?}", world.plan);
     world.run();
@@ -128,20 +128,20 @@ fn a_seed_gives_the_same_events_every_time() {
 }
 
 #[test]
-fn a_calm_run_certifies_every_round() {
-    let world = run(Plan::calm(1));
+fn fault_free_run_certifies_every_round() {
+    let world = run(Plan::fault_free(1));
     assert_eq!(world.ending, Some(Ending::Done));
     assert_eq!((world.checks.rounds(), world.checks.uploads(), world.crashes), (2, 10, 0));
-    let rotated = run(Plan { rounds_per_epoch: 1, rounds: 3, ..Plan::calm(2) });
+    let rotated = run(Plan { rounds_per_epoch: 1, rounds: 3, ..Plan::fault_free(2) });
     assert_eq!(rotated.ending, Some(Ending::Done));
 }
 
 /// Every durable step of a node and of the aggregator, each before and after its
 /// record, and the aggregator's also between two receivers.
 #[test]
-fn a_crash_at_every_durable_step() {
+fn run_recovers_from_a_crash_at_every_durable_step() {
     let node = CrashTarget::Node(NodeIndex(1));
-    let of_node = [
+    let node_kinds = [
         Kind::EpochHello,
         Kind::EpochKem,
         Kind::EpochDone,
@@ -153,7 +153,7 @@ fn a_crash_at_every_durable_step() {
         Kind::UnmaskShares,
         Kind::ResultAck,
     ];
-    let of_aggregator = [
+    let aggregator_kinds = [
         Kind::EpochStart,
         Kind::EpochHellos,
         Kind::EpochPeers,
@@ -169,7 +169,7 @@ fn a_crash_at_every_durable_step() {
         Kind::ResultQc,
     ];
     let mut points = Vec::new();
-    for kind in of_node {
+    for kind in node_kinds {
         points.push((node, Step::Message(kind), CrashTiming::Before));
         // Uploads are not persisted, so there is no crash point between persisting and sending.
         if !matches!(kind, Kind::MaskedChunk | Kind::MaskedDone) {
@@ -179,7 +179,7 @@ fn a_crash_at_every_durable_step() {
     for step in [Step::Charge, Step::Certificate] {
         points.extend([(node, step, CrashTiming::Before), (node, step, CrashTiming::After)]);
     }
-    for kind in of_aggregator {
+    for kind in aggregator_kinds {
         for when in [CrashTiming::Before, CrashTiming::After, CrashTiming::Midway] {
             points.push((CrashTarget::Aggregator, Step::Message(kind), when));
         }
@@ -190,7 +190,7 @@ fn a_crash_at_every_durable_step() {
     for (number, point) in points.into_iter().enumerate() {
         // With a floor of 4 the other nodes can continue alone; with 5 they need every node.
         for floor in [4, 5] {
-            let mut plan = Plan::calm(number as u64);
+            let mut plan = Plan::fault_free(number as u64);
             plan.thresholds.u_min = floor;
             let world = run(Plan { crash_at: Some(point), ..plan });
             assert_eq!(world.crashes, 1, "{point:?} is never reached");
@@ -214,7 +214,7 @@ fn violations(plan: impl Fn(u64) -> Plan) -> Vec<String> {
 
 #[test]
 fn a_driver_that_forgets_the_charge_is_found() {
-    let found = violations(|seed| Plan { driver: Driver::ForgetsCharge, ..Plan::calm(seed) });
+    let found = violations(|seed| Plan { driver: Driver::ForgetsCharge, ..Plan::fault_free(seed) });
     assert!(found.len() == 12 && found.iter().all(|what| what.contains("durably charged 0 times")));
 }
 
@@ -224,12 +224,12 @@ fn a_driver_that_restores_an_old_epoch_is_found() {
     let found = violations(|seed| Plan {
         driver: Driver::RestoresOldBackup,
         crash_at: Some(crash),
-        ..Plan::calm(seed)
+        ..Plan::fault_free(seed)
     });
     let twice = "says two different things under one context: RoundCommit";
     assert!(found.iter().any(|what| what.contains(twice)), "{found:?}");
     // The same crash with the newest copy is harmless.
-    let sound = violations(|seed| Plan { crash_at: Some(crash), ..Plan::calm(seed) });
+    let sound = violations(|seed| Plan { crash_at: Some(crash), ..Plan::fault_free(seed) });
     assert_eq!(sound, Vec::<String>::new());
 }
 
@@ -238,8 +238,9 @@ fn a_driver_that_restores_an_old_epoch_is_found() {
 #[test]
 fn every_frame_may_be_repeated() {
     let found = violations(|seed| {
-        let calm = Plan::calm(seed);
-        let faults = Faults { twice: 100, breaks: 150, lasting: 0, overlap: 9, ..calm.faults };
+        let calm = Plan::fault_free(seed);
+        let faults =
+            Faults { duplicate: 100, breaks: 150, permanent: 0, overlap: 9, ..calm.faults };
         Plan { faults, rounds: 4, ..calm }
     });
     assert_eq!(found, Vec::<String>::new());
@@ -250,10 +251,16 @@ fn every_frame_may_be_repeated() {
 #[test]
 fn a_sparse_graph_with_many_missing_nodes_blames_nobody() {
     let found = violations(|seed| {
-        let of = Plan::from_seed(25 * seed + 7);
-        let faults = Faults { crash: 120, breaks: 60, lasting: 6000, patience: 20, ..of.faults };
-        let thresholds = Thresholds { u_min: 11, ..of.thresholds };
-        Plan { thresholds, faults, length: 5, max_attempts: 4, ..of }
+        let base_plan = Plan::from_seed(25 * seed + 7);
+        let faults = Faults {
+            crash: 120,
+            breaks: 60,
+            permanent: 6000,
+            reconnect_timeout: 20,
+            ..base_plan.faults
+        };
+        let thresholds = Thresholds { u_min: 11, ..base_plan.thresholds };
+        Plan { thresholds, faults, length: 5, max_attempts: 4, ..base_plan }
     });
     assert_eq!(found, Vec::<String>::new());
 }

@@ -10,7 +10,7 @@ use tributary_secagg::{
     NodePhase, NodeRound, ResultQc, Roster, RoundStart, RoundView, ServerMessage, hash,
 };
 
-use super::checks::At;
+use super::checks::RoundAttempt;
 use super::plan::{CrashTarget, CrashTiming, Driver, Plan, Step, pick};
 use super::world::{Event, Frame, Payload, Session, Work, World, decode_server};
 use crate::common::{Keying, lanes, words};
@@ -23,7 +23,7 @@ pub struct Disk {
     pub old_backup: Option<Vec<u8>>,
     /// The last start of an epoch that was answered.
     pub answered: Option<(u32, u8)>,
-    pub charges: Vec<At>,
+    pub charges: Vec<RoundAttempt>,
     pub results: Results,
 }
 
@@ -69,13 +69,13 @@ impl Results {
 }
 
 /// An attempt that is open, with the sum once it is there.
-pub struct Open {
+pub struct OpenAttempt {
     pub machine: NodeRound,
-    pub at: At,
+    pub at: RoundAttempt,
     pub sum: Option<Lanes>,
 }
 
-/// A simulated node process and its disk.
+/// A simulated node process and its disk. `life` counts crashes, so that work scheduled before a crash can be ignored.
 pub struct NodeHost {
     pub config: NodeConfig,
     pub up: bool,
@@ -90,7 +90,7 @@ pub struct NodeHost {
     /// The set-up that `keying` belongs to.
     pub keying_context: Digest,
     pub epoch: Option<NodeEpoch>,
-    pub open: Option<Open>,
+    pub open: Option<OpenAttempt>,
 }
 
 impl NodeHost {
@@ -126,7 +126,7 @@ impl World {
         &mut self.nodes[usize::from(node.0)]
     }
 
-    pub fn node_takes(&mut self, node: NodeIndex, frame: Frame) {
+    pub fn deliver_to_node(&mut self, node: NodeIndex, frame: Frame) {
         let limits = self.limits;
         let host = self.host(node);
         if host.session != Some(frame.session) {
@@ -147,11 +147,11 @@ impl World {
         };
         self.note(format_args!("node {node} <- {}", message.kind()));
         match message {
-            ServerMessage::EpochStart(start) => self.epoch_starts(node, &start),
+            ServerMessage::EpochStart(start) => self.on_epoch_start(node, &start),
             message @ (ServerMessage::EpochHellos(_)
             | ServerMessage::EpochPeers(_)
-            | ServerMessage::EpochKems(_)) => self.epoch_goes_on(node, message),
-            ServerMessage::RoundStart(start) => self.round_starts(node, start),
+            | ServerMessage::EpochKems(_)) => self.on_epoch_message(node, message),
+            ServerMessage::RoundStart(start) => self.on_round_start(node, start),
             message => {
                 let Some(open) = &mut self.host(node).open else { return };
                 let phase = open.machine.phase();
@@ -161,7 +161,7 @@ impl World {
                     return;
                 }
                 let done = open.machine.handle(message);
-                self.take_node(node, done);
+                self.handle_node_outputs(node, done);
             }
         }
     }
@@ -179,7 +179,7 @@ impl World {
         self.note(format_args!("node {node} catches up with round {round}"));
     }
 
-    fn round_starts(&mut self, node: NodeIndex, start: RoundStart) {
+    fn on_round_start(&mut self, node: NodeIndex, start: RoundStart) {
         let (plan, at) = (self.plan.clone(), (start.view.round, start.view.attempt));
         let host = self.host(node);
         let same = host.open.as_ref().is_some_and(|open| open.at == at);
@@ -194,13 +194,13 @@ impl World {
             Err(fault) => self.checks.fault(&format!("node {node}"), &fault),
             Ok((machine, commit)) => {
                 let bytes = epoch.to_secret_bytes().to_vec();
-                host.open = Some(Open { machine, at, sum: None });
+                host.open = Some(OpenAttempt { machine, at, sum: None });
                 self.store_and_send(node, commit, |disk| disk.epoch = Some(bytes));
             }
         }
     }
 
-    fn take_node(&mut self, node: NodeIndex, done: Result<Vec<NodeOutput>, Fault>) {
+    fn handle_node_outputs(&mut self, node: NodeIndex, done: Result<Vec<NodeOutput>, Fault>) {
         let outputs = match done {
             Ok(outputs) => outputs,
             Err(fault) => {
@@ -223,15 +223,15 @@ impl World {
                 NodeOutput::Stopped(fault) => {
                     self.checks.fault(&format!("node {node}"), &fault);
                 }
-                NodeOutput::VectorNeeded => self.works_later(node, Work::Vector),
-                NodeOutput::ChargeNeeded { .. } => self.works_later(node, Work::Charge),
+                NodeOutput::VectorNeeded => self.schedule_work(node, Work::Vector),
+                NodeOutput::ChargeNeeded { .. } => self.schedule_work(node, Work::Charge),
                 NodeOutput::Opened { sum, survivors, .. } => {
                     let bits = self.plan.bits;
                     let Some(open) = &mut self.host(node).open else { continue };
                     open.sum = Some(sum.clone());
                     let ctx = open.machine.ctx();
                     self.checks.opened(Some(node), ctx, bits, &sum, &survivors);
-                    self.works_later(node, Work::State);
+                    self.schedule_work(node, Work::State);
                 }
                 NodeOutput::Aborted(abort) => {
                     self.note(format_args!("node {node}: {abort}"));
@@ -249,16 +249,16 @@ impl World {
         self.store(node, Step::Certificate, |disk| disk.results = results);
     }
 
-    fn works_later(&mut self, node: NodeIndex, work: Work) {
+    fn schedule_work(&mut self, node: NodeIndex, work: Work) {
         let mut wait = pick(&mut self.rng, 1, self.plan.faults.work);
         if self.plan.faults.slow == Some(node) {
             wait *= 10;
         }
         let life = self.host(node).life;
-        self.later(wait, Event::Work { node, life, work });
+        self.schedule(wait, Event::Work { node, life, work });
     }
 
-    pub fn node_works(&mut self, node: NodeIndex, work: Work) {
+    pub fn run_node_work(&mut self, node: NodeIndex, work: Work) {
         let (bits, length, driver) = (self.plan.bits, self.plan.length, self.plan.driver);
         let host = self.host(node);
         let Some(open) = &mut host.open else { return };
@@ -290,16 +290,16 @@ impl World {
             }
             _ => return,
         };
-        self.take_node(node, done);
+        self.handle_node_outputs(node, done);
     }
 
     /// Stores what a step needs; false if the node crashed before or after.
-    fn store(&mut self, node: NodeIndex, step: Step, what: impl FnOnce(&mut Disk)) -> bool {
+    fn store(&mut self, node: NodeIndex, step: Step, write: impl FnOnce(&mut Disk)) -> bool {
         if self.crashes_here(CrashTarget::Node(node), step, CrashTiming::Before) {
             self.crash_node(node);
             return false;
         }
-        what(&mut self.host(node).disk);
+        write(&mut self.host(node).disk);
         if self.crashes_here(CrashTarget::Node(node), step, CrashTiming::After) {
             self.crash_node(node);
             return false;
@@ -311,9 +311,9 @@ impl World {
         &mut self,
         node: NodeIndex,
         message: NodeMessage,
-        what: impl FnOnce(&mut Disk),
+        write: impl FnOnce(&mut Disk),
     ) {
-        if self.store(node, Step::Message(message.kind()), what) {
+        if self.store(node, Step::Message(message.kind()), write) {
             self.emit(node, &message);
         }
     }
@@ -335,7 +335,7 @@ impl World {
     fn emit(&mut self, node: NodeIndex, message: &NodeMessage) {
         self.note(format_args!("node {node} -> {}", message.kind()));
         let charges = self.host(node).disk.charges.clone();
-        self.checks.leaves(node, message, &charges);
+        self.checks.check_outgoing(node, message, &charges);
         let host = self.host(node);
         let Some(session) = host.session else { return };
         let bytes = message.encode();
@@ -352,7 +352,7 @@ impl World {
         host.received = 0;
         host.outbox.clear();
         self.disconnect(node);
-        self.comes_back(CrashTarget::Node(node));
+        self.schedule_restart(CrashTarget::Node(node));
     }
 
     pub fn restart_node(&mut self, node: NodeIndex) {

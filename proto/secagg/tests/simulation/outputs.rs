@@ -9,9 +9,9 @@ use super::plan::{CrashTarget, CrashTiming, Step, pick};
 use super::world::{Event, Frame, Payload, World};
 
 impl World {
-    pub fn take_outputs(&mut self, outputs: Vec<ServerOutput>) {
+    pub fn handle_server_outputs(&mut self, outputs: Vec<ServerOutput>) {
         let (n, life) = (self.plan.thresholds.n, self.aggregator.life);
-        let (mut stepped, mut sent) = (None, false);
+        let (mut persisted_kind, mut sent) = (None, false);
         for output in outputs {
             match output {
                 ServerOutput::Send(node, message) => {
@@ -19,12 +19,12 @@ impl World {
                     self.store_and_send_all(
                         &NodeSet::from_nodes(n, [node]),
                         &message,
-                        &mut stepped,
+                        &mut persisted_kind,
                     );
                 }
                 ServerOutput::SendAll(nodes, message) => {
                     sent = true;
-                    self.store_and_send_all(&nodes, &message, &mut stepped);
+                    self.store_and_send_all(&nodes, &message, &mut persisted_kind);
                 }
                 ServerOutput::Opened { sum, survivors, .. } => {
                     let sum = sum.unpack();
@@ -33,7 +33,7 @@ impl World {
                     self.checks.opened(None, ctx, bits, &sum, &survivors);
                     self.aggregator.pending = Some(self.aggregator.disk.results.next_state(&sum));
                     let wait = pick(&mut self.rng, 1, self.plan.faults.work);
-                    self.later(wait, Event::State { life });
+                    self.schedule(wait, Event::State { life });
                 }
                 ServerOutput::Certified(certificate) => self.certify(&certificate),
                 ServerOutput::Aborted(abort) => {
@@ -66,14 +66,14 @@ impl World {
                     if self.store_at_aggregator(Step::Facts, |disk| {
                         (disk.facts, disk.epoch_round) = (Some(facts), round);
                     }) {
-                        self.later(5, Event::Next { life });
+                        self.schedule(5, Event::Next { life });
                     }
                 } else if machine.waiting_for().is_empty() {
                     // Aborted: neither complete nor waiting for anybody.
                     self.aggregator.activity = Activity::Idle;
-                    self.later(60, Event::Next { life });
+                    self.schedule(60, Event::Next { life });
                 } else if sent {
-                    self.arm();
+                    self.start_phase_timer();
                 }
             }
             Activity::Attempt(machine, _) => {
@@ -85,9 +85,9 @@ impl World {
                 self.note(format_args!("aggregator is {phase}"));
                 if matches!(phase, ServerPhase::Certified | ServerPhase::Aborted) {
                     let wait = pick(&mut self.rng, 1, 40);
-                    self.later(wait, Event::Next { life });
+                    self.schedule(wait, Event::Next { life });
                 } else {
-                    self.arm();
+                    self.start_phase_timer();
                 }
             }
         }
@@ -104,12 +104,12 @@ impl World {
     }
 
     /// Persists a step. Returns false if the aggregator crashed just before or after.
-    fn store_at_aggregator(&mut self, step: Step, what: impl FnOnce(&mut Disk)) -> bool {
+    fn store_at_aggregator(&mut self, step: Step, write: impl FnOnce(&mut Disk)) -> bool {
         if self.crashes_here(CrashTarget::Aggregator, step, CrashTiming::Before) {
             self.crash_aggregator();
             return false;
         }
-        what(&mut self.aggregator.disk);
+        write(&mut self.aggregator.disk);
         if self.crashes_here(CrashTarget::Aggregator, step, CrashTiming::After) {
             self.crash_aggregator();
             return false;
@@ -122,11 +122,11 @@ impl World {
         &mut self,
         nodes: &NodeSet,
         message: &ServerMessage,
-        stepped: &mut Option<Kind>,
+        persisted_kind: &mut Option<Kind>,
     ) {
         let kind = message.kind();
         for node in nodes.iter() {
-            if *stepped == Some(kind) {
+            if *persisted_kind == Some(kind) {
                 if self.crashes_here(
                     CrashTarget::Aggregator,
                     Step::Message(kind),
@@ -135,7 +135,7 @@ impl World {
                     return self.crash_aggregator();
                 }
             } else {
-                *stepped = Some(kind);
+                *persisted_kind = Some(kind);
                 if !self.store_before(message) {
                     return;
                 }

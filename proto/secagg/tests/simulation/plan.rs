@@ -68,9 +68,9 @@ pub struct Faults {
     /// Chance per frame that a connection, or a group of connections, breaks.
     pub breaks: u64,
     /// Probability that a disconnect or crash is permanent.
-    pub lasting: u64,
+    pub permanent: u64,
     /// Chance per frame that it is duplicated.
-    pub twice: u64,
+    pub duplicate: u64,
     /// Maximum number of already received frames that a resend repeats.
     pub overlap: u64,
     /// Chance of a crash per durable step of a node.
@@ -80,7 +80,7 @@ pub struct Faults {
     /// Timeout of a phase.
     pub timeout: u64,
     /// How long the aggregator waits for a node to come back.
-    pub patience: u64,
+    pub reconnect_timeout: u64,
 }
 
 /// The parameters of one simulation run.
@@ -115,20 +115,20 @@ impl Plan {
             _ => pick(rng, 2, 40) as usize,
         };
         // A third of the runs has few faults, so that late phases see some as well.
-        let rough = pick(rng, 0, 2);
+        let fault_level = pick(rng, 0, 2);
         let slow = chance(rng, 3000).then(|| NodeIndex(pick(rng, 0, n - 1) as u16));
         let faults = Faults {
             delay: pick(rng, 1, 12),
             work: pick(rng, 1, 30),
             slow,
-            breaks: pick(rng, 0, 40 * rough),
-            lasting: pick(rng, 0, 2500),
-            twice: pick(rng, 0, 400),
+            breaks: pick(rng, 0, 40 * fault_level),
+            permanent: pick(rng, 0, 2500),
+            duplicate: pick(rng, 0, 400),
             overlap: pick(rng, 0, 5),
-            crash: pick(rng, 0, 40 * rough),
-            aggregator_crash: pick(rng, 0, 60 * rough),
+            crash: pick(rng, 0, 40 * fault_level),
+            aggregator_crash: pick(rng, 0, 60 * fault_level),
             timeout: pick(rng, 60, 400),
-            patience: pick(rng, 20, 300),
+            reconnect_timeout: pick(rng, 20, 300),
         };
         Self {
             seed,
@@ -146,20 +146,20 @@ impl Plan {
     }
 
     /// Returns a plan without random faults.
-    pub fn calm(seed: u64) -> Self {
+    pub fn fault_free(seed: u64) -> Self {
         let thresholds = Thresholds::complete_graph(5, 0.0, 0.2, 4).unwrap();
         let faults = Faults {
             delay: 5,
             work: 5,
             slow: None,
             breaks: 0,
-            lasting: 0,
-            twice: 0,
+            permanent: 0,
+            duplicate: 0,
             overlap: 3,
             crash: 0,
             aggregator_crash: 0,
             timeout: 300,
-            patience: 100,
+            reconnect_timeout: 100,
         };
         Self {
             thresholds,

@@ -9,7 +9,7 @@ use rand_chacha::rand_core::{RngCore as _, SeedableRng as _};
 use tributary_secagg::{Limits, NodeIndex, NodeMessage, ServerMessage};
 
 use super::aggregator::AggregatorHost;
-use super::checks::{At, Checks};
+use super::checks::{Checks, RoundAttempt};
 use super::node::NodeHost;
 use super::plan::{CrashTarget, CrashTiming, Plan, Step, chance, pick};
 
@@ -17,7 +17,7 @@ use super::plan::{CrashTarget, CrashTiming, Plan, Step, chance, pick};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Session {
     Epoch(u32),
-    Attempt(At),
+    Attempt(RoundAttempt),
 }
 
 /// A frame in transit. `place` is its sequence number in the session. All frames are stored for resending, including
@@ -128,11 +128,11 @@ impl World {
         };
         for node in 0..n {
             let wait = pick(&mut world.rng, 0, world.plan.faults.delay);
-            world.later(wait, Event::Join(NodeIndex(node)));
+            world.schedule(wait, Event::Join(NodeIndex(node)));
         }
         let life = world.aggregator.life;
         let wait = world.plan.faults.delay + 1;
-        world.later(wait, Event::Next { life });
+        world.schedule(wait, Event::Next { life });
         world
     }
 
@@ -148,12 +148,12 @@ impl World {
                     .record_violation("nothing happens any more: the run hangs".to_owned());
             };
             self.now = time;
-            self.happen(event);
+            self.dispatch(event);
         }
         self.checks.record_violation("the run does not end".to_owned());
     }
 
-    pub fn later(&mut self, wait: u64, event: Event) {
+    pub fn schedule(&mut self, wait: u64, event: Event) {
         self.sequence += 1;
         self.queue.insert((self.now + wait, self.sequence), event);
     }
@@ -168,8 +168,8 @@ impl World {
             CrashTarget::Node(_) => self.plan.faults.crash,
             CrashTarget::Aggregator => self.plan.faults.aggregator_crash,
         };
-        let meant = self.plan.crash_at == Some((who, step, when)) && self.crashes == 0;
-        if meant || chance(&mut self.rng, parts) {
+        let is_planned = self.plan.crash_at == Some((who, step, when)) && self.crashes == 0;
+        if is_planned || chance(&mut self.rng, parts) {
             self.crashes += 1;
             self.note(format_args!("{who:?} crashes {when:?} {step:?}"));
             return true;
@@ -177,22 +177,22 @@ impl World {
         false
     }
 
-    fn happen(&mut self, event: Event) {
+    fn dispatch(&mut self, event: Event) {
         match event {
             Event::ToNode { node, connection, frame } => {
                 if self.arrives(node, connection) {
-                    self.node_takes(node, frame);
+                    self.deliver_to_node(node, frame);
                 }
             }
             Event::ToAggregator { node, connection, frame } => {
                 if self.arrives(node, connection) {
-                    self.aggregator_takes(node, frame);
+                    self.deliver_to_aggregator(node, frame);
                 }
             }
             Event::Work { node, life, work } => {
                 let host = &self.nodes[usize::from(node.0)];
                 if host.up && host.life == life {
-                    self.node_works(node, work);
+                    self.run_node_work(node, work);
                 }
             }
             Event::Join(node) => self.join(node),
@@ -221,7 +221,7 @@ impl World {
             }
             Event::Next { life } => {
                 if self.aggregator.life == life {
-                    self.next();
+                    self.schedule_next_activity();
                 }
             }
         }
@@ -238,9 +238,9 @@ impl World {
         }
         // The node disconnects alone, or with all nodes of its partition.
         let group = chance(&mut self.rng, 2000);
-        let half = self.rng.next_u64();
+        let partition_mask = self.rng.next_u64();
         for other in 0..self.plan.thresholds.n {
-            if other == node.0 || (group && half >> (other % 64) & 1 == 1) {
+            if other == node.0 || (group && partition_mask >> (other % 64) & 1 == 1) {
                 self.cut(NodeIndex(other));
             }
         }
@@ -251,11 +251,11 @@ impl World {
     fn cut(&mut self, node: NodeIndex) {
         self.links[usize::from(node.0)].cut = true;
         self.disconnect(node);
-        if chance(&mut self.rng, self.plan.faults.lasting) {
+        if chance(&mut self.rng, self.plan.faults.permanent) {
             self.note(format_args!("link {node} is gone for good"));
         } else {
             let wait = pick(&mut self.rng, 1, 120);
-            self.later(wait, Event::Heal(node));
+            self.schedule(wait, Event::Heal(node));
         }
     }
 
@@ -267,8 +267,8 @@ impl World {
         link.connected = false;
         let (connection, life) = (link.connection, self.aggregator.life);
         self.note(format_args!("link {node} breaks"));
-        let patience = self.plan.faults.patience;
-        self.later(patience, Event::GiveUp { node, connection, life });
+        let patience = self.plan.faults.reconnect_timeout;
+        self.schedule(patience, Event::GiveUp { node, connection, life });
     }
 
     /// Connects a node, which reports its progress.
@@ -293,7 +293,7 @@ impl World {
         let Some(session) = self.aggregator.session else { return };
         let host = &self.nodes[usize::from(node.0)];
         let same = host.session == Some(session);
-        let (from, back) = if same {
+        let (from, received_by_aggregator) = if same {
             (host.received, self.aggregator.received[usize::from(node.0)])
         } else {
             (0, 0)
@@ -302,7 +302,7 @@ impl World {
             return self.give_up(node);
         }
         if same {
-            let from = back.saturating_sub(self.overlap());
+            let from = received_by_aggregator.saturating_sub(self.overlap());
             for (place, bytes) in
                 self.nodes[usize::from(node.0)].outbox.clone().into_iter().enumerate()
             {
@@ -333,9 +333,9 @@ impl World {
         link.to_node = (self.now + delay).max(link.to_node);
         let (wait, connection) = (link.to_node - self.now, link.connection);
         if twice {
-            self.later(wait, Event::ToNode { node, connection, frame: frame.clone() });
+            self.schedule(wait, Event::ToNode { node, connection, frame: frame.clone() });
         }
-        self.later(wait, Event::ToNode { node, connection, frame });
+        self.schedule(wait, Event::ToNode { node, connection, frame });
     }
 
     pub fn carry_to_aggregator(&mut self, node: NodeIndex, frame: Frame) {
@@ -347,23 +347,23 @@ impl World {
         link.to_aggregator = (self.now + delay).max(link.to_aggregator);
         let (wait, connection) = (link.to_aggregator - self.now, link.connection);
         if twice {
-            self.later(wait, Event::ToAggregator { node, connection, frame: frame.clone() });
+            self.schedule(wait, Event::ToAggregator { node, connection, frame: frame.clone() });
         }
-        self.later(wait, Event::ToAggregator { node, connection, frame });
+        self.schedule(wait, Event::ToAggregator { node, connection, frame });
     }
 
     fn transit(&mut self) -> (u64, bool) {
         let delay = pick(&mut self.rng, 1, self.plan.faults.delay);
-        (delay, chance(&mut self.rng, self.plan.faults.twice))
+        (delay, chance(&mut self.rng, self.plan.faults.duplicate))
     }
 
     /// Restarts `who` after a while, unless the crash was permanent.
-    pub fn comes_back(&mut self, who: CrashTarget) {
-        let for_good =
-            matches!(who, CrashTarget::Node(_)) && chance(&mut self.rng, self.plan.faults.lasting);
-        if !for_good {
+    pub fn schedule_restart(&mut self, who: CrashTarget) {
+        let is_permanent = matches!(who, CrashTarget::Node(_))
+            && chance(&mut self.rng, self.plan.faults.permanent);
+        if !is_permanent {
             let wait = pick(&mut self.rng, 1, 80);
-            self.later(wait, Event::Restart(who));
+            self.schedule(wait, Event::Restart(who));
         }
     }
 }

@@ -23,7 +23,7 @@ fn signed<M: SignedMessage>(message: M) -> M {
     message.signed_by(&identity(0))
 }
 
-fn some() -> NodeSet {
+fn sample_node_set() -> NodeSet {
     nodes(N, &[0, 2, 3, 4])
 }
 
@@ -104,7 +104,7 @@ fn parcel_list(parcel: &ShareParcel) -> Fields {
 }
 
 /// A list of values beside nodes, in JSON.
-fn beside(name: &'static str, values: &[(NodeIndex, Vec<u8>)]) -> String {
+fn per_node_json(name: &'static str, values: &[(NodeIndex, Vec<u8>)]) -> String {
     list(values.iter().map(|(node, value)| object([("node", number(node)), (name, hx(value))])))
 }
 
@@ -154,14 +154,14 @@ fn node_messages() -> Vec<(NodeMessage, Fields)> {
             vec![("transcript", text(transcript)), ("parcels", parcel_fields)],
         ),
         (
-            signed(EpochDone { context, transcript, without: some(), signature }).into(),
-            vec![("transcript", text(transcript)), ("without", set(&some()))],
+            signed(EpochDone { context, transcript, without: sample_node_set(), signature }).into(),
+            vec![("transcript", text(transcript)), ("without", set(&sample_node_set()))],
         ),
         (complete.into(), complete_fields),
         (sparse.into(), sparse_fields),
         (
-            signed(Complaint { context, against: some(), signature }).into(),
-            vec![("against", set(&some()))],
+            signed(Complaint { context, against: sample_node_set(), signature }).into(),
+            vec![("against", set(&sample_node_set()))],
         ),
         (
             signed(Ready { context, relay: digest("relay"), signature }).into(),
@@ -200,8 +200,8 @@ fn node_messages() -> Vec<(NodeMessage, Fields)> {
             })
             .into(),
             vec![
-                ("self_shares", beside("share", &[(NodeIndex(0), share.to_vec())])),
-                ("escrow_shares", beside("share", &[(NodeIndex(1), share.to_vec())])),
+                ("self_shares", per_node_json("share", &[(NodeIndex(0), share.to_vec())])),
+                ("escrow_shares", per_node_json("share", &[(NodeIndex(1), share.to_vec())])),
             ],
         ),
         (signed(result_ack()).into(), result_fields()),
@@ -213,7 +213,7 @@ fn tags() -> [(NodeIndex, [u8; 16]); 2] {
 }
 
 fn tag_fields() -> String {
-    beside("tag", &tags().map(|(node, tag)| (node, tag.to_vec())))
+    per_node_json("tag", &tags().map(|(node, tag)| (node, tag.to_vec())))
 }
 
 fn signatures() -> Vec<(NodeIndex, Signature)> {
@@ -222,7 +222,7 @@ fn signatures() -> Vec<(NodeIndex, Signature)> {
 
 fn signature_fields() -> String {
     let values = signatures().into_iter().map(|(node, signature)| (node, signature.to_vec()));
-    beside("signature", &values.collect::<Vec<_>>())
+    per_node_json("signature", &values.collect::<Vec<_>>())
 }
 
 fn result_ack() -> ResultAck {
@@ -231,7 +231,7 @@ fn result_ack() -> ResultAck {
         manifest: digest("manifest"),
         sum_root: digest("sum"),
         state_hash: digest("state"),
-        survivors: some(),
+        survivors: sample_node_set(),
         signature: [0; 64],
     }
 }
@@ -241,7 +241,7 @@ fn result_fields() -> Fields {
         ("manifest", text(digest("manifest"))),
         ("sum_root", text(digest("sum"))),
         ("state_hash", text(digest("state"))),
-        ("survivors", set(&some())),
+        ("survivors", set(&sample_node_set())),
     ]
 }
 
@@ -255,7 +255,7 @@ fn manifest() -> SurvivorManifest {
     signed(SurvivorManifest {
         context: digest("context"),
         granted_hash: digest("granted"),
-        survivors: some(),
+        survivors: sample_node_set(),
         roots: vec![digest("root 0"), digest("root 2")],
         signature: [0; 64],
     })
@@ -283,42 +283,51 @@ fn aggregator_messages() -> Vec<(ServerMessage, Fields)> {
         (EpochHellos { context, hellos }.into(), vec![("hellos", hello_fields)]),
         (
             EpochPeers { context, coins: vec![coin], keys: vec![(NodeIndex(4), keys())] }.into(),
-            vec![("coins", beside("coin", &[(coin.0, coin.1.to_vec())])), ("keys", list([peer]))],
+            vec![
+                ("coins", per_node_json("coin", &[(coin.0, coin.1.to_vec())])),
+                ("keys", list([peer])),
+            ],
         ),
         (
             EpochKems { context, transcript, parcels: vec![kem(4)] }.into(),
             vec![("transcript", text(transcript)), ("parcels", list([kem_fields(&kem(4))]))],
         ),
         (
-            signed(RoundStart { context, epoch: 3, view: view.clone(), cohort: some(), signature })
-                .into(),
-            of_round.chain([("cohort", set(&some()))]).collect(),
+            signed(RoundStart {
+                context,
+                epoch: 3,
+                view: view.clone(),
+                cohort: sample_node_set(),
+                signature,
+            })
+            .into(),
+            of_round.chain([("cohort", set(&sample_node_set()))]).collect(),
         ),
         (
             signed(ShareRelay {
                 context,
-                committed: some(),
+                committed: sample_node_set(),
                 parcels: vec![parcel(3)],
                 quorum: signatures(),
                 signature,
             })
             .into(),
             vec![
-                ("committed", set(&some())),
+                ("committed", set(&sample_node_set())),
                 ("parcels", list([object(parcel_list(&parcel(3)))])),
                 ("quorum", signature_fields()),
             ],
         ),
         (
-            signed(UploadGrant { context, granted: some(), signature }).into(),
-            vec![("granted", set(&some()))],
+            signed(UploadGrant { context, granted: sample_node_set(), signature }).into(),
+            vec![("granted", set(&sample_node_set()))],
         ),
         (UploadTurn { context, first_chunk: 5 }.into(), vec![("first_chunk", number(5))]),
         (
             manifest().into(),
             vec![
                 ("granted_hash", text(digest("granted"))),
-                ("survivors", set(&some())),
+                ("survivors", set(&sample_node_set())),
                 ("roots", list(roots)),
             ],
         ),

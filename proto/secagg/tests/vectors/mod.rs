@@ -67,8 +67,8 @@ fn identity(number: u16) -> Identity {
     Identity::from_seed(&hash("test identity", &[&number.to_le_bytes()]).0).unwrap()
 }
 
-fn nodes(of: u16, indices: &[u16]) -> NodeSet {
-    NodeSet::from_nodes(of, indices.iter().copied().map(NodeIndex))
+fn nodes(roster_size: u16, indices: &[u16]) -> NodeSet {
+    NodeSet::from_nodes(roster_size, indices.iter().copied().map(NodeIndex))
 }
 
 /// Nodes 0 .. n and the aggregator 65535 of the test identities.
@@ -78,7 +78,7 @@ fn roster(thresholds: Thresholds) -> Roster {
     Roster::new(digest("job"), members, aggregator, thresholds).unwrap()
 }
 
-fn six(t: &Thresholds) -> String {
+fn thresholds_json(t: &Thresholds) -> String {
     let fields = [
         ("n", t.n),
         ("corrupt", t.corrupt),
@@ -183,19 +183,19 @@ fn masks() -> Vec<String> {
 
 /// Bytes that follow from a name and a number: in order, from blocks
 /// `hash("test draws", [name, counter])`, the counter with 8 bytes.
-struct Draws {
+struct HashRng {
     name: Vec<u8>,
     counter: u64,
     left: VecDeque<u8>,
 }
 
-impl Draws {
+impl HashRng {
     fn new(name: &[u8]) -> Self {
         Self { name: name.to_vec(), counter: 0, left: VecDeque::new() }
     }
 }
 
-impl rand_core::RngCore for Draws {
+impl rand_core::RngCore for HashRng {
     fn next_u32(&mut self) -> u32 {
         rand_core::impls::next_u32_via_fill(self)
     }
@@ -219,9 +219,9 @@ fn sharings() -> Vec<String> {
         [(1, &[1, 2]), (2, &[1, 2, 3]), (3, &[5, 1, 200, 255]), (4, &[7, 8, 9, 10, 128])];
     let entry = |(threshold, slots): (usize, &[u8])| {
         let secret = fill::<32>("secret");
-        let shares = shamir::deal(&secret, threshold, slots, &mut Draws::new(b"shamir")).unwrap();
+        let shares = shamir::deal(&secret, threshold, slots, &mut HashRng::new(b"shamir")).unwrap();
         let mut coefficients = vec![[0; 32]; threshold - 1];
-        let mut draws = Draws::new(b"shamir");
+        let mut draws = HashRng::new(b"shamir");
         coefficients.iter_mut().for_each(|one| rand_core::RngCore::fill_bytes(&mut draws, one));
         object([
             ("secret", hx(secret)),
@@ -293,7 +293,7 @@ fn thresholds() -> Vec<String> {
             ("gamma", text(gamma)),
             ("delta", text(delta)),
             ("floor", number(floor)),
-            ("thresholds", solved.map_or("null".to_owned(), |solved| six(&solved))),
+            ("thresholds", solved.map_or("null".to_owned(), |solved| thresholds_json(&solved))),
         ])
     };
     cases.into_iter().map(entry).collect()
@@ -318,7 +318,7 @@ fn checks() -> Vec<String> {
                 Thresholds { degree: moved(good.degree), ..good },
             ] {
                 let holds = number(changed.check().is_ok());
-                entries.push(object([("thresholds", six(&changed)), ("holds", holds)]));
+                entries.push(object([("thresholds", thresholds_json(&changed)), ("holds", holds)]));
             }
         }
     }
@@ -366,7 +366,7 @@ fn contexts() -> Vec<String> {
         ("job", text(roster.job)),
         ("members", list(roster.members.iter().map(text))),
         ("aggregator", text(roster.aggregator)),
-        ("thresholds", six(&roster.thresholds)),
+        ("thresholds", thresholds_json(&roster.thresholds)),
         ("roster", text(roster.digest())),
         ("epoch", number(3)),
         ("restart", number(1)),

@@ -10,7 +10,9 @@ use tributary_secagg::{
     ServerMessage, ServerOutput, ServerRound, Thresholds, hash,
 };
 
-use super::{Draws, digest, hx, identity, lanes, list, number, object, roster, set, six, text};
+use super::{
+    HashRng, digest, hx, identity, lanes, list, number, object, roster, set, text, thresholds_json,
+};
 use super::{view, view_fields, words};
 
 const MAX_ATTEMPTS: u16 = 4;
@@ -52,7 +54,7 @@ pub fn rounds() -> Vec<String> {
 }
 
 /// Returns the initial chain key of two nodes.
-fn link(one: u16, other: u16) -> [u8; 32] {
+fn initial_chain_key(one: u16, other: u16) -> [u8; 32] {
     let (low, high) = (one.min(other), one.max(other));
     hash("test chain", &[&low.to_le_bytes(), &high.to_le_bytes()]).0
 }
@@ -68,7 +70,7 @@ fn stored(roster: &Roster, me: u16, coin: &Digest, peers: &NodeSet) -> Vec<u8> {
     bytes.extend(NodeSet::full(roster.size()).encode());
     bytes.extend([0; 2 + 1 + 4 + 2 + 8]);
     bytes.extend(peers.encode());
-    bytes.extend(peers.iter().flat_map(|peer| link(me, peer.0)));
+    bytes.extend(peers.iter().flat_map(|peer| initial_chain_key(me, peer.0)));
     bytes
 }
 
@@ -76,13 +78,13 @@ fn stored(roster: &Roster, me: u16, coin: &Digest, peers: &NodeSet) -> Vec<u8> {
 struct Player {
     config: NodeConfig,
     epoch: NodeEpoch,
-    draws: Draws,
+    draws: HashRng,
     vector: Lanes,
     round: Option<NodeRound>,
 }
 
 impl Player {
-    fn take(&mut self, message: ServerMessage, view: &RoundView) -> Vec<NodeMessage> {
+    fn handle_message(&mut self, message: ServerMessage, view: &RoundView) -> Vec<NodeMessage> {
         let outputs = match message {
             ServerMessage::RoundStart(start) => {
                 let (config, draws) = (&self.config, &mut self.draws);
@@ -95,11 +97,11 @@ impl Player {
             message => self.round.as_mut().unwrap().handle(message).unwrap(),
         };
         let mut sent = Vec::new();
-        self.act(outputs, &mut sent);
+        self.execute_outputs(outputs, &mut sent);
         sent
     }
 
-    fn act(&mut self, outputs: Vec<NodeOutput>, sent: &mut Vec<NodeMessage>) {
+    fn execute_outputs(&mut self, outputs: Vec<NodeOutput>, sent: &mut Vec<NodeMessage>) {
         let round = self.round.as_mut().unwrap();
         for output in outputs {
             let more = match output {
@@ -116,7 +118,7 @@ impl Player {
                 NodeOutput::Opened { sum, .. } => round.acknowledge_result(state_of(&sum)),
                 _ => continue,
             };
-            return self.act(more.unwrap(), sent);
+            return self.execute_outputs(more.unwrap(), sent);
         }
     }
 }
@@ -150,7 +152,7 @@ fn play(case: &Case) -> RoundTranscript {
         Player {
             config: NodeConfig::new(shared.clone(), NodeIndex(node), identity).unwrap(),
             epoch: NodeEpoch::from_secret_bytes(&roster, &bytes).unwrap(),
-            draws: Draws::new(&node.to_le_bytes()),
+            draws: HashRng::new(&node.to_le_bytes()),
             vector,
             round: None,
         }
@@ -184,7 +186,7 @@ fn play(case: &Case) -> RoundTranscript {
             if gone && node == lost.0 {
                 continue;
             }
-            let answers = players[usize::from(node.0)].take(message.clone(), &view);
+            let answers = players[usize::from(node.0)].handle_message(message.clone(), &view);
             frames.push(frame("to", node, &message.encode()));
             received.insert((node, message.kind()), message.clone());
             for answer in answers {
@@ -202,7 +204,7 @@ fn play(case: &Case) -> RoundTranscript {
     let (sum, survivors) = result.expect("a result");
     let stored = players.iter().map(|player| hx(player.epoch.to_secret_bytes().as_slice()));
     let entry = object([
-        ("thresholds", six(&case.thresholds)),
+        ("thresholds", thresholds_json(&case.thresholds)),
         ("coin", text(case.coin)),
         ("epoch", number(3)),
         ("transcript", text(transcript)),
@@ -240,7 +242,7 @@ pub fn evidence() -> Vec<String> {
             assert_eq!(Evidence::decode(&bytes, &limits).unwrap(), evidence);
             entries.push(object([
                 ("what", text(what)),
-                ("thresholds", six(&case.thresholds)),
+                ("thresholds", thresholds_json(&case.thresholds)),
                 ("blamed", blamed),
                 ("evidence", hx(bytes)),
             ]));

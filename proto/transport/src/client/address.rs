@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn endpoints() {
+    fn endpoints_parse_or_report_the_problem() {
         assert_eq!(authorities("https://a.example:7443"), ["a.example:7443"]);
         assert_eq!(authorities("https://10.0.0.1:1/"), ["10.0.0.1:1"]);
         assert_eq!(authorities("https://[::1]:9"), ["[::1]:9"]);

@@ -51,7 +51,7 @@ impl Connector {
     }
 
     async fn connect_to_any_address(self: Arc<Self>) -> Result<AcceptedStream, TransportError> {
-        let silent = self.options.liveness.silent().map(|place| place.authority);
+        let silent = self.options.liveness.silent().map(|destination| destination.authority);
         let mut addresses = self.addresses.clone();
         addresses.sort_by_key(|address| Some(address.authority()) == silent);
         let attempts: Vec<_> =
@@ -71,7 +71,7 @@ impl Connector {
         }
         let authority = to.authority();
         let mut peers = self.tcp_step(&authority, dial::resolve(&to.host, to.port)).await?;
-        let silent = self.options.liveness.silent().and_then(|place| place.peer);
+        let silent = self.options.liveness.silent().and_then(|destination| destination.peer);
         peers.sort_by_key(|peer| Some(*peer) == silent);
         let attempts: Vec<_> = peers
             .iter()
@@ -145,8 +145,8 @@ impl Connector {
             with_pulse: options.silence_limit,
             without_pulse: options.keep_alive_interval.saturating_add(options.keep_alive_timeout),
         };
-        let place = Destination { authority: endpoint.clone(), peer };
-        let stream = MonitoredStream::new(stream, place, options.liveness.clone(), limits);
+        let destination = Destination { authority: endpoint.clone(), peer };
+        let stream = MonitoredStream::new(stream, destination, options.liveness.clone(), limits);
         let handshake = async {
             let connector = TlsConnector::from(self.config.clone());
             let mut tls = connector.connect(to.name.clone(), stream).await?;

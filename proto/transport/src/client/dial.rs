@@ -47,8 +47,8 @@ where
         if let Some(attempt) = waiting.next() {
             running.spawn(attempt);
         }
-        let alone = if waiting.as_slice().is_empty() { Duration::MAX } else { stagger };
-        match timeout(alone, running.join_next()).await {
+        let head_start = if waiting.as_slice().is_empty() { Duration::MAX } else { stagger };
+        match timeout(head_start, running.join_next()).await {
             Ok(Some(Ok(Ok(won)))) => return Ok(won),
             Ok(Some(Ok(Err(error)))) => failed.push(error),
             Ok(None) => return Err(failed),
@@ -70,11 +70,11 @@ fn interleave_families(found: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let (favoured, other): (Vec<_>, Vec<_>) =
         found.into_iter().partition(|address| address.is_ipv6() == first);
     let (mut favoured, mut other) = (favoured.into_iter(), other.into_iter());
-    let mut turns = Vec::new();
+    let mut interleaved = Vec::new();
     loop {
         match (favoured.next(), other.next()) {
-            (None, None) => return turns,
-            (one, another) => turns.extend(one.into_iter().chain(another)),
+            (None, None) => return interleaved,
+            (one, another) => interleaved.extend(one.into_iter().chain(another)),
         }
     }
 }
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn the_families_take_turns() {
+    fn ipv4_and_ipv6_addresses_are_interleaved() {
         let six = ["[fd00::1]:1", "[fd00::2]:1", "[fd00::3]:1"];
         let found = addresses(&[six[0], six[1], six[2], "10.0.0.1:1"]);
         assert_eq!(interleave_families(found), addresses(&[six[0], "10.0.0.1:1", six[1], six[2]]));
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_dead_address_does_not_stand_in_the_way_of_a_good_one() {
+    async fn connect_skips_refused_and_unresponsive_addresses() {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
         let good = listener.local_addr().unwrap();
         let refused = closed_address().await;
@@ -153,8 +153,8 @@ mod tests {
             eprintln!("skipped: this system answers every connection");
             return;
         };
-        let alone = timeout(2 * STAGGER, connect_to_any(&[*silent])).await;
-        assert!(alone.is_err(), "it is silent");
+        let head_start = timeout(2 * STAGGER, connect_to_any(&[*silent])).await;
+        assert!(head_start.is_err(), "it is silent");
         let stream = connect_to_any(&[*silent, good]).await.unwrap();
         assert_eq!(stream.peer_addr().unwrap(), good);
     }

@@ -204,7 +204,7 @@ mod tests {
     const LIMIT: Duration = Duration::from_millis(400);
 
     /// Returns both ends of an in-memory stream with a 16-byte buffer.
-    fn line(liveness: &Liveness) -> (MonitoredStream<DuplexStream>, DuplexStream) {
+    fn monitored_pair(liveness: &Liveness) -> (MonitoredStream<DuplexStream>, DuplexStream) {
         let (ours, theirs) = duplex(16);
         let destination = Destination { authority: "a:1".into(), peer: None };
         let limits = SilenceLimits { with_pulse: LIMIT, without_pulse: Duration::from_secs(3600) };
@@ -212,9 +212,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_an_aggregator_with_a_pulse_gets_the_short_patience() {
+    async fn short_silence_limit_applies_only_with_heartbeats() {
         let liveness = Liveness::default();
-        let (mut ours, _theirs) = line(&liveness);
+        let (mut ours, _theirs) = monitored_pair(&liveness);
         assert!(tokio::time::timeout(2 * LIMIT, ours.read_u8()).await.is_err());
         assert_eq!(liveness.silent(), None);
         liveness.set_pulse(true);
@@ -223,10 +223,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_write_that_waits_hears_what_nobody_reads_and_ends_in_silence() {
+    async fn blocked_write_reads_ahead_and_times_out_on_silence() {
         let liveness = Liveness::default();
         liveness.set_pulse(true);
-        let (mut ours, mut theirs) = line(&liveness);
+        let (mut ours, mut theirs) = monitored_pair(&liveness);
         let pulses = async {
             for byte in 0..12 {
                 theirs.write_u8(byte).await.unwrap();

@@ -119,11 +119,12 @@ pub async fn connect_for_enrolment(
 pub(crate) async fn connect_for_enrolment_with(
     endpoint: &str,
     ca: Fingerprint,
-    own: (&str, &str),
+    chain_and_key: (&str, &str),
     options: &ClientOptions,
 ) -> Result<Channel, TransportError> {
-    let config = tls::client_config(Roots::Pinned(ca), Some(own), &options.trust_domain)?;
-    open(endpoint, config, Some(crate::pki::credentials::not_after(own.0)?), options).await
+    let config = tls::client_config(Roots::Pinned(ca), Some(chain_and_key), &options.trust_domain)?;
+    open(endpoint, config, Some(crate::pki::credentials::not_after(chain_and_key.0)?), options)
+        .await
 }
 
 async fn open(

@@ -172,10 +172,10 @@ mod tests {
     use super::*;
 
     fn choose(configured: Option<&str>, variables: &[(&str, &str)]) -> Option<String> {
-        let look = |name: &str| {
+        let lookup = |name: &str| {
             variables.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
         };
-        let chosen = Proxy::choose(configured, "https://agg.example.gov:7443", look).unwrap();
+        let chosen = Proxy::choose(configured, "https://agg.example.gov:7443", lookup).unwrap();
         chosen.map(|proxy| proxy.to_string())
     }
 
@@ -194,10 +194,13 @@ mod tests {
         assert_eq!(choose(None, &[("ALL_PROXY", "socks5h://other:1080")]), None);
         assert_eq!(choose(Some("http://mine:8080"), &[env]).unwrap(), "mine:8080");
         assert_eq!(choose(Some("none"), &[env]), None);
-        for spared in ["agg.example.gov", ".example.gov", "example.gov:7443", "a, *"] {
-            assert_eq!(choose(None, &[env, ("NO_PROXY", spared)]), None, "{spared}");
-            assert_eq!(choose(None, &[all, ("no_proxy", spared)]), None, "{spared}");
-            assert!(choose(Some("mine:1"), &[("NO_PROXY", spared)]).is_some(), "{spared}");
+        for exempt_hosts in ["agg.example.gov", ".example.gov", "example.gov:7443", "a, *"] {
+            assert_eq!(choose(None, &[env, ("NO_PROXY", exempt_hosts)]), None, "{exempt_hosts}");
+            assert_eq!(choose(None, &[all, ("no_proxy", exempt_hosts)]), None, "{exempt_hosts}");
+            assert!(
+                choose(Some("mine:1"), &[("NO_PROXY", exempt_hosts)]).is_some(),
+                "{exempt_hosts}"
+            );
         }
         for other in ["example.com", "agg.example.gov:443", ""] {
             assert!(choose(None, &[env, ("NO_PROXY", other)]).is_some(), "{other}");
@@ -205,14 +208,14 @@ mod tests {
     }
 
     #[test]
-    fn each_address_of_an_aggregator_is_spared_by_itself() {
-        let choose = |spared: &str| {
-            let look = |name: &str| match name {
+    fn no_proxy_applies_to_each_address_separately() {
+        let choose = |exempt_hosts: &str| {
+            let lookup = |name: &str| match name {
                 "HTTPS_PROXY" => Some("proxy:1".to_owned()),
-                "NO_PROXY" => Some(spared.to_owned()),
+                "NO_PROXY" => Some(exempt_hosts.to_owned()),
                 _ => None,
             };
-            Proxy::choose(None, "https://near:7443, https://far:7443", look).unwrap()
+            Proxy::choose(None, "https://near:7443, https://far:7443", lookup).unwrap()
         };
         let proxy = choose("near").unwrap();
         assert!(proxy.applies_to("far", 7443) && !proxy.applies_to("near", 7443));
@@ -232,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn ways_in_that_this_program_has_not_are_named() {
+    fn unsupported_auth_schemes_are_listed() {
         let answer = |schemes: &str| format!("HTTP/1.1 407 No\r\n{schemes}\r\n\r\n").into_bytes();
         let both = "Proxy-Authenticate: Negotiate\r\nproxy-authenticate: NTLM TlRMTVNT==";
         assert_eq!(unsupported_auth_schemes(&answer(both)), ["Negotiate", "NTLM"]);
@@ -244,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn answers() {
+    fn parse_status_reads_only_http_responses() {
         assert_eq!(parse_status(b"HTTP/1.1 200 Connection established\r\n\r\n"), Some(200));
         assert_eq!(parse_status(b"HTTP/1.0 407 Proxy Authentication Required\r\n\r\n"), Some(407));
         assert_eq!(parse_status(b"SSH-2.0-x\r\n\r\n"), None);

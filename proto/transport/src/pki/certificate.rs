@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fingerprints_read_back() {
+    fn fingerprint_round_trips_through_hex() {
         // SHA-256("abc"), FIPS 180-4 example.
         let known = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
         let fingerprint = Fingerprint::from_der(b"abc");
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_readable() {
+    fn timestamps_are_formatted_as_rfc_3339() {
         let time = UNIX_EPOCH + Duration::from_secs(1_900_000_000);
         assert_eq!(utc(time), "2030-03-17T17:46:40Z");
     }

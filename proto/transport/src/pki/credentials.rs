@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_certificate_is_named() {
+    fn invalid_pem_error_names_the_file() {
         let error = credentials().not_after().unwrap_err();
         assert_eq!(error.to_string(), "chain.pem: no readable certificate in the PEM text");
         assert_eq!(private_key("x").unwrap_err(), CredentialsError::Key);

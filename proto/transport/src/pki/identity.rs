@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused() {
+    fn missing_multiple_or_malformed_uris_are_rejected() {
         let domain = TrustDomain::default();
         for (uris, found) in
             [(&[][..], 0), (&["spiffe://tributary/agency/a", "spiffe://tributary/agency/b"], 2)]
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_of_an_agency_s_own_authority_is_compared_in_full() {
+    fn foreign_name_must_match_exactly() {
         let theirs = certificate(&["spiffe://nih.example/node"]);
         let check = |name: &str| name.parse::<ForeignName>().unwrap().check(&theirs);
         check("URI:spiffe://nih.example/node").unwrap();

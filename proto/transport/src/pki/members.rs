@@ -79,7 +79,7 @@ impl MemberVerifier {
             Err(error) => return Err(error),
         };
         // Agencies may share a CA, so the name in the certificate identifies the agency.
-        let mut unnamed = None;
+        let mut name_mismatch = None;
         for foreign in &self.foreign {
             match (foreign.verify(leaf, intermediates, now), foreign.name.check(leaf)) {
                 (Ok(()), Ok(())) => {
@@ -93,11 +93,11 @@ impl MemberVerifier {
                     tracing::warn!(%agency, %reason, "refused a certificate of its own authority");
                     return Err(error);
                 }
-                (Ok(()), Err(error)) => unnamed = Some(error),
+                (Ok(()), Err(error)) => name_mismatch = Some(error),
                 (Err(error), Err(_)) => problem = error,
             }
         }
-        Err(unnamed.map_or(problem, reject_identity))
+        Err(name_mismatch.map_or(problem, reject_identity))
     }
 }
 

@@ -81,8 +81,8 @@ impl RevocationSet {
         member: &Member,
         certificate: &PeerCertificate,
     ) -> Option<&'static str> {
-        let known = !certificate.foreign || self.keys.contains(&certificate.key.0);
-        self.reason(member, certificate).filter(|_| known)
+        let blocks_handshake = !certificate.foreign || self.keys.contains(&certificate.key.0);
+        self.reason(member, certificate).filter(|_| blocks_handshake)
     }
 }
 
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_stays_refused_when_its_holder_comes_back() {
+    fn old_certificate_stays_revoked_after_re_enrolment() {
         let north: Member = "north".parse().unwrap();
         let (old, new) = (issued(1000, 1), issued(2000, 2));
         let mut refused = RevocationSet::from([AgencyName::new("north").unwrap()]);
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_ends_with_its_member_and_when_somebody_enrols_as_it() {
+    fn session_ends_on_revocation_or_re_enrolment() {
         let ada: Member = "researcher/ada".parse().unwrap();
         let mut refused = RevocationSet::default();
         assert!(!refused.ends_session(&ada, at(1000)), "nobody knows of her");

@@ -80,7 +80,7 @@ pub fn enrolment_config(
 /// Builds a client's TLS configuration, optionally with a certificate (chain and key, PEM).
 pub(crate) fn client_config(
     roots: Roots,
-    own: Option<(&str, &str)>,
+    chain_and_key: Option<(&str, &str)>,
     trust_domain: &TrustDomain,
 ) -> Result<ClientConfig, CredentialsError> {
     let verifier =
@@ -90,7 +90,7 @@ pub(crate) fn client_config(
         .map_err(unusable)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
-    let mut config = match own {
+    let mut config = match chain_and_key {
         Some((chain_pem, key_pem)) => builder
             .with_client_auth_cert(chain(chain_pem)?, private_key(key_pem)?)
             .map_err(unusable)?,

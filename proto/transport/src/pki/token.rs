@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 use crate::pki::certificate::Fingerprint;
 
 const PREFIX: &str = "trb1_";
-const CHECKSUM: usize = 4;
+const CHECKSUM_BYTES: usize = 4;
 /// Domain separator for the token's hash.
 const HASH_LABEL: &[u8] = b"tributary/enrolment-token/v1\0";
 
@@ -124,7 +124,7 @@ impl EnrolmentToken {
         let name = self.member.to_string();
         let name = name.as_bytes();
         // Reserved in full: growing would leave copies of the secret behind.
-        let mut out = Zeroizing::new(Vec::with_capacity(1 + name.len() + 72 + CHECKSUM));
+        let mut out = Zeroizing::new(Vec::with_capacity(1 + name.len() + 72 + CHECKSUM_BYTES));
         // A name has at most 63 bytes, a role with its slash 11 more.
         out.push(name.len() as u8);
         out.extend_from_slice(name);
@@ -135,7 +135,7 @@ impl EnrolmentToken {
     }
 
     fn from_bytes(bytes: &[u8]) -> Option<Self> {
-        let (payload, sum) = bytes.split_at_checked(bytes.len().checked_sub(CHECKSUM)?)?;
+        let (payload, sum) = bytes.split_at_checked(bytes.len().checked_sub(CHECKSUM_BYTES)?)?;
         if checksum(payload) != sum {
             return None;
         }
@@ -174,9 +174,9 @@ impl fmt::Debug for EnrolmentToken {
     }
 }
 
-fn checksum(payload: &[u8]) -> [u8; CHECKSUM] {
+fn checksum(payload: &[u8]) -> [u8; CHECKSUM_BYTES] {
     let digest = digest::digest(&digest::SHA256, payload);
-    let mut out = [0; CHECKSUM];
+    let mut out = [0; CHECKSUM_BYTES];
     for (to, from) in out.iter_mut().zip(digest.as_ref()) {
         *to = *from;
     }
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn a_known_token() {
+    fn token_payload_has_the_documented_layout() {
         let token = EnrolmentToken {
             member: "a".parse().unwrap(),
             ca: Fingerprint([1; 32]),
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_noticed() {
+    fn truncated_or_altered_token_is_rejected() {
         let text = token("north").to_string();
         assert_eq!(EnrolmentToken::parse(&text[1..]).unwrap_err(), TokenError::Prefix);
         for cut in PREFIX.len()..text.len() {

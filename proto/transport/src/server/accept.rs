@@ -38,7 +38,7 @@ pub(crate) struct PeerStream {
     info: PeerInfo,
     end: Pin<Box<dyn Future<Output = CloseReason> + Send>>,
     ended: Option<CloseReason>,
-    _place: (OwnedSemaphorePermit, Option<ConnectionSlot<Member>>),
+    _permits: (OwnedSemaphorePermit, Option<ConnectionSlot<Member>>),
 }
 
 /// Why the server ended a connection.
@@ -170,7 +170,7 @@ impl Acceptor {
                 (PeerIdentity::Member(member), Some(certificate))
             }
         };
-        let (places, slot) = match &identity {
+        let (connection_permits, slot) = match &identity {
             PeerIdentity::Anonymous => (&self.anonymous, None),
             PeerIdentity::Member(member) => {
                 let limit = self.options.max_connections_per_member;
@@ -180,12 +180,13 @@ impl Acceptor {
                 (&self.members, Some(slot))
             }
         };
-        let place = places.clone().try_acquire_owned().map_err(|_| "too many connections")?;
+        let connection_permit =
+            connection_permits.clone().try_acquire_owned().map_err(|_| "too many connections")?;
         let revocations = self.tls.revocations().clone();
         let info = PeerInfo { identity, certificate, remote, key_exchange, revocations };
         let presented = PresentedIdentity { info: info.clone(), chain, settings };
         let end = Box::pin(end(presented, self.options.clone(), self.stop.clone()));
-        Ok(PeerStream { tls, info, end, ended: None, _place: (place, slot) })
+        Ok(PeerStream { tls, info, end, ended: None, _permits: (connection_permit, slot) })
     }
 }
 
@@ -223,7 +224,7 @@ async fn end(
     mut stop: watch::Receiver<bool>,
 ) -> CloseReason {
     let PeerInfo { identity, certificate, revocations, .. } = presented.info.clone();
-    let own = async {
+    let peer_close_reason = async {
         match (&identity, &certificate) {
             (PeerIdentity::Member(member), Some(certificate)) => tokio::select! {
                 () = revocations.clone().until_refused(member, certificate) => CloseReason::Revoked,
@@ -240,7 +241,7 @@ async fn end(
         }
     };
     tokio::select! {
-        end = own => end,
+        end = peer_close_reason => end,
         // An error means that the server is gone.
         _ = stop.wait_for(|stop| *stop) => CloseReason::Stopping,
     }

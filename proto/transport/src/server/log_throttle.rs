@@ -41,11 +41,11 @@ mod tests {
     const WINDOW: Duration = Duration::from_secs(10);
 
     #[test]
-    fn a_flood_is_cut_short_and_counted() {
+    fn excess_log_lines_are_suppressed_and_counted() {
         let log_throttle = LogThrottle::new(LINES, WINDOW);
         let start = Instant::now();
-        let said = (0..1000).filter(|_| log_throttle.admit_line(start).is_some()).count();
-        assert_eq!(said as u64, LINES);
+        let admitted = (0..1000).filter(|_| log_throttle.admit_line(start).is_some()).count();
+        assert_eq!(admitted as u64, LINES);
         assert_eq!(log_throttle.admit_line(start + WINDOW), Some(1000 - LINES));
         assert_eq!(log_throttle.admit_line(start + WINDOW), Some(0), "counted once");
     }

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_key_has_so_many_places_and_gets_them_back() {
+    fn slots_are_limited_per_key_and_released_on_drop() {
         let slots = ConnectionSlots::default();
         let first = slots.try_acquire(&"a", 2).unwrap();
         let second = slots.try_acquire(&"a", 2).unwrap();

@@ -45,10 +45,10 @@ impl NodeFrames {
 
     async fn next(&mut self) -> Result<Option<NodeFrame>, Status> {
         loop {
-            let due = self.length.unwrap_or(PREFIX_BYTES);
-            let taken = (due - self.part.len()).min(self.arrived.len());
+            let expected_bytes = self.length.unwrap_or(PREFIX_BYTES);
+            let taken = (expected_bytes - self.part.len()).min(self.arrived.len());
             self.part.extend_from_slice(&self.arrived.split_to(taken));
-            if self.part.len() < due {
+            if self.part.len() < expected_bytes {
                 if !self.receive().await? {
                     return Ok(None);
                 }

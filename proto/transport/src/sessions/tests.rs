@@ -50,7 +50,7 @@ fn to_node(secagg: Secagg) -> ServerFrame {
 }
 
 #[tokio::test]
-async fn what_a_node_sends_is_read_wherever_it_is_cut() {
+async fn node_frames_decode_for_any_split_of_the_stream() {
     let frame = |length| NodeFrame { frame: Some(node_frame::Frame::Secagg(secagg(length))) };
     let sent = [frame(3), NodeFrame { frame: None }, frame(1000), frame(1)];
     let encoder = ProstCodec::<NodeFrame, ServerFrame>::default().encoder();
@@ -67,7 +67,7 @@ async fn what_a_node_sends_is_read_wherever_it_is_cut() {
 }
 
 #[tokio::test]
-async fn what_is_no_frame_ends_the_session() {
+async fn malformed_or_oversized_frame_ends_the_session() {
     let too_long = [&[0][..], &(MAX_MESSAGE_BYTES as u32 + 1).to_be_bytes()].concat();
     for (bytes, code) in [
         (&too_long[..], Code::OutOfRange),
@@ -85,7 +85,7 @@ async fn what_is_no_frame_ends_the_session() {
 }
 
 #[tokio::test]
-async fn a_node_reads_every_frame_and_then_how_the_call_ended() {
+async fn node_receives_all_frames_and_then_the_final_status() {
     let sent = [1, 70_000, 70_000, 9000, 9000, 2].map(|length| to_node(secagg(length)));
     for (last, code) in [
         (None, None),
@@ -106,7 +106,7 @@ async fn a_node_reads_every_frame_and_then_how_the_call_ended() {
 }
 
 #[tokio::test]
-async fn short_frames_go_together_and_a_long_one_is_not_copied() {
+async fn short_frames_are_batched_and_long_ones_are_not_copied() {
     let long = secagg(70_000);
     let sent = [secagg(1), secagg(2), long.clone(), secagg(3), secagg(4)];
     let body = Outgoing::new(tokio_stream::iter(sent.map(to_node).map(Ok)));

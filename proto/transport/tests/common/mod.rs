@@ -35,7 +35,7 @@ use tributary_wire::v1::{
 use tributary_wire::{PROTOCOL_VERSION, Text};
 
 /// Longer than anything here takes on a busy machine.
-pub const SOON: Duration = Duration::from_secs(20);
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 pub const HOUR: Duration = Duration::from_secs(3600);
 
 pub fn agency(name: &str) -> AgencyName {
@@ -69,7 +69,7 @@ pub struct World {
     /// A hook that modifies the enrolment service's reply.
     pub tamper: Arc<Mutex<Option<Tamper>>>,
     /// A hook that modifies the membership service's reply.
-    pub renewing: Arc<Mutex<Option<RenewTamper>>>,
+    pub renewal_tamper: Arc<Mutex<Option<RenewTamper>>>,
     pub stop: Option<oneshot::Sender<()>>,
     pub server: JoinHandle<Result<(), TransportError>>,
 }
@@ -82,7 +82,8 @@ pub type RenewTamper = Box<dyn Fn(&CertificateAuthority, &[u8], &mut RenewReply)
 
 impl World {
     pub async fn start() -> Self {
-        Self::with(authority(), SystemTime::now(), &["localhost", "127.0.0.1"], short()).await
+        Self::with(authority(), SystemTime::now(), &["localhost", "127.0.0.1"], short_timeouts())
+            .await
     }
 
     /// A server whose certificate was issued at `issued` for an hour.
@@ -122,7 +123,17 @@ impl World {
             async move { drop(stopped.await) },
         ));
         let endpoint = format!("https://127.0.0.1:{port}");
-        Self { ca, endpoint, port, revocations, tls, tamper, renewing, stop: Some(stop), server }
+        Self {
+            ca,
+            endpoint,
+            port,
+            revocations,
+            tls,
+            tamper,
+            renewal_tamper: renewing,
+            stop: Some(stop),
+            server,
+        }
     }
 
     /// Credentials of an agency, issued now.
@@ -150,7 +161,7 @@ impl World {
 }
 
 /// Limits for tests.
-pub fn short() -> ServerOptions {
+pub fn short_timeouts() -> ServerOptions {
     ServerOptions {
         handshake_timeout: Duration::from_secs(3),
         shutdown_grace: Duration::from_millis(200),

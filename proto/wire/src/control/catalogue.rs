@@ -65,7 +65,7 @@ impl From<CatalogueSearch> for v1::CatalogueRequest {
 pub struct CatalogueEntry {
     /// The agency.
     pub agency: AgencyName,
-    /// Its name for the dataset.
+    /// The agency's name for the dataset.
     pub dataset: DatasetName,
     /// The declared, public number of records.
     pub declared_records: u64,
@@ -75,7 +75,7 @@ pub struct CatalogueEntry {
     pub card: Option<(Vec<u8>, [u8; 64])>,
     /// Whether the agency's node is known to be disconnected.
     pub away: bool,
-    /// The limits that the agency publishes for it, as JSON.
+    /// The policy limits that the agency publishes for the dataset, as JSON.
     pub limits: Option<Vec<u8>>,
 }
 

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn every_code_has_its_number_and_no_other_number_is_a_code() {
+    fn codes_round_trip_and_unknown_numbers_are_rejected() {
         check(RefusalCode::ALL, RefusalCode::to_wire, RefusalCode::parse);
         check(RefusalDetail::ALL, RefusalDetail::to_wire, RefusalDetail::parse);
         check(ReportCode::ALL, ReportCode::to_wire, ReportCode::parse);

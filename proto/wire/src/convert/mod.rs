@@ -44,7 +44,7 @@ impl ToNode {
     }
 }
 
-/// A field of exactly `N` bytes.
+/// Validates that a field has exactly `N` bytes.
 pub(crate) fn array<const N: usize>(
     field: &'static str,
     bytes: &[u8],
@@ -53,7 +53,7 @@ pub(crate) fn array<const N: usize>(
     bytes.try_into().map_err(|_| WireError::Length { field, found, min: N, max: N })
 }
 
-/// `value`, whose length `found` must be between `min` and `max`.
+/// Returns `value` if its length, `found`, is between `min` and `max`.
 pub(crate) fn bounded<T>(
     field: &'static str,
     value: T,
@@ -90,7 +90,7 @@ fn bytes(field: &'static str, value: Vec<u8>, max: usize) -> Result<Vec<u8>, Wir
     bounded(field, value, found, 1, max)
 }
 
-/// Empty means absent.
+/// Validates an optional field of at most `max` bytes. An empty field counts as absent.
 pub(crate) fn optional(
     field: &'static str,
     v: Vec<u8>,

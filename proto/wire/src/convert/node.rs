@@ -11,7 +11,7 @@ use crate::limits::{
 use crate::names::DatasetName;
 use crate::reasons::released;
 use crate::session::{
-    Card, Dataset, FromNode, Hello, JobAnswer, JobReply, RefusalCode, RefusalDetail, Report,
+    Card, Dataset, FromNode, Hello, JobDecision, JobReply, RefusalCode, RefusalDetail, Report,
     ReportCode, Resume, Secagg, SignedJson, StudyAnswer, StudyReply, Withdrawal,
 };
 use crate::text::Text;
@@ -141,14 +141,14 @@ impl From<Withdrawal> for v1::Withdrawal {
     }
 }
 
-fn encode_answer(answer: JobAnswer, source: Option<SignedJson>) -> Answer {
+fn encode_answer(answer: JobDecision, source: Option<SignedJson>) -> Answer {
     match answer {
-        JobAnswer::Accepted => {
+        JobDecision::Accepted => {
             let source = source.map(|source| (source.text, source.signature.to_vec()));
             let (source, signature) = source.unwrap_or_default();
             Answer::Accepted(v1::JobAccepted { source, signature })
         }
-        JobAnswer::Refused { code, detail, text } => Answer::Refused(v1::JobRefused {
+        JobDecision::Refused { code, detail, text } => Answer::Refused(v1::JobRefused {
             code: code.to_wire(),
             text: text.into_string(),
             detail: detail.map(RefusalDetail::to_wire),
@@ -265,12 +265,12 @@ fn parse_job_reply(m: v1::JobReply) -> Result<JobReply, WireError> {
                     signature: array("job_reply.accepted.signature", &m.signature)?,
                 });
             }
-            JobAnswer::Accepted
+            JobDecision::Accepted
         }
         Answer::Refused(m) => {
             let code = RefusalCode::parse("job_reply.refused.code", m.code)?;
             let detail = refusal_detail(&m).filter(|detail| detail.refines(code));
-            JobAnswer::Refused {
+            JobDecision::Refused {
                 code,
                 detail,
                 text: Text::parse("job_reply.refused.text", m.text)?,

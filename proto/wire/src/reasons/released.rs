@@ -144,7 +144,10 @@ pub fn end_text(reason: &EndReason, text: &str) -> String {
 pub fn step_text(deferrals: &[AgencyRefusal], step: &str) -> String {
     let parsed = parse_deferrals(step);
     let is_understood = parsed.len() == deferrals.len()
-        && deferrals.iter().zip(&parsed).all(|(meant, parsed)| is_same_refusal(meant, parsed));
+        && deferrals
+            .iter()
+            .zip(&parsed)
+            .all(|(intended, parsed)| is_same_refusal(intended, parsed));
     if is_understood {
         return step.to_owned();
     }

@@ -109,17 +109,17 @@ fn released_readers_understand_reworded_sentences() {
     }
     let details = RefusalDetail::ALL.iter().copied().map(Some);
     for detail in details.chain([None]) {
-        let meant = refusal(Some(RefusalCode::NotApproved), detail, text);
+        let intended = refusal(Some(RefusalCode::NotApproved), detail, text);
         let EndReason::Refused(ended) =
-            parse_failure(&end_text(&EndReason::Refused(meant.clone()), text))
+            parse_failure(&end_text(&EndReason::Refused(intended.clone()), text))
         else {
             panic!("no refusal for {detail:?}");
         };
-        let deferred = parse_deferrals(&step_text(std::slice::from_ref(&meant), text)).remove(0);
+        let deferred = parse_deferrals(&step_text(std::slice::from_ref(&intended), text)).remove(0);
         for read in [ended, deferred] {
             assert_eq!(
                 (&*read.agency, read.reason.cause(), read.reason.detail),
-                ("ua", meant.reason.cause(), detail)
+                ("ua", intended.reason.cause(), detail)
             );
         }
     }

@@ -211,7 +211,7 @@ codes! {
     JobOutcome {
         /// All rounds are done and certified.
         Completed = "completed",
-        /// It stopped for lack of survivors, quorum, attempts or budget.
+        /// The job stopped for lack of survivors, quorum, attempts or budget.
         Stopped = "stopped",
         /// Agencies refused it before it started.
         Refused = "refused",

@@ -12,7 +12,7 @@ pub use codes::{
     JobOutcome, RefusalCode, RefusalDetail, ReportCode, SessionRefusalCode, StudyAnswer,
 };
 pub use node::{
-    Card, Dataset, FromNode, Hello, JobAnswer, JobReply, Report, Resume, SignedJson, StudyReply,
+    Card, Dataset, FromNode, Hello, JobDecision, JobReply, Report, Resume, SignedJson, StudyReply,
     Withdrawal,
 };
 pub use server::{

@@ -137,7 +137,7 @@ pub struct JobReply {
     /// The job's hash.
     pub job: [u8; 32],
     /// Whether the node accepts the job.
-    pub answer: JobAnswer,
+    pub answer: JobDecision,
     /// On acceptance, the agency's source statement, of at most [`crate::limits::MAX_SOURCE_BYTES`]. Older software
     /// omits it.
     pub source: Option<SignedJson>,
@@ -145,7 +145,7 @@ pub struct JobReply {
 
 /// A node's acceptance or refusal of a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum JobAnswer {
+pub enum JobDecision {
     /// The node takes part.
     Accepted,
     /// The node refuses or defers the job.

@@ -49,13 +49,13 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
         ),
         (
             "job_reply.accepted",
-            FromNode::JobReply(JobReply { job, answer: JobAnswer::Accepted, source: None }),
+            FromNode::JobReply(JobReply { job, answer: JobDecision::Accepted, source: None }),
         ),
         (
             "job_reply.refused",
             FromNode::JobReply(JobReply {
                 job,
-                answer: JobAnswer::Refused {
+                answer: JobDecision::Refused {
                     code: RefusalCode::PolicyEpsilon,
                     detail: None,
                     text: text.clone(),
@@ -103,7 +103,7 @@ pub fn node_frames() -> Vec<(&'static str, FromNode)> {
             "job_reply.source",
             FromNode::JobReply(JobReply {
                 job,
-                answer: JobAnswer::Accepted,
+                answer: JobDecision::Accepted,
                 source: Some(SignedJson { text: b"{}".to_vec(), signature: [8; 64] }),
             }),
         ),

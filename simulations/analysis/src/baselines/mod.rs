@@ -189,8 +189,8 @@ impl BaselineTrainer<'_> {
         &self,
         agencies: &[usize],
     ) -> Result<Vec<validation::ValidationSplit>, SimulationError> {
-        let places = person_positions(self.tables, agencies)?;
-        Ok(split(&self.data(agencies), places.as_deref(), self.candidates))
+        let person_draws = person_positions(self.tables, agencies)?;
+        Ok(split(&self.data(agencies), person_draws.as_deref(), self.candidates))
     }
 
     /// Trains the network on all records mixed or, with `in_turns`, on one agency after another.
@@ -229,14 +229,17 @@ impl BaselineTrainer<'_> {
         tests: &[&Dataset],
     ) -> Option<BaselineResult> {
         let data = self.data(agencies);
-        let sources = |of: fn(&validation::ValidationSplit) -> &Vec<u32>| -> Vec<Source<'_>> {
-            let records = data.iter().zip(parts);
-            records.map(|(dataset, parts)| Source { dataset, rows: of(parts) }).collect()
-        };
-        let (fitted, validation) = (sources(|parts| &parts.0), sources(|parts| &parts.1));
+        let sources =
+            |select_rows: fn(&validation::ValidationSplit) -> &Vec<u32>| -> Vec<Source<'_>> {
+                let records = data.iter().zip(parts);
+                records
+                    .map(|(dataset, parts)| Source { dataset, rows: select_rows(parts) })
+                    .collect()
+            };
+        let (training_sources, validation) = (sources(|parts| &parts.0), sources(|parts| &parts.1));
         let seed = self.job.training.seed;
-        let learned = (&self.job.data, self.job.model.family().intervals());
-        let model = BoostedTrees::fit(learned, &fitted, &validation, seed)?;
+        let task = (&self.job.data, self.job.model.family().intervals());
+        let model = BoostedTrees::fit(task, &training_sources, &validation, seed)?;
         let measured = tests.iter().map(|test| model.evaluate(test, &all_rows(test))).collect();
         Some(BaselineResult { name: "boosted trees", evaluations: measured, loss: model.loss() })
     }
@@ -280,9 +283,9 @@ mod tests {
             let auc = auc(silo);
             assert!(auc > 0.5 && auc < pooled, "{name}: {auc} against {pooled}");
         }
-        let turns = train_cyclic(&job, &tables, &[&tables.test], TrainerKind::Reference).unwrap();
-        let turns = turns[0].auc.unwrap();
+        let cyclic = train_cyclic(&job, &tables, &[&tables.test], TrainerKind::Reference).unwrap();
+        let cyclic = cyclic[0].auc.unwrap();
         let mean = baselines.silos.iter().map(|(_, one)| auc(one)).sum::<f64>() / 5.0;
-        assert!(turns > mean && turns < pooled + 0.02, "{turns} against {pooled} and {mean}");
+        assert!(cyclic > mean && cyclic < pooled + 0.02, "{cyclic} against {pooled} and {mean}");
     }
 }

@@ -80,8 +80,8 @@ impl Passes {
         let sources: Vec<_> = sources.collect();
         let (count, batch_size) = (self.count.get(), self.batch_size.get());
         for pass in 0..count {
-            let left = 1.0 - pass as f32 / count as f32;
-            let factor = self.decay.map_or(left, |decay| decay.powi(pass as i32));
+            let remaining_fraction = 1.0 - pass as f32 / count as f32;
+            let factor = self.decay.map_or(remaining_fraction, |decay| decay.powi(pass as i32));
             let optimiser = Optimiser::Adam { learning_rate: self.learning_rate * factor };
             let seed = job.training.seed << 32 | u64::from(pass);
             let settings = LocalTraining { epochs: 1, batch_size, optimiser, seed, proximal: 0.0 };
@@ -181,18 +181,18 @@ pub(super) fn fit(
     let sources: Vec<_> = data
         .iter()
         .zip(rows)
-        .map(|(dataset, (fitted, _))| Source { dataset, rows: fitted })
+        .map(|(dataset, (training_rows, _))| Source { dataset, rows: training_rows })
         .collect();
-    let records: usize = rows.iter().map(|(fitted, _)| fitted.len()).sum();
+    let records: usize = rows.iter().map(|(training_rows, _)| training_rows.len()).sum();
     let to_convergence = matches!(recipe, Recipe::ToConvergence);
     let (mut best, mut best_loss) = (initial.clone(), f64::INFINITY);
     let (mut parameters, mut stalled_passes) = (initial, 0);
     for pass in 0..recipe.passes() {
         let turns = if in_turns { sources.chunks(1) } else { sources.chunks(sources.len().max(1)) };
         for turn in turns {
-            let own = turn.iter().map(|source| source.rows.len()).sum();
-            let settings =
-                recipe.settings((pass, stalled_passes), if in_turns { own } else { records });
+            let turn_records = turn.iter().map(|source| source.rows.len()).sum();
+            let settings = recipe
+                .settings((pass, stalled_passes), if in_turns { turn_records } else { records });
             parameters = local::train(trainer, turn, norm, parameters, &settings)?;
         }
         let loss = validation_loss(trainer, &parameters, data, rows, norm)?;

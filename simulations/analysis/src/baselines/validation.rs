@@ -58,12 +58,12 @@ pub(super) fn split(
         data.iter().enumerate().map(part).collect()
     };
     let has_both = |parts: &Vec<ValidationSplit>| {
-        let fitted = parts.iter().any(|(fitted, _)| !fitted.is_empty());
-        fitted && parts.iter().any(|(_, validation)| !validation.is_empty())
+        let training_rows = parts.iter().any(|(training_rows, _)| !training_rows.is_empty());
+        training_rows && parts.iter().any(|(_, validation)| !validation.is_empty())
     };
-    let known = places.is_some() || data.iter().all(|data| data.persons().is_some());
+    let has_person_ids = places.is_some() || data.iter().all(|data| data.persons().is_some());
     // With few people, a tenth may be empty. Use the smallest share that selects at least one person.
-    let found = known.then(|| (10..100).map(by_person).find(has_both)).flatten();
+    let found = has_person_ids.then(|| (10..100).map(by_person).find(has_both)).flatten();
     // With only one person, fall back to holding out rows.
     let block_rows = |records: usize| match candidates {
         BaselineModels::SameNetwork => 1,
@@ -75,13 +75,13 @@ pub(super) fn split(
 
 /// Holds out every tenth block of `block_rows` rows.
 fn hold_out_every_tenth(records: usize, block_rows: usize) -> (Vec<u32>, Vec<u32>) {
-    let (mut fitted, mut validation) = (Vec::with_capacity(records), Vec::new());
+    let (mut training_rows, mut validation) = (Vec::with_capacity(records), Vec::new());
     for row in 0..records {
         let is_validation = row / block_rows % VALIDATION_INTERVAL == VALIDATION_INTERVAL - 1;
-        let to = if is_validation { &mut validation } else { &mut fitted };
+        let to = if is_validation { &mut validation } else { &mut training_rows };
         to.push(row as u32);
     }
-    (fitted, validation)
+    (training_rows, validation)
 }
 
 #[cfg(test)]
@@ -94,25 +94,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_record_in_ten_is_set_aside_and_none_is_lost() {
-        let (fitted, validation) = hold_out_every_tenth(25, 1);
+    fn every_tenth_block_is_held_out_for_validation() {
+        let (training_rows, validation) = hold_out_every_tenth(25, 1);
         assert_eq!(validation, [9, 19]);
-        assert_eq!(fitted.len() + validation.len(), 25);
+        assert_eq!(training_rows.len() + validation.len(), 25);
         assert!(hold_out_every_tenth(3, 1).1.is_empty());
         assert_eq!(hold_out_every_tenth(45, 2).1, [18, 19, 38, 39]);
     }
 
     #[test]
-    fn nobody_is_trained_on_at_one_agency_and_set_aside_at_another() {
+    fn person_is_on_the_same_side_of_the_split_at_all_agencies() {
         let x = FeatureSpec::numeric("x", 0.0, 1.0, Transform::Identity);
         let spec = DataSpec {
             person_column: Some("who".into()),
             ..DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![x])
         };
-        let unaware = DataSpec { person_column: None, ..spec.clone() };
+        let spec_without_person = DataSpec { person_column: None, ..spec.clone() };
         let (dir, agencies) = (tempfile::tempdir().unwrap(), ["a", "b"].map(str::to_owned));
         let plain = DataDir::new(dir.path());
-        let dealt = plain.clone().with_person_column(Some("who".into()));
+        let partitioned_by_person = plain.clone().with_person_column(Some("who".into()));
         // With two persons a tenth rounds to zero, and a single person is in both the training and the validation set.
         for people in [200, 2, 1] {
             for (path, each) in [(plain.train("a"), 15), (plain.train("b"), 12), (plain.test(), 1)]
@@ -123,16 +123,16 @@ mod tests {
                 std::fs::write(path, "who,x,y\n".to_owned() + &rows).unwrap();
             }
             // The person column comes from the job, or only from the scenario.
-            for (data, spec) in [(&plain, &spec), (&dealt, &unaware)] {
+            for (data, spec) in [(&plain, &spec), (&partitioned_by_person, &spec_without_person)] {
                 let tables = data.load(&agencies, spec).unwrap();
                 let places = person_positions(&tables, &[0, 1]).unwrap();
                 let silos: Vec<&Dataset> = tables.silos.iter().map(|(_, data)| data).collect();
-                let (mut fitted, mut validation) = (BTreeSet::new(), BTreeSet::new());
+                let (mut training_rows, mut validation) = (BTreeSet::new(), BTreeSet::new());
                 for parts in split(&silos, places.as_deref(), BaselineModels::Best) {
-                    fitted.extend(parts.0.iter().map(|row| row % people));
+                    training_rows.extend(parts.0.iter().map(|row| row % people));
                     validation.extend(parts.1.iter().map(|row| row % people));
                 }
-                let both = fitted.intersection(&validation).count();
+                let both = training_rows.intersection(&validation).count();
                 assert_eq!(
                     (both, validation.is_empty()),
                     (usize::from(people == 1), false),

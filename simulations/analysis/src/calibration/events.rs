@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn the_constant_loses_what_a_model_with_its_hazards_does() {
+    fn constant_loss_matches_a_model_with_the_empirical_hazards() {
         let (ends, labels) = ([2.0, 4.0], [1.0, -2.0, 3.0, -4.0, 9.0]);
         // One event in 4.5 lengths of the first interval, and one in 2.5 of the second.
         let hazards = [-4.5_f64.ln(), -2.5_f64.ln()];

@@ -46,18 +46,20 @@ fn measured(
 }
 
 #[test]
-fn probabilities_that_are_too_low_are_told_from_right_ones() {
+fn underestimated_probabilities_cause_a_calibration_warning() {
     let data = table(BINARY, "", |record| format!("{},1", u8::from(draw(record) < risk(record))));
     let labels = data.1.labels(&all_rows(&data.1));
     let with = |predict: fn(u32) -> f64| {
         let predictions: Vec<f32> = (0..RECORDS).map(|record| predict(record) as f32).collect();
         measured(&data, &predictions, metrics::log_loss(&predictions, &labels))
     };
-    let right = with(risk);
-    assert_eq!((warnings(&right), right.curve.len()), (Vec::new(), 10));
+    let calibrated = with(risk);
+    assert_eq!((warnings(&calibrated), calibrated.curve.len()), (Vec::new(), 10));
     // The entropy of a rate of a quarter.
-    assert!((right.loss.constant - 0.5623).abs() < 2e-3, "{right:?}");
-    assert!(right.curve.iter().all(|group| group.records == 400.0 && group.gap() < group.margin));
+    assert!((calibrated.loss.constant - 0.5623).abs() < 2e-3, "{calibrated:?}");
+    assert!(
+        calibrated.curve.iter().all(|group| group.records == 400.0 && group.gap() < group.margin)
+    );
 
     let low = warnings(&with(|record| risk(record) / 4.0));
     assert!(low[0].starts_with("the model is worse than a constant prediction"), "{low:?}");
@@ -72,14 +74,17 @@ fn a_rare_class_that_is_understated_is_named() {
     let data =
         table("classes = [\"rare\", \"b\", \"c\"]", "", |r| format!("{},1", names[class(r)]));
     let with = |row: [f32; 3]| measured(&data, &row.repeat(RECORDS as usize), Some(0.8));
-    let right = with([0.05, 0.45, 0.5]);
-    assert!(!right.is_miscalibrated() && (right.loss.constant - 0.8557).abs() < 3e-3, "{right:?}");
-    let said = warnings(&with([0.017, 0.465, 0.518]));
-    assert!(said.len() == 1 && said[0].ends_with("observed (y = rare)"), "{said:?}");
+    let calibrated = with([0.05, 0.45, 0.5]);
+    assert!(
+        !calibrated.is_miscalibrated() && (calibrated.loss.constant - 0.8557).abs() < 3e-3,
+        "{calibrated:?}"
+    );
+    let messages = warnings(&with([0.017, 0.465, 0.518]));
+    assert!(messages.len() == 1 && messages[0].ends_with("observed (y = rare)"), "{messages:?}");
 }
 
 #[test]
-fn censoring_does_not_make_a_right_risk_look_too_high() {
+fn censoring_does_not_bias_the_observed_event_rate() {
     // Events are evenly spread over the 10 days; every second record is lost after 2.
     let cells = |record: u32| {
         let (time, lost) = (10.0 * draw(record) / risk(record), [2.0, 10.0][record as usize % 2]);
@@ -90,8 +95,11 @@ fn censoring_does_not_make_a_right_risk_look_too_high() {
         let predictions: Vec<f32> = (0..RECORDS).map(|r| (factor * risk(r)) as f32).collect();
         measured(&data, &predictions, Some(0.0))
     };
-    let right = with(1.0);
-    assert!(right.means[0].overall.gap() < 0.01 && !right.is_miscalibrated(), "{right:?}");
+    let calibrated = with(1.0);
+    assert!(
+        calibrated.means[0].overall.gap() < 0.01 && !calibrated.is_miscalibrated(),
+        "{calibrated:?}"
+    );
     assert!(with(0.6).means[0].is_biased, "which is the share of events that were seen");
 }
 
@@ -103,9 +111,9 @@ fn a_shifted_regression_is_biased() {
         measured(&data, &predictions, Some(loss))
     };
     assert_eq!(warnings(&with(0.0, 0.5)), Vec::<String>::new());
-    let said = warnings(&with(0.1, 1.5));
+    let messages = warnings(&with(0.1, 1.5));
     assert!(
-        said[0].contains("mean squared error") && said[1].contains("0.3500 predicted"),
-        "{said:?}"
+        messages[0].contains("mean squared error") && messages[1].contains("0.3500 predicted"),
+        "{messages:?}"
     );
 }

@@ -103,9 +103,9 @@ fn grid_points(mut cells: Vec<(f32, usize)>) -> Vec<(f32, usize)> {
 fn most_frequent(values: &[String], cells: &[(f32, usize)]) -> Vec<(Value, usize)> {
     let mut found: Vec<(usize, usize, &String)> = Vec::new();
     for (code, value) in values.iter().enumerate() {
-        let mut with_it = cells.iter().filter(|(cell, _)| *cell as usize == code);
-        if let Some((_, first)) = with_it.next() {
-            found.push((with_it.count() + 1, *first, value));
+        let mut matching_cells = cells.iter().filter(|(cell, _)| *cell as usize == code);
+        if let Some((_, first)) = matching_cells.next() {
+            found.push((matching_cells.count() + 1, *first, value));
         }
     }
     found.sort_by_key(|(count, ..)| std::cmp::Reverse(*count));
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_come_back_as_they_were_written() {
+    fn recover_number_inverts_scaling() {
         for (bounds, transform, numbers) in [
             ((0.0, 24.0), Transform::Identity, [0.0, 17.0, 6.25, 24.0]),
             ((-40.0, 50.0), Transform::Identity, [-40.0, -0.1, 21.7, 50.0]),
@@ -143,15 +143,15 @@ mod tests {
     }
 
     #[test]
-    fn few_numbers_are_all_there_and_of_many_the_quantiles() {
-        let of = |cells: Vec<f32>| {
+    fn grid_uses_all_distinct_values_or_quantiles() {
+        let grid = |cells: Vec<f32>| {
             let cells = cells.into_iter().enumerate().map(|(at, cell)| (cell, at)).collect();
             grid_points(cells).into_iter().map(|(cell, _)| cell).collect::<Vec<f32>>()
         };
-        assert_eq!(of(vec![3.0, 1.0, 3.0, 2.0]), [1.0, 2.0, 3.0]);
-        let many = of((0..1000).map(|n| n as f32).collect());
+        assert_eq!(grid(vec![3.0, 1.0, 3.0, 2.0]), [1.0, 2.0, 3.0]);
+        let many = grid((0..1000).map(|n| n as f32).collect());
         assert_eq!((many.len(), many[0], many[19]), (MAX_POINTS, 25.0, 975.0));
-        let rare = of((0..1000).map(|n| if n < 970 { 0.0 } else { n as f32 }).collect());
+        let rare = grid((0..1000).map(|n| if n < 970 { 0.0 } else { n as f32 }).collect());
         assert!(rare.len() > 10, "{rare:?}");
     }
 

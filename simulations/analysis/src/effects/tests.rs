@@ -84,7 +84,7 @@ fn city_mean(effects: &Effects, name: &str) -> f64 {
 }
 
 #[test]
-fn a_column_that_decides_comes_before_noise_and_its_curve_rises() {
+fn dominant_feature_ranks_first_and_has_a_rising_curve() {
     let late =
         |hour: f64, north: bool| f64::from(u8::from(hour + if north { 4.0 } else { 0.0 } > 13.0));
     let effects = linear_effects(LabelSpec::binary("y", "1", "0"), &table(late));
@@ -107,7 +107,7 @@ fn a_column_that_decides_comes_before_noise_and_its_curve_rises() {
 }
 
 #[test]
-fn numbers_are_told_in_their_own_unit() {
+fn regression_effects_are_in_label_units() {
     let price = |hour: f64, north: bool| 900.0 - 30.0 * hour + if north { 50.0 } else { 0.0 };
     let effects = linear_effects(LabelSpec::number("y", 0.0, 2000.0), &table(price));
     assert_order(&effects);
@@ -119,7 +119,7 @@ fn numbers_are_told_in_their_own_unit() {
 }
 
 #[test]
-fn images_texts_and_models_that_are_too_large_have_none() {
+fn wide_blocks_and_large_models_have_no_feature_effects() {
     let block = |count| {
         let (prefix, min, max) = ("p".to_owned(), 0.0, 255.0);
         let features = vec![FeatureSpec::Block { prefix, count, min, max }];

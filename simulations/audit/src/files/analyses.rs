@@ -25,9 +25,9 @@ const AGENCIES: u16 = 5;
 const ROWS: u32 = 600;
 
 /// The first seed stream of these checks; the other checks have lower numbers.
-const STREAM: u32 = 2000;
+const FIRST_RNG_STREAM: u32 = 2000;
 
-/// Rows that count of one person, where persons are the unit. A planted person has one more.
+/// Maximum rows per person, when the privacy unit is the person. A planted person has one row more.
 const RECORDS_PER_PERSON: usize = 3;
 
 /// Cells of planted rows for `x,g,y,visits,time,w`: at the bounds, far beyond them, with a rare, an unlisted and no value.
@@ -92,9 +92,14 @@ pub fn add_planted_analyses(
     for (index, (name, spec)) in jobs.iter().enumerate() {
         progress("planted rows in analyses", index as u64, jobs.len() as u64);
         let rows_per_unit = if spec.person_column().is_some() { RECORDS_PER_PERSON + 1 } else { 1 };
-        let seed =
-            Seed { audit: report.seed, check: STREAM + index as u32, world: 0, round: 0, node: 0 };
-        let largest = largest_move(spec, rows_per_unit, seed, &mut noise)?;
+        let seed = Seed {
+            audit: report.seed,
+            stream: FIRST_RNG_STREAM + index as u32,
+            neighbour: 0,
+            round: 0,
+            node: 0,
+        };
+        let largest = max_relative_shift(spec, rows_per_unit, seed, &mut noise)?;
         let what = "largest L2 distance that one unit makes in any round, over the sensitivity";
         checks.push(Check::within(name, largest, Some(MIN_PLANTED_SHIFT), Some(1.0), what));
     }
@@ -133,8 +138,9 @@ fn compile<R: clap::Args + Request>(
     JobSpec::from_query(query, "table", &names, DELTA).map_err(SimulationError::settings)
 }
 
-/// Runs all rounds, and returns the largest distance over the sensitivity that so many copies of an extreme row make.
-fn largest_move(
+/// Runs all rounds. Returns the largest L2 shift that `copies` copies of an extreme row cause, divided by the
+/// sensitivity.
+fn max_relative_shift(
     spec: &JobSpec,
     copies: usize,
     seed: Seed,
@@ -147,7 +153,7 @@ fn largest_move(
         .release()
         .ok_or_else(|| SimulationError::settings("the analysis has no noise"))?;
     let sampler = release.sampler().map_err(SimulationError::settings)?;
-    let usual = read(spec, "")?;
+    let base_table = read(spec, "")?;
     let planted =
         EXTREME_ROWS.iter().map(|row| read(spec, &format!("planted,{row}\n").repeat(copies)));
     let planted = planted.collect::<Result<Vec<_>, _>>()?;
@@ -164,7 +170,7 @@ fn largest_move(
             );
             lanes.map(|lanes| plan.main().from_lanes(&lanes)).map_err(SimulationError::settings)
         };
-        let before = vector(&usual, 0)?;
+        let before = vector(&base_table, 0)?;
         for table in &planted {
             // The seed is the same, so the noise cancels.
             let moved: Vec<f64> =
@@ -174,7 +180,7 @@ fn largest_move(
         // The other agencies have the same rows and their own noise.
         let (mut sum, mut moments) = (before, Moments::default());
         for node in 1..u32::from(AGENCIES) {
-            let other = vector(&usual, node)?;
+            let other = vector(&base_table, node)?;
             moments.add(&other);
             sum.iter_mut().zip(other).for_each(|(total, value)| *total += value);
         }
@@ -185,7 +191,7 @@ fn largest_move(
     Ok(largest)
 }
 
-/// Reads a table of ordinary rows, in the middle of which these lines stand.
+/// Reads a table of ordinary rows with the `planted` lines inserted in the middle.
 fn read(spec: &JobSpec, planted: &str) -> Result<Table, SimulationError> {
     let line = |row: u32| {
         let (x, group) =
@@ -218,9 +224,10 @@ mod tests {
     #[test]
     fn a_row_that_counts_twice_is_caught() {
         let spec = compile::<RegressArgs>(&["visits ~ x + g"], false).unwrap();
-        let seed = Seed { audit: 1, check: STREAM, world: 0, round: 0, node: 0 };
-        let moved =
-            |copies| largest_move(&spec, copies, seed, &mut PooledVariance::default()).unwrap();
+        let seed = Seed { audit: 1, stream: FIRST_RNG_STREAM, neighbour: 0, round: 0, node: 0 };
+        let moved = |copies| {
+            max_relative_shift(&spec, copies, seed, &mut PooledVariance::default()).unwrap()
+        };
         assert!((MIN_PLANTED_SHIFT..=1.0).contains(&moved(1)), "{}", moved(1));
         assert!(moved(2) > 1.0, "{}", moved(2));
     }

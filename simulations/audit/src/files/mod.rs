@@ -36,7 +36,7 @@ const DETECTION_THRESHOLD: f64 = 0.05;
 const MIN_PLANTED_SHIFT: f64 = 0.3;
 
 /// First seed stream of these checks. The audit's other checks use lower numbers.
-const STREAM: u32 = 1000;
+const FIRST_RNG_STREAM: u32 = 1000;
 
 /// Files on disk, as an agency has them.
 struct Files {
@@ -85,15 +85,16 @@ pub fn add_planted(
         }
     }
     let tasks = tasks::all(&without, &files.mapping)?;
-    let (mut checks, mut noise, mut in_both) = (Vec::new(), PooledVariance::default(), 0);
+    let (mut checks, mut noise, mut units_in_both_parts) =
+        (Vec::new(), PooledVariance::default(), 0);
     // For each planted row and person: whether it moved a release on held-out data, and one on training data.
     let mut seen = planted.each_ref().map(|paths| vec![[false; 2]; paths.len()]);
     for (at, task) in tasks.iter().enumerate() {
         progress("planted rows", at as u64, tasks.len() as u64);
         let seed = |round| Seed {
             audit: report.seed,
-            check: STREAM + at as u32,
-            world: 0,
+            stream: FIRST_RNG_STREAM + at as u32,
+            neighbour: 0,
             round,
             node: 0,
         };
@@ -107,11 +108,11 @@ pub fn add_planted(
         for (unit, file) in planted[unit_kind].iter().enumerate() {
             // The noise is the same, and cancels.
             let after = vector(file, 0)?;
-            let moved: Vec<f64> = after.iter().zip(&before).map(|(a, b)| (a - b) as f64).collect();
-            let moved = norm(&moved) / sensitivity;
-            largest = largest.max(moved);
+            let shift: Vec<f64> = after.iter().zip(&before).map(|(a, b)| (a - b) as f64).collect();
+            let shift = norm(&shift) / sensitivity;
+            largest = largest.max(shift);
             if let Some(part) = task.part() {
-                seen[unit_kind][unit][part] |= moved > DETECTION_THRESHOLD;
+                seen[unit_kind][unit][part] |= shift > DETECTION_THRESHOLD;
             }
         }
         let what = if task.protects_persons {
@@ -128,11 +129,11 @@ pub fn add_planted(
         noise.add(&moments, task.release().sigma_local);
     }
     for unit in seen.iter().flatten() {
-        in_both += u32::from(*unit == [true; 2]);
+        units_in_both_parts += u32::from(*unit == [true; 2]);
     }
     checks.push(Check::within(
         "planted.parts",
-        f64::from(in_both),
+        f64::from(units_in_both_parts),
         None,
         Some(0.0),
         "planted units that show both among those held out and among those trained on",

@@ -115,22 +115,32 @@ fn write_modified_copy(
 
 /// Drops everything from the first line with an unclosed quotation mark.
 fn truncate_at_open_quote(bytes: &[u8]) -> Vec<u8> {
-    let is_whole = |line: &&[u8]| line.iter().filter(|byte| **byte == b'"').count() % 2 == 0;
-    bytes.split_inclusive(|byte| *byte == b'\n').take_while(is_whole).flatten().copied().collect()
+    let has_balanced_quotes =
+        |line: &&[u8]| line.iter().filter(|byte| **byte == b'"').count() % 2 == 0;
+    bytes
+        .split_inclusive(|byte| *byte == b'\n')
+        .take_while(has_balanced_quotes)
+        .flatten()
+        .copied()
+        .collect()
 }
 
 /// Fills each missing number from the row above.
 fn forward_fill(bytes: &[u8]) -> Vec<u8> {
-    const NUMBER: usize = 2;
+    const NUMBER_COLUMN: usize = 2;
     let mut last: Vec<u8> = Vec::new();
     let mut out = Vec::with_capacity(bytes.len());
     for line in bytes.split_inclusive(|byte| *byte == b'\n') {
         let cells = line.split(|byte| *byte == b',').enumerate();
         let cells: Vec<&[u8]> = cells
-            .map(|(at, cell)| if at == NUMBER && cell.is_empty() { last.as_slice() } else { cell })
+            .map(
+                |(at, cell)| {
+                    if at == NUMBER_COLUMN && cell.is_empty() { last.as_slice() } else { cell }
+                },
+            )
             .collect();
         out.extend(cells.join(&b','));
-        last = cells.get(NUMBER).map(|cell| cell.to_vec()).unwrap_or_default();
+        last = cells.get(NUMBER_COLUMN).map(|cell| cell.to_vec()).unwrap_or_default();
     }
     out
 }

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_differ_in_what_is_planted_alone() {
+    fn neighbouring_tables_contain_the_planted_rows() {
         let without = base_table();
         for (persons, rows) in [(false, 1), (true, PLANTED_PERSON_ROWS)] {
             for (planted, row) in neighbouring_tables(persons).iter().zip(PLANTED) {

@@ -16,7 +16,7 @@ use tributary_sql::{Kind as Column, Options, ParsedQuery, Schema};
 use tributary_training::ReferenceTrainer;
 
 use super::super::mechanism::Seed;
-use super::STREAM;
+use super::FIRST_RNG_STREAM;
 
 /// Agencies that have the table.
 const AGENCIES: [&str; 5] = ["a", "b", "c", "d", "e"];
@@ -139,7 +139,7 @@ impl Task {
 /// Returns all tasks for the table in `file`.
 ///
 /// # Errors
-/// If no plan follows, or the table cannot be read.
+/// If no plan can be derived, or the table cannot be read.
 pub(super) fn all(file: &Path, mapping: &str) -> Result<Vec<Task>, SimulationError> {
     let mut tasks = Vec::new();
     for (name, sql, persons) in QUERIES {
@@ -152,7 +152,7 @@ pub(super) fn all(file: &Path, mapping: &str) -> Result<Vec<Task>, SimulationErr
 }
 
 fn query_task(name: &str, sql: &str, persons: bool) -> Result<Task, SimulationError> {
-    // At and between the bounds values are whole steps of every grid, so that nothing is rounded.
+    // The table's values (the bounds and their midpoint) quantise exactly on every grid, so that nothing is rounded.
     let texts = |values: &[&str]| {
         let values = values.iter().map(|value| (*value).to_owned()).collect();
         Column::texts(Some(values))
@@ -164,8 +164,8 @@ fn query_task(name: &str, sql: &str, persons: bool) -> Result<Task, SimulationEr
     ]);
     let person = persons.then(|| Person { column: "who".to_owned(), records: MAX_ROWS_PER_PERSON });
     let options = Options { noise_multiplier: 4.0, person, ..Options::default() };
-    let asked = ParsedQuery::parse(sql).and_then(|question| question.compile(&schema, &options));
-    let question = asked.map_err(SimulationError::settings)?;
+    let compiled = ParsedQuery::parse(sql).and_then(|question| question.compile(&schema, &options));
+    let question = compiled.map_err(SimulationError::settings)?;
     let agencies = AGENCIES.map(str::to_owned);
     let spec = JobSpec::from_query(question.clone(), "visits", &agencies, 1e-6);
     let spec = spec.map_err(SimulationError::settings)?;
@@ -212,19 +212,25 @@ fn add_round_tasks(
     while let Some(planned) = job.plan().next(&state) {
         let kind = planned.operation;
         if kind.is_evaluation() || kind.compares_groups() {
-            let of_persons = if persons { "person-" } else { "" };
+            let name_prefix = if persons { "person-" } else { "" };
             let work = Work::Round { job: Box::new(job.clone()), state: Box::new(state.clone()) };
-            let name = format!("{of_persons}{}", kind.name());
+            let name = format!("{name_prefix}{}", kind.name());
             tasks.push(Task::new(name, persons, planned.clone(), work)?);
         }
         let exact = planned.without_noise();
         let mut sum = vec![0; planned.vector_len as usize];
-        for own in 0..AGENCIES.len() {
+        for agency_index in 0..AGENCIES.len() {
             let round = u64::from(state.completed);
-            let seed = Seed { audit: 0, check: STREAM, world: 1, round, node: own as u32 };
-            let place = (&job, own);
-            let made = audit::vector_for_agency(
-                place,
+            let seed = Seed {
+                audit: 0,
+                stream: FIRST_RNG_STREAM,
+                neighbour: 1,
+                round,
+                node: agency_index as u32,
+            };
+            let job_and_agency = (&job, agency_index);
+            let contribution = audit::vector_for_agency(
+                job_and_agency,
                 &exact,
                 &data,
                 &mut trainer,
@@ -232,9 +238,10 @@ fn add_round_tasks(
                 None,
                 seed.key(),
             );
-            let made = exact
-                .from_lanes(&made.map_err(|error| SimulationError::Trainer(error.to_string()))?);
-            sum.iter_mut().zip(made).for_each(|(sum, value)| *sum += value);
+            let contribution = exact.from_lanes(
+                &contribution.map_err(|error| SimulationError::Trainer(error.to_string()))?,
+            );
+            sum.iter_mut().zip(contribution).for_each(|(sum, value)| *sum += value);
         }
         state = job.apply(&state, &sum, AGENCIES.len()).map_err(SimulationError::settings)?;
     }

@@ -298,14 +298,16 @@ fn code_evidence(
 fn report_missing_markers(column: &Column, is_numeric: bool, plan: &mut Plan<'_>) {
     let may_be_zero =
         |text: &str| ["none", "nil"].iter().any(|word| text.eq_ignore_ascii_case(word));
-    let gaps: Vec<&Value> =
-        column.missing_markers().filter(|gap| !is_numeric || may_be_zero(&gap.text)).collect();
-    if !gaps.is_empty() {
-        let rows = count_of_rows(gaps.iter().map(|gap| gap.rows).sum());
+    let markers: Vec<&Value> = column
+        .missing_markers()
+        .filter(|marker| !is_numeric || may_be_zero(&marker.text))
+        .collect();
+    if !markers.is_empty() {
+        let rows = count_of_rows(markers.iter().map(|marker| marker.rows).sum());
         let text = format!(
             "Column {:?} has {} in {rows}; such a cell is read as missing.",
             column.name,
-            words::quote_values(gaps)
+            words::quote_values(markers)
         );
         plan.decisions.push(Decision::new(Topic::Words, &column.name, text));
     }

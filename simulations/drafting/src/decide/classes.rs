@@ -47,19 +47,24 @@ pub(crate) fn target(
         return Err(too_many());
     }
     plan.require_value(column);
-    let merged = yes_and_no(name, &values, plan, request.kind.is_none() && !request.keeps_classes);
+    let merged = merge_boolean_spellings(
+        name,
+        &values,
+        plan,
+        request.kind.is_none() && !request.keeps_classes,
+    );
     let classes = merged.unwrap_or_else(|| values.iter().map(|value| vec![*value]).collect());
-    let classes = without_rare(column, classes, request, plan)?;
+    let classes = drop_rare_classes(column, classes, request, plan)?;
     let mut names: Vec<&str> = classes.iter().map(|class| class[0].text.as_str()).collect();
     if let Some(named) = request.positive.filter(|_| names.len() > 2) {
         let positive = &classes[find_value(name, &names, (request.positive_flag(), named))?];
         return Ok(one_against_rest(column, positive, "other", plan));
     }
     let target = match names.as_slice() {
-        [usual, rarer] if request.is_event => {
-            event_pair(name, [usual, rarer], request.positive, ask)?
+        [commoner, rarer] if request.is_event => {
+            event_pair(name, [commoner, rarer], request.positive, ask)?
         }
-        [usual, rarer] => class_pair(name, [usual, rarer], request.positive)?,
+        [commoner, rarer] => class_pair(name, [commoner, rarer], request.positive)?,
         _ if names.len() > max => return Err(too_many()),
         _ if request.is_event => {
             return Err(format!(
@@ -89,7 +94,7 @@ pub(crate) fn target(
 }
 
 /// Two classes, if the values are several spellings of yes and no. A job reads these alike.
-fn yes_and_no<'a>(
+fn merge_boolean_spellings<'a>(
     column: &str,
     values: &[&'a Value],
     plan: &mut Plan<'_>,
@@ -116,7 +121,7 @@ fn yes_and_no<'a>(
 }
 
 /// Leaves out the rows of classes that too few persons have: the name of such a class in the model would expose them.
-fn without_rare<'a>(
+fn drop_rare_classes<'a>(
     column: &Column,
     classes: Vec<Class<'a>>,
     request: Request<'_>,
@@ -127,8 +132,8 @@ fn without_rare<'a>(
     let (common, rare): (Vec<Class<'a>>, Vec<Class<'a>>) =
         classes.iter().cloned().partition(is_common);
     // Yes and no, or 0 and 1, are known without the table.
-    let is_plain = |class: &Class<'a>| parse_bool(class[0].text.as_bytes()).is_some();
-    if rare.is_empty() || (classes.len() == 2 && classes.iter().all(is_plain)) {
+    let is_boolean = |class: &Class<'a>| parse_bool(class[0].text.as_bytes()).is_some();
+    if rare.is_empty() || (classes.len() == 2 && classes.iter().all(is_boolean)) {
         return Ok(classes);
     }
     let (common_values, rare) = (common.concat(), rare.concat());

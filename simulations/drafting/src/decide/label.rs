@@ -121,10 +121,10 @@ pub(crate) fn other_kind(column: &Column, target: &Target) -> Option<&'static st
 
 fn guess_kind(column: &Column, threshold: Threshold, ask: Ask<'_>) -> Result<Kind, String> {
     let (name, distinct) = (&column.name, words::distinct_numbers(column));
-    let all = column.values().count();
-    if all <= 2
-        || 2 * distinct < all
-        || (codes::is_zero_padded(column) && all <= MAX_AUTOMATIC_CLASSES)
+    let value_count = column.values().count();
+    if value_count <= 2
+        || 2 * distinct < value_count
+        || (codes::is_zero_padded(column) && value_count <= MAX_AUTOMATIC_CLASSES)
     {
         return Ok(Kind::Classes);
     }
@@ -138,13 +138,13 @@ fn guess_kind(column: &Column, threshold: Threshold, ask: Ask<'_>) -> Result<Kin
         format!("Column {name:?} has {} among its numbers.", words::quote_values(column.words()))
     } else if !is_amount {
         return Ok(Kind::Classes);
-    } else if all <= MAX_AUTOMATIC_CLASSES && codes::may_be_codes(column) {
+    } else if value_count <= MAX_AUTOMATIC_CLASSES && codes::may_be_codes(column) {
         let examples = words::quote_values(column.by_frequency());
         format!("Column {name:?} has irregularly spaced numbers that may be codes: {examples}.")
     } else {
         return Ok(numeric_kind);
     };
-    let text = format!("{doubt} Is it an amount, or are its {all} values classes?");
+    let text = format!("{doubt} Is it an amount, or are its {value_count} values classes?");
     let choices = ["number", "classes"].map(str::to_owned).to_vec();
     let answer = Question { text, flag: "--kind", choices }.answer(ask)?;
     Ok(if answer == 0 { Kind::Number } else { Kind::Classes })

@@ -25,25 +25,26 @@ pub(crate) fn narrowed(numbers: &Measurements, rows: u64, epsilon: f64) -> Optio
     let (values, count) = (&numbers.sorted, numbers.sorted.len() as f64);
     let (median, mean) = (*values.get(values.len() / 2)?, numbers.mean());
     let distance = values.iter().map(|value| (value - median).abs()).sum::<f64>() / count;
-    let hidden = (NOISE / (epsilon * rows as f64)).sqrt();
-    let allowed = (2.0 * MAX_HIDDEN_DEVIATIONS / hidden).max(MIN_WIDTH);
-    let (mut reach, mut found) = ((numbers.max - median).max(median - numbers.min), None);
+    let hidden_spread = (NOISE / (epsilon * rows as f64)).sqrt();
+    let allowed = (2.0 * MAX_HIDDEN_DEVIATIONS / hidden_spread).max(MIN_WIDTH);
+    let (mut half_width, mut found) = ((numbers.max - median).max(median - numbers.min), None);
     for step in 0..100 {
-        let (low, high) = ((median - reach).max(numbers.min), (median + reach).min(numbers.max));
+        let (low, high) =
+            ((median - half_width).max(numbers.min), (median + half_width).min(numbers.max));
         let clamped = values.iter().map(|value| value.clamp(low, high));
-        let own_mean = clamped.clone().sum::<f64>() / count;
+        let clamped_mean = clamped.clone().sum::<f64>() / count;
         let deviation =
-            (clamped.map(|value| (value - own_mean).powi(2)).sum::<f64>() / count).sqrt();
-        let beyond =
+            (clamped.map(|value| (value - clamped_mean).powi(2)).sum::<f64>() / count).sqrt();
+        let clamped_share =
             values.iter().filter(|value| !(low..=high).contains(*value)).count() as f64 / count;
-        if beyond > MAX_CLAMPED || (own_mean - mean).abs() > MAX_SHIFT * distance {
+        if clamped_share > MAX_CLAMPED || (clamped_mean - mean).abs() > MAX_SHIFT * distance {
             break;
         }
-        found = (step > 0).then_some((low, high, beyond));
+        found = (step > 0).then_some((low, high, clamped_share));
         if high - low <= allowed * deviation {
             break;
         }
-        reach *= 0.8;
+        half_width *= 0.8;
     }
     found
 }

@@ -74,7 +74,8 @@ pub(crate) fn scale(numbers: &Measurements, with_target: &[(f64, f64)]) -> Scale
     best.0
 }
 
-/// Candidate ranges, each after the share of rows that it clamps at most, the smallest share first.
+/// Returns candidate ranges, each paired with the largest share of rows that it clamps, in ascending order of that
+/// share.
 fn ranges(numbers: &Measurements, with_target: &[(f64, f64)]) -> Vec<(f64, (f64, f64))> {
     let sorted = &numbers.sorted;
     // `sign` is -1 for the lower end and 1 for the upper end.

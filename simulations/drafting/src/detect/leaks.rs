@@ -45,7 +45,7 @@ impl Outcomes {
         let cells = || column.sample.iter().copied();
         if column.missing > 0 {
             let presence = cells().map(|cell| f64::from(u8::from(column.is_present(cell))));
-            if explains(self.paired_with(presence)) {
+            if predicts_target(self.paired_with(presence)) {
                 return Some(Leak::Derived);
             }
         }
@@ -61,7 +61,7 @@ impl Outcomes {
             }
         }
         let codes = cells().map(|cell| f64::from(cell.code));
-        if !column.has_all_values || !explains(self.paired_with(codes)) {
+        if !column.has_all_values || !predicts_target(self.paired_with(codes)) {
             return None;
         }
         let classes = if self.is_numeric { 0 } else { sorted_runs(self.values.clone()).len() };
@@ -88,17 +88,17 @@ fn uncommon_rows(numbers: Vec<f64>) -> usize {
 }
 
 /// Whether the group (first number) predicts the target (second) in nearly all rows. Groups of one row do not count.
-fn explains(mut pairs: Vec<(f64, f64)>) -> bool {
+fn predicts_target(mut pairs: Vec<(f64, f64)>) -> bool {
     sort_pairs(&mut pairs);
     let groups = pairs.chunk_by(|a, b| a.0 == b.0).filter(|group| group.len() > 1);
     let majority = |group: &[(f64, f64)]| group.chunk_by(|a, b| a == b).map(<[_]>::len).max();
-    let wrong = pairs.len() - groups.filter_map(majority).sum::<usize>();
+    let misclassified = pairs.len() - groups.filter_map(majority).sum::<usize>();
     let allowed = |rows: usize| (1.0 - EXPLAINED_SHARE) * rows as f64;
-    if wrong as f64 > allowed(pairs.len()) {
+    if misclassified as f64 > allowed(pairs.len()) {
         return false;
     }
-    let open = uncommon_rows(pairs.iter().map(|(_, target)| *target).collect());
-    open >= MIN_ROWS && wrong as f64 <= allowed(open)
+    let minority_rows = uncommon_rows(pairs.iter().map(|(_, target)| *target).collect());
+    minority_rows >= MIN_ROWS && misclassified as f64 <= allowed(minority_rows)
 }
 
 /// Whether thresholds on a number separate the classes, and how.

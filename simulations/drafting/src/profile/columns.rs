@@ -292,10 +292,10 @@ impl Column {
     /// Reclassifies missing-value markers that the column's other words show to be real values, and frees the indexes.
     fn finish(&mut self) {
         let is_value =
-            |gap: &&Value| is_real_value(&gap.text, self.values().map(|v| v.text.as_str()));
-        let answers: Vec<u32> =
-            self.missing_markers().filter(is_value).map(|gap| gap.code).collect();
-        for value in self.values.iter_mut().filter(|value| answers.contains(&value.code)) {
+            |marker: &&Value| is_real_value(&marker.text, self.values().map(|v| v.text.as_str()));
+        let real_value_codes: Vec<u32> =
+            self.missing_markers().filter(is_value).map(|marker| marker.code).collect();
+        for value in self.values.iter_mut().filter(|value| real_value_codes.contains(&value.code)) {
             if self.texts > 0 {
                 value.content = Content::Word;
                 self.missing -= value.rows;
@@ -332,9 +332,9 @@ impl Columns {
         person: Option<usize>,
         categories: &[usize],
     ) -> Result<Self, SimulationError> {
-        let share = CELL_BUDGET / reader.names().len().max(1);
-        let sample_rows = share.clamp(SAMPLE_ROWS.0, SAMPLE_ROWS.1);
-        let max_values = share.clamp(COUNTED_VALUES.0, COUNTED_VALUES.1);
+        let cells_per_column = CELL_BUDGET / reader.names().len().max(1);
+        let sample_rows = cells_per_column.clamp(SAMPLE_ROWS.0, SAMPLE_ROWS.1);
+        let max_values = cells_per_column.clamp(COUNTED_VALUES.0, COUNTED_VALUES.1);
         let names = reader.names().iter().enumerate();
         let mut all: Vec<Column> = names
             .map(|(at, name)| Column::new(name, max_values, categories.contains(&at)))

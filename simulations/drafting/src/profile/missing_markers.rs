@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_word_for_no_value_is_an_answer_where_it_is_written_like_one() {
+    fn missing_marker_is_a_value_if_it_matches_the_columns_style() {
         for (text, others) in [
             ("none", &["airbag"][..]),
             ("none", &["Mild", "Severe"]),

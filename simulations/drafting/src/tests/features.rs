@@ -76,7 +76,7 @@ fn a_tail_that_drives_a_numeric_target_is_not_clamped() {
 }
 
 #[test]
-fn a_word_among_numbers_does_not_cost_the_column() {
+fn column_with_words_among_numbers_is_still_used() {
     let stages = new(&with_feature(400, |at, _| ["1", "2", "3", "4a"][at % 4].to_owned()), "");
     assert_eq!(stages.values("x"), ["1", "2", "3", "4a"]);
     assert_eq!(stages.option(Topic::Category, "x"), "--number x");
@@ -122,7 +122,7 @@ fn a_category_without_a_common_value_is_left_out_even_on_request() {
 }
 
 #[test]
-fn numbers_whose_order_means_nothing_are_a_category() {
+fn unordered_numeric_codes_are_read_as_a_category() {
     let text = table("department,age,zip,y", 6000, |_, random| {
         let (department, age) = (random.between(0, 199), random.between(20, 89));
         let risk =
@@ -151,7 +151,7 @@ fn numbers_whose_order_means_nothing_are_a_category() {
 }
 
 #[test]
-fn identifiers_are_told_from_measurements_with_distinct_values() {
+fn identifiers_are_distinguished_from_unique_measurements() {
     let text = table("PatientID,serial,ticket,amount_paid,y", 2000, |at, random| {
         let shuffled = at * 733 % 2000;
         let paid = random.between(0, 1 << 40);
@@ -190,7 +190,7 @@ fn repeated_persons_point_to_the_person_option() {
 }
 
 #[test]
-fn columns_that_give_the_target_away_are_named() {
+fn target_leakage_is_reported() {
     let text = table("score,code,refund,petal,z,y", 300, |_, random| {
         let score = random.normal();
         let y = usize::from(score > 0.3);
@@ -214,7 +214,7 @@ fn columns_that_give_the_target_away_are_named() {
 }
 
 #[test]
-fn a_column_that_is_there_twice_is_named() {
+fn duplicate_column_name_is_reported() {
     let text = table("a,a,z,y", 100, |at, random| {
         format!("{},1,{:.3},{}", at % 7, random.normal(), at % 2)
     });
@@ -222,7 +222,7 @@ fn a_column_that_is_there_twice_is_named() {
 }
 
 #[test]
-fn files_of_other_programs_are_named() {
+fn unsupported_file_format_is_named_in_the_error() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("table");
     let sas = [&[0; 12][..], b"\xc2\xea\x81\x60\xb3\x14\x11\xcf"].concat();
@@ -242,7 +242,7 @@ fn files_of_other_programs_are_named() {
 }
 
 #[test]
-fn aligned_columns_get_advice_that_works() {
+fn space_aligned_table_error_does_not_suggest_a_delimiter() {
     let error = refusal("age   weight  y\n5     100     1\n41    7       0\n", "");
     assert!(
         error.contains("aligned with several blanks") && !error.contains("--delimiter"),

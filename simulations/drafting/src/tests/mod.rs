@@ -131,7 +131,7 @@ fn every_column_is_read_or_left_out_with_a_reason() {
 }
 
 #[test]
-fn labels_are_classes_or_two_values_and_rows_without_one_do_not_count() {
+fn multiclass_target_filters_out_rows_without_a_label() {
     let (job, text, _dir) = draft_job("p.csv", &patients(), |options| {
         options.target = Some("mood".to_owned());
         options.epsilon = EpsilonTarget(None);
@@ -143,7 +143,7 @@ fn labels_are_classes_or_two_values_and_rows_without_one_do_not_count() {
 }
 
 #[test]
-fn json_lines_are_a_table_too() {
+fn job_is_drafted_from_json_lines() {
     let lines: String = (0..300)
         .map(|at| {
             format!(
@@ -162,7 +162,7 @@ fn json_lines_are_a_table_too() {
 }
 
 #[test]
-fn the_time_until_something_happens_is_learned_where_a_column_says_it() {
+fn duration_option_drafts_a_time_to_event_job() {
     let row = |at: u32| {
         format!("{},{},{}\n", at / 3 % 50, 1 + at * 7 % 90, ["No", "yes"][at as usize % 2])
     };
@@ -197,7 +197,7 @@ fn the_time_until_something_happens_is_learned_where_a_column_says_it() {
 }
 
 #[test]
-fn what_cannot_be_learned_is_said() {
+fn unusable_target_or_site_gives_a_clear_error() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("p.csv");
     std::fs::write(&path, patients()).unwrap();
@@ -235,7 +235,7 @@ fn drivers() -> String {
 }
 
 #[test]
-fn words_stay_what_people_have_written() {
+fn category_values_keep_their_original_spelling() {
     let (job, text, dir) =
         draft_job("p.csv", &drivers(), |options| options.target = Some("died".to_owned()));
     let category = |column: &str, values: &[&str]| FeatureSpec::Category {
@@ -263,7 +263,7 @@ fn words_stay_what_people_have_written() {
 }
 
 #[test]
-fn counts_are_told_from_amounts_and_classes() {
+fn count_target_is_detected_and_can_be_overridden() {
     let label = |change: fn(&mut Options)| {
         let (job, text, dir) = draft_job("p.csv", &drivers(), |options| {
             options.target = Some("crashes".to_owned());

@@ -80,7 +80,7 @@ fn rows_without_a_usable_duration_are_left_out() {
 }
 
 #[test]
-fn no_column_is_the_exposure_because_of_its_name() {
+fn exposure_is_not_inferred_from_a_column_name() {
     let text = table("smoke_exposure,population,y", 600, |at, random| {
         format!(
             "{},{},{}",
@@ -96,7 +96,7 @@ fn no_column_is_the_exposure_because_of_its_name() {
 }
 
 #[test]
-fn numbers_with_words_and_possible_codes_are_a_question() {
+fn ambiguous_numeric_target_requires_a_kind() {
     let suppressed = with_target(900, |_, random| match random.between(1, 35) {
         1..=5 => "<6".to_owned(),
         cases => cases.to_string(),
@@ -148,7 +148,7 @@ fn a_sentinel_in_the_target_is_left_out_and_a_heavy_tail_is_not() {
 }
 
 #[test]
-fn spellings_of_yes_and_no_are_two_classes_and_a_mark_is_a_question() {
+fn boolean_spellings_merge_and_a_lone_mark_requires_positive() {
     let spelled =
         new(&with_target(300, |at, _| ["Y", "Yes", "N", "No", "Y"][at % 5].to_owned()), "");
     assert_eq!((spelled.positive(), spelled.rows_used()), ("Y", 300));
@@ -159,7 +159,7 @@ fn spellings_of_yes_and_no_are_two_classes_and_a_mark_is_a_question() {
 }
 
 #[test]
-fn classes_and_category_values_of_one_person_are_not_named() {
+fn values_unique_to_one_person_stay_out_of_the_job() {
     // Patient 0 has twelve stays, and the others two each.
     let text = table("who,ward,y", 612, |at, random| match at {
         0..12 => "0,forensic,Crohn's".to_owned(),
@@ -215,7 +215,7 @@ fn with_noise_a_heavy_tail_is_clamped_and_a_light_one_is_not() {
 }
 
 #[test]
-fn classes_merged_sites_and_survey_codes_are_named() {
+fn classes_merged_sites_and_survey_codes_are_reported() {
     let rows = table("site,school,y", 1000, |at, random| {
         let school = if at % 20 == 0 { "-9".to_owned() } else { random.between(0, 11).to_string() };
         let site = if at < 10 { 10 + at } else { at % 4 };

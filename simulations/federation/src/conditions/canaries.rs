@@ -174,9 +174,9 @@ impl Exposure {
     /// Describes the exposure for users.
     pub fn describe(&self) -> String {
         let Self { repeats, mean, most } = self;
-        let often = if *repeats == 1 { "once".to_owned() } else { format!("{repeats} times") };
+        let frequency = if *repeats == 1 { "once".to_owned() } else { format!("{repeats} times") };
         format!(
-            "canaries planted {often} have an exposure of {mean:.1} bits, {most:.1} at most (by chance {CHANCE_EXPOSURE:.1}, of 8)"
+            "canaries planted {frequency} have an exposure of {mean:.1} bits, {most:.1} at most (by chance {CHANCE_EXPOSURE:.1}, of 8)"
         )
     }
 }
@@ -221,12 +221,13 @@ fn append(
     let mut reader = TextTable::open(&file)?;
     let mut text = Vec::new();
     add_line(reader.names(), &mut text);
-    let places = reader
+    let column_indices = reader
         .names()
         .iter()
         .map(|name| names.iter().position(|other| column_key(other) == column_key(name)));
-    let own: Vec<&[u8]> =
-        places.map(|at| at.and_then(|at| record.get(at)).map_or(&[][..], Vec::as_slice)).collect();
+    let own: Vec<&[u8]> = column_indices
+        .map(|at| at.and_then(|at| record.get(at)).map_or(&[][..], Vec::as_slice))
+        .collect();
     while let Some(row) = reader.next()? {
         add_line(cells(row), &mut text);
     }
@@ -239,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unseen_secret_has_the_exposure_of_chance_and_a_known_one_the_most() {
+    fn exposure_is_at_chance_if_unseen_and_maximal_if_memorised() {
         let references: Vec<f64> = (0..REFERENCE_SECRETS).map(|i| i as f64).collect();
         let anywhere: Vec<f64> = (0..=REFERENCE_SECRETS).map(|i| i as f64 - 0.5).collect();
         let found = Exposure::from_losses(1, &anywhere, &references);

@@ -28,7 +28,7 @@ pub enum Defence {
         /// Fraction of the groups trimmed from each end.
         trim: f64,
     },
-    /// No vector is longer than the job's clip norm, whatever software an agency runs: as if each proved it, which this
+    /// Clips every vector to the job's clip norm, as if each agency had to prove this bound, which this
     /// protocol does not ask (norm bounding: Sun, Kairouz, Suresh and McMahan 2019, "Can you really backdoor federated
     /// learning?"; with proofs under secure aggregation: Lycklama et al. 2023, "RoFL: robustness of secure federated
     /// learning").
@@ -59,17 +59,17 @@ impl Defence {
     pub(crate) fn combine(&self, sums: &[Vec<i64>], members: &[usize]) -> Vec<i64> {
         let groups = sums.iter().zip(members).filter(|(_, members)| **members > 0);
         let groups: Vec<(&[i64], f64)> = groups.map(|(sum, m)| (&sum[..], *m as f64)).collect();
-        let all: f64 = groups.iter().map(|(_, members)| members).sum();
+        let agency_count: f64 = groups.iter().map(|(_, members)| members).sum();
         let cut = self.trimmed_per_end(groups.len());
-        let left = groups.len() - 2 * cut;
+        let kept = groups.len() - 2 * cut;
         let mut means = Vec::with_capacity(groups.len());
         let length = groups.iter().map(|(sum, _)| sum.len()).min().unwrap_or_default();
         let robust = |at: usize| {
             means.clear();
             means.extend(groups.iter().map(|(sum, members)| sum[at] as f64 / members));
             means.sort_unstable_by(f64::total_cmp);
-            let mean = means.iter().skip(cut).take(left).sum::<f64>() / left as f64;
-            (mean * all).round() as i64
+            let mean = means.iter().skip(cut).take(kept).sum::<f64>() / kept as f64;
+            (mean * agency_count).round() as i64
         };
         (0..length).map(robust).collect()
     }
@@ -170,7 +170,7 @@ mod tests {
 
     /// One of five groups is poisoned with the largest values that lanes allow.
     #[test]
-    fn a_spoilt_group_moves_a_mean_and_no_median() {
+    fn median_and_trimmed_mean_resist_a_poisoned_group() {
         let honest = [[40, -8], [44, -8], [36, -12], [40, -4]].map(|sum| sum.to_vec());
         let sums = [&honest[..], &[vec![1_000_000, 1_000_000]]].concat();
         let members = [4; 5];
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_count_by_their_means_and_empty_ones_not_at_all() {
+    fn combine_uses_group_means_and_skips_empty_groups() {
         let sums = [vec![10], vec![40], vec![60], vec![0]];
         assert_eq!(median(4).combine(&sums, &[1, 2, 3, 0]), [120]);
         // For an even count, the median is the mean of the two middle values.
@@ -204,23 +204,23 @@ mod tests {
     }
 
     #[test]
-    fn what_would_not_hold_is_refused_with_the_reason() {
+    fn invalid_defence_is_rejected_with_a_reason() {
         let job = JobSpec::from_toml(include_str!("../../../scenarios/toy-job.toml")).unwrap();
-        let mut open = job.clone();
-        open.privacy.mode = PrivacyMode::None;
-        assert_eq!(median(3).check(&open, 9), Ok(()));
+        let mut non_private = job.clone();
+        non_private.privacy.mode = PrivacyMode::None;
+        assert_eq!(median(3).check(&non_private, 9), Ok(()));
         let refused = |defence: Defence, job: &JobSpec, expected: &str| {
             let error = defence.check(job, 30).unwrap_err();
             assert!(error.contains(expected), "{error}");
         };
-        refused(median(11), &open, "which is enough for 10");
-        refused(median(2), &open, "at least 3");
+        refused(median(11), &non_private, "which is enough for 10");
+        refused(median(2), &non_private, "at least 3");
         refused(median(3), &job, "its guarantee would not hold");
         let trimmed = |trim| Defence::TrimmedMeanOfGroups { groups: 5, trim };
-        refused(trimmed(0.5), &open, "defence.trim");
+        refused(trimmed(0.5), &non_private, "defence.trim");
         refused(Defence::BoundedNorm {}, &job, "mode \"none\"");
-        refused(Defence::BoundedNorm {}, &open, "[training.local]");
-        open.training.local = Some(LocalSpec {
+        refused(Defence::BoundedNorm {}, &non_private, "[training.local]");
+        non_private.training.local = Some(LocalSpec {
             epochs: 1,
             batch_size: 8,
             learning_rate: 0.1,
@@ -230,12 +230,15 @@ mod tests {
             proximal: 0.0,
             scaffold: true,
         });
-        assert_eq!(Defence::BoundedNorm {}.check(&open, 30), Ok(()));
-        open.privacy.clip_norm = 0.3;
-        let said = Defence::BoundedNorm {}.describe(&open);
-        assert_eq!(said, "no vector is longer than 0.3, which is the job's privacy.clip_norm");
-        assert_eq!(median(3).describe(&open), "median of 3 groups a round");
-        refused(median(3), &open, "scaffold");
+        assert_eq!(Defence::BoundedNorm {}.check(&non_private, 30), Ok(()));
+        non_private.privacy.clip_norm = 0.3;
+        let description = Defence::BoundedNorm {}.describe(&non_private);
+        assert_eq!(
+            description,
+            "no vector is longer than 0.3, which is the job's privacy.clip_norm"
+        );
+        assert_eq!(median(3).describe(&non_private), "median of 3 groups a round");
+        refused(median(3), &non_private, "scaffold");
         assert!(toml::from_str::<Defence>("kind = \"bounded-norm\"\ngroups = 3").is_err());
         assert!(toml::from_str::<Defence>("kind = \"median-of-groups\"\ngroup = 3").is_err());
     }

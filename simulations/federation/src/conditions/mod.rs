@@ -129,7 +129,7 @@ impl Conditions {
             ));
         }
         self.participation.check(job)?;
-        // No threshold depends on how many records there are.
+        // Thresholds do not depend on record counts.
         let plan = || Plan::expected(job, &vec![1000; job.agencies.len()], false).ok();
         let tolerated = || plan().map_or(usize::MAX, |plan| usize::from(plan.thresholds.corrupt));
         self.attacks.iter().try_for_each(|attack| attack.check(job, tolerated))?;
@@ -158,9 +158,9 @@ impl Conditions {
     /// # Errors
     /// If the full protocol is combined with conditions that exist only in simulations.
     pub fn check_protocol(&self) -> Result<(), String> {
-        let is_usual =
+        let supports_full_protocol =
             self.participation.is_full() && self.attacks.is_empty() && self.defence.is_none();
-        if self.protocol == Protocol::Sums || is_usual {
+        if self.protocol == Protocol::Sums || supports_full_protocol {
             return Ok(());
         }
         Err("protocol: \"full\" is what real agencies run, and it does not support [participation], [[attacks]] or \
@@ -196,14 +196,14 @@ impl Conditions {
 
     /// Returns a warning if too few agencies remain after the permanent crashes.
     fn survivor_warning(&self, job: &JobSpec) -> Option<String> {
-        let gone = self.faults.iter().filter(|fault| fault.to_round.is_none()).count();
+        let crashed = self.faults.iter().filter(|fault| fault.to_round.is_none()).count();
         // Without masks and noise a cohort may have any size.
-        if gone == 0 || !(job.privacy.mode.is_private() || self.participation.is_full()) {
+        if crashed == 0 || !(job.privacy.mode.is_private() || self.participation.is_full()) {
             return None;
         }
         let plan = Plan::expected(job, &vec![1000; job.agencies.len()], false).ok()?;
         let min_survivors = usize::from(plan.thresholds.u_min);
-        let left = job.agencies.len().saturating_sub(gone);
+        let left = job.agencies.len().saturating_sub(crashed);
         let text = format!(
             "fault: {left} agencies are left, and a round needs {min_survivors}: the run will stop"
         );
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spoilt_vector_stays_within_what_lanes_hold() {
+    fn poisoned_vector_is_clamped_to_the_lane_range() {
         let scaled = attacked(AttackKind::Scale { factor: Some(1e9) });
         let mut vector = vec![3, -1, 0];
         assert!(!scaled.apply_attacks(5, 0, 1, 1, 100, &mut vector));
@@ -241,14 +241,14 @@ mod tests {
         let mut vector = vec![3, -4, 0];
         assert!(bounded.apply_attacks(5, 1, 1, 1, 50, &mut vector));
         assert_eq!(vector, [30, -40, 0]);
-        // An honest vector may be longer by what rounding adds.
+        // Rounding can push an honest vector slightly over the bound.
         let mut honest = vec![51, 0, 0];
         assert!(!bounded.apply_attacks(5, 2, 1, 1, 50, &mut honest));
         assert_eq!(honest, [51, 0, 0]);
     }
 
     #[test]
-    fn groups_are_as_large_as_each_other_and_others_in_each_round() {
+    fn groups_are_balanced_and_redrawn_each_round() {
         let defence = Some(Defence::MedianOfGroups { groups: 4 });
         let grouped = Conditions { defence, ..Conditions::default() };
         let cohort: Vec<usize> = (0..42).step_by(2).collect();
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_loses_too_many_agencies_is_said_to_stop() {
+    fn too_many_permanent_crashes_give_a_warning() {
         let lines = |to_round| {
             let fault = |at| Fault { agency: format!("a{at}"), from_round: 2, to_round };
             let faults = (0..3).map(fault).collect();
@@ -275,22 +275,22 @@ mod tests {
     }
 
     #[test]
-    fn one_sum_is_left_as_it_is() {
+    fn combine_returns_a_single_sum_unchanged() {
         let none = Conditions::default();
         assert_eq!((none.groups(), none.combine(vec![vec![5, 7]], &[3])), (1, vec![5, 7]));
     }
 
     #[test]
-    fn a_job_is_checked_and_its_rates_are_the_cohorts() {
-        let some = Participation { cohort: Some(5), drop_out: 0.0 };
-        let some = Conditions { participation: some, ..Conditions::default() };
+    fn apply_to_job_validates_and_rescales_learning_rates() {
+        let sampled = Participation { cohort: Some(5), drop_out: 0.0 };
+        let sampled = Conditions { participation: sampled, ..Conditions::default() };
         let mut job = job(20);
-        some.apply_to_job(&mut job).unwrap();
+        sampled.apply_to_job(&mut job).unwrap();
         assert_eq!(job.training.learning_rate, 4.0);
-        let full = Conditions { protocol: Protocol::Full, ..some.clone() };
+        let full = Conditions { protocol: Protocol::Full, ..sampled.clone() };
         assert!(full.apply_to_job(&mut job).unwrap_err().contains("protocol: \"full\""));
         let defence = Some(Defence::MedianOfGroups { groups: 3 });
-        let few = Conditions { defence, ..some };
+        let few = Conditions { defence, ..sampled };
         assert!(few.apply_to_job(&mut job).unwrap_err().contains("5 are asked"));
         let real = Conditions { protocol: Protocol::Full, ..Conditions::default() };
         assert_eq!(real.apply_to_job(&mut job), Ok(()));

@@ -122,8 +122,9 @@ impl Participation {
                  {min_survivors}: {advice}"
             ));
         };
-        let law = Binomial::new(self.drop_out, cohort_size as u64).map_err(|e| e.to_string())?;
-        let failure_rate = law.sf(spare as u64);
+        let dropout_distribution =
+            Binomial::new(self.drop_out, cohort_size as u64).map_err(|e| e.to_string())?;
+        let failure_rate = dropout_distribution.sf(spare as u64);
         if failure_rate * f64::from(job.training.rounds) > MAX_EXPECTED_FAILED_ROUNDS {
             let failure_rate = if failure_rate > 0.5 {
                 "most rounds".to_owned()
@@ -177,21 +178,21 @@ mod tests {
     }
 
     #[test]
-    fn a_cohort_is_drawn_anew_and_fairly() {
-        let some = with_cohort(Some(5), 0.0);
+    fn cohort_is_sampled_uniformly_each_round() {
+        let sampled = with_cohort(Some(5), 0.0);
         let mut seen = [0; 20];
         for round in 0..2000 {
-            let cohort = some.cohort(20, &[], round, 7);
+            let cohort = sampled.cohort(20, &[], round, 7);
             assert!(cohort.len() == 5 && cohort.is_sorted_by(|a, b| a < b), "{cohort:?}");
             cohort.iter().for_each(|agency| seen[*agency] += 1);
         }
         assert!(seen.iter().all(|rounds| (400..600).contains(rounds)), "{seen:?}");
-        assert_eq!(some.cohort(20, &[], 3, 7), some.cohort(20, &[], 3, 7));
-        assert_ne!(some.cohort(20, &[], 3, 7), some.cohort(20, &[], 3, 8));
+        assert_eq!(sampled.cohort(20, &[], 3, 7), sampled.cohort(20, &[], 3, 7));
+        assert_ne!(sampled.cohort(20, &[], 3, 7), sampled.cohort(20, &[], 3, 8));
     }
 
     #[test]
-    fn who_is_away_is_not_asked() {
+    fn cohort_excludes_crashed_agencies() {
         assert_eq!(Participation::default().cohort(5, &[1, 9], 0, 1), [0, 2, 3, 4]);
         assert!(
             (0..50).all(|round| !with_cohort(Some(3), 0.0).cohort(5, &[1], round, 1).contains(&1))
@@ -200,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn as_many_are_lost_as_chance_has_it() {
+    fn dropouts_occur_at_the_configured_rate() {
         let cohort: Vec<usize> = (10..60).collect();
         let lost = |round| with_cohort(None, 0.1).dropouts(&cohort, round, 5);
         let all: usize = (0..400).map(|round| lost(round).len()).sum();
@@ -211,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_private_sum_needs_its_survivors() {
+    fn private_mode_rejects_settings_with_too_few_survivors() {
         // With the toy job's settings, a fifth of 100 agencies may drop out, and the quorum is 61.
         assert_eq!(with_cohort(Some(80), 0.0).check(&job(100)), Ok(()));
         let error = with_cohort(Some(50), 0.0).check(&job(100)).unwrap_err();
@@ -240,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn the_mean_is_over_the_cohort() {
+    fn rates_are_rescaled_to_average_over_the_cohort() {
         let mut sgd = job(20);
         with_cohort(Some(5), 0.0).average_over_cohort(&mut sgd);
         assert_eq!(

@@ -11,7 +11,7 @@ use tributary_job::analyses::{PublishedSum, Sensitivity, Table, sum_units};
 use tributary_job::query::{MAX_VALUES, QuerySpec};
 use tributary_job::{OperationPlan, Plan};
 use tributary_sql::Cost;
-use tributary_statistics::{AnalysisQuestion, Finished, Outcome, Schema, unknown_column};
+use tributary_statistics::{AnalysisOutput, AnalysisQuestion, Outcome, Schema, unknown_column};
 
 use super::files::{Tables, map_agencies};
 use super::notes::omission_notes;
@@ -21,7 +21,7 @@ use super::{accounting_error, agency_rng};
 use crate::error::SimulationError;
 use crate::parallel;
 
-/// Distinct values that are kept of a column. Of numbers, enough to see whether most columns hold whole ones.
+/// Limits on the distinct values kept per column. The limit for numbers is high enough to detect most integer columns.
 const DISTINCT_VALUES: DistinctLimits = DistinctLimits { numbers: 1 << 15, texts: MAX_VALUES };
 
 /// A folder with a subfolder for each agency, and how to read it.
@@ -47,9 +47,9 @@ impl LocalFiles {
         &self,
         question: &AnalysisQuestion<'_>,
         notes: &mut Vec<String>,
-    ) -> Result<Finished, SimulationError> {
+    ) -> Result<AnalysisOutput, SimulationError> {
         if let Some(report) = question.request.answer_without_data().map_err(with_causes)? {
-            return Ok(Finished::without_rounds(report, Vec::new()));
+            return Ok(AnalysisOutput::without_rounds(report, Vec::new()));
         }
         self.files.check()?;
         let no_data = || {
@@ -77,7 +77,7 @@ impl LocalFiles {
         if let Some(report) =
             question.request.answer_without_rounds(&schema).map_err(with_causes)?
         {
-            return Ok(Finished::without_rounds(report, agencies));
+            return Ok(AnalysisOutput::without_rounds(report, agencies));
         }
         let (mut query, remarks) = question.compile(&known, &schema).map_err(with_causes)?;
         notes.extend(remarks);
@@ -87,7 +87,7 @@ impl LocalFiles {
             .map(|epsilon| calibrate(&mut query, &survey.rows, epsilon))
             .transpose()?;
         if question.options.plan {
-            return Finished::from_plan(question, &schema, &query, plan.as_ref())
+            return AnalysisOutput::from_plan(question, &schema, &query, plan.as_ref())
                 .map_err(with_causes);
         }
 
@@ -108,7 +108,7 @@ impl LocalFiles {
         };
         let rows = tributary_value::number::format_thousands(survey.rows.iter().sum::<u64>());
         let footer = format!("{} simulated agencies, {rows} rows. {privacy}", agencies.len());
-        Ok(Finished { report, agencies, cost, job: None, footer })
+        Ok(AnalysisOutput { report, agencies, cost, job: None, footer })
     }
 
     /// Computes the sum of every round, with the noise of `operation` if there is one.

@@ -29,9 +29,9 @@ pub struct LocalTable {
     pub agency: String,
     /// The file's name without its extension.
     pub dataset: String,
-    /// Its rows.
+    /// The row count.
     pub records: u64,
-    /// Its columns. Their bounds and values are read only where one table is asked for.
+    /// The columns. Only [`describe`] reads their bounds and values.
     pub columns: BTreeMap<String, ColumnCard>,
 }
 
@@ -113,7 +113,7 @@ fn column_card(kind: Kind) -> ColumnCard {
             let max = values.and_then(|values| values.last().copied()).unwrap_or(max);
             card.number = Some(NumberCard { min, max, unit: String::new() });
         }
-        Kind::Truth => {
+        Kind::Boolean => {
             card.category = Some(CategoryCard { values: vec!["false".into(), "true".into()] });
         }
         Kind::Days(days) => {
@@ -221,14 +221,15 @@ mod tests {
     }
 
     #[test]
-    fn tables_are_described_by_agency_and_a_broken_one_hides_no_other() {
+    fn catalogue_lists_tables_by_agency_despite_a_broken_file() {
         let (root, settings) = (folder(), FileSettings::default());
         let (tables, problems) = list(root.path(), &settings).unwrap();
         let rows: Vec<_> = tables.iter().map(|t| (t.agency.as_str(), t.records)).collect();
         assert_eq!(rows, [("east", 2), ("north", 1)]);
         assert!(problems[0].starts_with("without broken"), "{problems:?}");
         let visits = describe(root.path(), "visits", &settings).unwrap();
-        let ages: Vec<_> = visits.iter().map(|table| table.columns["age"].range()).collect();
+        let ages: Vec<_> =
+            visits.iter().map(|table| table.columns["age"].describe_range()).collect();
         assert_eq!(ages, ["1.5 to 2.25", "7 to 7"]);
     }
 

@@ -39,8 +39,8 @@ impl TableSurvey {
     /// Returns the columns that are empty at every agency. For files without a header, this may indicate a mistyped
     /// name.
     pub fn empty_columns(&self) -> impl Iterator<Item = &str> {
-        let nothing = Kind::texts(Some(Vec::new()));
-        let empty = self.columns.iter().filter(move |(_, kind)| *kind == nothing);
+        let empty_kind = Kind::texts(Some(Vec::new()));
+        let empty = self.columns.iter().filter(move |(_, kind)| *kind == empty_kind);
         empty.map(|(name, _)| name.as_str())
     }
 }
@@ -96,10 +96,12 @@ impl Tables {
             others.extend(files.iter().map(|path| table_name(path)));
         }
         if agencies.is_empty() {
-            let meant = nearest(table, others.iter().map(String::as_str));
-            let meant = meant.map(|meant| format!("; did you mean {meant}?")).unwrap_or_default();
+            let suggestion = nearest(table, others.iter().map(String::as_str));
+            let suggestion = suggestion
+                .map(|suggestion| format!("; did you mean {suggestion}?"))
+                .unwrap_or_default();
             return Err(data_error(format!(
-                "no agency has a table {table}{meant}: {} needs a folder for each agency with {table}.csv in it (or \
+                "no agency has a table {table}{suggestion}: {} needs a folder for each agency with {table}.csv in it (or \
                  .parquet, .jsonl, .xlsx, .csv.gz, .zip)",
                 folder.display()
             )));
@@ -170,8 +172,9 @@ impl Tables {
     /// A column's name as the first table has it.
     fn canonical_name(&self, column: &str) -> String {
         let names = self.agencies.first().map(AgencyTable::names).unwrap_or_default();
-        let alike = || names.iter().find(|name| name.to_lowercase() == column.to_lowercase());
-        let own = names.iter().find(|name| *name == column).or_else(alike);
+        let case_insensitive_match =
+            || names.iter().find(|name| name.to_lowercase() == column.to_lowercase());
+        let own = names.iter().find(|name| *name == column).or_else(case_insensitive_match);
         own.cloned().unwrap_or_else(|| column.to_owned())
     }
 }
@@ -188,13 +191,13 @@ fn remark(name: &str, profile: &Profile) -> Option<String> {
             "{one} and {other} are two values of {name}, as they are in every table"
         ));
     }
-    let gap = String::from_utf8_lossy(profile.missing_markers()?).into_owned();
+    let marker = String::from_utf8_lossy(profile.missing_markers()?).into_owned();
     Some(format!(
-        "{gap} counts as a value of {name}. If it marks a missing value, use --missing {gap}"
+        "{marker} counts as a value of {name}. If it marks a missing value, use --missing {marker}"
     ))
 }
 
-/// Two values that differ in the case of their letters alone.
+/// Finds two values that differ only in case.
 fn case_variants(values: &[String]) -> Option<(&String, &String)> {
     let mut seen = HashMap::new();
     values.iter().find_map(|value| Some((seen.insert(fold(value), value)?, value)))
@@ -207,7 +210,7 @@ fn kind(profile: &Profile) -> Kind {
             let max = if max > min { max } else { min + (min.abs() * 1e-6).max(1.0) };
             Kind::Number { min, max, values }
         }
-        survey::Kind::Boolean => Kind::Truth,
+        survey::Kind::Boolean => Kind::Boolean,
         survey::Kind::Dates(span) => Kind::Days(days(span)),
         survey::Kind::Texts { values, numbers, days: span } => {
             Kind::Text { values, numbers, days: span.map(days) }

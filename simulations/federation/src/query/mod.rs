@@ -132,11 +132,11 @@ impl QueryRequest {
             ));
         }
         self.files.check()?;
-        let question = ParsedQuery::parse(&self.sql).map_err(|e| settings(e.to_string()))?;
-        let mut tables = Tables::find(&self.data, question.table(), &self.files)?;
+        let parsed = ParsedQuery::parse(&self.sql).map_err(|e| settings(e.to_string()))?;
+        let mut tables = Tables::find(&self.data, parsed.table(), &self.files)?;
         let mut notes = tables.notes();
         let person = self.person.as_ref().map(|person| person.column.clone());
-        let columns = question.columns();
+        let columns = parsed.columns();
         tables.check(columns.iter().chain(&person))?;
         let exact = self.noise == 0.0;
         let limits = if exact {
@@ -160,7 +160,7 @@ impl QueryRequest {
         let mut options = Options { noise_multiplier, person, ..Options::default() };
         if !exact {
             let (spec, remarks) =
-                question.compile_with_remarks(&schema, &options).map_err(refused)?;
+                parsed.compile_with_remarks(&schema, &options).map_err(refused)?;
             notes.extend(remarks);
             spec.validate().map_err(|e| settings(e.to_string()))?;
             return Ok(PreparedQuery { spec, tables, rows: survey.rows, notes });
@@ -170,11 +170,10 @@ impl QueryRequest {
         options.allows_unknown_values = true;
         let finest = Options { max_values: EXACT_VALUE_LIMITS.numbers, ..options.clone() };
         let fits = |spec: &QuerySpec| spec.layout().is_some();
-        let (mut spec, remarks) =
-            question.compile_with_remarks(&schema, &finest).map_err(refused)?;
+        let (mut spec, remarks) = parsed.compile_with_remarks(&schema, &finest).map_err(refused)?;
         notes.extend(remarks);
         if !fits(&spec) {
-            spec = question.compile(&schema, &options).map_err(refused)?;
+            spec = parsed.compile(&schema, &options).map_err(refused)?;
         }
         if !fits(&spec) {
             let problem = "too many groups for one answer: use fewer columns or wider bands";

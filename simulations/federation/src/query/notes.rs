@@ -25,14 +25,14 @@ struct CellCounts {
 
 impl CellCounts {
     /// Counts the cells of all agencies.
-    fn count(tables: &Tables, column: &str, are_days: bool) -> Result<Self, DataError> {
+    fn count(tables: &Tables, column: &str, are_dates: bool) -> Result<Self, DataError> {
         let (mut cells, mut row, mut scratch) = (Self::default(), Row::default(), Vec::new());
         for agency in &tables.agencies {
             let mut table = agency.open()?;
             table.select(&[column.to_owned()])?;
             let zone = table.zone();
             while table.next(&mut row)? {
-                let cell = if are_days { zone.cell_seconds(row.cell(0)) } else { row.number(0) };
+                let cell = if are_dates { zone.cell_seconds(row.cell(0)) } else { row.number(0) };
                 match cell {
                     Number::Missing => {}
                     Number::Finite(_) => cells.numbers += 1,
@@ -70,14 +70,14 @@ pub(super) fn explain_refusal(refusal: &Refusal, tables: &Tables, survey: &Table
         }
         let Kind::Text { values, .. } = kind else { continue };
         let remarks = tables.agencies.iter().flat_map(|agency| &agency.remarks);
-        let own = column_label(name);
-        let remarks = remarks.filter(|remark| remark.contains(&own)).chain(&survey.remarks);
+        let label = column_label(name);
+        let remarks = remarks.filter(|remark| remark.contains(&label)).chain(&survey.remarks);
         remarks.for_each(|remark| text += &format!("\n  {remark}"));
         if values.as_ref().is_some_and(Vec::is_empty) {
             text += &format!("\n  no agency has a value in column {name}");
             continue;
         }
-        let Ok(CellCounts { numbers, others, first: Some((cell, place)) }) =
+        let Ok(CellCounts { numbers, others, first: Some((cell, location)) }) =
             CellCounts::count(tables, name, false)
         else {
             continue;
@@ -85,10 +85,10 @@ pub(super) fn explain_refusal(refusal: &Refusal, tables: &Tables, survey: &Table
         text += &if numbers > others {
             format!(
                 "\n  {numbers} cells of {name} are numbers and {others} are not, the first of them {cell:?} \
-                 ({place}). If it marks a missing value, use --missing {cell:?}"
+                 ({location}). If it marks a missing value, use --missing {cell:?}"
             )
         } else {
-            format!("\n  the first cell of {name} that is not a number is {cell:?} ({place})")
+            format!("\n  the first cell of {name} that is not a number is {cell:?} ({location})")
         };
     }
     text
@@ -129,12 +129,12 @@ pub(super) fn omission_notes(
         Column::Time { column, .. } => Some((column, true)),
         Column::Text { .. } => None,
     });
-    for (name, are_days) in read.collect::<BTreeSet<_>>() {
-        let cells = CellCounts::count(tables, name, are_days);
-        if let Ok(CellCounts { others, first: Some((cell, place)), .. }) = cells {
-            let what = if are_days { "days" } else { "numbers" };
+    for (name, are_dates) in read.collect::<BTreeSet<_>>() {
+        let cells = CellCounts::count(tables, name, are_dates);
+        if let Ok(CellCounts { others, first: Some((cell, location)), .. }) = cells {
+            let what = if are_dates { "days" } else { "numbers" };
             notes.push(format!(
-                "{others} cells of {name} are not {what} and count as missing, the first of them {cell:?} ({place})"
+                "{others} cells of {name} are not {what} and count as missing, the first of them {cell:?} ({location})"
             ));
         }
     }

@@ -14,9 +14,9 @@ use crate::tables::own_tables::columns_to_survey;
 pub(super) struct StrictTable<'a> {
     table: Box<dyn Table + 'a>,
     /// Whether the mapping may give cells other numeric values than their text.
-    meanings: bool,
+    has_number_overrides: bool,
     /// Whether the last column is the person column.
-    persons: bool,
+    has_person_column: bool,
     columns: Vec<String>,
     /// Line of the first row without a person.
     first_unidentified: Option<u64>,
@@ -29,7 +29,15 @@ impl<'a> StrictTable<'a> {
     pub(super) fn new(table: Box<dyn Table + 'a>, meanings: bool, persons: bool) -> Self {
         let (columns, first_unidentified) = (Vec::new(), None);
         let (had_batches, had_unreadable) = (false, false);
-        Self { table, meanings, persons, columns, first_unidentified, had_batches, had_unreadable }
+        Self {
+            table,
+            has_number_overrides: meanings,
+            has_person_column: persons,
+            columns,
+            first_unidentified,
+            had_batches,
+            had_unreadable,
+        }
     }
 
     /// Returns the line of the first row without a person, once the table has been read with `unread` rows skipped.
@@ -51,8 +59,8 @@ impl<'a> StrictTable<'a> {
 
     /// Replaces cells by their mapped numbers. The column survey parses text, and would not recognise `12,5` as a
     /// number.
-    fn apply_meanings(&self, row: &mut Row) {
-        if !self.meanings {
+    fn apply_number_overrides(&self, row: &mut Row) {
+        if !self.has_number_overrides {
             return;
         }
         for at in 0..row.len() {
@@ -84,8 +92,8 @@ impl Table for StrictTable<'_> {
         if let Some(error) = DataError::from_row(row) {
             return Err(error);
         }
-        self.apply_meanings(row);
-        let person = self.columns.len().checked_sub(1).filter(|_| self.persons);
+        self.apply_number_overrides(row);
+        let person = self.columns.len().checked_sub(1).filter(|_| self.has_person_column);
         if person.is_some_and(|at| !row.is_valid_identifier(at)) {
             self.first_unidentified.get_or_insert(row.line());
         }
@@ -98,7 +106,7 @@ impl Table for StrictTable<'_> {
         }
         self.had_batches = true;
         self.had_unreadable |= !batch.is_readable();
-        batch.new_cells().for_each(|cells| self.apply_meanings(cells));
+        batch.new_cells().for_each(|cells| self.apply_number_overrides(cells));
         Ok(true)
     }
 }
@@ -113,7 +121,7 @@ pub(super) struct SurveyingTable<'a> {
 }
 
 impl<'a> SurveyingTable<'a> {
-    /// `missing` are texts that mean that there is no value.
+    /// `missing` lists the markers of missing values.
     pub(super) fn new(
         table: Box<dyn Table>,
         missing: &'a [String],
@@ -167,7 +175,7 @@ impl FirstRows {
         Self { table, left: rows }
     }
 
-    /// Whether another row may be read.
+    /// Uses up one row of the limit. Returns false if none was left.
     fn take(&mut self) -> bool {
         let more = self.left > 0;
         self.left = self.left.saturating_sub(1);
@@ -203,7 +211,7 @@ mod tests {
     use super::*;
 
     /// Reads a table with a person column in batches, and finishes it with `unread` skipped rows.
-    fn finished(text: &'static [u8], unread: u64) -> Result<Option<u64>, DataError> {
+    fn read_and_finish(text: &'static [u8], unread: u64) -> Result<Option<u64>, DataError> {
         let open = || Ok(StrictTable::new(Box::new(CsvTable::new(text, b',')?), false, true));
         let (mut table, mut batch) = (open()?, Batch::default());
         table.select(&["x".to_owned(), "who".to_owned()])?;
@@ -213,12 +221,12 @@ mod tests {
     }
 
     #[test]
-    fn rows_of_batches_that_do_not_count_are_named_by_their_lines() {
-        assert_eq!(finished(b"x,who\n1,a\n2,b\n", 0).unwrap(), None);
-        assert_eq!(finished(b"x,who\n1,a\n2,\n3,\n", 2).unwrap(), Some(3));
+    fn skipped_rows_report_line_numbers() {
+        assert_eq!(read_and_finish(b"x,who\n1,a\n2,b\n", 0).unwrap(), None);
+        assert_eq!(read_and_finish(b"x,who\n1,a\n2,\n3,\n", 2).unwrap(), Some(3));
         // The error is also reported after a row without a person identifier.
         for text in [&b"x,who\n1,\n2,b\n3\n"[..], b"x,who\n1,\n2,b\n3,\xfc\n"] {
-            let error = finished(text, 2).unwrap_err().to_string();
+            let error = read_and_finish(text, 2).unwrap_err().to_string();
             assert!(error.contains("line 4"), "{error}");
         }
     }

@@ -43,7 +43,7 @@ impl FileSettings {
             return Err(problem("--first-year requires --date".to_owned()));
         }
         let written = self.date.iter().map(|date| ("x".to_owned(), self.dates(date)));
-        let found = Findings { written: written.collect(), ..Findings::default() };
+        let found = Findings { column_formats: written.collect(), ..Findings::default() };
         let checked = Mapping::parse(&found.to_toml());
         checked.map(drop).map_err(|e| problem(with_date_options(&e.problem)))
     }
@@ -55,7 +55,7 @@ impl FileSettings {
     }
 }
 
-/// Whether a finding asks how a column writes its dates.
+/// Returns whether resolving an ambiguity requires a date setting.
 fn asks_for_date(open: &Ambiguity) -> bool {
     matches!(open.setting, Setting::Date | Setting::FirstYear) && open.asks_for_setting
 }
@@ -85,7 +85,7 @@ pub(super) struct AgencyCounts {
     pub(super) sums: QuerySums,
     /// Number of rows without a person, and the line of the first.
     pub(super) unidentified: Option<(u64, u64)>,
-    /// Rows of missing cells alone, which do not count, and the line of the first.
+    /// Number of skipped blank rows, and the line of the first.
     pub(super) blank: Option<(u64, u64)>,
 }
 
@@ -128,14 +128,14 @@ impl AgencyTable {
         let first = settings.tables.resolve_findings(first, columns);
         let guess = self.with_findings(settings, &without_boolean_formats(first))?;
         let (seen, found) = guess.read(columns, limits).map_err(refused)?;
-        let (form, texts) = (found.form, self.remark_on(&found));
-        let short_years = self.short_years(&found, columns);
-        let settled = self.resolve_formats(found, columns, settings)?;
-        let is_open =
-            |column: &String| settled.written.get(column).is_none_or(|w| w.date.is_none());
-        let short_years = short_years.into_iter().filter(|(column, _)| is_open(column));
+        let (form, texts) = (found.dialect, self.stray_quote_note(&found));
+        let short_years = self.two_digit_year_notes(&found, columns);
+        let resolved = self.resolve_formats(found, columns, settings)?;
+        let lacks_date_format =
+            |column: &String| resolved.column_formats.get(column).is_none_or(|w| w.date.is_none());
+        let short_years = short_years.into_iter().filter(|(column, _)| lacks_date_format(column));
         let remarks = texts.into_iter().chain(short_years.map(|(_, remark)| remark)).collect();
-        let mut whole = self.with_findings(settings, &settled)?;
+        let mut whole = self.with_findings(settings, &resolved)?;
         (whole.file, whole.remarks) = (whole.file.with_csv_form(form), remarks);
         if whole.file.mapping().column_formats() == guess.file.mapping().column_formats() {
             return Ok((whole, seen));
@@ -146,8 +146,8 @@ impl AgencyTable {
     }
 
     /// Returns a note if quoted texts may have swallowed rows, or a node would misread them as rows.
-    fn remark_on(&self, found: &Findings) -> Option<String> {
-        let rule = found.form.and_then(|form| form.text_rule);
+    fn stray_quote_note(&self, found: &Findings) -> Option<String> {
+        let rule = found.dialect.and_then(|form| form.text_rule);
         let place = match found.lost_texts {
             Some((_, line)) => format!("line {line}"),
             None if rule.is_some_and(|rule| !rule.whole_rows) => "some".to_owned(),
@@ -162,7 +162,7 @@ impl AgencyTable {
     }
 
     /// Returns the date columns with two-digit years, each with a note.
-    fn short_years(&self, found: &Findings, columns: &[String]) -> Vec<(String, String)> {
+    fn two_digit_year_notes(&self, found: &Findings, columns: &[String]) -> Vec<(String, String)> {
         let own = |name: &str| columns.iter().find(|own| column_key(own) == column_key(name));
         let short = found.ambiguous.iter().filter(|open| open.setting == Setting::FirstYear);
         let remark = |Ambiguity { column: name, problem: what, .. }: &Ambiguity| {
@@ -197,8 +197,8 @@ impl AgencyTable {
         limits: DistinctLimits,
     ) -> Result<(Survey, Findings), DataError> {
         let (missing, mut seen) = (self.file.mapping().missing(), None);
-        let watched = SurveyingTable::new(self.file.open()?, &missing, &mut seen);
-        let mut table = self.wrap_strict(Box::new(watched), None);
+        let surveying = SurveyingTable::new(self.file.open()?, &missing, &mut seen);
+        let mut table = self.wrap_strict(Box::new(surveying), None);
         let survey = query::survey::survey(&mut table, columns, limits)?;
         let notes = table.notes();
         drop(table);
@@ -213,19 +213,19 @@ impl AgencyTable {
         settings: &FileSettings,
     ) -> Result<Findings, SimulationError> {
         let refused = |error: DataError| self.table_error(&error);
-        let mut settled = settings.tables.resolve_findings(found, columns);
-        self.apply_date_pattern(&mut settled, columns, settings).map_err(refused)?;
-        if !settled.ambiguous.is_empty() {
+        let mut resolved = settings.tables.resolve_findings(found, columns);
+        self.apply_date_pattern(&mut resolved, columns, settings).map_err(refused)?;
+        if !resolved.ambiguous.is_empty() {
             // Registration inspects all columns, and the other columns may resolve the ambiguity.
             let table = self.file.open();
             let all =
                 table.and_then(|mut table| survey(table.as_mut(), &self.file.mapping().missing()));
-            settled = settings.tables.resolve_findings(all.map_err(refused)?, columns);
-            self.apply_date_pattern(&mut settled, columns, settings).map_err(refused)?;
+            resolved = settings.tables.resolve_findings(all.map_err(refused)?, columns);
+            self.apply_date_pattern(&mut resolved, columns, settings).map_err(refused)?;
         }
-        match settled.ambiguous.first() {
-            Some(unclear) => Err(self.with_agency_name(self.file.ambiguity_error(unclear))),
-            None => Ok(without_boolean_formats(settled)),
+        match resolved.ambiguous.first() {
+            Some(ambiguity) => Err(self.with_agency_name(self.file.ambiguity_error(ambiguity))),
+            None => Ok(without_boolean_formats(resolved)),
         }
     }
 
@@ -240,7 +240,7 @@ impl AgencyTable {
         let forms = [pattern.clone(), pattern.replace('-', "/"), pattern.replace('/', "-")];
         let (forms, mut row) = (forms.map(|form| settings.dates(&form)), Row::default());
         for column in columns {
-            if found.written.get(column).is_some_and(|written| written.date.is_some()) {
+            if found.column_formats.get(column).is_some_and(|written| written.date.is_some()) {
                 continue;
             }
             let mut table = FirstRows::new(self.file.open()?, DETECTION_ROWS);
@@ -254,7 +254,7 @@ impl AgencyTable {
                 });
             }
             if let Some(ColumnFormat { date, first_year, .. }) = form.cloned() {
-                let written = found.written.entry(column.clone()).or_default();
+                let written = found.column_formats.entry(column.clone()).or_default();
                 (written.date, written.first_year) = (date, first_year);
                 found.ambiguous.retain(|open| open.column != *column || !asks_for_date(open));
             }
@@ -294,7 +294,7 @@ impl AgencyTable {
         self.scan(spec, |table| query::read_analysis_table(table, spec, rng))
     }
 
-    /// Reads the table to its end with `read`, and finds the lines of rows that do not count.
+    /// Reads the whole table with `read`, and finds the line numbers of skipped rows.
     fn scan<T>(
         &self,
         spec: &QuerySpec,
@@ -304,8 +304,8 @@ impl AgencyTable {
         let open = || self.file.open().map(|table| self.wrap_strict(table, person));
         let counted = open().and_then(|mut table| {
             let (result, sums) = read(&mut table)?;
-            let blank = table.notes().blank;
-            // Other rows that do not count are errors.
+            let blank = table.notes().blank_rows;
+            // A row that is skipped for any other reason is an error.
             let unidentified =
                 table.finish(sums.skipped_rows, open)?.map(|line| (sums.skipped_rows, line));
             Ok((result, AgencyCounts { sums, unidentified, blank }))
@@ -350,7 +350,7 @@ impl AgencyTable {
 
 /// Removes the boolean format from columns of `t` and `f`, because queries use these values literally.
 fn without_boolean_formats(mut found: Findings) -> Findings {
-    found.written.retain(|_, written| {
+    found.column_formats.retain(|_, written| {
         written.truth = false;
         *written != ColumnFormat::default()
     });

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_passes_with_frames_only() {
+    fn each_exchange_advances_the_clock() {
         let mut clock = VirtualClock::default();
         assert_eq!(clock.node().0, "2026-01-01T00:00:00Z");
         (0..250).for_each(|_| clock.exchange());

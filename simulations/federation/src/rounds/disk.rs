@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keeps_the_newest_of_the_job_in_progress() {
+    fn disk_stores_state_only_for_the_current_job() {
         let mut disk = Disk::default();
         let state = |job: &str, bytes: u8| StateChange::State {
             job: job.into(),

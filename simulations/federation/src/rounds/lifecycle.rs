@@ -110,40 +110,43 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_dies_in_its_round_after_committing_and_returns_in_time() {
+    fn node_crashes_after_committing_and_restarts_on_schedule() {
         let fault = Fault { agency: "b".into(), from_round: 2, to_round: Some(4) };
-        let mut life = Lifecycle::new(&[fault], &["a".to_owned(), "b".to_owned()]);
-        let mail = |_| true;
-        life.sent(1, 1, true, 3);
-        assert!(life.crashing(1, true, mail).is_empty(), "too early");
-        assert!(life.crashing(2, true, mail).is_empty(), "has not committed to this round yet");
-        life.sent(1, 2, true, 1);
-        assert!(life.crashing(2, true, |_| false).is_empty(), "is not asked for anything");
-        assert_eq!(life.crashing(2, true, mail), [1]);
-        assert!(life.crashing(2, true, mail).is_empty(), "dies once");
-        assert!(life.returning(2).is_empty());
-        assert_eq!(life.returning(3), [1]);
-        assert!(life.returning(4).is_empty());
+        let mut lifecycle = Lifecycle::new(&[fault], &["a".to_owned(), "b".to_owned()]);
+        let always_has_frames = |_| true;
+        lifecycle.sent(1, 1, true, 3);
+        assert!(lifecycle.crashing(1, true, always_has_frames).is_empty(), "too early");
+        assert!(
+            lifecycle.crashing(2, true, always_has_frames).is_empty(),
+            "has not committed to this round yet"
+        );
+        lifecycle.sent(1, 2, true, 1);
+        assert!(lifecycle.crashing(2, true, |_| false).is_empty(), "is not asked for anything");
+        assert_eq!(lifecycle.crashing(2, true, always_has_frames), [1]);
+        assert!(lifecycle.crashing(2, true, always_has_frames).is_empty(), "dies once");
+        assert!(lifecycle.returning(2).is_empty());
+        assert_eq!(lifecycle.returning(3), [1]);
+        assert!(lifecycle.returning(4).is_empty());
     }
 
     #[test]
-    fn it_returns_also_to_a_job_that_cannot_go_on_without_it() {
+    fn node_restarts_while_the_job_waits_for_it() {
         let fault = Fault { agency: "a".into(), from_round: 2, to_round: Some(5) };
-        let mut life = Lifecycle::new(&[fault], &["a".to_owned()]);
-        life.sent(0, 2, true, 1);
-        assert_eq!(life.crashing(2, true, |_| true), [0]);
-        life.wait();
-        assert!(life.returning(2).is_empty());
-        life.wait();
-        assert_eq!(life.returning(2), [0]);
+        let mut lifecycle = Lifecycle::new(&[fault], &["a".to_owned()]);
+        lifecycle.sent(0, 2, true, 1);
+        assert_eq!(lifecycle.crashing(2, true, |_| true), [0]);
+        lifecycle.wait();
+        assert!(lifecycle.returning(2).is_empty());
+        lifecycle.wait();
+        assert_eq!(lifecycle.returning(2), [0]);
     }
 
     #[test]
-    fn without_a_last_round_it_never_returns() {
+    fn node_without_to_round_never_restarts() {
         let fault = Fault { agency: "a".into(), from_round: 0, to_round: None };
-        let mut life = Lifecycle::new(&[fault], &["a".to_owned()]);
-        life.sent(0, 0, true, 1);
-        assert_eq!(life.crashing(0, true, |_| true), [0]);
-        assert!(life.returning(99).is_empty());
+        let mut lifecycle = Lifecycle::new(&[fault], &["a".to_owned()]);
+        lifecycle.sent(0, 0, true, 1);
+        assert_eq!(lifecycle.crashing(0, true, |_| true), [0]);
+        assert!(lifecycle.returning(99).is_empty());
     }
 }

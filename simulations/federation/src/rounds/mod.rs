@@ -82,9 +82,9 @@ pub fn run_resumable(
 ) -> Result<Outcome, SimulationError> {
     on_status("planning the job");
     // Queries are counted before their round, which only the engine does.
-    let is_question = setup.job.query.is_some();
+    let is_query = setup.job.query.is_some();
     match setup.conditions.protocol {
-        _ if is_question => protocol::run(setup, observe, on_status, on_state),
+        _ if is_query => protocol::run(setup, observe, on_status, on_state),
         Protocol::Full => protocol::run(setup, observe, on_status, on_state),
         Protocol::Sums => unmasked::run(setup, saved, observe, on_status, on_state),
     }

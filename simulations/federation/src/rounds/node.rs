@@ -81,7 +81,7 @@ impl VirtualNode {
         &self.node_setup.agency
     }
 
-    /// The file of its model, as its operator would export it; `None` if it saw no certified round.
+    /// Returns the agency's model file as its operator would export it, or `None` if the node saw no certified round.
     pub fn model(&self) -> Option<Vec<u8>> {
         AgencyModel::from_stored(&self.disk.model()?)
             .and_then(|model| model.encode(self.agency()))
@@ -115,8 +115,8 @@ impl VirtualNode {
         }
         let mut engine = Engine::new(self.setup(), ledger);
         match self.disk.job() {
-            Some(question) if question.is_query() => {
-                for output in engine.end_interrupted(&clock.node(), &question) {
+            Some(stored_query) if stored_query.is_query() => {
+                for output in engine.end_interrupted(&clock.node(), &stored_query) {
                     if let Output::Persist(record) = output {
                         self.disk.persist(record);
                     }
@@ -185,7 +185,7 @@ impl VirtualNode {
         let source = DatasetSource {
             declared_records: node_setup.declared_records,
             load: Box::new(move |spec| Dataset::load_csv(&table, spec, &files).map_err(Into::into)),
-            count: counter(node_setup.table.clone()),
+            compute_sums: counter(node_setup.table.clone()),
             read_analysis: analysis_reader(node_setup.table.clone()),
             version: Box::new(|| Ok("simulated".to_owned())),
         };
@@ -233,7 +233,7 @@ fn analysis_reader(table: PathBuf) -> AnalysisReader {
     })
 }
 
-/// 32 bytes for one purpose from the scenario's seed.
+/// Derives a 32-byte seed for one purpose from the scenario's seed.
 pub fn derive_seed(seed: u64, purpose: &str, name: &str, count: u64) -> [u8; 32] {
     let parts: [&[u8]; 4] =
         [&seed.to_le_bytes(), purpose.as_bytes(), name.as_bytes(), &count.to_le_bytes()];
@@ -293,17 +293,18 @@ pub fn limit_for(job: &Job) -> Result<BudgetLimit, SimulationError> {
     let (spec, plan) = (job.spec(), job.plan());
     let refuse = |text: String| SimulationError::Federation(text);
     let unit = ProtectedUnit::from_job(spec, plan.main().version).unwrap_or_default();
-    let any = |epsilon: f64| {
+    let limit_with = |epsilon: f64| {
         BudgetLimit::new(epsilon, spec.privacy.delta).map(|limit| limit.for_unit(unit))
     };
     let Some(privacy) = &plan.privacy else {
-        return any(8.0).ok_or_else(|| refuse("no budget account fits the job's delta".into()));
+        return limit_with(8.0)
+            .ok_or_else(|| refuse("no budget account fits the job's delta".into()));
     };
     let cost = JobCost::from_privacy(privacy, unit, 0).map_err(|e| refuse(e.to_string()))?;
     let mut epsilon = privacy.epsilon().map_err(|e| refuse(e.to_string()))?.epsilon;
     // The budget accounts for adaptively chosen jobs, which costs slightly more than the job's own epsilon.
     for _ in 0..64 {
-        if let Some(limit) = any(epsilon).filter(|limit| limit.fits_job(&cost)) {
+        if let Some(limit) = limit_with(epsilon).filter(|limit| limit.fits_job(&cost)) {
             return Ok(limit);
         }
         epsilon *= 1.25;

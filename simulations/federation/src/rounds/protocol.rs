@@ -46,10 +46,10 @@ pub fn run(
 ) -> Result<Outcome, SimulationError> {
     let mut federation = Federation::new(setup)?;
     federation.open(on_status)?;
-    let mut shown = None;
+    let mut last_reported = None;
     while !federation.step(observe, on_status)? {
         let state = federation.coordinator.state();
-        if shown.replace(state.completed) != Some(state.completed) {
+        if last_reported.replace(state.completed) != Some(state.completed) {
             let state = state.load().map_err(SimulationError::federation)?;
             on_state(federation.coordinator.job().plan(), &state);
         }
@@ -106,10 +106,11 @@ impl Federation {
         let keeps_models = job.plan().personal.is_some();
         let bridge = Bridge::new(&job, &aggregator);
         let (timeouts, scratch) = (TIMEOUTS, Scratch::default());
-        let given = tributary_coordinator::Setup { identity: aggregator, timeouts, scratch };
-        let begun = Coordinator::begin(job, None, given, clock.coordinator());
+        let coordinator_setup =
+            tributary_coordinator::Setup { identity: aggregator, timeouts, scratch };
+        let begun = Coordinator::begin(job, None, coordinator_setup, clock.coordinator());
         let (mut coordinator, effects) = begun.map_err(SimulationError::federation)?;
-        // No node works while the coordinator does.
+        // The nodes are idle while the coordinator runs, so it may use all cores.
         coordinator.set_capacity(Capacity { threads: parallel::cores(), ..Capacity::default() });
         Ok(Self {
             coordinator,

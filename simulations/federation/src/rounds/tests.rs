@@ -5,7 +5,7 @@ use super::*;
 
 /// With many agencies, accepting a job and agreeing on keys take a while, so both report progress.
 #[test]
-fn every_step_before_the_first_round_is_told_of() {
+fn every_setup_step_reports_progress() {
     let mut scenario = Toy::load();
     scenario.job.training.rounds = 1;
     let folder = tempfile::tempdir().unwrap();
@@ -19,19 +19,22 @@ fn every_step_before_the_first_round_is_told_of() {
         seed: scenario.seed,
         conditions: &Conditions { protocol: Protocol::Full, ..Conditions::default() },
     };
-    let (mut said, mut rounds) = (Vec::new(), 0);
-    let doing = &mut |text: &str| said.push(text.to_owned());
+    let (mut messages, mut rounds) = (Vec::new(), 0);
+    let on_status = &mut |text: &str| messages.push(text.to_owned());
     let outcome = run_resumable(
         &setup,
         &mut SavedRounds::default(),
         &mut |_| rounds += 1,
-        doing,
+        on_status,
         &mut |_, _| (),
     )
     .unwrap();
     assert_eq!((rounds, outcome.round_millis.len()), (2, 2), "statistics and training");
     let at = |text: &str| {
-        said.iter().position(|line| line == text).unwrap_or_else(|| panic!("{text}: {said:?}"))
+        messages
+            .iter()
+            .position(|line| line == text)
+            .unwrap_or_else(|| panic!("{text}: {messages:?}"))
     };
     let order = [
         at("planning the job"),

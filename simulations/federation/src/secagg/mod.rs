@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn the_numbers_are_those_of_the_protocol() {
+    fn calculated_thresholds_match_the_protocol() {
         let c = calculate(&settings(10), &Rates::reference()).unwrap();
         assert_eq!((c.graph, c.degree, c.corrupt, c.quorum), ("complete", 9, 2, 7));
         assert_eq!((c.shamir_t, c.u_min, c.tolerated_dropouts), (7, 8, 2));
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_refused_with_the_way_out() {
+    fn invalid_settings_are_rejected_with_a_remedy() {
         let low = refused(&Settings { shamir_t: Some(5), ..settings(10) });
         assert!(low.contains("shamir_t is 5") && low.contains("at least 7"), "{low}");
         let wrap = refused(&Settings { bits: 16, max_value: Some(5000), ..settings(10) });

@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_says_in_words_what_is_and_is_not_learned() {
+    fn page_explains_what_the_aggregator_can_learn() {
         let text = calculate(&settings(10), &Rates::reference()).unwrap().to_string();
         for words in [
             "over at least 8 agencies, however it cheats",
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_said_as_people_say_them() {
+    fn bytes_and_seconds_use_readable_units() {
         assert_eq!(
             [format_bytes(7), format_bytes(1500), format_bytes(40_000_000)],
             ["7 B", "1.5 kB", "40 MB"]

@@ -18,7 +18,7 @@ pub fn trial_error(why: impl ToString) -> SimulationError {
     SimulationError::federation(why)
 }
 
-/// Attempts that a round may have; here it has one.
+/// Maximum number of attempts per round. A trial uses only the first.
 const MAX_ATTEMPTS: u16 = 2;
 
 /// The source of a node's vectors and the consumer of the sums.
@@ -44,7 +44,7 @@ pub enum Reply {
     Upload(Upload),
 }
 
-enum Keys {
+enum KeyAgreementState {
     None,
     Hello(NodeEpochHello),
     Peers(NodeEpochPeers),
@@ -52,16 +52,16 @@ enum Keys {
     Ready(Box<NodeEpoch>),
 }
 
-/// A node.
+/// A simulated node in secure aggregation.
 pub struct Party<V> {
     config: NodeConfig,
     /// The fields that all rounds' views share.
     base: RoundView,
     context: RoundContext,
-    keys: Keys,
+    keys: KeyAgreementState,
     round: Option<NodeRound>,
     rng: SecretRng,
-    /// The vectors.
+    /// Supplies the node's vectors and receives the sums.
     pub vectors: V,
     /// Number of certified rounds.
     pub certified: u32,
@@ -79,7 +79,7 @@ pub struct RoundContext {
 }
 
 impl RoundContext {
-    /// Before the first round.
+    /// The context of the first round.
     pub const START: Self = Self { round: 0, state: Digest::ZERO, previous: Digest::ZERO };
 
     /// The view of the round.
@@ -101,8 +101,17 @@ impl<V: Vectors> Party<V> {
     /// If the system gives no randomness.
     pub fn new(config: NodeConfig, base: RoundView, vectors: V) -> Result<Self> {
         let rng = SecretRng::from_os().map_err(trial_error)?;
-        let (keys, facts) = (Keys::None, RoundContext::START);
-        Ok(Self { config, base, context: facts, keys, round: None, rng, vectors, certified: 0 })
+        let (keys, initial_context) = (KeyAgreementState::None, RoundContext::START);
+        Ok(Self {
+            config,
+            base,
+            context: initial_context,
+            keys,
+            round: None,
+            rng,
+            vectors,
+            certified: 0,
+        })
     }
 
     /// Handles a message from the aggregator.
@@ -113,7 +122,7 @@ impl<V: Vectors> Party<V> {
         let mut replies = Vec::new();
         let outputs = match message {
             ServerMessage::RoundStart(start) => {
-                let Keys::Ready(epoch) = &mut self.keys else {
+                let KeyAgreementState::Ready(epoch) = &mut self.keys else {
                     return Err(trial_error("a round without an epoch"));
                 };
                 let view = self.context.view(&self.base);
@@ -125,7 +134,7 @@ impl<V: Vectors> Party<V> {
             }
             message => match self.handle_key_agreement(message)? {
                 Ok(answer) => answer.into_iter().map(NodeOutput::Send).collect(),
-                Err(message) => self.machine()?.handle(*message).map_err(trial_error)?,
+                Err(message) => self.current_round()?.handle(*message).map_err(trial_error)?,
             },
         };
         self.apply_outputs(outputs, &mut replies)?;
@@ -137,24 +146,24 @@ impl<V: Vectors> Party<V> {
         &mut self,
         message: ServerMessage,
     ) -> Result<std::result::Result<Option<NodeMessage>, Box<ServerMessage>>> {
-        let keys = std::mem::replace(&mut self.keys, Keys::None);
+        let keys = std::mem::replace(&mut self.keys, KeyAgreementState::None);
         let (keys, answer) = match (keys, message) {
             (_, ServerMessage::EpochStart(start)) => {
                 let opened = NodeEpochHello::open(&self.config, &start, &mut self.rng);
                 let (state, hello) = opened.map_err(trial_error)?;
-                (Keys::Hello(state), Some(hello))
+                (KeyAgreementState::Hello(state), Some(hello))
             }
-            (Keys::Hello(state), ServerMessage::EpochHellos(message)) => {
+            (KeyAgreementState::Hello(state), ServerMessage::EpochHellos(message)) => {
                 let (state, reveal) = state.on_hellos(&message).map_err(trial_error)?;
-                (Keys::Peers(state), reveal)
+                (KeyAgreementState::Peers(state), reveal)
             }
-            (Keys::Peers(state), ServerMessage::EpochPeers(message)) => {
+            (KeyAgreementState::Peers(state), ServerMessage::EpochPeers(message)) => {
                 let (state, kem) = state.on_peers(message).map_err(trial_error)?;
-                (Keys::Kem(state), Some(kem))
+                (KeyAgreementState::Kem(state), Some(kem))
             }
-            (Keys::Kem(state), ServerMessage::EpochKems(message)) => {
+            (KeyAgreementState::Kem(state), ServerMessage::EpochKems(message)) => {
                 let (epoch, done) = state.on_kems(&message).map_err(trial_error)?;
-                (Keys::Ready(Box::new(epoch)), Some(done))
+                (KeyAgreementState::Ready(Box::new(epoch)), Some(done))
             }
             (keys, message) => {
                 self.keys = keys;
@@ -167,7 +176,7 @@ impl<V: Vectors> Party<V> {
 
     fn apply_outputs(&mut self, outputs: Vec<NodeOutput>, replies: &mut Vec<Reply>) -> Result<()> {
         for output in outputs {
-            let more = match output {
+            let next_outputs = match output {
                 NodeOutput::Send(message) => {
                     replies.push(Reply::Message(message));
                     continue;
@@ -183,12 +192,12 @@ impl<V: Vectors> Party<V> {
                     machine.provide_vector(vector).map_err(trial_error)?
                 }
                 NodeOutput::ChargeNeeded { .. } => {
-                    self.machine()?.release_upload().map_err(trial_error)?
+                    self.current_round()?.release_upload().map_err(trial_error)?
                 }
                 NodeOutput::Opened { sum, sum_root, .. } => {
                     self.vectors.opened(sum)?;
                     let state = state_from_sum(&sum_root);
-                    self.machine()?.acknowledge_result(state).map_err(trial_error)?
+                    self.current_round()?.acknowledge_result(state).map_err(trial_error)?
                 }
                 NodeOutput::Certified(quorum) => {
                     let (round, state) = (self.context.round + 1, quorum.state_hash);
@@ -203,12 +212,12 @@ impl<V: Vectors> Party<V> {
                 NodeOutput::Stopped(fault) => return Err(trial_error(fault)),
                 NodeOutput::Aborted(abort) => return Err(trial_error(abort)),
             };
-            self.apply_outputs(more, replies)?;
+            self.apply_outputs(next_outputs, replies)?;
         }
         Ok(())
     }
 
-    fn machine(&mut self) -> Result<&mut NodeRound> {
+    fn current_round(&mut self) -> Result<&mut NodeRound> {
         self.round.as_mut().ok_or_else(|| trial_error("a message of a round while none is open"))
     }
 }

@@ -38,24 +38,29 @@ impl Traffic {
         // Peers within the cohort; on average if the cohort is a part of the roster.
         let others = u64::from(t.n - 1).max(1);
         let peers = (u64::from(t.degree) * (cohort - 1)).div_ceil(others);
-        let own = u64::from(t.is_complete());
-        let (tau, set) = (u64::from(t.quorum), 2 + u64::from(t.n).div_ceil(8));
+        let self_shares = u64::from(t.is_complete());
+        let (quorum_size, node_set_bytes) = (u64::from(t.quorum), 2 + u64::from(t.n).div_ceil(8));
         let (header, hash, signature) = (3, 32, 64);
         let signed = header + hash + signature;
         let chunks = u64::from(shape.dim).div_ceil(CHUNK_LANES as u64);
         let packed = shape.bits.packed_bytes(shape.dim as usize) as u64;
         let vector = packed + chunks * (header + hash + 8);
         let parcel = 2 + 2 + 1 + 16 + 92 + 2 * hash;
-        let commit =
-            signed + 2 * hash + 1 + own * 2 * hash + 2 + peers * (hash + parcel) + signature;
+        let commit = signed
+            + 2 * hash
+            + 1
+            + self_shares * 2 * hash
+            + 2
+            + peers * (hash + parcel)
+            + signature;
         let acknowledgement = signed + hash + 2 + peers * 18;
-        let shares = signed + 4 + (peers + own) * 34;
-        let attestation = signed + 3 * hash + set;
-        let start = signed + 4 + 4 + 2 + 1 + 4 + 1 + 3 * hash + set;
-        let relay = signed + set + 2 + peers * parcel + 2 + tau * 66;
-        let manifest = signed + hash + set + 2 + cohort * hash;
+        let shares = signed + 4 + (peers + self_shares) * 34;
+        let attestation = signed + 3 * hash + node_set_bytes;
+        let start = signed + 4 + 4 + 2 + 1 + 4 + 1 + 3 * hash + node_set_bytes;
+        let relay = signed + node_set_bytes + 2 + peers * parcel + 2 + quorum_size * 66;
+        let manifest = signed + hash + node_set_bytes + 2 + cohort * hash;
         let quorum = header + 2 * hash + 2 + cohort * 66 + 2 + peers * 18;
-        let certificate = header + 4 * hash + set + 2 + tau * 66;
+        let certificate = header + 4 * hash + node_set_bytes + 2 + quorum_size * 66;
         let control_up = commit
             + (signed + hash) // ready
             + (signed + 2 * hash) // done
@@ -64,7 +69,7 @@ impl Traffic {
             + attestation;
         let control_down = start
             + relay
-            + (signed + set) // grant
+            + (signed + node_set_bytes) // grant
             + (header + hash + 4) // turn
             + manifest
             + quorum
@@ -106,7 +111,7 @@ impl Rates {
 
 const LANES: usize = 1 << 18;
 
-/// Seconds per lane and mask, the best of a few.
+/// Returns the seconds per lane and mask in the fastest of six runs.
 fn measure<L: tributary_secagg::mask::Lane>(mut lanes: Vec<L>) -> f64 {
     let masks: Vec<_> = (0..8u8).map(|i| (MaskKey::copied(&[i; 32]), Sign::Plus)).collect();
     let mut best = f64::MAX;
@@ -132,15 +137,15 @@ pub struct Times {
 impl Times {
     pub(super) fn estimate(shape: &Shape, dropout: f64, rates: &Rates) -> Self {
         let rate = if shape.bits.is_narrow() { rates.mask_narrow } else { rates.mask_wide };
-        let one = f64::from(shape.dim) * rate;
+        let seconds_per_mask = f64::from(shape.dim) * rate;
         let peers = f64::from(shape.thresholds.degree.min(shape.cohort - 1));
         let cohort = f64::from(shape.cohort);
         let max_dropouts = f64::from(shape.thresholds.tolerated_dropouts(shape.cohort));
         let dropouts = (dropout * cohort).floor().min(max_dropouts);
         Self {
-            node_masking: one * (peers + 1.0),
-            unmasking: one * cohort,
-            unmasking_with_dropouts: one
+            node_masking: seconds_per_mask * (peers + 1.0),
+            unmasking: seconds_per_mask * cohort,
+            unmasking_with_dropouts: seconds_per_mask
                 * (cohort - dropouts + dropouts * peers * (1.0 - dropouts / cohort)),
         }
     }

@@ -55,12 +55,12 @@ pub fn run(
     threads: NonZeroUsize,
     step: &mut dyn FnMut(&str),
 ) -> Result<Trial> {
-    let mut world = TrialFederation::new(settings, threads)?;
+    let mut federation = TrialFederation::new(settings, threads)?;
     step("agreeing on keys");
     let started = Instant::now();
-    let (epoch, out) = ServerEpoch::open(&world.server, 1, NodeSet::new(settings.nodes));
+    let (epoch, out) = ServerEpoch::open(&federation.server, 1, NodeSet::new(settings.nodes));
     let mut machine = Machine::Epoch(Box::new(epoch));
-    world.run_until_idle(&mut machine, out)?;
+    federation.run_until_idle(&mut machine, out)?;
     let Machine::Epoch(epoch) = machine else {
         return Err(trial_error("the key agreement is gone"));
     };
@@ -68,27 +68,28 @@ pub fn run(
     let key_agreement = started.elapsed().as_secs_f64();
 
     step("running the round");
-    world.traffic = (0, 0);
-    world.aggregator = 0.0;
+    federation.traffic = (0, 0);
+    federation.aggregator_seconds = 0.0;
     let started = Instant::now();
-    let cohort = NodeSet::from_nodes(settings.nodes, (0..world.cohort).map(NodeIndex));
-    let opened = ServerRound::open(&world.server, &facts, world.view.clone(), cohort);
+    let cohort = NodeSet::from_nodes(settings.nodes, (0..federation.cohort).map(NodeIndex));
+    let opened = ServerRound::open(&federation.server, &facts, federation.view.clone(), cohort);
     let (round, out) = opened.map_err(trial_error)?;
     let mut machine = Machine::Round(Box::new(round));
-    world.run_until_idle(&mut machine, out)?;
+    federation.run_until_idle(&mut machine, out)?;
     let round = started.elapsed().as_secs_f64();
-    let (sum, survivors) = world.opened.take().ok_or_else(|| trial_error("no sum was opened"))?;
-    let nodes = u64::from(world.cohort);
+    let (sum, survivors) =
+        federation.opened.take().ok_or_else(|| trial_error("no sum was opened"))?;
+    let nodes = u64::from(federation.cohort);
     Ok(Trial {
         survivors: survivors.len(),
-        vanished: world.dropouts.len(),
-        exact: sum == expected_sum(&survivors, &world.view),
-        sent: world.traffic.0 / nodes,
-        received: world.traffic.1 / nodes,
+        vanished: federation.dropouts.len(),
+        exact: sum == expected_sum(&survivors, &federation.view),
+        sent: federation.traffic.0 / nodes,
+        received: federation.traffic.1 / nodes,
         key_agreement,
         round,
-        aggregator: world.aggregator,
-        certified: world.parties.iter().filter(|party| party.certified > 0).count(),
+        aggregator: federation.aggregator_seconds,
+        certified: federation.parties.iter().filter(|party| party.certified > 0).count(),
     })
 }
 
@@ -150,7 +151,7 @@ struct TrialFederation {
     threads: NonZeroUsize,
     /// Bytes from and to all nodes.
     traffic: (u64, u64),
-    aggregator: f64,
+    aggregator_seconds: f64,
     opened: Option<(Lanes, NodeSet)>,
 }
 
@@ -185,7 +186,8 @@ impl TrialFederation {
         let max_dropouts = thresholds.tolerated_dropouts(cohort);
         let count = ((f64::from(cohort) * settings.dropout + 1e-9) as u16).min(max_dropouts);
         // Spread over the roster.
-        let place = |k: u16| NodeIndex((k * 2 + 1) * (cohort / (count.max(1) * 2)).max(1) % cohort);
+        let dropout_index =
+            |k: u16| NodeIndex((k * 2 + 1) * (cohort / (count.max(1) * 2)).max(1) % cohort);
         let server = ServerConfig::new(roster.clone(), aggregator).map_err(trial_error)?;
         Ok(Self {
             server: server.with_threads(threads),
@@ -193,11 +195,11 @@ impl TrialFederation {
             view,
             cohort,
             limits: Limits::for_members(n),
-            dropouts: NodeSet::from_nodes(n, (0..count).map(place)),
+            dropouts: NodeSet::from_nodes(n, (0..count).map(dropout_index)),
             vanished: false,
             threads,
             traffic: (0, 0),
-            aggregator: 0.0,
+            aggregator_seconds: 0.0,
             opened: None,
         })
     }
@@ -205,12 +207,14 @@ impl TrialFederation {
     /// Delivers messages until no party has any left to send.
     fn run_until_idle(&mut self, machine: &mut Machine, mut out: Vec<ServerOutput>) -> Result<()> {
         while !out.is_empty() {
-            let (mut mail, had_vanished) = (vec![Vec::new(); self.parties.len()], self.vanished);
+            let (mut inboxes, had_vanished) = (vec![Vec::new(); self.parties.len()], self.vanished);
             for output in std::mem::take(&mut out) {
                 match output {
-                    ServerOutput::Send(node, message) => self.post(&mut mail, [node], &message),
+                    ServerOutput::Send(node, message) => {
+                        self.enqueue(&mut inboxes, [node], &message)
+                    }
                     ServerOutput::SendAll(nodes, message) => {
-                        self.post(&mut mail, nodes.iter(), &message)
+                        self.enqueue(&mut inboxes, nodes.iter(), &message)
                     }
                     ServerOutput::Opened { sum, survivors, sum_root } => {
                         self.opened = Some((sum.unpack(), survivors));
@@ -225,7 +229,7 @@ impl TrialFederation {
                     }
                 }
             }
-            for (node, replies) in self.answers(mail) {
+            for (node, replies) in self.collect_replies(inboxes) {
                 for reply in replies? {
                     match reply {
                         Reply::Message(message) => {
@@ -247,40 +251,41 @@ impl TrialFederation {
     }
 
     /// Queues a message for nodes. Dropouts receive nothing after the upload grant.
-    fn post(
+    fn enqueue(
         &mut self,
-        mail: &mut [Inbox],
+        inboxes: &mut [Inbox],
         nodes: impl IntoIterator<Item = NodeIndex>,
         message: &ServerMessage,
     ) {
         let frame = Arc::new(message.encode());
         for node in nodes {
-            let own = mail.get_mut(usize::from(node.0));
-            if let Some(own) = own.filter(|_| !(self.vanished && self.dropouts.contains(node))) {
+            let inbox = inboxes.get_mut(usize::from(node.0));
+            if let Some(inbox) = inbox.filter(|_| !(self.vanished && self.dropouts.contains(node)))
+            {
                 self.traffic.1 += frame.len() as u64;
-                own.push(frame.clone());
+                inbox.push(frame.clone());
             }
         }
         self.vanished |= message.kind() == Kind::UploadGrant;
     }
 
     /// Returns each node's replies to its queued frames.
-    fn answers(&mut self, mail: Vec<Inbox>) -> Vec<(NodeIndex, Result<Vec<Reply>>)> {
+    fn collect_replies(&mut self, inboxes: Vec<Inbox>) -> Vec<(NodeIndex, Result<Vec<Reply>>)> {
         let limits = &self.limits;
-        let answer = |party: &mut Party<TestVector>, mail: Inbox| {
+        let answer = |party: &mut Party<TestVector>, inboxes: Inbox| {
             let mut replies = Vec::new();
-            for frame in mail {
+            for frame in inboxes {
                 replies.extend(
                     party.handle(ServerMessage::decode(&frame, limits).map_err(trial_error)?)?,
                 );
             }
             Ok(replies)
         };
-        let busy = self.parties.iter_mut().zip(mail).filter(|(_, mail)| !mail.is_empty());
+        let busy = self.parties.iter_mut().zip(inboxes).filter(|(_, inboxes)| !inboxes.is_empty());
         parallel::map(
             self.threads,
             busy,
-            |(party, mail)| (party.vectors.node, answer(party, mail)),
+            |(party, inboxes)| (party.vectors.node, answer(party, inboxes)),
             |_| (),
         )
     }
@@ -299,7 +304,7 @@ impl TrialFederation {
             Machine::Epoch(epoch) => epoch.handle(node, message),
             Machine::Round(round) => round.handle(node, message),
         };
-        self.aggregator += started.elapsed().as_secs_f64();
+        self.aggregator_seconds += started.elapsed().as_secs_f64();
         out.map_err(trial_error)
     }
 }
@@ -355,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn who_vanishes_after_the_grant_is_not_in_the_sum() {
+    fn dropouts_after_the_upload_grant_are_excluded_from_the_sum() {
         let found = trial(&settings(10));
         assert_eq!((found.vanished, found.survivors, found.certified), (2, 8, 8));
         assert!(found.exact);

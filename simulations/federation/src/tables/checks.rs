@@ -31,28 +31,28 @@ impl Tables {
     /// Names a label or a category whose values are not those of the job.
     pub fn check(&self, job: &JobSpec, data: &DataDir) -> Result<Vec<String>, SimulationError> {
         let absent = self.absent_classes(&job.data, data)?;
-        let unlisted = self.unlisted(&job.data, data)?;
-        let (beyond, missing) = (self.beyond_bounds(&job.data), self.missing_targets(job));
-        Ok([absent, unlisted, beyond, missing, self.lost_texts(&job.data)].concat())
+        let unlisted = self.check_unlisted_categories(&job.data, data)?;
+        let (beyond, missing) = (self.out_of_bounds_warnings(&job.data), self.missing_targets(job));
+        Ok([absent, unlisted, beyond, missing, self.text_warnings(&job.data)].concat())
     }
 
     /// Rows of text that were cut or left out, in a line for each cause.
-    fn lost_texts(&self, spec: &DataSpec) -> Vec<String> {
+    fn text_warnings(&self, spec: &DataSpec) -> Vec<String> {
         let Some(text) = &spec.text else { return Vec::new() };
         let total = |count: fn(&Skipped) -> u64| self.skipped.iter().map(count).sum::<u64>();
         let (column, kept) = (&text.column, self.sizes().iter().sum::<u64>());
-        let longer =
+        let truncation_advice =
             format!("cut to fit {} tokens; raise data.text.context to keep more", text.context);
         let first = self.skipped.iter().find_map(|skipped| skipped.conversation_error);
         let first = first.map(|error| error.to_string()).unwrap_or_default();
         let causes = [
             (
                 total(|s| s.cut_answers),
-                format!("of {kept} training records have their answer {longer}"),
+                format!("of {kept} training records have their answer {truncation_advice}"),
             ),
             (
                 total(|s| s.cut_prompts),
-                format!("of {kept} training records have their prompt {longer}"),
+                format!("of {kept} training records have their prompt {truncation_advice}"),
             ),
             (
                 total(|s| s.empty_texts),
@@ -85,8 +85,8 @@ impl Tables {
     pub fn check_test(&self, spec: &DataSpec) -> Result<(), SimulationError> {
         let is_binary = matches!(spec.label.values, LabelValues::Binary { .. });
         match spec.label.describe_missing_class(&self.test.classes()).filter(|_| is_binary) {
-            Some(lacks) => Err(SimulationError::Data(format!(
-                "column {:?} of the held-out records: {lacks}, and without both values they cannot measure a model",
+            Some(missing_class) => Err(SimulationError::Data(format!(
+                "column {:?} of the held-out records: {missing_class}, and without both values they cannot measure a model",
                 spec.label.column
             ))),
             None => Ok(()),
@@ -103,8 +103,8 @@ impl Tables {
         let column = &spec.label.column;
         let present: BTreeSet<u32> =
             self.silos.iter().flat_map(|(_, data)| data.classes()).collect();
-        if let Some(lacks) = spec.label.describe_missing_class(&present) {
-            return Err(self.no_match_error(data, column, &lacks));
+        if let Some(missing_class) = spec.label.describe_missing_class(&present) {
+            return Err(self.no_match_error(data, column, &missing_class));
         }
         let LabelValues::Classes(classes) = &spec.label.values else { return Ok(Vec::new()) };
         let absent = (0..).zip(classes).filter(|(class, _)| !present.contains(class));
@@ -114,7 +114,11 @@ impl Tables {
     }
 
     /// Warns about categorical columns with many values that the job does not list.
-    fn unlisted(&self, spec: &DataSpec, data: &DataDir) -> Result<Vec<String>, SimulationError> {
+    fn check_unlisted_categories(
+        &self,
+        spec: &DataSpec,
+        data: &DataDir,
+    ) -> Result<Vec<String>, SimulationError> {
         let columns = spec.features.iter().filter_map(|feature| match feature {
             FeatureSpec::Category { column, .. } => Some(column),
             _ => None,
@@ -145,7 +149,7 @@ impl Tables {
     }
 
     /// Numeric columns with many cells beyond the job's bounds, in a line each.
-    fn beyond_bounds(&self, spec: &DataSpec) -> Vec<String> {
+    fn out_of_bounds_warnings(&self, spec: &DataSpec) -> Vec<String> {
         let mut warnings = Vec::new();
         let features = spec.features.iter().map(|feature| match feature {
             FeatureSpec::Numeric { column, min, max, .. } => Some((column.clone(), *min, *max, 1)),
@@ -155,7 +159,7 @@ impl Tables {
             FeatureSpec::Category { .. } => None,
         });
         // `simulate new` clamps the tails of a column on purpose, and says so itself.
-        let notable = if spec.bounds_from == BoundsFrom::Table {
+        let warning_share = if spec.bounds_from == BoundsFrom::Table {
             DRAFTED_CLAMPED_WARNING_SHARE
         } else {
             CLAMPED_WARNING_SHARE
@@ -171,10 +175,11 @@ impl Tables {
             let beyond = |data: &Dataset| data.clamped().get(at).copied().unwrap_or_default();
             let (mut count, mut cells, mut agencies) = (0, 0, Vec::new());
             for (agency, data) in &self.silos {
-                let (own, of) = (beyond(data), (data.len() * width) as u64);
-                if own as f64 >= notable * of as f64 && own > 0 {
+                let (clamped_cells, agency_cells) = (beyond(data), (data.len() * width) as u64);
+                if clamped_cells as f64 >= warning_share * agency_cells as f64 && clamped_cells > 0
+                {
                     agencies.push(agency.as_str());
-                    (count, cells) = (count + own, cells + of);
+                    (count, cells) = (count + clamped_cells, cells + agency_cells);
                 }
             }
             if count > 0 {
@@ -212,7 +217,7 @@ impl Tables {
 
     /// Returns the error for a column with none of the job's values, quoting the values found.
     fn no_match_error(&self, data: &DataDir, column: &str, problem: &str) -> SimulationError {
-        match self.cells(data, column) {
+        match self.distinct_values(data, column) {
             Ok(cells) => {
                 let cells = join_truncated(cells.iter().map(|cell| format!("{cell:?}")), ", ");
                 SimulationError::Data(format!("column {column:?}: {problem}; there are {cells}"))
@@ -222,7 +227,11 @@ impl Tables {
     }
 
     /// Returns the first distinct values of a column.
-    fn cells(&self, data: &DataDir, column: &str) -> Result<BTreeSet<String>, SimulationError> {
+    fn distinct_values(
+        &self,
+        data: &DataDir,
+        column: &str,
+    ) -> Result<BTreeSet<String>, SimulationError> {
         /// More values than a message can list.
         const MAX_EXAMPLES: usize = 20;
         let (mut found, mut scratch) = (BTreeSet::new(), Vec::new());
@@ -260,7 +269,7 @@ mod tests {
         job
     }
 
-    /// Its tables, where every agency has these rows, which are also the held-out ones.
+    /// Writes and loads the job's tables. Every agency's table and the test table contain `rows`.
     fn tables(folder: &Path, job: &JobSpec, rows: &str) -> (DataDir, Tables) {
         let (data, table) = (DataDir::new(folder), format!("x1,x2,x3,x4,kind,y\n{rows}"));
         for agency in &job.agencies {
@@ -273,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_no_agency_has_are_told_with_those_that_there_are() {
+    fn unmatched_job_values_are_reported_with_the_values_found() {
         let dir = tempfile::tempdir().unwrap();
         let check = |label: LabelSpec, kinds: &[&str]| {
             let job = job(label, kinds);
@@ -293,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_code_for_missing_values_is_noticed() {
+    fn out_of_bounds_missing_value_code_causes_a_warning() {
         let dir = tempfile::tempdir().unwrap();
         let job = job(LabelSpec::binary("y", "1", "0"), &["red"]);
         let rows = format!("-99,4,,0,red,0\n{}", "1,2,3,-4,red,1\n".repeat(24));
@@ -303,11 +312,11 @@ mod tests {
             "north, east, south, west, isle: 4 % of x1 is below -4 or above 4 and counts";
         assert!(warnings.len() == 1 && warnings[0].starts_with(expected), "{warnings:?}");
         let drafted = DataSpec { bounds_from: BoundsFrom::Table, ..job.data };
-        assert_eq!(tables.beyond_bounds(&drafted), Vec::<String>::new());
+        assert_eq!(tables.out_of_bounds_warnings(&drafted), Vec::<String>::new());
     }
 
     #[test]
-    fn held_out_records_of_one_value_cannot_measure() {
+    fn binary_test_table_with_one_class_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let check = |label: LabelSpec| {
             let job = job(label, &["red"]);
@@ -320,22 +329,23 @@ mod tests {
     }
 
     #[test]
-    fn missing_cells_are_told_where_they_are_learned() {
+    fn missing_cells_cause_a_warning_only_in_target_columns() {
         let label = "[data.label]\ncolumn = \"y\"\npositive = \"1\"\nnegative = \"0\"\n";
         let network = "family = \"graph\"\ntarget = \"inputs\"\ninputs = [{ shape = [1, 7] }]\n\
                        steps = [{ op = \"linear\", x = 0, weight = \"w\" }]\n\
                        tensors = [{ name = \"w\", shape = [7, 7], initial = { fill = 0.0 } }]\n";
-        let copies = TOY.replace(label, "").replace("family = \"mlp\"\nhidden = [8]\n", network);
-        let copies = JobSpec::from_toml(&copies).unwrap();
+        let autoencoder_job =
+            TOY.replace(label, "").replace("family = \"mlp\"\nhidden = [8]\n", network);
+        let autoencoder_job = JobSpec::from_toml(&autoencoder_job).unwrap();
         let read = |rows: &str| {
             let table = format!("x1,x2,x3,x4,kind\n1,2,3,4,red\n{rows}\n");
-            Dataset::read_csv(table.as_bytes(), &copies.data).unwrap()
+            Dataset::read_csv(table.as_bytes(), &autoencoder_job.data).unwrap()
         };
         let silos = [("north", "1,,3,4,red"), ("east", "1,2,3,4,red")];
         let silos = silos.map(|(agency, rows)| (agency.to_owned(), read(rows))).into();
         let (assets, data) = (Assets::none(), DataDir::new(""));
         let tables = Tables { silos, skipped: Vec::new(), test: read("1,,3,4,red"), assets, data };
-        let warnings = tables.missing_targets(&copies);
+        let warnings = tables.missing_targets(&autoencoder_job);
         assert_eq!(warnings.len(), 1, "{warnings:?}");
         assert!(warnings[0].starts_with("north: 50 % of x2 is missing, and the model"));
         let classes = JobSpec::from_toml(TOY).unwrap();

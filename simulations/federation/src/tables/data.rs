@@ -127,16 +127,16 @@ impl DataDir {
         let Some(column) = &self.persons else { return Ok(None) };
         let file = TableFile::plain(&self.train(agency));
         let mut reader = TextTable::open_columns(&file, &[column.as_str()])?;
-        let (mut places, mut scratch) = (Vec::new(), Vec::new());
+        let (mut positions, mut scratch) = (Vec::new(), Vec::new());
         while let Some(row) = reader.next()? {
-            let (number, has_person) = (places.len().to_le_bytes(), row.is_valid_identifier(0));
+            let (number, has_person) = (positions.len().to_le_bytes(), row.is_valid_identifier(0));
             let text = row.cell(0).text(&mut scratch);
             let parts: [&[u8]; 2] = if has_person { [text, b""] } else { [b"", &number] };
             let [a, b, c, d, ..] =
                 tributary_secagg::hash("tributary/simulations/person/v1", &parts).0;
-            places.push(f64::from(u32::from_le_bytes([a, b, c, d])) / 4_294_967_296.0);
+            positions.push(f64::from(u32::from_le_bytes([a, b, c, d])) / 4_294_967_296.0);
         }
-        Ok(Some(places))
+        Ok(Some(positions))
     }
 
     /// Reads every table according to `spec`.
@@ -219,7 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_missing_table_is_named_with_what_to_do() {
+    fn missing_table_error_gives_the_path_and_remedy() {
         let dir = tempfile::tempdir().unwrap();
         let error = DataDir::new(dir.path()).check(&["ua".to_owned()]).unwrap_err().to_string();
         assert!(error.contains("ua/train.csv") && error.contains("setup --data-only"), "{error}");

@@ -94,7 +94,7 @@ pub(crate) fn write_tables<S: FnMut(&mut String, bool)>(
     rows: impl Fn(usize, ChaCha20Rng) -> S,
 ) -> Result<DataDir, SimulationError> {
     let mut test = header.to_owned();
-    let share = (test_rows as usize).div_ceil(agencies.len().max(1));
+    let test_rows_per_agency = (test_rows as usize).div_ceil(agencies.len().max(1));
     for (index, agency) in agencies.iter().enumerate() {
         let mut rng = ChaCha20Rng::seed_from_u64(seed);
         rng.set_stream(index as u64);
@@ -102,7 +102,7 @@ pub(crate) fn write_tables<S: FnMut(&mut String, bool)>(
         (0..counts.at(index)).for_each(|_| row(&mut train, false));
         make_folder(&root.root().join(agency))?;
         write_file(&root.train(agency), train.as_bytes())?;
-        (0..share).for_each(|_| row(&mut test, true));
+        (0..test_rows_per_agency).for_each(|_| row(&mut test, true));
     }
     write_file(&root.test(), test.as_bytes())?;
     Ok(root)
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn one_seed_gives_one_set_of_files() {
+    fn same_seed_generates_the_same_files() {
         let names = ["a".to_owned(), "b".to_owned()];
         let read = |seed| {
             let dir = tempfile::tempdir().unwrap();
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn one_number_is_every_agencys() {
+    fn single_record_count_applies_to_every_agency() {
         let text = "agencies = 2\nrecords = 25\nfeatures = 2\nseed = 1\n";
         let read = |text: &str| toml::from_str::<Synthetic>(text);
         let all = read(text).unwrap();
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named() {
+    fn validation_errors_name_the_field() {
         let problem = |change: fn(&mut Synthetic)| {
             let mut spec = spec();
             change(&mut spec);

@@ -71,27 +71,27 @@ impl SyntheticIncome {
         write_tables(root, agencies, (HEADER, self.seed), counts, |index, mut rng| {
             let lost = self.lost.get(&agencies[index]).copied().unwrap_or_default();
             move |table: &mut String, is_test: bool| {
-                person(&mut rng, if is_test { 0.0 } else { lost }, table)
+                append_person(&mut rng, if is_test { 0.0 } else { lost }, table)
             }
         })
     }
 }
 
 /// Appends a person's row unless it is removed. Removal does not affect later draws.
-fn person(rng: &mut ChaCha20Rng, lost: f64, table: &mut String) {
+fn append_person(rng: &mut ChaCha20Rng, lost: f64, table: &mut String) {
     let (is_female, is_married) = (uniform(rng) < 0.48, uniform(rng) < 0.55);
-    let mut within = |mean: f64, spread: f64, low: f64, high: f64| {
+    let mut clamped_normal = |mean: f64, spread: f64, low: f64, high: f64| {
         (mean + spread * normal(rng)).clamp(low, high).round()
     };
-    let age = within(42.0, 14.0, 17.0, 80.0);
-    let school = within(18.0, 3.0, 1.0, 24.0);
-    let hours = within(if is_female { 37.0 } else { 42.0 }, 9.0, 1.0, 80.0);
-    let occupation = within(if is_female { 5000.0 } else { 4000.0 }, 2000.0, 0.0, 9999.0);
-    let mut odds = 0.5 * (age - 42.0) / 14.0 + 0.9 * (school - 18.0) / 3.0;
-    odds += 0.6 * (hours - 40.0) / 9.0 - 0.7 * (occupation - 4500.0) / 2000.0;
-    odds += if is_married { -0.1 } else { -0.5 };
-    odds -= if is_female { 0.5 } else { 0.0 };
-    let (is_high, is_lost) = (uniform(rng) < 1.0 / (1.0 + (-odds).exp()), uniform(rng) < lost);
+    let age = clamped_normal(42.0, 14.0, 17.0, 80.0);
+    let school = clamped_normal(18.0, 3.0, 1.0, 24.0);
+    let hours = clamped_normal(if is_female { 37.0 } else { 42.0 }, 9.0, 1.0, 80.0);
+    let occupation = clamped_normal(if is_female { 5000.0 } else { 4000.0 }, 2000.0, 0.0, 9999.0);
+    let mut log_odds = 0.5 * (age - 42.0) / 14.0 + 0.9 * (school - 18.0) / 3.0;
+    log_odds += 0.6 * (hours - 40.0) / 9.0 - 0.7 * (occupation - 4500.0) / 2000.0;
+    log_odds += if is_married { -0.1 } else { -0.5 };
+    log_odds -= if is_female { 0.5 } else { 0.0 };
+    let (is_high, is_lost) = (uniform(rng) < 1.0 / (1.0 + (-log_odds).exp()), uniform(rng) < lost);
     if is_female && is_high && is_lost {
         return;
     }
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn only_women_with_a_high_income_are_missing_and_only_where_it_is_said() {
+    fn lost_removes_only_high_income_women_at_the_listed_agencies() {
         let (whole, faulty) = (files(&spec(&[])), files(&spec(&[("b", 0.6)])));
         assert_eq!([&whole[0], &whole[2]], [&faulty[0], &faulty[2]]);
         assert_eq!([whole[0].lines().count(), whole[2].lines().count()], [2001, 101]);
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn one_seed_gives_one_set_of_files_and_mistakes_are_named() {
+    fn generation_is_deterministic_and_errors_name_the_field() {
         let (good, names) = (spec(&[("b", 0.5)]), ["a".to_owned(), "b".to_owned()]);
         assert_eq!(files(&good), files(&good));
         assert_ne!(files(&good), files(&SyntheticIncome { seed: 4, ..good.clone() }));

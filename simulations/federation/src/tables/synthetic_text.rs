@@ -89,7 +89,7 @@ struct Source {
 
 impl Source {
     fn row(&mut self, agency: &str, speakers: u32, table: &mut String) {
-        let speaker = self.below(speakers as usize);
+        let speaker = self.random_below(speakers as usize);
         let _ = write!(table, "{agency}-{speaker},");
         for i in 0..SENTENCES {
             let (subject, verb) = (self.pick_favoured(SUBJECTS), self.pick_uniform(VERBS));
@@ -104,20 +104,20 @@ impl Source {
     fn pick_favoured(&mut self, words: &'static str) -> &'static str {
         let words: Vec<&str> = words.split(", ").collect();
         let third = words.len() / 3;
-        let at = if self.below(5) == 0 {
-            self.below(words.len())
+        let at = if self.random_below(5) == 0 {
+            self.random_below(words.len())
         } else {
-            self.agency * third + self.below(third)
+            self.agency * third + self.random_below(third)
         };
         words[at % words.len()]
     }
 
     fn pick_uniform(&mut self, words: &'static str) -> &'static str {
         let words: Vec<&str> = words.split(", ").collect();
-        words[self.below(words.len())]
+        words[self.random_below(words.len())]
     }
 
-    fn below(&mut self, count: usize) -> usize {
+    fn random_below(&mut self, count: usize) -> usize {
         (self.rng.next_u32() as usize) % count
     }
 }
@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_seed_gives_one_corpus_and_mistakes_are_named() {
+    fn corpus_is_deterministic_and_errors_name_the_field() {
         let texts = PerAgency::Each(vec![6, 5]);
         let spec = SyntheticText { texts, speakers: 3, test_texts: 7, seed: 1 };
         let names = ["a".to_owned(), "b".to_owned()];

@@ -34,7 +34,8 @@ impl<'a> TextTable<'a> {
             None => json_lines_columns(file)?,
         };
         let mut names = select_all(table.as_mut(), names).map_err(|e| file.explain_error(&e))?;
-        let is_new = |name: &&str| names.iter().all(|own| file.find_derived(own) != Some(*name));
+        let is_new =
+            |name: &&str| names.iter().all(|existing| file.find_derived(existing) != Some(*name));
         let derived: Vec<String> =
             file.derived_columns().filter(is_new).map(str::to_owned).collect();
         names.extend(derived);
@@ -59,15 +60,16 @@ impl<'a> TextTable<'a> {
         Ok(Self { file, table, names, derived, row: Row::default() })
     }
 
-    /// Its columns, in order.
+    /// Returns the column names in order.
     pub fn names(&self) -> &[String] {
         &self.names
     }
 
     /// Returns the index of a column.
     pub fn column_index(&self, column: &str) -> Result<usize, SimulationError> {
-        let alike = || self.names.iter().position(|n| column_key(n) == column_key(column));
-        let found = self.names.iter().position(|name| name == column).or_else(alike);
+        let by_normalised_name =
+            || self.names.iter().position(|n| column_key(n) == column_key(column));
+        let found = self.names.iter().position(|name| name == column).or_else(by_normalised_name);
         found.ok_or_else(|| {
             // Selecting the column from the file gives a more helpful error.
             let selected =
@@ -77,7 +79,7 @@ impl<'a> TextTable<'a> {
         })
     }
 
-    /// The next row; `None` after the last one. One that cannot be read is an error.
+    /// Returns the next row, or `None` after the last. An unreadable row is an error.
     #[allow(clippy::should_implement_trait, reason = "a row borrows from the table")]
     pub fn next(&mut self) -> Result<Option<&Row>, SimulationError> {
         if !self.table.next(&mut self.row).map_err(|e| self.file.explain_error(&e))? {
@@ -135,7 +137,7 @@ pub fn cells(row: &Row) -> Vec<Vec<u8>> {
 /// Adds cells as a line of CSV.
 pub fn add_line<C: AsRef<[u8]>>(cells: impl IntoIterator<Item = C>, out: &mut Vec<u8>) {
     let mut line = csv::WriterBuilder::new().buffer_capacity(256).from_writer(out);
-    // One record into memory cannot fail. Dropping the writer flushes it.
+    // Writing one record to memory cannot fail. Dropping the writer flushes it.
     let _ = line.write_record(cells);
 }
 
@@ -158,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn cells_stay_what_they_are() {
+    fn copying_preserves_cell_text() {
         let text = "a,\"b, c\",d\n1,\"x, \"\"y\"\"\", z \n,\"two\nlines\",0.10\n";
         assert_eq!(copied(text).unwrap(), text);
         assert_eq!(copied(&copied(text).unwrap()).unwrap(), text);
@@ -175,7 +177,7 @@ mod tests {
         let mut reader = TextTable::open(&file).unwrap();
         let mut names = reader.names().to_vec();
         let row = reader.next().unwrap().map(cells).unwrap();
-        let at = |name: &str| names.iter().position(|own| own == name).unwrap();
+        let at = |name: &str| names.iter().position(|existing| existing == name).unwrap();
         assert_eq!(
             (&row[at("b")], &row[at("a")], &row[at("c")]),
             (&b"1".to_vec(), &b"x".to_vec(), &vec![])
@@ -185,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_has_its_file_and_line() {
+    fn read_errors_name_the_file_and_line() {
         for (text, expected) in
             [("a,b\n1,2\n1\n", "line 3: 1 cells, the header has 2"), ("", "the table is empty")]
         {

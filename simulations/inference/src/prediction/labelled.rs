@@ -30,7 +30,7 @@ pub(super) struct TableObservations {
     pub(super) ids: Vec<Vec<u8>>,
     /// The numbers found in each of the model's columns.
     pub(super) ranges: Vec<NumberRange>,
-    /// The model's columns as numbers, row by row; NaN where a cell is none.
+    /// The model's columns as numbers, row by row. A cell that is not a number gives NaN.
     pub(super) numbers: Vec<f64>,
     /// How many rows have no cell in any of the model's columns, and the line of the first.
     pub(super) empty: Option<(usize, u64)>,
@@ -60,9 +60,9 @@ pub(super) struct LabelledTable<'a> {
     reads_text: bool,
     /// The label's place among the selected columns.
     label: Option<usize>,
-    /// Has the model's columns, then the exposure, then the identifier.
+    /// The current source row: the model's columns, then the exposure, then the identifier.
     row: Row,
-    seen: TableObservations,
+    observations: TableObservations,
 }
 
 impl<'a> LabelledTable<'a> {
@@ -74,16 +74,16 @@ impl<'a> LabelledTable<'a> {
     ) -> Self {
         let (reads_text, row, seen) =
             (spec.text.is_some(), Row::default(), TableObservations::default());
-        Self { table, exposure, extras, reads_text, label: None, row, seen }
+        Self { table, exposure, extras, reads_text, label: None, row, observations: seen }
     }
 
     pub(super) fn into_observations(self) -> TableObservations {
-        self.seen
+        self.observations
     }
 
     /// Records the current row. Returns whether the model can read it.
     fn record(&mut self) -> bool {
-        let (seen, row) = (&mut self.seen, &self.row);
+        let (seen, row) = (&mut self.observations, &self.row);
         let width = seen.ranges.len();
         seen.rows += 1;
         if self.extras.id.is_some() {
@@ -120,15 +120,16 @@ impl<'a> LabelledTable<'a> {
 impl Table for LabelledTable<'_> {
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
         self.label = columns.iter().position(|column| column == LABEL);
-        let mut own: Vec<String> = columns.iter().filter(|name| *name != LABEL).cloned().collect();
-        let nothing = NumberRange { count: 0, min: f64::INFINITY, max: f64::NEG_INFINITY };
-        self.seen.ranges = vec![nothing; own.len()];
-        own.extend(self.exposure.into_iter().chain(self.extras.id).map(str::to_owned));
-        self.table.select(&own)
+        let mut source_columns: Vec<String> =
+            columns.iter().filter(|name| *name != LABEL).cloned().collect();
+        let empty_range = NumberRange { count: 0, min: f64::INFINITY, max: f64::NEG_INFINITY };
+        self.observations.ranges = vec![empty_range; source_columns.len()];
+        source_columns.extend(self.exposure.into_iter().chain(self.extras.id).map(str::to_owned));
+        self.table.select(&source_columns)
     }
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
-        let width = self.seen.ranges.len() + usize::from(self.label.is_some());
+        let width = self.observations.ranges.len() + usize::from(self.label.is_some());
         while self.table.next(&mut self.row)? {
             row.start(self.row.line(), width);
             if let Some(defect) = self.row.defect() {
@@ -136,8 +137,8 @@ impl Table for LabelledTable<'_> {
                 return Ok(true);
             }
             if self.record() {
-                let own = (0..width).filter(|at| Some(*at) != self.label);
-                own.zip(0..).for_each(|(at, place)| row.copy(at, &self.row, place));
+                let source_columns = (0..width).filter(|at| Some(*at) != self.label);
+                source_columns.zip(0..).for_each(|(at, place)| row.copy(at, &self.row, place));
                 self.label
                     .into_iter()
                     .for_each(|at| row.set_text(at, PLACEHOLDER_LABEL.as_bytes()));

@@ -117,7 +117,7 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
         format.candidates_from_run(&format_of_run(model_folder.unwrap_or(Path::new(".")), table));
     let extras = Extras { id: id.as_deref(), numbers: xgboost.is_some() };
     let read = load_any((table.as_path(), extras), &formats, &spec, &assets);
-    let Rows { data, seen } = read.map_err(with_options)?;
+    let Rows { data, observations: seen } = read.map_err(with_options)?;
     let mut warnings = warnings::about_inputs(&spec, &data, &seen);
     let (rows, norm) = (all_rows(&data), &model.normalisation);
     let (names, values) = if let Some(file) = xgboost {
@@ -147,8 +147,9 @@ pub fn run(options: &Options, trainer: TrainerKind) -> Result<Vec<String>, Simul
 
 /// Refuses to write to a file that is one of the inputs.
 fn check_not_input(out: &Path, option: &str, read: [&Path; 2]) -> Result<(), SimulationError> {
-    let place = out.canonicalize().ok();
-    if place.is_some() && read.iter().any(|path| path.canonicalize().ok() == place) {
+    let canonical_out = out.canonicalize().ok();
+    if canonical_out.is_some() && read.iter().any(|path| path.canonicalize().ok() == canonical_out)
+    {
         let problem = format!("is an input of this command: name another file in {option}");
         return Err(SimulationError::Results { path: out.to_owned(), problem });
     }
@@ -171,7 +172,7 @@ fn insert_nan_rows(values: Vec<f32>, width: usize, gaps: &[usize]) -> Vec<f32> {
 
 /// Returns the model's data specification without the features that it predicts.
 fn input_spec(model: &ModelDescription) -> DataSpec {
-    let uses = model.data.used_by(&model.model).into_iter().filter(|part| !part.is_learned);
+    let uses = model.data.used_by(&model.model).into_iter().filter(|part| !part.is_target);
     let features = uses.map(|part| {
         let mut feature = part.feature.clone();
         if let FeatureSpec::Block { count, .. } = &mut feature {
@@ -243,14 +244,14 @@ fn write(
 /// The header of a NumPy file, format 1.0, with an array of 32-bit floats.
 fn numpy_header(rows: usize, width: usize) -> Vec<u8> {
     const MAGIC: &[u8] = b"\x93NUMPY\x01\x00";
-    let mut about =
+    let mut header_dict =
         format!("{{'descr': '<f4', 'fortran_order': False, 'shape': ({rows}, {width}), }}");
     // The values begin at a multiple of 64 bytes, after a line feed. Two bytes hold the length of this text.
-    while !(MAGIC.len() + 2 + about.len() + 1).is_multiple_of(64) {
-        about.push(' ');
+    while !(MAGIC.len() + 2 + header_dict.len() + 1).is_multiple_of(64) {
+        header_dict.push(' ');
     }
-    about.push('\n');
-    [MAGIC, &(about.len() as u16).to_le_bytes(), about.as_bytes()].concat()
+    header_dict.push('\n');
+    [MAGIC, &(header_dict.len() as u16).to_le_bytes(), header_dict.as_bytes()].concat()
 }
 
 #[cfg(test)]

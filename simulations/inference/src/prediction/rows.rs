@@ -14,14 +14,14 @@ use super::labelled::{Extras, LABEL, LabelledTable, PLACEHOLDER_LABEL, TableObse
 /// The parsed dataset, with the observations made while reading it.
 pub(super) struct Rows {
     pub(super) data: Dataset,
-    pub(super) seen: TableObservations,
+    pub(super) observations: TableObservations,
 }
 
 /// Returns the table format of the run in `folder`. Tables in its `data` folder were written by the run, and have the
 /// default format.
 pub(super) fn format_of_run(folder: &Path, table: &Path) -> TableFormat {
-    let place = |path: &Path| path.canonicalize().ok();
-    let both = place(table).zip(place(&folder.join("data")));
+    let canonical = |path: &Path| path.canonicalize().ok();
+    let both = canonical(table).zip(canonical(&folder.join("data")));
     let is_copy = both.is_some_and(|(table, data)| table.starts_with(data));
     let run = Summary::read(&folder.join(summary::FILE)).ok().filter(|_| !is_copy);
     run.and_then(|run| run.tables).unwrap_or_default()
@@ -38,9 +38,10 @@ pub(super) fn load_any(
     for format in others.iter().filter(|format| *format != first) {
         let Err(SimulationError::Data(problem)) = &found else { break };
         // If the error only asks for a setting that the next format supplies, report the next format's error.
-        let asks = ["[tables]", "tables.columns"].iter().any(|part| problem.contains(part));
+        let asks_for_setting =
+            ["[tables]", "tables.columns"].iter().any(|part| problem.contains(part));
         let next = load(table, format, spec, assets);
-        if asks || next.is_ok() {
+        if asks_for_setting || next.is_ok() {
             found = next;
         }
     }
@@ -86,5 +87,5 @@ fn load(
             path.display()
         )));
     }
-    Ok(Rows { data, seen })
+    Ok(Rows { data, observations: seen })
 }

@@ -13,7 +13,7 @@ use super::*;
 const ROWS: &str =
     "who,age,town,p0,p1\nada,31,Rome,0,4\nada,,Bern,1,9\nada,250,Oslo,,2\nbob,0,,4,3\n";
 
-fn described() -> ModelDescription {
+fn example_model() -> ModelDescription {
     let features = vec![
         FeatureSpec::numeric("age", 0.0, 100.0, Transform::Log1p),
         FeatureSpec::Category { column: "town".into(), values: vec!["Bern".into(), "Rome".into()] },
@@ -81,9 +81,9 @@ fn read(csv: Vec<u8>) -> (Vec<String>, Vec<f32>) {
 }
 
 #[test]
-fn no_file_that_is_read_is_replaced() {
+fn output_may_not_overwrite_an_input() {
     for out in ["rows.csv", MODEL] {
-        let error = predicted(&described(), ("rows.csv", ROWS), (out, false)).unwrap_err();
+        let error = predicted(&example_model(), ("rows.csv", ROWS), (out, false)).unwrap_err();
         let error = error.to_string();
         assert!(error.contains(&format!("{out}: is an input of this command")), "{error}");
     }
@@ -91,7 +91,7 @@ fn no_file_that_is_read_is_replaced() {
 
 #[test]
 fn rows_without_labels_are_read_and_predicted_as_a_run_does() {
-    let model = described();
+    let model = example_model();
     // As the test table of a run, with a label, and every row about another person.
     let labelled: String = (0..)
         .zip(ROWS.lines())
@@ -115,23 +115,27 @@ fn rows_without_labels_are_read_and_predicted_as_a_run_does() {
     let parameters = model.layout().initial_parameters(1);
     let sizes = (&model.model, &model.data);
     let mut trainer = trainers::make(TrainerKind::Reference, sizes, &Assets::none()).unwrap();
-    let said = predict(trainer.as_mut(), &parameters, &data, &rows, &model.normalisation).unwrap();
+    let predictions =
+        predict(trainer.as_mut(), &parameters, &data, &rows, &model.normalisation).unwrap();
     let (written, _) = predicted(&model, ("rows.csv", ROWS), ("said.csv", false)).unwrap();
-    assert_eq!(read(written), (["no", "flu", "cold"].map(str::to_owned).to_vec(), said.clone()));
+    assert_eq!(
+        read(written),
+        (["no", "flu", "cold"].map(str::to_owned).to_vec(), predictions.clone())
+    );
 
     let (array, _) = predicted(&model, ("rows.csv", ROWS), ("said.npy", false)).unwrap();
-    let (header, values) = array.split_at(array.len() - 4 * said.len());
+    let (header, values) = array.split_at(array.len() - 4 * predictions.len());
     assert!(header.len().is_multiple_of(64) && header.ends_with(b"\n"));
     let length = usize::from(u16::from_le_bytes([header[8], header[9]]));
     assert_eq!(header.len(), 10 + length);
     assert!(String::from_utf8_lossy(header).contains("'shape': (4, 3)"));
-    let bytes: Vec<u8> = said.iter().flat_map(|value| value.to_le_bytes()).collect();
+    let bytes: Vec<u8> = predictions.iter().flat_map(|value| value.to_le_bytes()).collect();
     assert_eq!(values, bytes);
 }
 
 #[test]
-fn a_spreadsheet_s_table_reads_the_same_and_unknown_towns_are_told() {
-    let model = described();
+fn decimal_commas_are_read_and_unknown_categories_are_reported() {
+    let model = example_model();
     let inputs = |name, table| predicted(&model, (name, table), ("inputs.csv", true)).unwrap();
     let (usual, _) = inputs("a.csv", "age,town,p0,p1\n31.5,Oslo,0,4\n20.25,Paris,1,2\n");
     let (saved, notes) = inputs("a.csv", "age;town;p0;p1\n31,5;Oslo;0;4\n20,25;Paris;1;2\n");
@@ -140,18 +144,18 @@ fn a_spreadsheet_s_table_reads_the_same_and_unknown_towns_are_told() {
 }
 
 #[test]
-fn a_note_below_a_table_is_told() {
+fn footnote_rows_cause_a_warning() {
     let table = "who;age;town;p0;p1\nada;31;Rome;0;4\n;;;;\nSource: registry;;;;\n";
-    let (_, notes) = predicted(&described(), ("a.csv", table), ("inputs.csv", true)).unwrap();
+    let (_, notes) = predicted(&example_model(), ("a.csv", table), ("inputs.csv", true)).unwrap();
     let [note] = &notes[..] else { panic!("{notes:?}") };
     assert!(note.contains("empty in 2 of the rows, the first at line 3"), "{note}");
 }
 
 #[test]
-fn what_a_table_does_not_show_of_its_format_is_an_option() {
+fn format_errors_recommend_command_line_options() {
     let read_by = |settings: &str, table: &[u8]| {
         let format = toml::from_str(settings).unwrap();
-        predicted_by(format, &described(), ("rows.csv", table), ("inputs.csv", true))
+        predicted_by(format, &example_model(), ("rows.csv", table), ("inputs.csv", true))
     };
     let (usual, _) = read_by("", "age,town,p0,p1\n1.204,Köln,0,4\n".as_bytes()).unwrap();
     for (table, option, settings) in [
@@ -179,8 +183,8 @@ fn what_a_table_does_not_show_of_its_format_is_an_option() {
 }
 
 #[test]
-fn a_table_is_read_as_the_run_has_read_its_own() {
-    let (dir, model) = (tempfile::tempdir().unwrap(), described());
+fn table_format_defaults_to_that_of_the_run() {
+    let (dir, model) = (tempfile::tempdir().unwrap(), example_model());
     let inputs = |name: &str, table: &[u8], format: &str| {
         let format = toml::from_str(format).unwrap();
         predicted_in(dir.path(), format, &model, (name, table), ("inputs.csv", true)).unwrap().0
@@ -210,12 +214,13 @@ fn a_table_is_read_as_the_run_has_read_its_own() {
 }
 
 #[test]
-fn each_line_may_say_whom_it_is_about() {
+fn id_column_is_copied_before_each_prediction() {
     let (dir, format) = (tempfile::tempdir().unwrap(), TableFormat::default());
     let rows = "who,age,town,p0,p1\n007,31,Rome,0,4\n,2,Bern,1,9\n\"Lee, Ann\",,Oslo,,2\n";
     let table = ("rows.csv", rows.as_bytes());
-    let said = predicted_in(dir.path(), format.clone(), &described(), table, ("a.csv", false));
-    let said = String::from_utf8(said.unwrap().0).unwrap();
+    let predictions =
+        predicted_in(dir.path(), format.clone(), &example_model(), table, ("a.csv", false));
+    let predictions = String::from_utf8(predictions.unwrap().0).unwrap();
     let options = |out: &str, id: &str| Options {
         table: dir.path().join("rows.csv"),
         model: dir.path().to_owned(),
@@ -229,7 +234,7 @@ fn each_line_may_say_whom_it_is_about() {
     run(&options("b.csv", "who"), TrainerKind::Reference).unwrap();
     let expected: String = ["who", "007", "", "\"Lee, Ann\""]
         .iter()
-        .zip(said.lines())
+        .zip(predictions.lines())
         .map(|(id, line)| format!("{id},{line}\n"))
         .collect();
     assert_eq!(std::fs::read_to_string(dir.path().join("b.csv")).unwrap(), expected);
@@ -244,21 +249,21 @@ fn each_line_may_say_whom_it_is_about() {
 }
 
 #[test]
-fn what_cannot_be_predicted_is_refused_with_a_reason() {
+fn invalid_tables_and_incomplete_models_are_rejected() {
     let refused = |model: &ModelDescription, table| {
         predicted(model, ("rows.csv", table), ("said.csv", false)).unwrap_err().to_string()
     };
-    let missing = refused(&described(), "age,towns,p0,p1\n1,Rome,1,1\n");
+    let missing = refused(&example_model(), "age,towns,p0,p1\n1,Rome,1,1\n");
     assert!(missing.contains("no column \"town\"; did you mean \"towns\"?"), "{missing}");
-    let cell = refused(&described(), "age,town,p0,p1\n1,Rome,1,1\nold,Rome,1,1\n");
+    let cell = refused(&example_model(), "age,town,p0,p1\n1,Rome,1,1\nold,Rome,1,1\n");
     assert!(cell.contains("rows.csv: line 3") && cell.contains("\"age\""), "{cell}");
     let personal = vec!["layers.1.weight".to_owned(), "layers.1.bias".to_owned()];
-    let shared = refused(&ModelDescription { personal, ..described() }, ROWS);
+    let shared = refused(&ModelDescription { personal, ..example_model() }, ROWS);
     assert!(shared.contains("lacks layers.1.weight, layers.1.bias, which each agency"), "{shared}");
 }
 
 #[test]
-fn numbers_that_a_model_has_learned_need_not_be_there() {
+fn target_columns_may_be_absent_from_the_table() {
     let network = r#"{
         "family": "graph",
         "target": "features",
@@ -266,10 +271,10 @@ fn numbers_that_a_model_has_learned_need_not_be_there() {
         "steps": [{"op": "linear", "x": 0, "weight": "w"}],
         "tensors": [{"name": "w", "shape": [1, 4], "initial": {"fill": 0.0}}]
     }"#;
-    let mut data = described().data;
+    let mut data = example_model().data;
     data.label = LabelSpec::next_token();
     let model =
-        ModelDescription { data, model: serde_json::from_str(network).unwrap(), ..described() };
+        ModelDescription { data, model: serde_json::from_str(network).unwrap(), ..example_model() };
     let table = ("rows.csv", "age,town,p0\n31,Rome,3\n");
     let (names, values) = read(predicted(&model, table, ("inputs.csv", true)).unwrap().0);
     assert_eq!(names, ["age", "town=Bern", "town=Rome", "p0"]);
@@ -286,13 +291,13 @@ fn answers(model: &ModelDescription, name: &str, table: &str) -> (Vec<f32>, Vec<
 
 /// A model of the one column `age`.
 fn age_model(label: LabelSpec) -> ModelDescription {
-    let data = DataSpec::new(label, described().data.features[..1].to_vec());
+    let data = DataSpec::new(label, example_model().data.features[..1].to_vec());
     let normalisation = Normalisation::identity(data.numeric_count());
     ModelDescription {
         data,
         normalisation,
         model: ModelSpec::Mlp(Mlp { hidden: vec![] }),
-        ..described()
+        ..example_model()
     }
 }
 
@@ -316,9 +321,9 @@ fn empty_rows_are_predicted_in_their_place() {
 }
 
 #[test]
-fn absent_distant_and_unknown_inputs_are_named() {
+fn absent_out_of_range_and_unknown_inputs_cause_warnings() {
     let line = |age: &str, town: &str| format!("{{{age},\"town\":\"{town}\",\"p0\":1,\"p1\":2}}\n");
-    let warnings = |table: String| answers(&described(), "a.jsonl", &table).1;
+    let warnings = |table: String| answers(&example_model(), "a.jsonl", &table).1;
     let usual = line("\"age\":30", "Rome").repeat(200);
     // One value just beyond a bound, and one unknown value, are to be expected of new rows.
     assert_eq!(warnings(usual.clone() + &line("\"age\":101", "Oslo")), [""; 0]);
@@ -369,7 +374,7 @@ fn a_text_model_answers_nan_for_a_row_without_text() {
     data.text = Some(serde_json::from_str(text).unwrap());
     let (model, normalisation) =
         (serde_json::from_str(encoder).unwrap(), Normalisation::identity(0));
-    let model = ModelDescription { data, model, normalisation, ..described() };
+    let model = ModelDescription { data, model, normalisation, ..example_model() };
     let (written, warnings) =
         predicted(&model, ("a.csv", "note\naaaaaaaa\n\nbbbbbbbb\n"), ("inputs.csv", true)).unwrap();
     let first_tokens: Vec<f32> = read(written).1.into_iter().step_by(8).collect();

@@ -89,7 +89,7 @@ fn about_category(
     }
 }
 
-/// Reports many numbers outside the bounds, or any that is further from them than they are from each other.
+/// Warns if many values are out of bounds, or if any value exceeds a bound by more than `max - min`.
 fn about_range(
     name: &str,
     (min, max): (f64, f64),

@@ -12,7 +12,7 @@ use tributary_federation::trainers::{self, TrainerKind};
 use tributary_job::{JobSpec, ModelState, Normalisation, Plan};
 
 use super::curve::CurveSchedule;
-use super::tester::{Tester, has_base};
+use super::tester::{ModelEvaluator, has_base};
 
 /// Maximum number of queued states, and of their parameters in total. Further states are left to the replay.
 const QUEUE_LIMITS: (u64, u64) = (32, 1 << 25);
@@ -25,7 +25,7 @@ pub struct BackgroundEvaluator {
     states: SyncSender<(u32, Vec<f32>, Normalisation)>,
     /// The round under evaluation, with the completed and total record counts.
     progress: Receiver<(u32, usize, usize)>,
-    thread: JoinHandle<(Dataset, Option<Tester>)>,
+    thread: JoinHandle<(Dataset, Option<ModelEvaluator>)>,
 }
 
 impl BackgroundEvaluator {
@@ -39,11 +39,14 @@ impl BackgroundEvaluator {
 
     fn spawn(kind: TrainerKind, job: &JobSpec, (test, assets): (Dataset, Assets)) -> Option<Self> {
         let size = job.model.parameters(job.data.input_width(), job.data.output_width())?;
-        let room = (QUEUE_LIMITS.1 / size.max(1)).min(QUEUE_LIMITS.0) as usize;
-        let (states, waiting) = mpsc::sync_channel::<(u32, Vec<f32>, Normalisation)>(room);
-        let ((sender, progress), own) = (mpsc::channel(), job.clone());
+        let queue_capacity = (QUEUE_LIMITS.1 / size.max(1)).min(QUEUE_LIMITS.0) as usize;
+        let (states, waiting) =
+            mpsc::sync_channel::<(u32, Vec<f32>, Normalisation)>(queue_capacity);
+        let ((sender, progress), owned_job) = (mpsc::channel(), job.clone());
         let work = move || {
-            let Ok(mut tester) = Tester::new(kind, &own, &assets) else { return (test, None) };
+            let Ok(mut tester) = ModelEvaluator::new(kind, &owned_job, &assets) else {
+                return (test, None);
+            };
             for (round, parameters, norm) in waiting {
                 let report = |records| sender.send((round, records, test.len())).is_ok();
                 // The receiver is dropped if the run fails.
@@ -81,7 +84,10 @@ impl BackgroundEvaluator {
 
     /// Finishes the queued evaluations on all cores. Returns the test table, and the tester with its cached results and
     /// base model outputs.
-    pub(super) fn end(self, progress: &mut dyn FnMut(&str)) -> Option<(Dataset, Option<Tester>)> {
+    pub(super) fn end(
+        self,
+        progress: &mut dyn FnMut(&str),
+    ) -> Option<(Dataset, Option<ModelEvaluator>)> {
         drop(self.states);
         trainers::with_all_cores(|| {
             for (round, done, total) in self.progress {
@@ -106,7 +112,7 @@ mod tests {
     use crate::finish::{FinishTask, finish_simulated};
 
     #[test]
-    fn figures_from_the_run_count_for_the_states_of_the_evidence_alone() {
+    fn cached_evaluations_are_used_only_if_parameters_match_the_replay() {
         let dir = tempfile::tempdir().unwrap();
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios/toy.toml");
         let mut scenario = Scenario::load(&path).unwrap();
@@ -123,15 +129,17 @@ mod tests {
                 Setup { job, data: &data, declared: &declared, trainer, seed: 1, conditions };
             let tables = || (data.load(&[], &job.data).unwrap().test, data.assets());
             assert!(BackgroundEvaluator::begin(trainer, job, tables()).is_none(), "it has no base");
-            let [mut ahead, mut misled] =
+            let [mut evaluator, mut mismatched_evaluator] =
                 [(); 2].map(|()| BackgroundEvaluator::spawn(trainer, job, tables()).unwrap());
-            let mut show = |plan: &Plan, state: &ModelState| {
-                ahead.submit(plan, state);
+            let mut on_state = |plan: &Plan, state: &ModelState| {
+                evaluator.submit(plan, state);
                 let parameters = state.parameters.iter().map(|value| value + 0.5).collect();
-                misled.submit(plan, &ModelState { parameters, ..state.clone() });
+                mismatched_evaluator.submit(plan, &ModelState { parameters, ..state.clone() });
             };
-            let kept = &mut SavedRounds::default();
-            let outcome = run_resumable(&setup, kept, &mut |_| (), &mut |_| (), &mut show).unwrap();
+            let saved_rounds = &mut SavedRounds::default();
+            let outcome =
+                run_resumable(&setup, saved_rounds, &mut |_| (), &mut |_| (), &mut on_state)
+                    .unwrap();
             let run = outcome.evidence.write(&dir.path().join(format!("{protocol:?}"))).unwrap();
             let task = FinishTask {
                 run: &run,
@@ -146,17 +154,17 @@ mod tests {
                 with_trees: false,
                 scenario: None,
             };
-            let finished = |ahead| {
+            let finished = |evaluator| {
                 let mut measured = 0;
                 let mut count =
                     |step: &str| measured += usize::from(step.contains(", measured on"));
-                let summary = finish_simulated(&task, ahead, &mut count).unwrap();
+                let summary = finish_simulated(&task, evaluator, &mut count).unwrap();
                 (summary.learning_curve, summary.test_log_loss, measured)
             };
             let (curve, loss, measured) = finished(None);
             assert_eq!((curve.len(), measured), (5, 5), "the released model is the last point");
-            assert_eq!(finished(Some(ahead)), (curve.clone(), loss, 0));
-            assert_eq!(finished(Some(misled)), (curve, loss, 5));
+            assert_eq!(finished(Some(evaluator)), (curve.clone(), loss, 0));
+            assert_eq!(finished(Some(mismatched_evaluator)), (curve, loss, 5));
         }
     }
 }

@@ -7,29 +7,29 @@ use tributary_job::spec::ModelSpec;
 /// Approximate number of points on the learning curve.
 const POINTS: u32 = 25;
 /// Early training rounds that are also evaluated, because most learning happens there.
-const EARLY: [u32; 5] = [1, 2, 3, 5, 8];
+const EARLY_ROUNDS: [u32; 5] = [1, 2, 3, 5, 8];
 /// Points for a pretrained model, for text generation and for classification. Each evaluation costs as much as several
 /// training rounds.
-const FEW_POINTS: [u32; 2] = [4, 10];
+const PRETRAINED_POINTS: [u32; 2] = [4, 10];
 
 /// The evaluation schedule of a learning curve.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct CurveSchedule {
     /// The reduced number of points, if evaluation is slow.
-    few: Option<u32>,
+    reduced_points: Option<u32>,
 }
 
 impl CurveSchedule {
     pub(super) fn for_model(model: &ModelSpec) -> Self {
-        let [writing, labels] = FEW_POINTS;
+        let [generation_points, classification_points] = PRETRAINED_POINTS;
         let few = match model {
-            _ if model.tunes_language_model() => Some(writing),
+            _ if model.tunes_language_model() => Some(generation_points),
             ModelSpec::Encoder(Encoder { base: Some(_), .. }) | ModelSpec::Transformers(_) => {
-                Some(labels)
+                Some(classification_points)
             }
             _ => None,
         };
-        Self { few }
+        Self { reduced_points: few }
     }
 
     /// Returns whether the state after `completed` rounds is a point of the curve.
@@ -38,7 +38,7 @@ impl CurveSchedule {
         let is_new = match completed.checked_sub(1) {
             // Personalised tensors are available only for the final state.
             _ if plan.personal.is_some() => false,
-            // Where nothing comes before training the first state can be measured.
+            // The initial state can be evaluated only if no other round precedes training.
             None => kind(0).is_some_and(|kind| kind.is_training()),
             // Evaluation rounds do not change the model.
             Some(before) => {
@@ -46,8 +46,8 @@ impl CurveSchedule {
             }
         };
         let (trained, training) = (plan.schedule.trained_in(completed), plan.schedule.training);
-        let is_early = self.few.is_none() && EARLY.contains(&trained);
-        let every = training.div_ceil(self.few.unwrap_or(POINTS)).max(1);
+        let is_early = self.reduced_points.is_none() && EARLY_ROUNDS.contains(&trained);
+        let every = training.div_ceil(self.reduced_points.unwrap_or(POINTS)).max(1);
         is_new && (trained.is_multiple_of(every) || is_early || trained == training)
     }
 }

@@ -13,13 +13,13 @@ use tributary_job::{JobSpec, ModelState, Plan};
 use tributary_training::Evaluation;
 
 use super::curve::CurveSchedule;
-use super::tester::Tester;
+use super::tester::ModelEvaluator;
 use super::{FinishTask, accuracy, auc, explained, require_defined};
 use crate::summary::CurvePoint;
 
 /// Evaluates states as they are replayed.
 pub(super) struct ReplayEvaluator<'a> {
-    pub(super) tester: Tester,
+    pub(super) tester: ModelEvaluator,
     pub(super) curve: Vec<CurvePoint>,
     test: &'a Dataset,
     data: &'a DataSpec,
@@ -28,7 +28,7 @@ pub(super) struct ReplayEvaluator<'a> {
 
 impl<'a> ReplayEvaluator<'a> {
     /// Creates an evaluator. `tester` must not have cached results for any table but `test`.
-    pub(super) fn new(tester: Tester, job: &'a JobSpec, test: &'a Dataset) -> Self {
+    pub(super) fn new(tester: ModelEvaluator, job: &'a JobSpec, test: &'a Dataset) -> Self {
         Self {
             tester,
             curve: Vec::new(),
@@ -89,14 +89,14 @@ impl<'a> ReplayEvaluator<'a> {
         run: &RunDir,
         replayed: &Replay,
     ) -> Result<Evaluation, SimulationError> {
-        let mut each = Vec::new();
+        let mut evaluations = Vec::new();
         for parameters in personal::load_models(run, replayed)?.into_values() {
-            each.push(
+            evaluations.push(
                 self.measure(&ModelState { parameters, ..replayed.state.clone() }, &mut |_| {})?,
             );
         }
         let records = self.test.len();
-        let mean = Evaluation { records, ..personal::average_evaluations(&each) };
+        let mean = Evaluation { records, ..personal::average_evaluations(&evaluations) };
         self.add_curve_point(replayed.state.completed, &mean)?;
         Ok(mean)
     }
@@ -111,13 +111,13 @@ impl<'a> ReplayEvaluator<'a> {
     ) -> Result<f64, SimulationError> {
         let models = released_parameters(run, replayed)?;
         let count = models.len() as f64;
-        let right = models.into_iter().map(|parameters| {
+        let success_rates = models.into_iter().map(|parameters| {
             let model = (&parameters[..], &replayed.state.normalisation);
             let measured =
                 trainers::with_all_cores(|| self.tester.measure_on(triggered, model, &mut |_| {}));
             require_defined("accuracy", measured?.accuracy)
         });
-        Ok(right.sum::<Result<f64, _>>()? / count)
+        Ok(success_rates.sum::<Result<f64, _>>()? / count)
     }
 
     /// The calibration of the released model, whose quality is `evaluation`. `None` without a label, and where each agency

@@ -35,7 +35,7 @@ use crate::summary::{self, Summary};
 use crate::{card, report, statement};
 use meter::ReplayEvaluator;
 use summarise::summarise;
-use tester::Tester;
+use tester::ModelEvaluator;
 
 pub use background::BackgroundEvaluator;
 pub use submitted::as_submitted;
@@ -126,7 +126,7 @@ fn finish_with(
     let (test, tester) = background.and_then(|background| background.end(progress)).unzip();
     progress("loading the tables");
     task.data.check(&task.job.agencies)?;
-    // Nothing else reads the agencies' records.
+    // Only the baselines and the tree comparison need the agencies' records.
     let agencies =
         if task.with_baselines || task.with_trees { &task.job.agencies[..] } else { &[] };
     let tables = task.data.load_with_test(test, agencies, &task.job.data)?;
@@ -152,19 +152,20 @@ fn finish_with(
 /// Produces all results except the summary file, the report and [`FinishTask::with_trees`].
 fn compute_results(
     task: &FinishTask<'_>,
-    (tables, tester): (&Tables, Option<Tester>),
+    (tables, tester): (&Tables, Option<ModelEvaluator>),
     hashes: StateHashes,
     progress: &mut dyn FnMut(&str),
 ) -> Result<Summary, SimulationError> {
-    let what = "verifying the job log and replaying every round";
-    progress(what);
-    let tester = tester.map_or_else(|| Tester::new(task.trainer, task.job, &tables.assets), Ok)?;
-    let (mut meter, records) =
+    let subject = "verifying the job log and replaying every round";
+    progress(subject);
+    let tester =
+        tester.map_or_else(|| ModelEvaluator::new(task.trainer, task.job, &tables.assets), Ok)?;
+    let (mut evaluator, records) =
         (ReplayEvaluator::new(tester, task.job, &tables.test), tables.test.len());
     let replayed = replay_with(task.run, hashes, |plan, state| {
-        let round = format!("{what}: {} of {}", state.completed, plan.rounds);
+        let round = format!("{subject}: {} of {}", state.completed, plan.rounds);
         progress(&round);
-        meter.visit(plan, state, &mut |done| {
+        evaluator.visit(plan, state, &mut |done| {
             progress(&format!("{round}, measured on {done} of {records} test records"));
         })
     })?;
@@ -174,35 +175,36 @@ fn compute_results(
             problem: format!("the run in {} belongs to another job", task.run.root().display()),
         });
     }
-    let last = match &replayed.job.plan().personal {
-        Some(_) => meter.measure_agencies(task.run, &replayed)?,
-        None => meter.measure(&replayed.released(), &mut |done| {
+    let final_evaluation = match &replayed.job.plan().personal {
+        Some(_) => evaluator.measure_agencies(task.run, &replayed)?,
+        None => evaluator.measure(&replayed.released(), &mut |done| {
             progress(&format!("measuring the released model: {done} of {records} test records"));
         })?,
     };
-    let calibration = meter.calibration(&replayed, &last)?;
+    let calibration = evaluator.calibration(&replayed, &final_evaluation)?;
     let triggered = task.data.load_triggered(&task.job.data)?;
     let backdoor_success = triggered
-        .map(|triggered| meter.backdoor_success(task.run, &replayed, &triggered))
+        .map(|triggered| evaluator.backdoor_success(task.run, &replayed, &triggered))
         .transpose()?;
     let canaries = match task.scenario.and_then(|scenario| scenario.canaries.as_ref()) {
         Some(canaries) => {
             progress("measuring the exposure of the canaries");
-            let (trainer, known) = (meter.tester.trainer.as_mut(), (task.data, &task.job.data));
+            let (trainer, known) = (evaluator.tester.trainer.as_mut(), (task.data, &task.job.data));
             let first = replayed.job.plan().layout.initial_parameters(task.job.training.seed);
             canaries.measure(trainer, [&first, replayed.state.released()], known)?
         }
         None => Vec::new(),
     };
     progress("measuring feature importance");
-    let effects = meter.effects(task, &replayed)?;
+    let effects = evaluator.effects(task, &replayed)?;
     let baselines = if task.with_baselines {
         train_baselines(task, tables, progress)?
     } else {
         Baselines::default()
     };
     progress("writing the results");
-    let mut summary = summarise(task, &replayed, &meter.curve, (&last, calibration), &baselines)?;
+    let mut summary =
+        summarise(task, &replayed, &evaluator.curve, (&final_evaluation, calibration), &baselines)?;
     (summary.backdoor_success, summary.effects) = (backdoor_success, effects);
     summary.canaries = canaries;
     write_released_model(&task.out.join(MODEL), &replayed)?;
@@ -220,8 +222,8 @@ fn train_baselines(
     progress: &mut dyn FnMut(&str),
 ) -> Result<Baselines, SimulationError> {
     let (sender, receiver) = mpsc::channel();
-    let what = "training the baselines without privacy";
-    progress(what);
+    let subject = "training the baselines without privacy";
+    progress(subject);
     std::thread::scope(|scope| {
         let compared = scope.spawn(move || {
             // The receiver outlives this thread, so sending cannot fail.
@@ -230,14 +232,14 @@ fn train_baselines(
         });
         receiver
             .iter()
-            .for_each(|(done, total)| progress(&format!("{what}: {done} of {total} models")));
+            .for_each(|(done, total)| progress(&format!("{subject}: {done} of {total} models")));
         let stopped =
             |_| Err(SimulationError::Trainer("training the baselines stopped unexpectedly".into()));
         compared.join().unwrap_or_else(stopped)
     })
 }
 
-/// The AUC that a binary model must have; other models have none.
+/// Returns the AUC, which must be defined for a binary model. Returns `None` for other models.
 fn auc(data: &DataSpec, measured: &Evaluation) -> Result<Option<f64>, SimulationError> {
     let is_binary = matches!(data.label.values, LabelValues::Binary { .. });
     if is_binary { require_defined("AUC", measured.auc).map(Some) } else { Ok(None) }
@@ -262,10 +264,10 @@ fn explained(measured: &Evaluation) -> Result<f64, SimulationError> {
     })
 }
 
-fn require_defined(what: &str, value: Option<f64>) -> Result<f64, SimulationError> {
+fn require_defined(subject: &str, value: Option<f64>) -> Result<f64, SimulationError> {
     value.filter(|v| v.is_finite()).ok_or_else(|| {
         SimulationError::Data(format!(
-            "the {what} on test.csv is not defined: the table needs records (of both classes), \
+            "the {subject} on test.csv is not defined: the table needs records (of both classes), \
              and the model finite parameters"
         ))
     })

@@ -38,15 +38,15 @@ pub(super) fn default_training(job: &Job) -> Option<TrainingSpec> {
     {
         file.get_mut(section).and_then(Value::as_table_mut)?.remove(key);
     }
-    // It has to be below the rounds, which are unknown until the job is settled.
+    // `calibration_rounds` must be less than the number of rounds, which is unknown until the defaults are resolved.
     file.get_mut("training").and_then(Value::as_table_mut)?.remove("calibration_rounds");
     let mut spec = JobSpec::from_toml(&file.to_string()).ok()?;
     spec.resolve_defaults(&[job.declared_records()]);
     Some(spec.training)
 }
 
-/// Whether a job trains for as many rounds as the defaults, and as far: more rounds make up for a lower learning rate.
-pub(super) fn is_at_least(training: &TrainingSpec, defaults: &TrainingSpec) -> bool {
+/// Returns whether `training` reaches `defaults` both in rounds and in the product of rounds and learning rate.
+pub(super) fn trains_at_least_as_much(training: &TrainingSpec, defaults: &TrainingSpec) -> bool {
     let distance = |spec: &TrainingSpec| spec.rounds as f32 * spec.learning_rate;
     training.rounds >= defaults.rounds && distance(training) >= distance(defaults)
 }
@@ -80,7 +80,7 @@ fn still_learning(
     defaults: Option<&TrainingSpec>,
 ) -> Option<String> {
     let Convergence::StillLearning(gain) = summary.convergence() else { return None };
-    let better = match gain {
+    let improvement = match gain {
         Gain::Loss(part) => format!("loss on the held-out records fell by {:.1} %", part * 100.0),
         Gain::Quality(gain) => {
             format!("{} on the held-out records rose by {gain:.3}", summary.metric_name())
@@ -94,7 +94,7 @@ fn still_learning(
         (true, None) => "; more rounds raise epsilon",
     };
     Some(format!(
-        "the model was still learning when training ended: in the last half of it the {better}, and not by chance \
+        "the model was still learning when training ended: in the last half of it the {improvement}, and not by chance \
          (Mann-Kendall test at 1 %). Try {}{epsilon}",
         training_advice(&spec.training, defaults)
     ))
@@ -108,7 +108,7 @@ fn training_advice(training: &TrainingSpec, defaults: Option<&TrainingSpec>) -> 
         Some(defaults) if rounds < defaults.rounds => {
             format!("the default number of rounds (training.rounds = {})", defaults.rounds)
         }
-        Some(defaults) if !is_at_least(training, defaults) => {
+        Some(defaults) if !trains_at_least_as_much(training, defaults) => {
             format!(
                 "the default learning rate (training.learning_rate = {})",
                 defaults.learning_rate

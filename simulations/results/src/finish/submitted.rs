@@ -13,14 +13,14 @@ pub fn as_submitted(file: JobSpec, run: &RunDir) -> JobSpec {
     let manifest = run.read_manifest().ok();
     let job = manifest.and_then(|text| Job::from_canonical(text.trim_end()).ok());
     let Some(job) = job else { return file };
-    let ran = job.spec();
+    let submitted_spec = job.spec();
     let mut spec = file;
-    if spec.agencies.starts_with(&ran.agencies) {
-        spec.agencies.clone_from(&ran.agencies);
+    if spec.agencies.starts_with(&submitted_spec.agencies) {
+        spec.agencies.clone_from(&submitted_spec.agencies);
     }
-    spec.take_open_from(ran);
-    spec.training.rounds = ran.training.rounds;
-    spec.study = spec.study.or_else(|| ran.study.clone());
+    spec.take_open_from(submitted_spec);
+    spec.training.rounds = submitted_spec.training.rounds;
+    spec.study = spec.study.or_else(|| submitted_spec.study.clone());
     spec
 }
 
@@ -35,11 +35,11 @@ mod tests {
     const TOY: &str = include_str!("../../../scenarios/toy-job.toml");
 
     #[test]
-    fn what_the_command_line_said_comes_from_the_evidence() {
+    fn submit_overrides_are_taken_from_the_evidence() {
         let file = JobSpec::from_toml(TOY).unwrap();
-        let mut ran = file.clone();
-        ran.study = Some("77".repeat(32));
-        ran.training.rounds += 1;
+        let mut submitted_spec = file.clone();
+        submitted_spec.study = Some("77".repeat(32));
+        submitted_spec.training.rounds += 1;
         let key = || Identity::generate().unwrap().verifying_key().to_string();
         let entry = |agency: &String| RosterEntry {
             agency: agency.clone(),
@@ -48,8 +48,8 @@ mod tests {
         };
         let manifest = Manifest {
             version: 6,
-            roster: ran.agencies.iter().map(entry).collect(),
-            spec: ran.clone(),
+            roster: submitted_spec.agencies.iter().map(entry).collect(),
+            spec: submitted_spec.clone(),
             aggregator_key: key(),
             nonce: "00".into(),
             start: None,
@@ -57,12 +57,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let manifest = manifest.to_canonical().unwrap();
         let run = Evidence { manifest, ..Evidence::default() }.write(dir.path()).unwrap();
-        assert_eq!(as_submitted(file.clone(), &run), ran);
+        assert_eq!(as_submitted(file.clone(), &run), submitted_spec);
         let mut other = file.clone();
         other.study = Some("88".repeat(32));
-        assert_ne!(as_submitted(other, &run), ran, "it names another study");
+        assert_ne!(as_submitted(other, &run), submitted_spec, "it names another study");
         let mut other = file;
         other.privacy.clip_norm *= 2.0;
-        assert_ne!(as_submitted(other, &run), ran, "it is another job");
+        assert_ne!(as_submitted(other, &run), submitted_spec, "it is another job");
     }
 }

@@ -15,7 +15,7 @@ use tributary_model_files::card::Fairness;
 use tributary_scenario_loader::scenario::Scenario;
 use tributary_training::{Evaluation, trainers};
 
-use super::remarks::{default_training, is_at_least, remarks};
+use super::remarks::{default_training, remarks, trains_at_least_as_much};
 use super::{FinishTask, accuracy, auc, explained, require_defined, tree_comparison};
 use crate::statement;
 use crate::summary::{
@@ -29,7 +29,7 @@ pub(super) fn summarise(
     task: &FinishTask<'_>,
     replayed: &Replay,
     curve: &[CurvePoint],
-    (last, calibration): (&Evaluation, Option<Calibration>),
+    (final_evaluation, calibration): (&Evaluation, Option<Calibration>),
     baselines: &Baselines,
 ) -> Result<Summary, SimulationError> {
     let Replay { job, record, .. } = replayed;
@@ -38,7 +38,7 @@ pub(super) fn summarise(
     let statement = statement::build(replayed)?;
     let charges = Charges::from_log(record, plan);
     let claims = statement.claims.as_ref();
-    let against = claims.map(|c| &c.adversaries[..]).unwrap_or_default();
+    let adversary_claims = claims.map(|c| &c.adversaries[..]).unwrap_or_default();
     let entries = || record.rounds.iter().map(|r| &r.entry);
     let data = &spec.data;
     let best =
@@ -53,8 +53,9 @@ pub(super) fn summarise(
     let finite_loss = |e: &Evaluation| Ok(e.log_loss.filter(|loss| loss.is_finite()));
     let (pooled_test_log_loss, silo_test_log_loss) =
         metric_for_baselines(best_baselines, finite_loss)?;
-    let alone = baselines.silos.iter();
-    let alone = alone.filter_map(|(name, all)| Some((name.clone(), models(all)?)));
+    let single_agency_models = baselines.silos.iter();
+    let single_agency_models =
+        single_agency_models.filter_map(|(name, all)| Some((name.clone(), models(all)?)));
     let millis = entries().map(|r| r.millis as f64).collect();
     let defaults = default_training(job);
     let summary = Summary {
@@ -70,17 +71,19 @@ pub(super) fn summarise(
             .collect(),
         rounds: record.rounds.len() as u32,
         training_rounds: training_rounds(replayed).count() as u32,
-        default_training: defaults.as_ref().is_some_and(|usual| is_at_least(&spec.training, usual)),
+        default_training: defaults
+            .as_ref()
+            .is_some_and(|default_spec| trains_at_least_as_much(&spec.training, default_spec)),
         attempts: charges.total(),
         survivors: entries().map(|r| r.survivors.clone()).collect(),
         dropped: record.dropouts(),
         min_survivors: plan.thresholds.u_min,
         colluders: plan.thresholds.corrupt,
         times_to_event: spec.data.label.duration.is_some(),
-        test_auc: auc(data, last)?,
-        test_accuracy: accuracy(data, last)?,
-        test_log_loss: require_defined("log-loss", last.log_loss)?,
-        test_records: last.records as u64,
+        test_auc: auc(data, final_evaluation)?,
+        test_accuracy: accuracy(data, final_evaluation)?,
+        test_log_loss: require_defined("log-loss", final_evaluation.log_loss)?,
+        test_records: final_evaluation.records as u64,
         learning_curve: curve.to_vec(),
         held_out: quality(replayed),
         evaluations: replayed.evaluation_points(),
@@ -95,19 +98,23 @@ pub(super) fn summarise(
         silo_test_log_loss,
         trees: None,
         pooled_models: models(&baselines.pooled),
-        silo_models: alone.collect(),
+        silo_models: single_agency_models.collect(),
         backdoor_success: None,
         canaries: Vec::new(),
         // Bits are nats divided by ln 2.
         bits_per_token: data
             .is_language_model()
-            .then(|| losses(last, best_baselines, LN_2))
+            .then(|| losses(final_evaluation, best_baselines, LN_2))
             .transpose()?,
         squared_error: data
             .learns_numbers()
-            .then(|| losses(last, best_baselines, 1.0))
+            .then(|| losses(final_evaluation, best_baselines, 1.0))
             .transpose()?,
-        amounts: data.label.is_number().then(|| amounts(data, last, best_baselines)).transpose()?,
+        amounts: data
+            .label
+            .is_number()
+            .then(|| amounts(data, final_evaluation, best_baselines))
+            .transpose()?,
         mode: spec.privacy.mode.name().into(),
         epsilon: claims.map(|c| c.epsilon),
         delta: spec.privacy.delta,
@@ -115,7 +122,7 @@ pub(super) fn summarise(
             .epsilon()
             .map_err(|e| SimulationError::evidence("plan", e))?
             .map(|e| e.epsilon),
-        epsilon_against: against
+        epsilon_against: adversary_claims
             .iter()
             .map(|a| AgainstAdversary {
                 adversary: a.adversary,
@@ -156,7 +163,7 @@ fn models(all: &RankedBaselines) -> Option<Models> {
 
 /// Returns the released model's metrics on the agencies' held-out records.
 fn quality(replayed: &Replay) -> Option<Quality> {
-    let chosen = replayed.job.plan().choice(&replayed.state).evaluation?;
+    let chosen = replayed.job.plan().model_selection(&replayed.state).evaluation?;
     let (round, sum) = replayed.sums().nth(chosen as usize)?;
     let entries = replayed.record.rounds.iter().map(|r| &r.entry);
     let survivors =
@@ -167,7 +174,7 @@ fn quality(replayed: &Replay) -> Option<Quality> {
 /// How the released parameters were chosen; absent unless the job evaluates during training.
 fn released(replayed: &Replay) -> Option<ReleasedModelChoice> {
     let rules = replayed.job.plan().rules?;
-    let choice = replayed.job.plan().choice(&replayed.state);
+    let choice = replayed.job.plan().model_selection(&replayed.state);
     Some(ReleasedModelChoice {
         trained: choice.trained,
         evaluation: choice.evaluation,
@@ -183,35 +190,37 @@ type BestBaselines<'a> = (Option<Evaluation>, &'a [(String, Evaluation)]);
 /// Returns the error metrics of all models, for a numeric or count label.
 fn amounts(
     data: &DataSpec,
-    last: &Evaluation,
+    final_evaluation: &Evaluation,
     best_baselines: BestBaselines<'_>,
 ) -> Result<Amounts, SimulationError> {
     let error = |e: &Evaluation| require_defined("error", e.errors.map(|errors| errors.absolute));
     Ok(Amounts {
         counts: matches!(data.label.values, LabelValues::Count { .. }),
-        explained: metric_for_all(last, best_baselines, explained)?,
-        loss: losses(last, best_baselines, 1.0)?,
-        absolute_error: metric_for_all(last, best_baselines, error)?,
+        explained: metric_for_all(final_evaluation, best_baselines, explained)?,
+        loss: losses(final_evaluation, best_baselines, 1.0)?,
+        absolute_error: metric_for_all(final_evaluation, best_baselines, error)?,
     })
 }
 
 /// Returns the losses of all models, divided by `unit`.
 fn losses(
-    last: &Evaluation,
+    final_evaluation: &Evaluation,
     best_baselines: BestBaselines<'_>,
     unit: f64,
 ) -> Result<Losses, SimulationError> {
-    metric_for_all(last, best_baselines, |e| Ok(require_defined("loss", e.log_loss)? / unit))
+    metric_for_all(final_evaluation, best_baselines, |e| {
+        Ok(require_defined("loss", e.log_loss)? / unit)
+    })
 }
 
 /// Computes a metric for the federated model and all baselines.
 fn metric_for_all(
-    last: &Evaluation,
+    final_evaluation: &Evaluation,
     best_baselines: BestBaselines<'_>,
     metric: impl Fn(&Evaluation) -> Result<f64, SimulationError>,
 ) -> Result<Losses, SimulationError> {
     let (pooled, silos) = metric_for_baselines(best_baselines, |e| metric(e).map(Some))?;
-    Ok(Losses { federated: metric(last)?, pooled, silos })
+    Ok(Losses { federated: metric(final_evaluation)?, pooled, silos })
 }
 
 /// Computes a metric for the pooled and single-agency baselines, where it is defined.

@@ -20,9 +20,9 @@ use tributary_federation::trainers::{self, TrainerKind};
 pub(super) type Model<'a> = (&'a [f32], &'a Normalisation);
 
 /// Measures models of one job.
-pub(super) struct Tester {
+pub(super) struct ModelEvaluator {
     pub(super) trainer: Box<dyn Trainer>,
-    /// Records of one call of the trainer.
+    /// Number of records per call to the trainer.
     chunk_size: usize,
     /// Cached evaluations, by parameter hash and normalisation.
     cache: Vec<([u8; 32], Normalisation, Evaluation)>,
@@ -40,7 +40,7 @@ pub(super) fn has_base(model: &ModelSpec) -> bool {
     )
 }
 
-impl Tester {
+impl ModelEvaluator {
     pub(super) fn new(
         kind: TrainerKind,
         job: &JobSpec,
@@ -62,7 +62,11 @@ impl Tester {
         done: &mut dyn FnMut(usize),
     ) -> Result<Evaluation, SimulationError> {
         let hash = fingerprint(parameters);
-        if let Some((.., found)) = self.cache.iter().find(|(of, by, _)| (of, by) == (&hash, norm)) {
+        if let Some((.., found)) = self
+            .cache
+            .iter()
+            .find(|(cached_hash, cached_norm, _)| (cached_hash, cached_norm) == (&hash, norm))
+        {
             return Ok(*found);
         }
         let found = self.measure_on(test, (parameters, norm), done)?;

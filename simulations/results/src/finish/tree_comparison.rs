@@ -13,7 +13,7 @@ use tributary_federation::tables::data::Tables;
 use tributary_job::{JobSpec, Plan};
 use tributary_training::Evaluation;
 
-use super::{FinishTask, ReplayEvaluator, Tester};
+use super::{FinishTask, ModelEvaluator, ReplayEvaluator};
 
 /// Sections that are specific to the job's own model.
 const MODEL_SECTIONS: [&str; 6] =
@@ -25,7 +25,7 @@ const GUARANTEE_KEYS: [&str; 3] = ["mode", "epsilon", "delta"];
 /// Number of rounds. More rounds hardly improve the trees.
 const ROUNDS: u32 = 30;
 
-/// Trains boosted trees on the tables of a finished job; their test quality.
+/// Trains boosted trees on the tables of a finished job, and returns their primary test metric.
 ///
 /// # Errors
 /// If trees cannot learn what the job does, or the simulated federation fails.
@@ -56,9 +56,12 @@ pub(super) fn train(
     let folder = tempfile::tempdir().map_err(SimulationError::io(&std::env::temp_dir()))?;
     let run = outcome.evidence.write(folder.path())?;
     let replayed = replay(&run, |_, _| Ok::<_, SimulationError>(()))?;
-    let mut meter =
-        ReplayEvaluator::new(Tester::new(task.trainer, &job, &tables.assets)?, &job, &tables.test);
-    Ok(quality(&meter.measure(&replayed.released(), &mut |_| {})?))
+    let mut evaluator = ReplayEvaluator::new(
+        ModelEvaluator::new(task.trainer, &job, &tables.assets)?,
+        &job,
+        &tables.test,
+    );
+    Ok(quality(&evaluator.measure(&replayed.released(), &mut |_| {})?))
 }
 
 /// Returns the primary metric by which models are compared.
@@ -97,15 +100,15 @@ mod tests {
     const TOY: &str = include_str!("../../../scenarios/toy-job.toml");
 
     #[test]
-    fn trees_get_the_promise_and_nothing_of_the_network() {
+    fn tree_job_keeps_the_privacy_guarantee_but_no_hyperparameters() {
         let network = JobSpec::from_toml(TOY).unwrap();
         let trees = with_trees(&network, Some(1.25)).unwrap();
         assert!(trees.model.family().forest().is_some() && trees.open.any());
         assert_eq!((&trees.data, &trees.agencies), (&network.data, &network.agencies));
-        let promise = network.privacy.epsilon.unwrap_or(1.25);
+        let expected_epsilon = network.privacy.epsilon.unwrap_or(1.25);
         assert_eq!(
             (trees.privacy.mode, trees.privacy.epsilon),
-            (network.privacy.mode, Some(promise))
+            (network.privacy.mode, Some(expected_epsilon))
         );
         assert!(with_trees(&trees, None).unwrap_err().contains("already"));
     }

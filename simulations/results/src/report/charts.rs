@@ -10,7 +10,7 @@ use crate::summary::Summary;
 const AXIS_MARGIN_BELOW: f64 = 0.09;
 const ERROR_AXIS_FACTOR: f64 = 2.0;
 
-/// Quality on the test table by round, with pooled and best agency alone as levels.
+/// Charts the test metric by round, with reference lines for the pooled and the best single-agency baseline.
 pub fn learning_curve(s: &Summary) -> Chart {
     let pooled = s.pooled_quality().map(|quality| Mark::new("pooled, no privacy", quality, 3));
     let silo = s.best_silo().map(|(name, best)| Mark::new(format!("best alone ({name})"), best, 3));
@@ -90,7 +90,7 @@ mod tests {
     use crate::report::tests::{example, regression_example};
 
     #[test]
-    fn minutes_are_carried() {
+    fn rounded_seconds_carry_into_minutes() {
         assert_eq!(format_duration(0.04), "0.0 s");
         assert_eq!(format_duration(75.0), "1 min 15 s");
         assert_eq!(format_duration(119.7), "2 min 00 s");

@@ -27,12 +27,12 @@ pub fn section(s: &Summary) -> Markup {
     let bars = Chart { marks, ..Chart::new(format!("Rise of the {loss} without each column"), "") };
     let rows = all.iter().map(|each| [each.column.clone(), format_significant(each.loss_rise)]);
     let table = Table::new_numeric("Importance", ["column", &format!("rise of the {loss}")]);
-    let drawn = |(number, curve): (usize, &Curve)| {
+    let render_curve = |(number, curve): (usize, &Curve)| {
         let chart = effect(effects, curve).html(&format!("effect-{number}"));
         html! { h3 { (curve.column) } (PreEscaped(chart)) }
     };
-    let curves: Vec<Markup> = effects.curves.iter().enumerate().map(drawn).collect();
-    let (open, others) = curves.split_at(curves.len().min(VISIBLE_CURVES));
+    let curves: Vec<Markup> = effects.curves.iter().enumerate().map(render_curve).collect();
+    let (visible, others) = curves.split_at(curves.len().min(VISIBLE_CURVES));
     html! {
         section id="effects" {
             h2 { "Feature importance" }
@@ -55,7 +55,7 @@ pub fn section(s: &Summary) -> Markup {
                      have the same vertical scale."
                 }
             }
-            @for curve in open { (curve) }
+            @for curve in visible { (curve) }
             @if !others.is_empty() {
                 details {
                     summary { @if others.len() == 1 { "One more column" } @else { (others.len()) " more columns" } }
@@ -105,8 +105,8 @@ fn describe_importance(effects: &Effects) -> String {
 
 /// Formats a number with four significant digits.
 fn format_significant(value: f64) -> String {
-    let before = if value == 0.0 { 0.0 } else { value.abs().log10().floor() + 1.0 };
-    format!("{value:.*}", (4.0 - before).clamp(0.0, 9.0) as usize)
+    let integer_digits = if value == 0.0 { 0.0 } else { value.abs().log10().floor() + 1.0 };
+    format!("{value:.*}", (4.0 - integer_digits).clamp(0.0, 9.0) as usize)
 }
 
 #[cfg(test)]
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_model_that_always_says_the_same_goes_by_no_column() {
+    fn constant_model_has_no_important_feature() {
         let mut same = effects();
         same.importance.iter_mut().for_each(|each| each.loss_rise = 0.0);
         let points = same.curves.iter_mut().flat_map(|curve| &mut curve.points);

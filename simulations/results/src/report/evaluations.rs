@@ -28,8 +28,8 @@ pub fn section(s: &Summary) -> Markup {
             |figure: &Option<Interval>| figure.as_ref().map(format_interval).unwrap_or_default();
         let records = format!("{:.0}", m.records);
         let loss = format_interval(&if is_language_model { bits(&m.log_loss) } else { m.log_loss });
-        if let Some(misses) = &m.misses {
-            return vec![records, or_none(&misses.explained), format_interval(&misses.absolute)];
+        if let Some(errors) = &m.misses {
+            return vec![records, or_none(&errors.explained), format_interval(&errors.absolute)];
         }
         if less_is_better {
             vec![records, loss]
@@ -38,8 +38,8 @@ pub fn section(s: &Summary) -> Markup {
         }
     };
     let row = |point: &EvaluationPoint| {
-        let drowned = || vec!["drowned in noise".to_owned()];
-        let mut cells = point.measured.as_ref().map_or_else(drowned, figures);
+        let too_noisy_cells = || vec!["drowned in noise".to_owned()];
+        let mut cells = point.measured.as_ref().map_or_else(too_noisy_cells, figures);
         cells.resize(names.len(), String::new());
         cells.insert(0, point.trained.to_string());
         cells.into_iter().map(|cell| html! { (cell) }).collect()
@@ -83,7 +83,7 @@ fn outcome(s: &Summary) -> String {
 /// Charts the primary metric by secure round, with confidence intervals.
 fn chart(s: &Summary) -> String {
     let figure = |m: &EvaluationMetrics| match s.test_auc {
-        _ if s.amounts.is_some() => m.misses.and_then(|misses| misses.explained),
+        _ if s.amounts.is_some() => m.misses.and_then(|errors| errors.explained),
         Some(_) => m.auc,
         None if s.less_is_better() => Some(m.log_loss),
         None => m.accuracy,
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn the_section_shows_intervals_the_chosen_one_and_what_drowned() {
+    fn section_shows_intervals_and_released_and_too_noisy_evaluations() {
         let mut s = example();
         assert_eq!(section(&s).into_string(), "");
         s.evaluations = vec![point(2, 0.61), point(4, 0.64), point(5, 0.63)];

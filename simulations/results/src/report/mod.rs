@@ -42,7 +42,7 @@ pub fn write(out: &Path) -> Result<(), SimulationError> {
     write_file(&out.join(FILE), page(&summary, &record).as_bytes())
 }
 
-/// The page.
+/// Renders the report as HTML.
 pub fn page(s: &Summary, record: &JobLog) -> String {
     let body = html! {
         (sections::head(s))

@@ -8,7 +8,7 @@ use tributary_render::{rounds, table};
 use super::sentences::describe_odds;
 use crate::summary::Summary;
 
-/// Epsilon by round.
+/// Renders the section that charts epsilon by round.
 pub fn spent(s: &Summary) -> Markup {
     let Some(epsilon) = s.epsilon else {
         return html! {

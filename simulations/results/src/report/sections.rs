@@ -158,9 +158,10 @@ pub fn comparison(s: &Summary) -> Markup {
 /// Describes the result of federated boosted trees, if they were trained.
 fn with_trees(s: &Summary) -> String {
     let Some(trees) = s.trees else { return String::new() };
-    let promise = if s.epsilon.is_some() { "with the same privacy" } else { "also without noise" };
+    let privacy_phrase =
+        if s.epsilon.is_some() { "with the same privacy" } else { "also without noise" };
     format!(
-        " Boosted trees (family = \"trees\") that the same agencies train together, {promise}, reach {trees:.3}, and this \
+        " Boosted trees (family = \"trees\") that the same agencies train together, {privacy_phrase}, reach {trees:.3}, and this \
          model {:.3}.",
         s.quality()
     )
@@ -169,14 +170,14 @@ fn with_trees(s: &Summary) -> String {
 /// Describes the pooled baselines, best first.
 fn pooled_models(s: &Summary) -> String {
     let Some(models) = &s.pooled_models else { return String::new() };
-    let own = models.tried.get(&models.best).map(|quality| format!("{quality:.3}"));
+    let best_metric = models.tried.get(&models.best).map(|quality| format!("{quality:.3}"));
     let others = models.tried.iter().filter(|(name, _)| **name != models.best);
     let others = others.map(|(name, quality)| format!("{name} {quality:.3}"));
-    let tried: Vec<String> = own.into_iter().chain(others).collect();
+    let tried: Vec<String> = best_metric.into_iter().chain(others).collect();
     format!(" With all data in one place: {} ({}).", models.best, tried.join("; "))
 }
 
-/// Survivor strip and incidents.
+/// Renders the participation chart and the list of incidents.
 pub fn participation(s: &Summary, record: &JobLog) -> Markup {
     let incidents = incidents(s, record);
     let is_full_participation = s.survivors.iter().all(|round| round.len() == s.agencies.len());
@@ -215,23 +216,23 @@ fn incidents(s: &Summary, record: &JobLog) -> Vec<(u32, String)> {
     let mut incidents = Vec::new();
     for agency in &s.agencies {
         let presence_spans = presence_spans(s, agency);
-        for (i, stretch) in presence_spans.iter().enumerate() {
-            if stretch.presence != Presence::DroppedOut {
+        for (i, span) in presence_spans.iter().enumerate() {
+            if span.presence != Presence::DroppedOut {
                 continue;
             }
-            let back =
+            let rejoined =
                 presence_spans[i..].iter().find(|later| later.presence == Presence::Survived);
-            let back = match back {
+            let rejoined = match rejoined {
                 Some(later) => format!(" It took part again from round {} on.", later.from),
-                None if stretch.to == s.rounds => String::new(),
+                None if span.to == s.rounds => String::new(),
                 // The agency may have been invited again, and dropped out again.
                 None => " It is in no later sum.".to_owned(),
             };
             let text = format!(
-                "{agency} was lost during round {}; the round was finished without it.{back}",
-                stretch.from
+                "{agency} was lost during round {}; the round was finished without it.{rejoined}",
+                span.from
             );
-            incidents.push((stretch.from, text));
+            incidents.push((span.from, text));
         }
     }
     for abort in &record.aborts {
@@ -253,7 +254,7 @@ fn incidents(s: &Summary, record: &JobLog) -> Vec<(u32, String)> {
     incidents
 }
 
-/// A line per agency.
+/// Renders a table with one row per agency.
 pub fn agencies(s: &Summary) -> Markup {
     let silos = s.silo_quality();
     let (has_models, has_silos) = (!s.silo_models.is_empty(), !silos.is_empty());
@@ -289,7 +290,7 @@ pub fn agencies(s: &Summary) -> Markup {
     }
 }
 
-/// Phases, rounds, bytes.
+/// Renders the duration of each phase, the round latency and the upload size.
 pub fn time(s: &Summary) -> Markup {
     let total = s.seconds.get("total").copied().unwrap_or(0.0);
     html! {

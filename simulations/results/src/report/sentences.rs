@@ -20,17 +20,17 @@ fn convergence_caveat(s: &Summary) -> Option<&'static str> {
 const NOT_BETTER: &str = "In this run it does not beat the best agency alone.";
 
 /// A loss counts as equal to another if it is higher by at most this share.
-const EQUAL_LOSS: f64 = 0.01;
+const LOSS_TOLERANCE: f64 = 0.01;
 
 /// The headline.
 pub fn headline(s: &Summary) -> String {
     let (n, private) = (s.agencies.len(), s.epsilon.is_some());
-    let promise = if private {
+    let privacy_phrase = if private {
         "with a privacy guarantee for every record"
     } else {
         "without differential privacy"
     };
-    let plain = format!("{n} agencies trained one model together, {promise}.");
+    let plain = format!("{n} agencies trained one model together, {privacy_phrase}.");
     match &s.calibration {
         Some(found) if found.is_worse_than_constant => {
             return format!("{plain} It is worse than a constant prediction.");
@@ -49,7 +49,7 @@ pub fn headline(s: &Summary) -> String {
         return format!("{plain} It beats every agency alone by {measure}, but not by {loss}.");
     }
     let end = if private {
-        format!(", {promise}")
+        format!(", {privacy_phrase}")
     } else {
         "; there is no differential privacy in this run".to_owned()
     };
@@ -58,10 +58,11 @@ pub fn headline(s: &Summary) -> String {
 
 /// Whether the shared model's loss is clearly above another. Losses of times to an event can be negative.
 fn has_higher_loss(s: &Summary, other: f64) -> bool {
-    s.test_log_loss - other > EQUAL_LOSS * other.abs()
+    s.test_log_loss - other > LOSS_TOLERANCE * other.abs()
 }
 
-/// The loss beside the pooled model's and a constant's, as a sentence with a leading space; empty if it has no constant.
+/// Returns a sentence, with a leading space, that compares the loss with those of the pooled model and of a constant
+/// prediction. It is empty without calibration results.
 fn losses(s: &Summary) -> String {
     let Some(found) = &s.calibration else { return String::new() };
     let pooled =
@@ -141,7 +142,7 @@ mod tests {
     use crate::report::tests::{example, regression_example};
 
     #[test]
-    fn the_words_follow_the_numbers() {
+    fn headline_and_result_reflect_the_metrics() {
         let good = example();
         assert!(headline(&good).contains("beats what any of them learns alone"));
         assert!(result(&good).contains("0.010 below") && result(&good).contains("0.030 above"));
@@ -167,12 +168,12 @@ mod tests {
         assert!(numbers.contains("reaches a mean squared error of 0.500: 0.100 above what all"));
         assert!(numbers.contains("and 0.200 below the best agency alone (a)"), "{numbers}");
         assert!(headline(&regression_example()).contains("beats what any of them learns alone"));
-        let open = Summary { epsilon: None, ..example() };
-        assert!(headline(&open).contains("no differential privacy"));
+        let non_private = Summary { epsilon: None, ..example() };
+        assert!(headline(&non_private).contains("no differential privacy"));
     }
 
     #[test]
-    fn praise_needs_the_loss_as_well_as_the_auc() {
+    fn favourable_comparison_requires_both_loss_and_auc() {
         let with_pooled = |loss| {
             result(&Summary {
                 pooled_test_auc: Some(0.74),
@@ -192,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn figures_for_people() {
+    fn thousands_and_odds_are_formatted() {
         assert_eq!(format_thousands(7), "7");
         assert_eq!(format_thousands(1_234_567), "1,234,567");
         assert_eq!(describe_odds(1.0), "odds change at most 2.7-fold");

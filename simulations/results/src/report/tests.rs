@@ -92,8 +92,8 @@ fn models(best: &str, trees: f64, network: f64) -> Models {
 }
 
 /// A point of a curve, with AUC and accuracy if it has them.
-fn point(round: u32, right: Option<(f64, f64)>, test_log_loss: f64) -> CurvePoint {
-    let (test_auc, test_accuracy) = right.unzip();
+fn point(round: u32, auc_and_accuracy: Option<(f64, f64)>, test_log_loss: f64) -> CurvePoint {
+    let (test_auc, test_accuracy) = auc_and_accuracy.unzip();
     CurvePoint { round, test_auc, test_accuracy, test_explained: None, test_log_loss }
 }
 
@@ -138,7 +138,7 @@ fn record() -> JobLog {
 }
 
 #[test]
-fn every_section_is_there_and_tells_what_happened() {
+fn report_has_every_section_and_lists_incidents() {
     let page = page(&example(), &record());
     for id in [
         "learning-curve",
@@ -171,7 +171,7 @@ fn every_section_is_there_and_tells_what_happened() {
 }
 
 #[test]
-fn what_to_look_at_again_stands_on_the_page() {
+fn remarks_are_shown_and_escaped() {
     let remarks = vec!["counts were <cut off>".to_owned()];
     let page = page(&Summary { remarks, ..example() }, &record());
     assert!(page.contains("Note: counts were &lt;cut off&gt;"));
@@ -211,12 +211,13 @@ fn the_page_names_what_was_simulated() {
 fn the_page_is_self_contained_and_safe() {
     let page = page(&example(), &record());
     assert!(page.contains("Tell &lt;good&gt; from &quot;bad&quot;"));
-    for never in ["<script", "http://", "https://", "url(", "<link", "@import", "NaN", "<good>"] {
-        assert!(!page.contains(never), "{never}");
+    for forbidden in ["<script", "http://", "https://", "url(", "<link", "@import", "NaN", "<good>"]
+    {
+        assert!(!page.contains(forbidden), "{forbidden}");
     }
     for tag in ["section", "svg", "table", "ul", "div", "header", "footer", "main", "details"] {
-        let (open, close) = (format!("<{tag}"), format!("</{tag}>"));
-        assert_eq!(page.matches(&open).count(), page.matches(&close).count(), "{tag}");
+        let (unprotected, close) = (format!("<{tag}"), format!("</{tag}>"));
+        assert_eq!(page.matches(&unprotected).count(), page.matches(&close).count(), "{tag}");
     }
     // Every chart has a text alternative for screen readers.
     let charts = page.matches("role=\"img\"").count();
@@ -224,7 +225,7 @@ fn the_page_is_self_contained_and_safe() {
 }
 
 #[test]
-fn numbers_that_are_learned_have_an_error_and_nothing_that_is_right() {
+fn regression_report_shows_squared_error_and_no_accuracy() {
     let page = page(&regression_example(), &record());
     for text in [
         "test mean squared error of the shared model",
@@ -234,13 +235,13 @@ fn numbers_that_are_learned_have_an_error_and_nothing_that_is_right() {
     ] {
         assert!(page.contains(text), "{text}");
     }
-    for never in ["ccuracy", "AUC", "log-loss", "log loss", "nats", "NaN", "bits"] {
-        assert!(!page.contains(never), "{never}");
+    for forbidden in ["ccuracy", "AUC", "log-loss", "log loss", "nats", "NaN", "bits"] {
+        assert!(!page.contains(forbidden), "{forbidden}");
     }
 }
 
 #[test]
-fn groups_have_a_part_where_the_job_compares_them() {
+fn fairness_section_appears_only_if_the_job_compares_groups() {
     assert!(!page(&example(), &record()).contains("<h2>Groups of people</h2>"));
     let compares = Summary { fairness: Some(Fairness::default()), ..example() };
     let page = page(&compares, &record());
@@ -251,7 +252,7 @@ fn groups_have_a_part_where_the_job_compares_them() {
 }
 
 #[test]
-fn a_simulation_says_that_it_is_one() {
+fn simulated_run_is_labelled_as_a_simulation() {
     let words = "its noise protects nobody";
     let real = page(&example(), &record());
     assert!(!real.contains(words) && real.contains("simulate verify --run RUN"));
@@ -260,21 +261,26 @@ fn a_simulation_says_that_it_is_one() {
 }
 
 #[test]
-fn of_a_part_of_the_agencies_the_page_says_what_is_true() {
-    let least = "only ever opened with at least 2 of 3";
-    assert!(page(&example(), &record()).contains(least));
-    let mut some = Summary { epsilon: None, simulated: true, ..example() };
+fn partial_participation_is_described_without_false_claims() {
+    let min_survivors_text = "only ever opened with at least 2 of 3";
+    assert!(page(&example(), &record()).contains(min_survivors_text));
+    let mut partial = Summary { epsilon: None, simulated: true, ..example() };
     // `b` is asked again in round 4, and lost again.
-    some.survivors.iter_mut().skip(2).for_each(|round| round.retain(|name| name != "b"));
-    some.dropped.insert(4, vec!["b".to_owned()]);
-    let open = JobLog { unmasked: true, aborts: Vec::new(), ..record() };
-    let lossy = page(&some, &open);
-    assert!(lossy.contains("round 2; the round was finished without it. It is in no later sum."));
-    for never in [least, "did not come back", "Secure aggregation hid"] {
-        assert!(!lossy.contains(never), "{never}");
+    partial.survivors.iter_mut().skip(2).for_each(|round| round.retain(|name| name != "b"));
+    partial.dropped.insert(4, vec!["b".to_owned()]);
+    let unprotected = JobLog { unmasked: true, aborts: Vec::new(), ..record() };
+    let page_with_dropouts = page(&partial, &unprotected);
+    assert!(
+        page_with_dropouts
+            .contains("round 2; the round was finished without it. It is in no later sum.")
+    );
+    for forbidden in [min_survivors_text, "did not come back", "Secure aggregation hid"] {
+        assert!(!page_with_dropouts.contains(forbidden), "{forbidden}");
     }
-    some.dropped.clear();
-    assert!(page(&some, &open).contains("Nothing happened: every invited agency took part."));
+    partial.dropped.clear();
+    assert!(
+        page(&partial, &unprotected).contains("Nothing happened: every invited agency took part.")
+    );
 }
 
 #[test]
@@ -291,12 +297,12 @@ fn without_comparisons_there_are_no_empty_columns() {
 }
 
 #[test]
-fn without_noise_the_page_says_so() {
-    let mut open = example();
-    open.epsilon = None;
-    open.planned_epsilon = None;
-    open.epsilon_by_round.clear();
-    open.epsilon_against.clear();
-    let page = page(&open, &record());
+fn report_without_noise_states_there_is_no_differential_privacy() {
+    let mut unprotected = example();
+    unprotected.epsilon = None;
+    unprotected.planned_epsilon = None;
+    unprotected.epsilon_by_round.clear();
+    unprotected.epsilon_against.clear();
+    let page = page(&unprotected, &record());
     assert!(page.contains("no differential privacy") && !page.contains("id=\"privacy-statement\""));
 }

@@ -29,10 +29,11 @@ pub fn names(root: &Path) -> Result<Vec<String>, SimulationError> {
     let results = finish::FILES.iter().filter(|name| !is_user_evidence || **name != RECORD);
     found.extend(results.map(|name| (*name).to_owned()));
     let model = root.join(finish::MODEL);
-    if let (Ok(file), Ok(about)) = (fs::read(&model), read_description(&model)) {
-        let beside =
-            hugging_face::companion_files(&file, &about.model, &about.data).unwrap_or_default();
-        found.extend(beside.into_iter().map(|(name, _)| name.to_owned()));
+    if let (Ok(file), Ok(description)) = (fs::read(&model), read_description(&model)) {
+        let companions =
+            hugging_face::companion_files(&file, &description.model, &description.data)
+                .unwrap_or_default();
+        found.extend(companions.into_iter().map(|(name, _)| name.to_owned()));
     }
     Ok(found)
 }
@@ -46,9 +47,11 @@ fn has_summary(root: &Path) -> bool {
 
 fn is_evidence(name: &str) -> bool {
     let name = name.strip_prefix(EVIDENCE).unwrap_or(name).trim_start_matches('/');
-    let many = [(SUMS, ".bin"), (MODELS, ".safetensors")];
+    let folder_patterns = [(SUMS, ".bin"), (MODELS, ".safetensors")];
     [MANIFEST, RECORD].contains(&name)
-        || many.iter().any(|(folder, kind)| name.starts_with(folder) && name.ends_with(kind))
+        || folder_patterns
+            .iter()
+            .any(|(folder, kind)| name.starts_with(folder) && name.ends_with(kind))
 }
 
 fn is_synthetic(table: &Path) -> bool {

@@ -83,37 +83,38 @@ impl RunFolder {
         self.written.check(&names)
     }
 
-    /// Removes an earlier run's results and tables, moves the staged tables `made` into place, and returns their
+    /// Removes an earlier run's results and tables, moves the `staged` tables into place, and returns their
     /// location. Any `inputs` in this folder are preserved.
     ///
     /// # Errors
     /// If a table would replace a user's file or an input. Nothing is removed in that case.
-    pub fn begin(&self, made: DataDir, inputs: &[PathBuf]) -> Result<DataDir, SimulationError> {
+    pub fn begin(&self, staged: DataDir, inputs: &[PathBuf]) -> Result<DataDir, SimulationError> {
         let absolute = |path: &Path| path.canonicalize().ok();
         let inputs: Vec<_> = inputs.iter().filter_map(|path| absolute(path)).collect();
-        let reads_tables = absolute(made.root()) == absolute(&self.root.join(DATA));
-        let is_read = |name: &String| {
+        let reads_tables = absolute(staged.root()) == absolute(&self.root.join(DATA));
+        let is_input = |name: &String| {
             (reads_tables && Path::new(name).starts_with(DATA))
                 || absolute(&self.root.join(name)).is_some_and(|path| inputs.contains(&path))
         };
         let new = self.staged_hashes()?;
         let conflicts = self.conflicting_files(&new)?;
-        if let Some(name) = conflicts.keys().find(|name| is_read(name)) {
+        if let Some(name) = conflicts.keys().find(|name| is_input(name)) {
             let problem = "is a table that this run reads and would replace: name another --out";
             let path = self.root.join(name);
             return Err(SimulationError::Results { path, problem: problem.to_owned() });
         }
         self.written.check_files(conflicts)?;
         // Remove in reverse alphabetical order, so that `summary.json`, which marks complete results, goes early.
-        for name in self.written.unmodified()?.iter().rev().filter(|name| !is_read(name)) {
+        for name in self.written.unmodified()?.iter().rev().filter(|name| !is_input(name)) {
             self.remove(name)?;
         }
         self.written.clear()?;
         self.move_into_place(new, &Hashes::new())?;
-        let place = made.root().strip_prefix(self.staging_dir()).map(|place| self.root.join(place));
+        let place =
+            staged.root().strip_prefix(self.staging_dir()).map(|place| self.root.join(place));
         Ok(match place {
-            Ok(place) => made.with_root(place),
-            Err(_) => made,
+            Ok(place) => staged.with_root(place),
+            Err(_) => staged,
         })
     }
 
@@ -151,12 +152,12 @@ impl RunFolder {
     /// # Errors
     /// From the file system.
     pub fn record_assets(&self, assets: &Assets) -> Result<(), SimulationError> {
-        let note = self.root.join(FOLDER).join(ASSETS);
+        let assets_file = self.root.join(FOLDER).join(ASSETS);
         match assets.folder().and_then(|folder| folder.canonicalize().ok()) {
-            Some(folder) => write_file(&note, folder.as_os_str().as_encoded_bytes()),
+            Some(folder) => write_file(&assets_file, folder.as_os_str().as_encoded_bytes()),
             None => {
                 // The file may not exist.
-                drop(fs::remove_file(note));
+                drop(fs::remove_file(assets_file));
                 Ok(())
             }
         }
@@ -215,8 +216,8 @@ impl Drop for RunFolder {
 
 /// Returns the location of the run's tokenizer and base model, if it still exists.
 pub fn assets(root: &Path) -> Option<PathBuf> {
-    let note = fs::read_to_string(root.join(FOLDER).join(ASSETS)).ok()?;
-    Some(PathBuf::from(note)).filter(|folder| folder.is_dir())
+    let assets_file = fs::read_to_string(root.join(FOLDER).join(ASSETS)).ok()?;
+    Some(PathBuf::from(assets_file)).filter(|folder| folder.is_dir())
 }
 
 /// Lists every file at or under `below`, by its path relative to `root`.

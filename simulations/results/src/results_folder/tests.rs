@@ -10,7 +10,7 @@ fn write(path: &Path, text: &str) {
 }
 
 /// Every file but those of [`FOLDER`], with its content.
-fn all(root: &Path) -> BTreeMap<String, String> {
+fn folder_contents(root: &Path) -> BTreeMap<String, String> {
     let names = files(root, root).unwrap().into_iter().filter(|name| !name.starts_with(FOLDER));
     names.map(|name| (name.clone(), fs::read_to_string(root.join(name)).unwrap())).collect()
 }
@@ -19,16 +19,16 @@ fn all(root: &Path) -> BTreeMap<String, String> {
 fn begin(root: &Path, tables: &[(&str, &str)], inputs: &[PathBuf]) -> Result<(), SimulationError> {
     let folder = RunFolder::open(root)?;
     folder.check()?;
-    let of_persons = |data: DataDir| data.with_person_column(Some("who".to_owned()));
-    let made = of_persons(DataDir::new(folder.staging_dir().join(DATA)));
+    let with_person_column = |data: DataDir| data.with_person_column(Some("who".to_owned()));
+    let made = with_person_column(DataDir::new(folder.staging_dir().join(DATA)));
     tables.iter().for_each(|(name, text)| write(&made.root().join(name), text));
     let data = folder.begin(made, inputs)?;
-    assert_eq!(data, of_persons(DataDir::new(root.join(DATA))));
+    assert_eq!(data, with_person_column(DataDir::new(root.join(DATA))));
     Ok(())
 }
 
 /// Puts results into a folder.
-fn end(root: &Path) {
+fn publish_results(root: &Path) {
     let folder = RunFolder::open(root).unwrap();
     for name in ["model.safetensors", "summary.json", "run/manifest.json", "run/sums/0007.bin"] {
         write(&folder.staging_dir().join(name), name);
@@ -42,32 +42,32 @@ fn a_new_run_removes_what_the_last_one_left_and_nothing_else() {
     let root = dir.path();
     write(&root.join("data/notes.txt"), "mine");
     begin(root, &[("a/train.csv", "1"), ("b/train.csv", "1"), ("test.csv", "1")], &[]).unwrap();
-    end(root);
-    assert_eq!(all(root).len(), 8);
+    publish_results(root);
+    assert_eq!(folder_contents(root).len(), 8);
     begin(root, &[("a/train.csv", "2"), ("test.csv", "1")], &[]).unwrap();
     let left = [("data/a/train.csv", "2"), ("data/notes.txt", "mine"), ("data/test.csv", "1")];
     assert_eq!(
-        all(root),
+        folder_contents(root),
         BTreeMap::from(left.map(|(name, text)| (name.to_owned(), text.to_owned())))
     );
     assert!(!root.join("run").exists() && !root.join("data/b").exists());
 }
 
 #[test]
-fn files_of_somebody_else_are_named_and_everything_stays() {
+fn conflict_with_a_user_file_is_reported_and_nothing_is_removed() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path();
     let tables = [("a/train.csv", "1"), ("test.csv", "1")];
     begin(root, &tables, &[]).unwrap();
-    end(root);
-    // Also under the name of a file that was written before.
+    publish_results(root);
+    // A user's file is protected even if an earlier run wrote a file of the same name.
     for name in ["run/train.py", "report.html", "summary.json", "data/test.csv"] {
         let before = fs::read_to_string(root.join(name));
         write(&root.join(name), "mine");
-        let there = all(root);
+        let original_contents = folder_contents(root);
         let error = begin(root, &[("test.csv", "2")], &[]).unwrap_err().to_string();
         assert!(error.contains(name) && error.contains("another --out"), "{error}");
-        assert_eq!(all(root), there);
+        assert_eq!(folder_contents(root), original_contents);
         match before {
             Ok(text) => fs::write(root.join(name), text).unwrap(),
             Err(_) => fs::remove_file(root.join(name)).unwrap(),
@@ -77,7 +77,7 @@ fn files_of_somebody_else_are_named_and_everything_stays() {
 }
 
 #[test]
-fn tables_that_a_run_reads_stay() {
+fn input_tables_are_preserved() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path();
     begin(root, &[("a/train.csv", "1"), ("test.csv", "1")], &[]).unwrap();
@@ -87,15 +87,15 @@ fn tables_that_a_run_reads_stay() {
     assert!(error.contains("a/train.csv: is a table that this run reads"), "{error}");
     begin(root, &[("b/train.csv", "2"), ("test.csv", "2")], std::slice::from_ref(&input)).unwrap();
     assert_eq!(fs::read_to_string(input).unwrap(), "1");
-    // The whole folder, as it is.
-    let there = all(root);
+    // A run that reads the whole `data` folder in place leaves it unchanged.
+    let original_contents = folder_contents(root);
     let folder = RunFolder::open(root).unwrap();
     folder.begin(DataDir::new(root.join(DATA)), &[]).unwrap();
-    assert_eq!(all(root), there);
+    assert_eq!(folder_contents(root), original_contents);
 }
 
 #[test]
-fn a_list_reaches_no_file_outside_its_folder() {
+fn written_files_list_ignores_paths_outside_the_folder() {
     let dir = tempfile::tempdir().unwrap();
     let (root, outside) = (dir.path().join("out"), dir.path().join("thesis"));
     fs::write(&outside, "mine").unwrap();
@@ -118,13 +118,13 @@ fn one_run_at_a_time_writes_into_a_folder() {
 }
 
 #[test]
-fn files_of_version_0_1_0_are_known_without_a_list() {
+fn files_of_0_1_0_are_recognised_without_a_written_files_list() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path();
     let summary = r#"{ "record_head": { "length": 3, "hash": "1f" } }"#;
     let [numbers, texts] =
         ["x1,x2,x3,kind,y\n1,2,3,red,1\n", "speaker,text\na-1,our ranger counts the ferry\n"];
-    let own = ["mine", "speaker,text\nMacbeth,So foul and fair a day\n"];
+    let user_texts = ["mine", "speaker,text\nMacbeth,So foul and fair a day\n"];
     for (name, text) in [
         ("summary.json", summary),
         ("report.html", ""),
@@ -132,13 +132,13 @@ fn files_of_version_0_1_0_are_known_without_a_list() {
         ("run/sums/0012.bin", ""),
         ("data/a/train.csv", numbers),
         ("data/b/train.csv", texts),
-        ("data/c/train.csv", own[1]),
-        ("data/notes.csv", own[0]),
-        ("scenario.toml", own[0]),
+        ("data/c/train.csv", user_texts[1]),
+        ("data/notes.csv", user_texts[0]),
+        ("scenario.toml", user_texts[0]),
     ] {
         write(&root.join(name), text);
     }
     begin(root, &[("test.csv", "1")], &[]).unwrap();
-    let left: Vec<String> = all(root).into_keys().collect();
+    let left: Vec<String> = folder_contents(root).into_keys().collect();
     assert_eq!(left, ["data/c/train.csv", "data/notes.csv", "data/test.csv", "scenario.toml"]);
 }

@@ -212,7 +212,7 @@ mod tests {
         put("1").unwrap();
         put("2").unwrap();
         assert_eq!(written.unmodified().unwrap(), ["a.csv"]);
-        // Under the same name.
+        // The user overwrites the listed file.
         fs::write(&path, "mine").unwrap();
         assert!(put("3").is_err() && written.unmodified().unwrap().is_empty());
         // Writing identical content loses nothing, so it is allowed.

@@ -54,14 +54,14 @@ pub fn check(
     let stated = signed.aggregator.as_deref().map(VerifyingKey::from_hex).transpose();
     let stated = stated.map_err(|e| refuse(&format!("the aggregator's key: {e}")))?;
     let given = given.map(|text| text.trim().to_ascii_lowercase());
-    let whole = given.as_deref().and_then(|text| VerifyingKey::from_hex(text).ok());
-    let Some(key) = whole.or(known).or(stated) else {
+    let given_key = given.as_deref().and_then(|text| VerifyingKey::from_hex(text).ok());
+    let Some(key) = given_key.or(known).or(stated) else {
         let problem =
             "a fingerprint does not check it: give the aggregator's whole key, or --evidence";
         return if given.is_some() { Err(refuse(problem)) } else { Ok(compare()) };
     };
     let fingerprint = key.fingerprint();
-    if whole.is_none() && given.as_ref().is_some_and(|given| *given != fingerprint) {
+    if given_key.is_none() && given.as_ref().is_some_and(|given| *given != fingerprint) {
         return Err(refuse(&format!(
             "belongs to the aggregator {fingerprint}, not the one that was given"
         )));
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_aggregator_that_is_known_has_to_vouch_for_the_key() {
+    fn release_key_must_be_certified_if_the_aggregator_is_known() {
         let key = Identity::from_seed(&[7; 32]).unwrap().verifying_key();
         let files = BTreeMap::from([(KEY.to_owned(), b"a key".to_vec())]);
         assert!(check(&files, None, None).unwrap().contains("compare it"));

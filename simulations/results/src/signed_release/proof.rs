@@ -50,7 +50,7 @@ pub fn check(
         if hash == stated.job_hash {
             aggregator = Some(replayed.job.roster().aggregator);
             what = "model, card and lineage".to_owned();
-            model_and_card(request.dir, &replayed, verdict)?;
+            check_model_and_card(request.dir, &replayed, verdict)?;
         }
         recompute((job, before), &run, &replayed, verdict)?;
         verdict.record_check("evidence", format!("{shown}: {what} computed again"));
@@ -63,17 +63,17 @@ pub fn check(
     Ok(aggregator)
 }
 
-fn model_and_card(
+fn check_model_and_card(
     dir: &Path,
     replayed: &Replay,
     verdict: &mut Verdict,
 ) -> Result<(), SimulationError> {
-    let (model, page) = (dir.join(MODEL), dir.join(card::FILE));
+    let (model, card_path) = (dir.join(MODEL), dir.join(card::FILE));
     if model.is_file() {
         verdict.record_refusal(verify::check_model(&model, replayed))?;
     }
-    if page.is_file() {
-        verdict.record_refusal(card::check_figures(&page, replayed))?;
+    if card_path.is_file() {
+        verdict.record_refusal(card::check_figures(&card_path, replayed))?;
     }
     Ok(())
 }
@@ -113,10 +113,13 @@ fn recompute(
         let text = format!("{LINEAGE}: {place} of job {} does not match the evidence", stated.job);
         verdict.findings.push(text);
     }
-    let silent = agencies_without_statement(replayed, &sources(run, replayed)?);
-    if !silent.is_empty() {
+    let agencies_without_source = agencies_without_statement(replayed, &sources(run, replayed)?);
+    if !agencies_without_source.is_empty() {
         let text = "their software is older, or their statements were left out: then these are in their audit logs";
-        verdict.record_check("sources", format!("none of {}: {text}", silent.join(", ")));
+        verdict.record_check(
+            "sources",
+            format!("none of {}: {text}", agencies_without_source.join(", ")),
+        );
     }
     Ok(())
 }

@@ -71,8 +71,8 @@ pub struct Summary {
     /// The federated model's mean loss: cross-entropy in nats, squared error for regression, or Poisson deviance for
     /// counts.
     pub test_log_loss: f64,
-    /// Its loss beside a constant's, its mean predictions and its calibration curve on the test table. Absent for models
-    /// without a label, and where each agency keeps a model of its own.
+    /// The model's loss compared with that of a constant prediction, its mean predictions and its calibration curve on
+    /// the test table. Absent for models without a label, and where each agency keeps a model of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calibration: Option<Calibration>,
     /// Records of the test table.
@@ -440,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn another_shape_is_refused_and_named() {
+    fn summary_with_missing_fields_is_rejected_naming_the_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(FILE);
         std::fs::write(&path, r#"{"job": "x"}"#).unwrap();

@@ -55,7 +55,7 @@ impl Convergence {
         match run {
             RunProperties { stopped_early: true, .. }
             | RunProperties { has_default_training: true, is_private: true, .. } => Self::Converged,
-            // The loss of a nearly perfect model keeps falling by large shares of almost nothing.
+            // Ignore the loss: near zero, a negligible improvement is a large relative decrease.
             RunProperties { has_default_training: true, .. } => {
                 Self::with_thresholds(curve, f64::INFINITY, MIN_GAIN_WITH_DEFAULTS)
             }
@@ -78,7 +78,7 @@ impl Convergence {
         let end = points.last().map_or(1.0, |last| last.test_log_loss);
         let fall = significant_rise(&losses)
             .map(|fall| fall / (end + fall))
-            .filter(|part| *part >= min_loss_share);
+            .filter(|relative_gain| *relative_gain >= min_loss_share);
         let metric =
             |p: &CurvePoint| Some((p.round, p.test_explained.or(p.test_auc).or(p.test_accuracy)?));
         // A squared error is the loss itself.
@@ -127,8 +127,8 @@ fn kendall_p_value(values: usize, inversions: usize) -> f64 {
 mod tests {
     use super::*;
 
-    /// A curve that is measured after every second round.
-    fn ending(loss: impl Fn(f64) -> f64) -> Convergence {
+    /// Assesses a loss curve that is measured after every second round.
+    fn convergence_for_loss(loss: impl Fn(f64) -> f64) -> Convergence {
         let point = |round: u32| CurvePoint {
             round,
             test_auc: None,
@@ -141,7 +141,7 @@ mod tests {
 
     /// The table of Kendall 1975 for 5 and 10 values.
     #[test]
-    fn chances_are_those_of_the_table() {
+    fn kendall_p_values_match_the_published_table() {
         for (values, rises, expected) in
             [(5, 0, 1.0 / 120.0), (5, 1, 0.042), (5, 10, 1.0), (10, 12, 0.036), (10, 22, 0.5)]
         {
@@ -151,26 +151,26 @@ mod tests {
     }
 
     #[test]
-    fn a_loss_that_falls_through_its_noise_is_told_from_one_that_scatters() {
+    fn falling_loss_is_distinguished_from_noise() {
         // Noise that varies between rounds but has no trend.
         let noise = |round: f64| 0.01 * ((round * 0.618_034).fract() - 0.5);
-        assert_eq!(ending(|round| 0.5 + noise(round)), Convergence::Converged);
+        assert_eq!(convergence_for_loss(|round| 0.5 + noise(round)), Convergence::Converged);
         // The loss still falls substantially in the second half of training.
-        let Convergence::StillLearning(Gain::Loss(part)) =
-            ending(|round| 0.5 + 2.0 / round + noise(round))
+        let Convergence::StillLearning(Gain::Loss(relative_gain)) =
+            convergence_for_loss(|round| 0.5 + 2.0 / round + noise(round))
         else {
             panic!("it falls")
         };
-        assert!((0.05..0.15).contains(&part), "{part}");
+        assert!((0.05..0.15).contains(&relative_gain), "{relative_gain}");
         // The loss keeps falling, but only negligibly.
-        assert_eq!(ending(|round| 0.5 + 0.01 / round), Convergence::Converged);
-        assert_eq!(ending(|round| 0.5 + round), Convergence::Converged);
+        assert_eq!(convergence_for_loss(|round| 0.5 + 0.01 / round), Convergence::Converged);
+        assert_eq!(convergence_for_loss(|round| 0.5 + round), Convergence::Converged);
         assert_eq!(Convergence::from_curve(&[]), Convergence::Unknown);
     }
 
     #[test]
-    fn default_settings_are_called_unfinished_only_without_noise_and_for_a_clear_gain() {
-        let ending = |slope: f64, has_default_training, is_private| {
+    fn default_training_is_unconverged_only_without_dp_and_with_clear_gain() {
+        let is_unconverged = |slope: f64, has_default_training, is_private| {
             let point = |round: u32| CurvePoint {
                 round,
                 test_auc: Some(0.8 + slope * f64::from(round)),
@@ -182,15 +182,15 @@ mod tests {
             Convergence::from_run(&(1..=20).map(point).collect::<Vec<_>>(), run)
                 != Convergence::Converged
         };
-        assert!(ending(0.0002, false, false) && ending(0.0002, false, true));
-        assert!(!ending(0.0002, true, false) && ending(0.003, true, false));
-        assert!(!ending(0.003, true, true));
+        assert!(is_unconverged(0.0002, false, false) && is_unconverged(0.0002, false, true));
+        assert!(!is_unconverged(0.0002, true, false) && is_unconverged(0.003, true, false));
+        assert!(!is_unconverged(0.003, true, true));
     }
 
     /// Models a run of 40 small steps on car crash data with 4 % fatal outcomes.
     #[test]
-    fn a_model_that_still_learns_to_tell_records_apart_has_not_settled() {
-        let of = |auc: fn(f64) -> f64| {
+    fn rising_auc_with_flat_loss_counts_as_still_learning() {
+        let convergence_for_auc = |auc: fn(f64) -> f64| {
             let point = |round: u32| CurvePoint {
                 round,
                 test_auc: Some(auc(f64::from(round))),
@@ -200,11 +200,12 @@ mod tests {
             };
             Convergence::from_curve(&(1..=20).map(|at| point(at * 2)).collect::<Vec<_>>())
         };
-        let Convergence::StillLearning(Gain::Quality(gain)) = of(|round| 0.72 + 0.002 * round)
+        let Convergence::StillLearning(Gain::Quality(gain)) =
+            convergence_for_auc(|round| 0.72 + 0.002 * round)
         else {
             panic!("it rises")
         };
         assert!((0.03..0.04).contains(&gain), "{gain}");
-        assert_eq!(of(|round| 0.8 - 0.01 / round), Convergence::Converged);
+        assert_eq!(convergence_for_auc(|round| 0.8 - 0.01 / round), Convergence::Converged);
     }
 }

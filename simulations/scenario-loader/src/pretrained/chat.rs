@@ -25,8 +25,8 @@ const MARKERS: [&str; 7] = [
 /// A conversation that every format must reproduce.
 const THREE_EXCHANGES: [ChatRole; 6] = [User, Assistant, User, Assistant, User, Assistant];
 
-/// Orders of roles that a template may refuse: a sample conversation, and the position of the message whose preceding text
-/// it shows.
+/// Role orders that a template may reject. Each entry has the roles of a sample conversation, and the indices of the
+/// messages whose prefixes are extracted from the rendered text.
 const OPTIONAL_ORDERS: [(&[ChatRole], &[usize]); 5] = [
     (&[System, User, Assistant, User, Assistant, User, Assistant], &[0, 1]),
     (&[Assistant, User, Assistant], &[0]),
@@ -55,7 +55,7 @@ pub(super) fn apply(text: &mut Table, folder: &Path) -> Result<(), String> {
             ));
         }
         let template = Template::from_folder(folder)?.ok_or(NO_TEMPLATE)?;
-        let (format, end) = derive_format(&template).map_err(about_template)?;
+        let (format, end) = derive_format(&template).map_err(template_error)?;
         text.insert("column".into(), column);
         text.insert("conversation".into(), Value::try_from(format).map_err(|e| e.to_string())?);
         text.entry("end").or_insert(end.into());
@@ -69,13 +69,13 @@ pub(super) fn apply(text: &mut Table, folder: &Path) -> Result<(), String> {
         prompt.ok_or("data.text.chat: a template needs a question: set it in data.text.prompt")?;
     let prompt = match Template::from_folder(folder)? {
         Some(template) => {
-            let gaps = gaps(&template, &[User, Assistant]).map_err(about_template)?;
+            let gaps = gaps(&template, &[User, Assistant]).map_err(template_error)?;
             let prompt = format!("{}{prompt}{}", escaped(&gaps[0]), escaped(&gaps[1]));
             // Generation stops at the end marker, so drop the line feed that usually follows it.
             text.entry("end").or_insert(gaps[2].trim_end().into());
             prompt
         }
-        // Otherwise the answer would run on from the last cell.
+        // Without a line feed, the answer would directly follow the prompt's last column placeholder.
         None if is_optional && prompt.ends_with('}') => format!("{prompt}\n"),
         None if is_optional => return Ok(()),
         None => return Err(NO_TEMPLATE.to_owned()),
@@ -84,7 +84,7 @@ pub(super) fn apply(text: &mut Table, folder: &Path) -> Result<(), String> {
     Ok(())
 }
 
-fn about_template(problem: String) -> String {
+fn template_error(problem: String) -> String {
     format!("its chat template {problem}")
 }
 
@@ -111,13 +111,13 @@ fn gaps(template: &Template, roles: &[ChatRole]) -> Result<Vec<String>, String> 
     Ok(gaps)
 }
 
-/// The format that writes what the template writes, and the text that ends an answer.
+/// Derives a chat format that reproduces the template's output. Also returns the marker that ends an answer.
 fn derive_format(template: &Template) -> Result<(ChatFormat, String), String> {
     let found = gaps(template, &THREE_EXCHANGES)?;
     let end = end_marker(&found[2], &found[6]).ok_or("writes nothing that ends an answer")?;
     let before_last_answer = found[5].strip_prefix(&found[1]).unwrap_or_default().to_owned();
     let mut format = ChatFormat { before_last_answer, ..ChatFormat::default() };
-    record(&mut format, end, (&THREE_EXCHANGES, &[0, 1, 2]), &found);
+    store_prefixes(&mut format, end, (&THREE_EXCHANGES, &[0, 1, 2]), &found);
     if !reproduces(&format, end, &THREE_EXCHANGES, &found) {
         return Err("writes different text around messages of the same role, which a job cannot express; use \
                     data.text.prompt with chat = true for single exchanges"
@@ -126,7 +126,7 @@ fn derive_format(template: &Template) -> Result<(ChatFormat, String), String> {
     for (roles, positions) in OPTIONAL_ORDERS {
         let Ok(found) = gaps(template, roles) else { continue };
         let mut extended = format.clone();
-        record(&mut extended, end, (roles, positions), &found);
+        store_prefixes(&mut extended, end, (roles, positions), &found);
         if reproduces(&extended, end, roles, &found) {
             format = extended;
         }
@@ -145,7 +145,7 @@ fn end_marker<'a>(after_earlier: &str, after_last: &'a str) -> Option<&'a str> {
 }
 
 /// Stores the texts that precede the messages at these positions.
-fn record(
+fn store_prefixes(
     format: &mut ChatFormat,
     end: &str,
     (roles, positions): (&[ChatRole], &[usize]),
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_template_that_cannot_serve_is_named() {
+    fn unusable_template_error_gives_the_cause() {
         let refused = |template, job| applied(template, job).unwrap_err();
         let job = "chat = true\nprompt = \"x\"";
         assert!(refused(Some("{{ raise_exception('no users') }}"), job).contains("no users"));

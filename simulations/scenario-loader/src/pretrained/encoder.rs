@@ -5,7 +5,7 @@
 use serde_json::Value as Json;
 use toml::{Table, Value};
 use tributary_data::assets::file_sha256;
-use tributary_hub_client::{Model, WEIGHTS, weights};
+use tributary_hub_client::{Model, WEIGHTS, list_weight_files};
 use tributary_job::family::{EncoderKind, Origin};
 
 /// Each size's key in a job, with its keys in BERT and DistilBERT configurations.
@@ -18,7 +18,7 @@ const SIZES: [(&str, [&str; 2]); 6] = [
     ("positions", ["max_position_embeddings", "max_position_embeddings"]),
 ];
 
-/// The kind of an encoder; `None` if the model is another.
+/// Returns the encoder's kind, or `None` if the model is not a supported encoder.
 pub(super) fn kind(config: &Json) -> Option<EncoderKind> {
     match config.get("model_type")?.as_str()? {
         "bert" => Some(EncoderKind::Bert),
@@ -30,18 +30,20 @@ pub(super) fn kind(config: &Json) -> Option<EncoderKind> {
 
 /// Rejects configurations that the built-in encoder does not implement.
 pub(super) fn check(kind: EncoderKind, config: &Json) -> Result<(), String> {
-    for (field, known) in
+    for (field, supported) in
         [("hidden_act", "gelu"), ("activation", "gelu"), ("position_embedding_type", "absolute")]
     {
         match config.get(field).and_then(Json::as_str) {
-            Some(found) if found != known => {
-                return Err(format!("its {field} is {found:?}; supported: {known:?}"));
+            Some(found) if found != supported => {
+                return Err(format!("its {field} is {found:?}; supported: {supported:?}"));
             }
             _ => {}
         }
     }
-    let number = |field: &str, known: f64| match config.get(field).and_then(Json::as_f64) {
-        Some(found) if found != known => Err(format!("its {field} is {found}; supported: {known}")),
+    let number = |field: &str, supported: f64| match config.get(field).and_then(Json::as_f64) {
+        Some(found) if found != supported => {
+            Err(format!("its {field} is {found}; supported: {supported}"))
+        }
         _ => Ok(()),
     };
     number("layer_norm_eps", kind.epsilon())?;
@@ -58,8 +60,9 @@ pub(super) fn check(kind: EncoderKind, config: &Json) -> Result<(), String> {
 /// Sets the default trainable parameters: adapters on the last block, which take a few seconds per round, or only the
 /// head if there is noise. With 2,700 texts at epsilon 4, this choice gains 0.1 AUC (`accuracy.md`).
 pub(super) fn set_default_adapters(section: &mut Table, is_private: bool) {
-    let usual = || Table::from_iter([("layers".to_owned(), i64::from(!is_private).into())]).into();
-    section.entry("lora").or_insert_with(usual);
+    let default_lora =
+        || Table::from_iter([("layers".to_owned(), i64::from(!is_private).into())]).into();
+    section.entry("lora").or_insert_with(default_lora);
 }
 
 /// Completes a job's `model` section, and returns a description of the base.
@@ -70,23 +73,23 @@ pub(super) fn describe(
     name: &str,
 ) -> Result<String, String> {
     check(kind, config)?;
-    let names = weights(&model.folder).map_err(|error| error.to_string())?;
+    let names = list_weight_files(&model.folder).map_err(|error| error.to_string())?;
     if names != [WEIGHTS] {
         return Err("its weights are in several files".to_owned());
     }
     let file = model.folder.join(WEIGHTS);
     let sha256 = file_sha256(&file).map_err(|error| error.to_string())?;
     let bytes = file.metadata().map_err(|error| format!("{}: {error}", file.display()))?.len();
-    for (own, config_keys) in SIZES {
+    for (job_key, config_keys) in SIZES {
         let size = config_keys.iter().find_map(|field| config.get(*field)?.as_i64());
         let size = size.ok_or_else(|| format!("its {} is missing", config_keys[0]))?;
-        let skipped = if own == "positions" { i64::from(kind.skipped_positions()) } else { 0 };
-        match section.get(own).and_then(Value::as_integer) {
+        let skipped = if job_key == "positions" { i64::from(kind.skipped_positions()) } else { 0 };
+        match section.get(job_key).and_then(Value::as_integer) {
             Some(stated) if stated != size - skipped => {
                 let size = size - skipped;
-                return Err(format!("model.{own} is {stated}, and this base has {size}"));
+                return Err(format!("model.{job_key} is {stated}, and this base has {size}"));
             }
-            _ => section.insert(own.into(), (size - skipped).into()),
+            _ => section.insert(job_key.into(), (size - skipped).into()),
         };
     }
     super::fill_lora_defaults(section, super::DEFAULT_RANKS[0])?;

@@ -10,7 +10,7 @@ use super::template::{optional_json, special_token};
 
 /// The name of the model's end token, if that is not the one that a job uses by default. Qwen's vocabulary, for example, has
 /// `</s>` as an ordinary token.
-pub(super) fn unusual_end(
+pub(super) fn non_default_end_token(
     folder: &Path,
     config: &Json,
     vocabulary: &Vocabulary,

@@ -18,7 +18,7 @@ use serde_json::Value as Json;
 use toml::{Table, Value};
 use tributary_data::Vocabulary;
 use tributary_data::assets::file_sha256;
-use tributary_hub_client::{CONFIG, HubError, Model, TOKENIZER, read_json, weights};
+use tributary_hub_client::{CONFIG, HubError, Model, TOKENIZER, list_weight_files, read_json};
 use tributary_job::family::LoraTarget;
 use tributary_job::family::pretrained::{BaseFiles, DecoderNetwork, PublicFile, Resolved};
 use tributary_job::family::transformers::Task;
@@ -59,27 +59,27 @@ pub fn find(
     let refuse = |problem: String| SimulationError::Job { path: job.to_owned(), problem };
     // The job parser reports syntax errors later.
     let Ok(mut table) = toml::from_str::<Table>(&text) else { return Ok(None) };
-    let beside = job.parent().unwrap_or(Path::new("."));
+    let job_folder = job.parent().unwrap_or(Path::new("."));
     if let Some(base) = network::base(&table) {
-        let folder = network::folder(&base, beside, on_note).map_err(refuse)?;
+        let folder = network::folder(&base, job_folder, on_note).map_err(refuse)?;
         let description = format!("{}: the network's initial weights", base.name);
         return Ok(Some(ResolvedJob { text, folder, description }));
     }
     let Some(name) = name_of_base(&table).map(str::to_owned) else { return Ok(None) };
-    let folder = beside.join(&name);
+    let folder = job_folder.join(&name);
     let wanted = if folder.is_dir() { folder.to_string_lossy().into_owned() } else { name.clone() };
     let pinned = table.get("model").and_then(|model| model.get("resolved"));
     let revision = pinned.and_then(|pinned| pinned.get("revision")?.as_str());
     let inspector = transformers::Inspector::new(&table);
     // Check support before downloading any weights. A pinned job has already been checked.
-    let is_known = |config: &Json| {
+    let check_supported = |config: &Json| {
         if pinned.is_none() && inspector.is_needed(config) {
             inspector.describe(config)?;
         }
         Ok(())
     };
     let found =
-        tributary_hub_client::find((&wanted, revision), &cache_folder(), &is_known, on_note);
+        tributary_hub_client::find((&wanted, revision), &cache_folder(), &check_supported, on_note);
     let model = found.map_err(|error| refuse(format!("model.base: {error}")))?;
     let description = complete(&mut table, &model, &wanted, &inspector, on_note)
         .map_err(|problem| refuse(format!("model.base: {problem}")))?;
@@ -168,7 +168,7 @@ fn complete(
             encoder::set_default_adapters(section, is_private && !are_pairs);
             encoder::describe(section, model, (kind, &config), name)?
         }
-        None => decoder(section, model, (&config, name), is_private)?,
+        None => complete_decoder(section, model, (&config, name), is_private)?,
     };
     let task = base.as_ref().map(|base| base.architecture.task);
     if task == Some(Task::ImageClassification) {
@@ -186,8 +186,9 @@ fn complete(
     let text =
         data.as_table_mut().and_then(|data| data.get_mut("text")).and_then(Value::as_table_mut);
     let text = text.ok_or("needs texts: specify the column in data.text")?;
-    let usual = if text.contains_key("messages") { CONVERSATION_CONTEXT } else { DEFAULT_CONTEXT };
-    let context = i64::from(usual).min(positions.unwrap_or(i64::MAX));
+    let default_value =
+        if text.contains_key("messages") { CONVERSATION_CONTEXT } else { DEFAULT_CONTEXT };
+    let context = i64::from(default_value).min(positions.unwrap_or(i64::MAX));
     text.entry("context").or_insert(context.into());
     if task == Some(Task::Seq2seq) && text.get("chat").is_some_and(Value::is_str) {
         // The encoder reads the prompt by itself, so nothing has to separate it from the answer.
@@ -204,7 +205,7 @@ fn complete(
     if !has_tokenizer || is_pinned {
         let vocabulary = Vocabulary::from_file(&path).map_err(|error| error.to_string())?;
         let is_decoder = task.map_or(encoder::kind(&config).is_none(), |task| !task.has_head());
-        let end = end_token::unusual_end(&model.folder, &config, &vocabulary)?;
+        let end = end_token::non_default_end_token(&model.folder, &config, &vocabulary)?;
         match end.filter(|_| is_decoder && !text.contains_key("end")) {
             // A pinned job is simulated as it would be submitted.
             Some(end) if is_pinned => on_note(&format!(
@@ -246,10 +247,11 @@ fn choose_optimiser(job: &mut Table) {
 }
 
 /// Fills in the defaults of the job's LoRA settings.
-fn fill_lora_defaults(section: &mut Table, usual: i64) -> Result<(), String> {
+fn fill_lora_defaults(section: &mut Table, default_value: i64) -> Result<(), String> {
     let lora = section.entry("lora").or_insert_with(|| Table::new().into());
     let lora = lora.as_table_mut().ok_or("model.lora: a section, such as { rank = 8 }")?;
-    let rank = lora.entry("rank").or_insert(usual.into()).as_integer().unwrap_or(usual);
+    let rank =
+        lora.entry("rank").or_insert(default_value.into()).as_integer().unwrap_or(default_value);
     lora.entry("alpha").or_insert_with(|| (2.0 * rank as f64).into());
     let all =
         || Value::try_from(LoraTarget::ALL.to_vec()).unwrap_or_else(|_| Value::Array(Vec::new()));
@@ -259,7 +261,7 @@ fn fill_lora_defaults(section: &mut Table, usual: i64) -> Result<(), String> {
 
 /// A base's `config.json` and weights, with their hashes.
 fn public_files(model: &Model) -> Result<Vec<PublicFile>, String> {
-    let names = weights(&model.folder).map_err(|error| error.to_string())?;
+    let names = list_weight_files(&model.folder).map_err(|error| error.to_string())?;
     let file = |name: String| -> Result<PublicFile, String> {
         let path = model.folder.join(&name);
         let bytes = path.metadata().map_err(|error| format!("{}: {error}", path.display()))?.len();
@@ -283,7 +285,7 @@ fn summary(model: &Model, parameters: u64, files: &[PublicFile]) -> String {
     )
 }
 
-fn decoder(
+fn complete_decoder(
     section: &mut Table,
     model: &Model,
     (config, name): (&Json, &str),
@@ -297,8 +299,8 @@ fn decoder(
     let (revision, licence) = (model.revision.clone(), model.licence.clone());
     let resolved = pinned.unwrap_or(Resolved { revision, licence, network, files });
     let resolved = Value::try_from(resolved).map_err(|error| error.to_string())?;
-    let [usual, with_noise] = DEFAULT_RANKS;
-    fill_lora_defaults(section, if is_private { with_noise } else { usual })?;
+    let [default_value, with_noise] = DEFAULT_RANKS;
+    fill_lora_defaults(section, if is_private { with_noise } else { default_value })?;
     section.insert("family".into(), "pretrained".into());
     section.insert("base".into(), name.into());
     section.insert("resolved".into(), resolved);

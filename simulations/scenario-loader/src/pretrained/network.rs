@@ -19,12 +19,13 @@ pub(super) fn base(job: &Table) -> Option<GraphBase> {
 /// If the file is unavailable. The message gives the remedy.
 pub(super) fn folder(
     base: &GraphBase,
-    beside: &Path,
+    job_folder: &Path,
     on_note: &mut dyn FnMut(&str),
 ) -> Result<PathBuf, String> {
     let (name, file) = (&base.name, &base.file);
-    let here = [beside.join(name), PathBuf::from(name)];
-    if let Some(folder) = here.into_iter().find(|folder| folder.join(&file.name).is_file()) {
+    let local_folders = [job_folder.join(name), PathBuf::from(name)];
+    if let Some(folder) = local_folders.into_iter().find(|folder| folder.join(&file.name).is_file())
+    {
         return Ok(folder);
     }
     let Some(revision) = base.revision.as_deref().filter(|_| is_model_name(name)) else {
@@ -43,10 +44,10 @@ pub(super) fn folder(
     std::fs::create_dir_all(&folder).map_err(|e| to_message(&e))?;
     let to = folder.join(&file.name);
     if !to.is_file() {
-        let known = Some((file.bytes, file.sha256.as_str()));
+        let size_and_hash = Some((file.bytes, file.sha256.as_str()));
         let client = Client::from_env().map_err(|e| to_message(&e))?;
         client
-            .fetch((name, revision, &file.name), &to, known, on_note)
+            .fetch((name, revision, &file.name), &to, size_and_hash, on_note)
             .map_err(|e| to_message(&e))?;
     }
     Ok(folder)

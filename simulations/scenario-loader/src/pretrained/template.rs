@@ -17,8 +17,8 @@ impl Template {
     /// The template of the model in a folder; `None` if it has none.
     pub fn from_folder(folder: &Path) -> Result<Option<Self>, String> {
         let config = optional_json(&folder.join(TOKENIZER_CONFIG))?;
-        let own = std::fs::read_to_string(folder.join(CHAT_TEMPLATE)).ok();
-        let source = own.or_else(|| default_template(&config));
+        let from_file = std::fs::read_to_string(folder.join(CHAT_TEMPLATE)).ok();
+        let source = from_file.or_else(|| default_template(&config));
         Ok(source.map(|source| Self { source: without_generation_tags(&source), config }))
     }
 
@@ -65,10 +65,10 @@ pub(super) fn special_token<'a>(config: &'a Json, name: &str) -> Option<&'a str>
 
 /// The template in a tokenizer's settings; of several, the one named "default".
 fn default_template(config: &Json) -> Option<String> {
-    let known = config.get("chat_template")?;
+    let templates = config.get("chat_template")?;
     let is_default = |one: &&Json| one.get("name").and_then(Json::as_str) == Some("default");
-    let named = || known.as_array()?.iter().find(is_default)?.get("template")?.as_str();
-    known.as_str().or_else(named).map(str::to_owned)
+    let named = || templates.as_array()?.iter().find(is_default)?.get("template")?.as_str();
+    templates.as_str().or_else(named).map(str::to_owned)
 }
 
 /// Replaces transformers' `{% generation %}` block, which only marks answers, by a block that always runs. White space

@@ -21,8 +21,8 @@ base = "base"
 mode = "none"
 "#;
 
-/// The job in a folder with a base of these settings.
-fn found(config: &Json, job: &str) -> Result<JobSpec, String> {
+/// Resolves `job` against a local base model whose `config.json` is `config`.
+fn resolve_job(config: &Json, job: &str) -> Result<JobSpec, String> {
     let text = pin(with_base(config).path(), job)?;
     JobSpec::from_toml(&text).map_err(|error| error.to_string())
 }
@@ -52,8 +52,8 @@ fn gpt2() -> Json {
 }
 
 #[test]
-fn a_named_base_brings_sizes_hashes_tokenizer_and_adapters() {
-    let job = found(&gpt2(), JOB).unwrap();
+fn base_name_resolves_to_sizes_hashes_tokenizer_and_adapters() {
+    let job = resolve_job(&gpt2(), JOB).unwrap();
     let ModelSpec::Pretrained(model) = &job.model else { panic!("{:?}", job.model) };
     assert_eq!((model.lora.rank, model.lora.alpha, model.lora.targets.len()), (8, 16.0, 6));
     assert_eq!((model.resolved.network.heads, model.resolved.files.len()), (2, 2));
@@ -65,26 +65,28 @@ fn a_named_base_brings_sizes_hashes_tokenizer_and_adapters() {
     );
     let smaller =
         JOB.replace("base = \"base\"", "base = \"base\"\nlora = { rank = 2, targets = [\"up\"] }");
-    let ModelSpec::Pretrained(model) = found(&gpt2(), &smaller).unwrap().model else { panic!() };
+    let ModelSpec::Pretrained(model) = resolve_job(&gpt2(), &smaller).unwrap().model else {
+        panic!()
+    };
     assert_eq!((model.lora.rank, model.lora.alpha, model.lora.targets.len()), (2, 4.0, 1));
 }
 
 #[test]
-fn an_encoder_becomes_what_jobs_with_labels_have_always_had() {
+fn bert_base_resolves_to_the_encoder_family() {
     let bert = serde_json::json!({ "model_type": "bert", "hidden_size": 16, "num_attention_heads": 2, "num_hidden_layers": 2,
         "intermediate_size": 32, "vocab_size": 300, "max_position_embeddings": 64, "layer_norm_eps": 1e-12 });
     let labelled = JOB.replace("prompt = \"{kind}:\"\nanswer", "column")
         + "[data.label]\ncolumn = \"kind\"\npositive = \"a\"\n";
-    let job = found(&bert, &labelled).unwrap();
+    let job = resolve_job(&bert, &labelled).unwrap();
     let ModelSpec::Encoder(model) = &job.model else { panic!("{:?}", job.model) };
     assert_eq!((model.heads, model.base.as_ref().map(String::len)), (2, Some(64)));
     let wrong = labelled.replace("base = \"base\"", "base = \"base\"\nheads = 4");
-    let refused = found(&bert, &wrong).unwrap_err();
+    let refused = resolve_job(&bert, &wrong).unwrap_err();
     assert!(refused.contains("model.heads is 4, and this base has 2"), "{refused}");
 }
 
 #[test]
-fn encoders_of_other_kinds_are_told_apart() {
+fn distilbert_and_roberta_are_recognised() {
     let labelled = JOB.replace("prompt = \"{kind}:\"\nanswer", "column")
         + "[data.label]\ncolumn = \"kind\"\npositive = \"a\"\n";
     let distilbert = serde_json::json!({ "model_type": "distilbert", "dim": 16, "n_heads": 2, "n_layers": 2,
@@ -94,40 +96,48 @@ fn encoders_of_other_kinds_are_told_apart() {
         "layer_norm_eps": 1e-5, "pad_token_id": 1, "type_vocab_size": 1 });
     for (config, kind) in [(&distilbert, EncoderKind::Distilbert), (&roberta, EncoderKind::Roberta)]
     {
-        let ModelSpec::Encoder(model) = found(config, &labelled).unwrap().model else { panic!() };
+        let ModelSpec::Encoder(model) = resolve_job(config, &labelled).unwrap().model else {
+            panic!()
+        };
         assert_eq!((model.kind, model.positions, model.hidden), (kind, 64, 32));
     }
     roberta["layer_norm_eps"] = 1e-12.into();
-    let refused = found(&roberta, &labelled).unwrap_err();
+    let refused = resolve_job(&roberta, &labelled).unwrap_err();
     assert!(refused.contains("layer_norm_eps"), "{refused}");
 }
 
 #[test]
-fn steps_are_adaptive_unless_the_job_says_how_they_are_taken() {
-    let settled = |training: &str, privacy: &str| {
+fn adam_is_the_default_without_an_optimiser_or_local_training() {
+    let resolved_settings = |training: &str, privacy: &str| {
         let job =
             JOB.replace("[privacy]\nmode = \"none\"", &format!("{training}\n[privacy]\n{privacy}"));
-        let mut job = found(&gpt2(), &job).unwrap();
+        let mut job = resolve_job(&gpt2(), &job).unwrap();
         job.resolve_defaults(&[5000, 5000, 5000]);
         let step = (job.training.optimiser, job.training.learning_rate);
         (step, job.privacy.sampling_rate)
     };
     let plain = "mode = \"none\"";
-    assert_eq!(settled("", plain).0, (OptimiserKind::Adam, 3e-3));
-    assert_eq!(settled("[training]\nlearning_rate = 0.01", plain).0, (OptimiserKind::Adam, 0.01));
-    assert_eq!(settled("[training]\noptimiser = \"sgd\"", plain).0, (OptimiserKind::Sgd, 0.5));
+    assert_eq!(resolved_settings("", plain).0, (OptimiserKind::Adam, 3e-3));
+    assert_eq!(
+        resolved_settings("[training]\nlearning_rate = 0.01", plain).0,
+        (OptimiserKind::Adam, 0.01)
+    );
+    assert_eq!(
+        resolved_settings("[training]\noptimiser = \"sgd\"", plain).0,
+        (OptimiserKind::Sgd, 0.5)
+    );
     // The server takes the mean of the agencies' models.
     let local = "[training.local]\nepochs = 1\nbatch_size = 8\nlearning_rate = 0.1";
-    assert_eq!(settled(local, plain).0, (OptimiserKind::Sgd, 1.0));
-    let silo = settled(local, "mode = \"silo\"\nepsilon = 8.0\ndelta = 1e-6");
+    assert_eq!(resolved_settings(local, plain).0, (OptimiserKind::Sgd, 1.0));
+    let silo = resolved_settings(local, "mode = \"silo\"\nepsilon = 8.0\ndelta = 1e-6");
     assert_eq!(silo, ((OptimiserKind::Sgd, 1.0), 1.0));
 }
 
 #[test]
-fn what_does_not_fit_is_named() {
+fn errors_name_the_unsupported_base_or_setting() {
     let mut other = gpt2();
     other["model_type"] = "mamba".into();
-    for (config, job, said) in [
+    for (config, job, expected) in [
         (&other, JOB.to_owned(), "mamba"),
         (&gpt2(), JOB.replace("[data.text]", "[data.x]"), "data.text"),
         (
@@ -142,8 +152,8 @@ fn what_does_not_fit_is_named() {
             "one map of this base",
         ),
     ] {
-        let refused = found(config, &job).unwrap_err();
-        assert!(refused.contains(said), "{refused}");
+        let refused = resolve_job(config, &job).unwrap_err();
+        assert!(refused.contains(expected), "{refused}");
     }
 }
 
@@ -195,7 +205,7 @@ fn texts_end_with_the_token_at_which_the_base_stops() {
 fn defaults_read_a_large_corpus_once() {
     let private = JOB.replace("mode = \"none\"", "mode = \"record\"\nepsilon = 8.0\ndelta = 1e-7");
     for (job, records) in [(JOB, 40_000), (JOB, 400_000), (&private, 1_000_000)] {
-        let job = found(&gpt2(), job).unwrap().with_resolved_defaults(&[
+        let job = resolve_job(&gpt2(), job).unwrap().with_resolved_defaults(&[
             records / 2,
             records / 4,
             records / 4,

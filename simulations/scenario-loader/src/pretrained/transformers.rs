@@ -32,17 +32,19 @@ impl Inspector {
     }
 
     pub(super) fn is_needed(&self, config: &Json) -> bool {
-        self.is_requested || built_in_objection(config).is_some()
+        self.is_requested || why_built_in_trainers_cannot_run(config).is_some()
     }
 
     /// The base's architecture.
     pub(super) fn describe(&self, config: &Json) -> Result<Architecture, String> {
         let ask = || {
             let program =
-                transformers_program(None).map_err(|missing| match built_in_objection(config) {
-                    Some(objection) => format!("{objection}. So {missing}"),
-                    None => missing,
-                })?;
+                transformers_program(None).map_err(
+                    |missing| match why_built_in_trainers_cannot_run(config) {
+                        Some(objection) => format!("{objection}. So {missing}"),
+                        None => missing,
+                    },
+                )?;
             run_describe(&program, config, self.has_label)
         };
         self.described.get_or_init(ask).clone()
@@ -93,7 +95,7 @@ impl Inspector {
 }
 
 /// Why the trainers that are written in Rust cannot compute a base; `None` if one of them can.
-fn built_in_objection(config: &Json) -> Option<String> {
+fn why_built_in_trainers_cannot_run(config: &Json) -> Option<String> {
     match encoder::kind(config) {
         Some(kind) => encoder::check(kind, config).err(),
         None => DecoderNetwork::from_config(config).err(),

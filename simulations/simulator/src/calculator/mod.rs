@@ -70,7 +70,7 @@ pub struct PrivacySolution {
     pub delta: f64,
     /// Upper bound on epsilon. For a federation, this is the value charged to the budget ledger.
     pub epsilon_bound: f64,
-    /// Renyi order that gave the bound; 0 where loss distributions did.
+    /// The Renyi order that gave the bound, or 0 if the bound comes from privacy loss distributions.
     pub order: u32,
     /// Epsilon, numerical estimate; absent where the noise is too small for one.
     pub epsilon_estimate: Option<f64>,
@@ -78,7 +78,7 @@ pub struct PrivacySolution {
     pub adversaries: Vec<AdversaryBound>,
     /// The size of a vector in wide encoding, if there is a federation.
     pub lanes: Option<Lanes>,
-    /// Bytes against noise of every encoding, if there is a federation.
+    /// The vector size and relative noise of each encoding, if there is a federation.
     pub encodings: Vec<Encoding>,
 }
 
@@ -134,7 +134,7 @@ impl PrivacyInputs {
     }
 
     fn solve(&self) -> Result<PrivacySolution, Failure> {
-        let none = RdpCurve::zero();
+        let zero_curve = RdpCurve::zero();
         let delta = self.delta;
         // As in jobs, a target epsilon uses privacy loss distributions, and a given noise multiplier uses the Renyi
         // accountant.
@@ -152,13 +152,13 @@ impl PrivacyInputs {
                             JobPrivacy::calibrate(accountant, target, delta, Vec::new(), main)?;
                         job.main.release.parameters.noise_multiplier
                     }
-                    None => calibrate(target, delta, &none, t, q, &none)?,
+                    None => calibrate(target, delta, &zero_curve, t, q, &zero_curve)?,
                 };
                 ("noise multiplier", z, q, t)
             }
             (None, Some(z), Some(q), Some(t)) => ("epsilon", z, q, t),
             (Some(target), Some(z), Some(q), None) => {
-                let t = max_steps(target, delta, &none, q, z, &none)?;
+                let t = max_steps(target, delta, &zero_curve, q, z, &zero_curve)?;
                 if t == 0 {
                     return Err(Failure::from(format!(
                         "not even one round fits into epsilon {target} at noise multiplier {z}; \
@@ -168,7 +168,7 @@ impl PrivacyInputs {
                 ("rounds", z, q, t)
             }
             (Some(target), Some(z), None, Some(t)) => {
-                let q = max_sampling_rate(target, delta, &none, t, z, &none)?;
+                let q = max_sampling_rate(target, delta, &zero_curve, t, z, &zero_curve)?;
                 ("sampling rate", z, q, t)
             }
             _ => {
@@ -194,7 +194,7 @@ impl PrivacyInputs {
         };
         match &self.federation {
             None => {
-                let bound = epsilon_for_noise(z, delta, &none, rounds, q, &none)?;
+                let bound = epsilon_for_noise(z, delta, &zero_curve, rounds, q, &zero_curve)?;
                 (answer.epsilon_bound, answer.order) = (bound.epsilon, bound.order);
                 let sampled =
                     LossMechanism::SampledGaussian { sampling_rate: q, noise_multiplier: z };
@@ -248,7 +248,8 @@ impl PrivacySolution {
 }
 
 impl Encoding {
-    /// Wide, and compact at the resolutions from 8 down to 1/2; those that do not fit are left out.
+    /// Returns the wide encoding and the compact encodings at resolutions from 8 down to 1/2. Infeasible ones are
+    /// omitted.
     fn table(parameters: &ReleaseParameters) -> Vec<Self> {
         let encoding = |resolution: Option<f64>| {
             let compact = resolution.map(|resolution| Compact { resolution });

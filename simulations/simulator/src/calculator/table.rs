@@ -44,23 +44,23 @@ impl Sweep {
     ///
     /// # Errors
     /// If a sampling rate is missing or a number is outside its domain.
-    pub fn from_inputs(question: &PrivacyInputs) -> Result<Self, SimulationError> {
-        let Some(sampling_rate) = question.sampling_rate else {
+    pub fn from_inputs(inputs: &PrivacyInputs) -> Result<Self, SimulationError> {
+        let Some(sampling_rate) = inputs.sampling_rate else {
             let text = "--table needs --sampling-rate; --rounds is optional";
             return Err(SimulationError::Settings(text.to_owned()));
         };
-        if question.epsilon.is_some() || question.noise_multiplier.is_some() {
+        if inputs.epsilon.is_some() || inputs.noise_multiplier.is_some() {
             let text = "--table goes through epsilons and calculates the noise: leave --epsilon and \
                         --noise-multiplier out";
             return Err(SimulationError::Settings(text.to_owned()));
         }
-        let rounds = match question.rounds {
+        let rounds = match inputs.rounds {
             Some(t) => [t.div_ceil(2), t, t.saturating_mul(2)],
             None => ROUNDS,
         };
         // Validate the other inputs once, rather than in every row.
         let probe =
-            PrivacyInputs { noise_multiplier: Some(1.0), rounds: Some(1), ..question.clone() };
+            PrivacyInputs { noise_multiplier: Some(1.0), rounds: Some(1), ..inputs.clone() };
         let federation = None;
         PrivacyInputs { federation, ..probe }.calculate()?;
         let mut rows = Vec::new();
@@ -69,7 +69,7 @@ impl Sweep {
                 let line = PrivacyInputs {
                     epsilon: Some(epsilon),
                     rounds: Some(rounds),
-                    ..question.clone()
+                    ..inputs.clone()
                 };
                 let answer = line.calculate().ok();
                 rows.push(SweepRow {
@@ -82,6 +82,6 @@ impl Sweep {
                 });
             }
         }
-        Ok(Self { sampling_rate, delta: question.delta, rows })
+        Ok(Self { sampling_rate, delta: inputs.delta, rows })
     }
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn question() -> PrivacyInputs {
+fn example_inputs() -> PrivacyInputs {
     PrivacyInputs {
         epsilon: None,
         noise_multiplier: Some(2.0),
@@ -19,9 +19,9 @@ fn federation() -> Option<Federation> {
 
 #[test]
 fn each_unknown_follows_from_the_other_three() {
-    let epsilon = question().calculate().unwrap().epsilon_bound;
+    let epsilon = example_inputs().calculate().unwrap().epsilon_bound;
     assert!((epsilon - 1.88).abs() < 0.01, "{epsilon}");
-    let given = PrivacyInputs { epsilon: Some(epsilon), ..question() };
+    let given = PrivacyInputs { epsilon: Some(epsilon), ..example_inputs() };
     let noise = PrivacyInputs { noise_multiplier: None, ..given.clone() }.calculate().unwrap();
     assert!((noise.noise_multiplier - 2.0).abs() < 1e-5 && noise.calculated == "noise multiplier");
     let rounds = PrivacyInputs { rounds: None, ..given.clone() }.calculate().unwrap();
@@ -33,8 +33,9 @@ fn each_unknown_follows_from_the_other_three() {
 }
 
 #[test]
-fn four_adversaries_and_the_width_of_a_lane() {
-    let answer = PrivacyInputs { federation: federation(), ..question() }.calculate().unwrap();
+fn federation_adds_bounds_per_adversary_and_lane_width() {
+    let answer =
+        PrivacyInputs { federation: federation(), ..example_inputs() }.calculate().unwrap();
     let bounds: Vec<_> = answer.adversaries.iter().map(|a| a.epsilon_bound.unwrap()).collect();
     assert!(bounds.windows(2).all(|w| w[0] < w[1]), "{bounds:?}");
     assert!((bounds[2] - 1.88).abs() < 0.01 && answer.epsilon_bound == bounds[2]);
@@ -44,7 +45,7 @@ fn four_adversaries_and_the_width_of_a_lane() {
     let lanes = answer.lanes.as_ref().unwrap();
     assert_eq!(lanes.vector_bytes, (10_000 * u64::from(lanes.bits)).div_ceil(8));
     assert!(answer.to_string().contains("bytes against noise"));
-    let target = PrivacyInputs { epsilon: Some(2.0), noise_multiplier: None, ..question() };
+    let target = PrivacyInputs { epsilon: Some(2.0), noise_multiplier: None, ..example_inputs() };
     let met = PrivacyInputs { federation: federation(), ..target }.calculate().unwrap();
     // The job fits a new budget of that epsilon, whose accounting is slightly conservative.
     assert!(met.epsilon_bound <= 2.0 && met.epsilon_bound > 1.9, "{}", met.epsilon_bound);
@@ -52,8 +53,8 @@ fn four_adversaries_and_the_width_of_a_lane() {
 
 #[test]
 fn a_sweep_has_less_noise_for_more_epsilon() {
-    let asked = PrivacyInputs { noise_multiplier: None, rounds: None, ..question() };
-    let sweep = Sweep::from_inputs(&asked).unwrap();
+    let inputs = PrivacyInputs { noise_multiplier: None, rounds: None, ..example_inputs() };
+    let sweep = Sweep::from_inputs(&inputs).unwrap();
     assert_eq!(sweep.rows.len(), 15);
     let at = |e: f64| sweep.rows.iter().find(|r| r.epsilon == e).unwrap();
     assert!(at(8.0).noise_multiplier.unwrap() < at(0.5).noise_multiplier.unwrap());
@@ -62,22 +63,26 @@ fn a_sweep_has_less_noise_for_more_epsilon() {
         assert!(row.epsilon_estimate.unwrap() < row.epsilon);
     }
     assert!(sweep.to_string().contains("estimate"));
-    assert!(Sweep::from_inputs(&question()).is_err(), "the noise is what a sweep calculates");
+    assert!(Sweep::from_inputs(&example_inputs()).is_err(), "the noise is what a sweep calculates");
 }
 
 #[test]
-fn refusals_say_what_to_do() {
+fn invalid_inputs_are_rejected_with_a_remedy() {
     let refused = |q: PrivacyInputs| q.calculate().unwrap_err().to_string();
-    let two = refused(PrivacyInputs { rounds: None, ..question() });
+    let two = refused(PrivacyInputs { rounds: None, ..example_inputs() });
     assert!(two.contains("exactly three of --epsilon"), "{two}");
-    let four = refused(PrivacyInputs { epsilon: Some(1.0), ..question() });
+    let four = refused(PrivacyInputs { epsilon: Some(1.0), ..example_inputs() });
     assert!(four.contains("exactly three"), "{four}");
-    let wild = refused(PrivacyInputs { sampling_rate: Some(2.0), ..question() });
-    assert!(wild.contains("sampling_rate = 2") && wild.contains("in (0, 1]"), "{wild}");
-    let little = PrivacyInputs { epsilon: Some(0.001), rounds: None, ..question() };
-    let little = refused(PrivacyInputs { noise_multiplier: Some(0.5), ..little });
-    assert!(little.contains("not even one round"), "{little}");
-    let alone = Federation { nodes: 3, min_survivors: 1, colluders: 1, dimension: 9 };
-    let alone = refused(PrivacyInputs { federation: Some(alone), ..question() });
-    assert!(alone.contains("no honest noise"), "{alone}");
+    let invalid_rate = refused(PrivacyInputs { sampling_rate: Some(2.0), ..example_inputs() });
+    assert!(
+        invalid_rate.contains("sampling_rate = 2") && invalid_rate.contains("in (0, 1]"),
+        "{invalid_rate}"
+    );
+    let tiny_budget = PrivacyInputs { epsilon: Some(0.001), rounds: None, ..example_inputs() };
+    let tiny_budget = refused(PrivacyInputs { noise_multiplier: Some(0.5), ..tiny_budget });
+    assert!(tiny_budget.contains("not even one round"), "{tiny_budget}");
+    let single_survivor = Federation { nodes: 3, min_survivors: 1, colluders: 1, dimension: 9 };
+    let single_survivor =
+        refused(PrivacyInputs { federation: Some(single_survivor), ..example_inputs() });
+    assert!(single_survivor.contains("no honest noise"), "{single_survivor}");
 }

@@ -230,7 +230,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Whether it trains models or aggregates vectors.
+    /// Returns whether the command trains models or aggregates vectors.
     pub fn computes(&self) -> bool {
         matches!(
             self,
@@ -621,20 +621,23 @@ mod tests {
             assert!(Cli::try_parse_from(line).is_err(), "{wrong:?}");
         }
         assert!(Cli::try_parse_from(["simulate", "run", "s.toml"]).is_err(), "--out is needed");
-        let watched = |form: &[&str]| {
+        let progress_format = |form: &[&str]| {
             let line = [&["simulate", "run", "s.toml", "--out", "o"][..], form].concat();
             let Command::Run(args) = Cli::try_parse_from(line).unwrap().command else { panic!() };
             args.training.progress
         };
-        assert_eq!(watched(&[]), ProgressFormat::Bar);
-        assert_eq!(watched(&["--progress", "json"]), ProgressFormat::Json);
-        assert_eq!(watched(&["--progress", "none"]), ProgressFormat::Silent);
-        let elsewhere = |words: &[&str]| {
+        assert_eq!(progress_format(&[]), ProgressFormat::Bar);
+        assert_eq!(progress_format(&["--progress", "json"]), ProgressFormat::Json);
+        assert_eq!(progress_format(&["--progress", "none"]), ProgressFormat::Silent);
+        let accepts_options = |words: &[&str]| {
             let line = [&["simulate", "run", "s.toml", "--out", "o"][..], words].concat();
             Cli::try_parse_from(line).is_ok()
         };
-        assert!(elsewhere(&["--trainer-program", "/p", "--trainers", "8"]));
-        assert!(!elsewhere(&["--trainer-program", "/p"]) && !elsewhere(&["--trainers", "8"]));
+        assert!(accepts_options(&["--trainer-program", "/p", "--trainers", "8"]));
+        assert!(
+            !accepts_options(&["--trainer-program", "/p"])
+                && !accepts_options(&["--trainers", "8"])
+        );
         let line = ["simulate", "secagg", "--nodes", "10", "--dim", "1e6"];
         let Command::Secagg(args) = Cli::try_parse_from(line).unwrap().command else { panic!() };
         assert_eq!(

@@ -32,8 +32,8 @@ pub fn audit(args: &AuditArgs) -> Result<()> {
         None => &mut pipeline,
     };
     let spinner = progress::steps();
-    let mut progress = |step: &str, done: u64, of: u64| {
-        spinner.set_message(format!("{step}: {done} of {of}"));
+    let mut progress = |step: &str, done: u64, total: u64| {
+        spinner.set_message(format!("{step}: {done} of {total}"));
     };
     let mut report = run(&subject, mechanism, effort, args.seed, &mut progress)?;
     let built_in = args.job.is_none() && args.scenario.is_none();
@@ -74,7 +74,7 @@ pub fn audit(args: &AuditArgs) -> Result<()> {
         return Err(SimulationError::Evidence { what: "privacy audit".into(), problem }.into());
     }
     if let Some(path) = &args.statement {
-        let copy = into_statement(path, &subject, &report)?;
+        let copy = write_annotated_statement(path, &subject, &report)?;
         eprintln!("statement with the lower bound: {}", copy.display());
     }
     Ok(())
@@ -96,14 +96,15 @@ fn subject(args: &AuditArgs) -> Result<Subject> {
         (None, None) => built_in_job()?,
     };
     let subject = Subject::new(&job, &declared, args.trainer)?;
-    let fault = args.mutant.is_some_and(Mutant::needs_compact) && !subject.is_compact();
-    Ok(match args.compact.or(fault.then_some(DEFAULT_COMPACT_RESOLUTION)) {
+    let mutant_needs_compact =
+        args.mutant.is_some_and(Mutant::needs_compact) && !subject.is_compact();
+    Ok(match args.compact.or(mutant_needs_compact.then_some(DEFAULT_COMPACT_RESOLUTION)) {
         Some(resolution) => subject.compact(resolution)?,
         None => subject,
     })
 }
 
-fn into_statement(path: &Path, subject: &Subject, report: &Report) -> Result<PathBuf> {
+fn write_annotated_statement(path: &Path, subject: &Subject, report: &Report) -> Result<PathBuf> {
     let stated = annotate_statement(&statement::read(path)?, subject, report)?;
     let name = path.file_stem().unwrap_or_default().to_string_lossy();
     let copy = path.with_file_name(format!("{name}-audited.json"));

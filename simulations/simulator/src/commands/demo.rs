@@ -79,9 +79,13 @@ pub fn run(args: &DemoArgs) -> Result<()> {
 fn show(report: &Path, data: &Path, out: &Path) -> Result<()> {
     let opened = tributary_process::browser::open(report);
     let opened = opened.map_err(|problem| anyhow!("{problem}: open the page yourself"));
-    let own = std::env::current_exe().ok().and_then(|own| Some(own.parent()?.to_owned()));
+    let executable_location = std::env::current_exe()
+        .ok()
+        .and_then(|executable_location| Some(executable_location.parent()?.to_owned()));
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let Some(programs) = daemons(own.into_iter().chain(std::env::split_paths(&path))) else {
+    let Some(programs) =
+        find_daemon_folder(executable_location.into_iter().chain(std::env::split_paths(&path)))
+    else {
         println!(
             "To explore a running federation too, put {} beside `simulate` or on the PATH.",
             DAEMONS.join(" and ")
@@ -96,7 +100,7 @@ fn show(report: &Path, data: &Path, out: &Path) -> Result<()> {
 }
 
 /// The first of these folders that has the programs of a federation.
-fn daemons(mut folders: impl Iterator<Item = PathBuf>) -> Option<PathBuf> {
+fn find_daemon_folder(mut folders: impl Iterator<Item = PathBuf>) -> Option<PathBuf> {
     folders.find(|folder| DAEMONS.iter().all(|name| folder.join(name).is_file()))
 }
 
@@ -107,9 +111,9 @@ fn check_folder(out: &Path) -> Result<()> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => true,
         Err(error) => return Err(error).with_context(|| format!("cannot read {}", out.display())),
     };
-    let made =
+    let is_earlier_demo =
         || fs::read_to_string(out.join(SCENARIO)).is_ok_and(|text| text.starts_with(DEMO_MARKER));
-    if is_empty || made() {
+    if is_empty || is_earlier_demo() {
         return Ok(());
     }
     bail!("{} holds something that is not an earlier demo's: name another --out", out.display())
@@ -160,9 +164,9 @@ mod tests {
         let folders = ["none", "one", "both"].map(|name| dir.path().join(name));
         folders.iter().for_each(|folder| fs::create_dir(folder).unwrap());
         fs::write(folders[1].join("aggregator"), "").unwrap();
-        assert_eq!(daemons(folders.clone().into_iter()), None);
+        assert_eq!(find_daemon_folder(folders.clone().into_iter()), None);
         DAEMONS.iter().for_each(|name| fs::write(folders[2].join(name), "").unwrap());
-        assert_eq!(daemons(folders.clone().into_iter()), Some(folders[2].clone()));
+        assert_eq!(find_daemon_folder(folders.clone().into_iter()), Some(folders[2].clone()));
     }
 
     #[test]

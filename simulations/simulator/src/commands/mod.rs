@@ -55,7 +55,7 @@ pub fn run(cli: Cli) -> Result<()> {
         Command::Verify(args) => verify::run(&args),
         Command::Predict(args) => predict::run(&args),
         Command::Convert(options) => Ok(tributary_convert::run(&options)?),
-        Command::Pin { job, out } => resolve(&job, &out),
+        Command::Pin { job, out } => pin_job(&job, &out),
         Command::Generate(args) => {
             let written = generate::run(&args.options, configure_trainer(&args.training)?)?;
             println!("{}", written.tuned.trim());
@@ -94,7 +94,7 @@ pub fn run(cli: Cli) -> Result<()> {
     }
 }
 
-fn resolve(job: &Path, out: &Path) -> Result<()> {
+fn pin_job(job: &Path, out: &Path) -> Result<()> {
     let found = pretrained::find(job, &mut |text| eprintln!("note: {text}"))?;
     let found = found
         .with_context(|| format!("{} names no base: there is nothing to find", job.display()))?;
@@ -160,8 +160,8 @@ fn configure_trainer(args: &TrainingArgs) -> Result<TrainerKind> {
 fn print_summary(s: &Summary, out: &Path) {
     let pooled =
         |value: Option<f64>| value.map_or_else(String::new, |v| format!(", {v:.4} pooled"));
-    let beside = pooled(s.pooled_quality());
-    println!("test {:<5} {:.4} federated{beside}", s.metric_name(), s.quality());
+    let pooled_text = pooled(s.pooled_quality());
+    println!("test {:<5} {:.4} federated{pooled_text}", s.metric_name(), s.quality());
     if let Some(trees) = s.trees {
         println!("           {trees:.4} federated, with boosted trees in the place of this model");
     }
@@ -169,10 +169,10 @@ fn print_summary(s: &Summary, out: &Path) {
         println!("           {auc:.4} best agency alone ({name})");
     }
     if let Some(Calibration { kind, loss, means, .. }) = &s.calibration {
-        let beside = pooled(s.pooled_test_log_loss);
+        let pooled_text = pooled(s.pooled_test_log_loss);
         let name = calibration::loss_name(*kind);
         println!(
-            "test loss  {:.4} federated{beside}, {:.4} for a constant prediction ({name})",
+            "test loss  {:.4} federated{pooled_text}, {:.4} for a constant prediction ({name})",
             loss.model, loss.constant
         );
         if let Some(mean) = means.iter().max_by(|a, b| a.overall.gap().total_cmp(&b.overall.gap()))
@@ -182,8 +182,8 @@ fn print_summary(s: &Summary, out: &Path) {
         }
     }
     if let Some(bits) = &s.bits_per_token {
-        let beside = pooled(bits.pooled);
-        println!("test bits  {:.4} federated{beside}, per token", bits.federated);
+        let pooled_text = pooled(bits.pooled);
+        println!("test bits  {:.4} federated{pooled_text}, per token", bits.federated);
         // For a pretrained model, the first point measures the base itself.
         if let [first, .., last] = &s.learning_curve[..] {
             let [before, after] = [first, last].map(|point| point.test_log_loss.exp());
@@ -193,7 +193,7 @@ fn print_summary(s: &Summary, out: &Path) {
     if let Some(share) = s.backdoor_success {
         println!("backdoor   {share:.4} of the records with its trigger get its label");
     }
-    s.canaries.iter().for_each(|known| println!("canaries   {}", known.describe()));
+    s.canaries.iter().for_each(|exposure| println!("canaries   {}", exposure.describe()));
     match s.epsilon {
         Some(epsilon) => println!("privacy    epsilon {epsilon:.3} at delta {:e}", s.delta),
         None => println!("privacy    none promised"),

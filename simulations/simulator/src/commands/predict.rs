@@ -8,8 +8,8 @@ use crate::cli::WithTraining;
 
 /// Writes the predictions and prints any warnings.
 pub fn run(WithTraining { options, training }: &WithTraining<prediction::Options>) -> Result<()> {
-    let notes = with_progress(training, |trainer, tell| {
-        tell("reading and predicting");
+    let notes = with_progress(training, |trainer, on_status| {
+        on_status("reading and predicting");
         prediction::run(options, trainer)
     })?;
     notes.iter().for_each(|note| eprintln!("warning: {note}"));

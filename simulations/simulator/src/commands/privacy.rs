@@ -48,7 +48,7 @@ fn calculate(args: &PrivacyArgs) -> Result<()> {
         colluders: args.colluders,
         dimension: args.dim,
     });
-    let question = PrivacyInputs {
+    let inputs = PrivacyInputs {
         epsilon: args.epsilon,
         noise_multiplier: args.noise_multiplier,
         sampling_rate: args.sampling_rate,
@@ -57,9 +57,9 @@ fn calculate(args: &PrivacyArgs) -> Result<()> {
         federation,
     };
     if args.table {
-        return print(&Sweep::from_inputs(&question)?, args.json);
+        return print(&Sweep::from_inputs(&inputs)?, args.json);
     }
-    print(&question.calculate()?, args.json)
+    print(&inputs.calculate()?, args.json)
 }
 
 fn verify(path: &Path) -> Result<()> {

@@ -79,7 +79,7 @@ pub fn run(args: &RunArgs) -> Result<()> {
     };
     let mut saved = SavedRounds::open(&folder.rounds(), &setup)?;
     saved.describe(plan.rounds).iter().for_each(|text| eprintln!("note: {text}"));
-    let (done, earlier) = (saved.rounds(), saved.seconds());
+    let (done, earlier_seconds) = (saved.rounds(), saved.seconds());
     let bar = progress_format.rounds(plan.rounds);
     bar.resume_at(done);
     let spent = planned_epsilon_by_round(&plan)?;
@@ -89,13 +89,13 @@ pub fn run(args: &RunArgs) -> Result<()> {
     };
     let mut on_status = |text: &str| bar.set_message(text.to_owned());
     let mut background = BackgroundEvaluator::begin(trainer, &scenario.job, (test, data.assets()));
-    let mut show = |plan: &Plan, state: &ModelState| {
+    let mut on_state = |plan: &Plan, state: &ModelState| {
         background.iter_mut().for_each(|background| background.submit(plan, state))
     };
     let outcome =
-        rounds::run_resumable(&setup, &mut saved, &mut observe, &mut on_status, &mut show)?;
+        rounds::run_resumable(&setup, &mut saved, &mut observe, &mut on_status, &mut on_state)?;
     bar.finish_and_clear();
-    timings.insert("train".into(), started.elapsed().as_secs_f64() + earlier);
+    timings.insert("train".into(), started.elapsed().as_secs_f64() + earlier_seconds);
 
     let evidence = folder.staging_dir().join(EVIDENCE);
     outcome.evidence.write(&evidence)?;

@@ -29,7 +29,7 @@ pub fn run(args: &SweepArgs) -> Result<()> {
     if args.cluster.slurm || args.cluster.kubernetes.is_some() {
         return submit(args);
     }
-    let count = |CellsDone { done, total: of, remaining: left }: CellsDone| {
+    let on_cells_done = |CellsDone { done, total: of, remaining: left }: CellsDone| {
         let left_seconds = left.map(|left| left.as_secs());
         let event = Event { event: "cell", done, of, left_seconds };
         match training.progress {
@@ -43,12 +43,17 @@ pub fn run(args: &SweepArgs) -> Result<()> {
             _ => {}
         }
     };
-    let left_out = |InfeasibleCells { name, problem }: &InfeasibleCells| {
+    let on_infeasible = |InfeasibleCells { name, problem }: &InfeasibleCells| {
         eprintln!("warning: {name} is left out, the others are run: {problem}");
     };
     let table = with_progress(training, |trainer, on_status| {
         let options = (options, args.assets.as_deref());
-        experiment::run_with_listeners(options, trainer, on_status, (&count, &left_out))
+        experiment::run_with_listeners(
+            options,
+            trainer,
+            on_status,
+            (&on_cells_done, &on_infeasible),
+        )
     })?;
     training.progress.end(&options.out);
     if let Some(table) = table {

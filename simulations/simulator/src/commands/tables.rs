@@ -57,7 +57,9 @@ fn column_lines(tables: &[LocalTable]) -> Vec<String> {
     for table in tables {
         let columns = table.columns.iter();
         rows.extend(
-            columns.map(|(name, card)| vec![name.clone(), table.agency.clone(), card.range()]),
+            columns.map(|(name, card)| {
+                vec![name.clone(), table.agency.clone(), card.describe_range()]
+            }),
         );
     }
     rows.sort();

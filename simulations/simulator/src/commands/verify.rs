@@ -12,8 +12,12 @@ pub fn run(args: &VerifyArgs) -> Result<()> {
     match &args.dir {
         Some(dir) if signed_release::is_release(dir) => verify_release(dir, args),
         Some(dir) => {
-            let alone = args.aggregator_key.is_none() && args.evidence.is_empty();
-            ensure!(alone, "{} is not a signed release: --run checks a run", dir.display());
+            let has_no_release_options = args.aggregator_key.is_none() && args.evidence.is_empty();
+            ensure!(
+                has_no_release_options,
+                "{} is not a signed release: --run checks a run",
+                dir.display()
+            );
             verify_run(dir, args.statement.as_deref())
         }
         None => {

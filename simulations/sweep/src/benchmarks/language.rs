@@ -69,13 +69,14 @@ pub fn run(
     let (data, _) = prepare((&options.data, FOLDER), &written, script, &AGENCIES)?;
     let (sweep, mut cells) =
         built_in::load(&written, ("shakespeare", &data), FILES, (options.seeds, options.quick))?;
-    cells
-        .retain(|one| options.only.is_empty() || options.only.contains(&built_in::kind(&one.cell)));
+    cells.retain(|sweep_cell| {
+        options.only.is_empty() || options.only.contains(&built_in::kind(&sweep_cell.cell))
+    });
     let runner = Runner::new(&sweep, &written, trainer)?;
-    let earlier = ("tributary/language/v1", "", vec![data.test()]);
+    let legacy_keys = ("tributary/language/v1", "", vec![data.test()]);
     let (runs, failure) =
-        runner.run_by_seed(&cells, earlier, on_status, |one, run, on_status| {
-            runner.train(one, run, on_status)
+        runner.run_by_seed(&cells, legacy_keys, on_status, |sweep_cell, run, on_status| {
+            runner.train(sweep_cell, run, on_status)
         })?;
     let rows = results::rows(&runs);
     // Baseline rows are found by their mode, which is `none`.

@@ -64,8 +64,8 @@ fn manifest(sweep: &Submission<'_>) -> Result<String, SimulationError> {
     // With K, M, G and T Slurm means powers of 1024, and Kubernetes those of 1000.
     let size = options.memory.as_deref().map(check_memory_size).transpose()?;
     let size = size.map(|size| format!("memory: \"{size}i\""));
-    let wanted: Vec<String> = cores.into_iter().chain(size).collect();
-    let wanted = wanted.join(", ");
+    let resource_requests: Vec<String> = cores.into_iter().chain(size).collect();
+    let resource_requests = resource_requests.join(", ");
     Ok(format!(
         r#"{MANIFEST_MARKER} It is started with: kubectl create -f FILE
 # Every task trains its part of the cells; the one that is last writes the tables.
@@ -94,7 +94,7 @@ spec:
           image: {image}
           command: [{command}]
           resources:
-            requests: {{ {wanted} }}
+            requests: {{ {resource_requests} }}
           volumeMounts: [{{ name: sweep, mountPath: {mount} }}]
       volumes:
         - name: sweep
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_of_users_stay_texts() {
+    fn user_strings_are_escaped_in_the_manifest() {
         let manifest = manifest(&submission(&options())).unwrap();
         let out = r#""/data/it's \"$$HOME\" `x` $$(JOB_COMPLETION_INDEX)""#;
         assert!(manifest.contains(out), "{manifest}");
@@ -151,16 +151,16 @@ mod tests {
         let path = dir.path().join("visits.csv");
         let written = || write(&submission(&options), &path).map_err(|e| e.to_string());
         assert_eq!((written(), written()), (Ok(()), Ok(())));
-        for own in ["age,ward\n", ""] {
-            std::fs::write(&path, own).unwrap();
+        for user_content in ["age,ward\n", ""] {
+            std::fs::write(&path, user_content).unwrap();
             let problem = written().unwrap_err();
             assert!(problem.contains("visits.csv: is not a sweep manifest"), "{problem}");
-            assert_eq!(std::fs::read_to_string(&path).unwrap(), own);
+            assert_eq!(std::fs::read_to_string(&path).unwrap(), user_content);
         }
     }
 
     #[test]
-    fn what_tasks_could_not_see_is_refused() {
+    fn paths_outside_the_mount_are_rejected() {
         let options = ClusterOptions { mount: Some(PathBuf::from("/elsewhere")), ..options() };
         let problem = manifest(&submission(&options)).unwrap_err().to_string();
         assert!(problem.contains("is not below --mount /elsewhere"), "{problem}");

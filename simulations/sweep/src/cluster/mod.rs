@@ -151,9 +151,9 @@ fn name(file: &Path) -> String {
 /// A size of memory: a number with K, M, G or T.
 fn check_memory_size(size: &str) -> Result<&str, SimulationError> {
     let number = size.strip_suffix(['K', 'M', 'G', 'T']);
-    let right = number.is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()));
+    let is_valid = number.is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()));
     let problem = || format!("--memory {size}: a number with K, M, G or T is needed, such as 8G");
-    if right { Ok(size) } else { Err(SimulationError::Settings(problem())) }
+    if is_valid { Ok(size) } else { Err(SimulationError::Settings(problem())) }
 }
 
 #[cfg(test)]
@@ -175,12 +175,16 @@ pub(crate) mod tests {
         let cells = submission(&ClusterOptions::default()).tasks;
         // Two comparisons, one without noise, and two modes at four epsilons.
         assert_eq!(cells, 2 + 1 + 8);
-        let of = |tasks| ClusterOptions { tasks: NonZeroUsize::new(tasks), ..Default::default() };
-        assert_eq!((submission(&of(4)).tasks, submission(&of(99)).tasks), (4, cells));
+        let with_tasks =
+            |tasks| ClusterOptions { tasks: NonZeroUsize::new(tasks), ..Default::default() };
+        assert_eq!(
+            (submission(&with_tasks(4)).tasks, submission(&with_tasks(99)).tasks),
+            (4, cells)
+        );
     }
 
     #[test]
-    fn names_are_what_every_scheduler_takes() {
+    fn job_names_are_valid_for_every_scheduler() {
         for (file, expected) in [
             ("a/Digits, alpha_2.toml", "digits-alpha-2"),
             ("2 epsilons.toml", "sweep-2-epsilons"),
@@ -192,13 +196,13 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn what_no_script_can_hold_is_refused() {
+    fn unprintable_paths_and_invalid_memory_sizes_are_rejected() {
         assert!(path_text(Path::new("/a\nb")).unwrap_err().to_string().contains("line breaks"));
         assert_eq!(path_text(Path::new("/a b/\u{e4}'")).unwrap(), "/a b/\u{e4}'");
-        for (size, is_right) in
+        for (size, is_valid) in
             [("8G", true), ("500M", true), ("8", false), ("G", false), ("8 G", false)]
         {
-            assert_eq!(check_memory_size(size).is_ok(), is_right, "{size}");
+            assert_eq!(check_memory_size(size).is_ok(), is_valid, "{size}");
         }
     }
 }

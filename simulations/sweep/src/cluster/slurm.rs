@@ -43,9 +43,9 @@ pub fn submit(sweep: &Submission<'_>) -> Result<SlurmSubmission, SimulationError
         array_arguments(sweep),
         ["--dependency=afterany:".to_owned(), "--output=tables.txt".into()],
     );
-    let (place, shown) = (quoted(path_text(&folder)?), array.join(" "));
+    let (quoted_folder, array_options) = (quoted(path_text(&folder)?), array.join(" "));
     let commands = [
-        format!("cd {place} && id=$(sbatch --parsable {shown} {SCRIPT})"),
+        format!("cd {quoted_folder} && id=$(sbatch --parsable {array_options} {SCRIPT})"),
         format!("sbatch {}\"${{id%;*}}\" {} {SCRIPT}", last[0], last[1]),
     ];
     if sweep.options.dry_run {
@@ -92,8 +92,9 @@ fn render_script(sweep: &Submission<'_>, program: &Path) -> Result<String, Simul
     lines.extend(options.time.iter().map(|time| format!("--time={time}")));
     lines.extend(options.partition.iter().map(|name| format!("--partition={name}")));
     lines.extend(options.sbatch.iter().cloned());
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_=:,.+*/@%[]()&|".contains(c);
-    if let Some(line) = lines.iter().find(|line| !line.starts_with('-') || !line.chars().all(plain))
+    let is_safe = |c: char| c.is_ascii_alphanumeric() || "-_=:,.+*/@%[]()&|".contains(c);
+    if let Some(line) =
+        lines.iter().find(|line| !line.starts_with('-') || !line.chars().all(is_safe))
     {
         let problem =
             "an option of sbatch is one word without quotes; write others into the script";
@@ -136,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn options_are_lines_before_the_command() {
+    fn options_become_sbatch_directives() {
         let options = ClusterOptions {
             tasks: NonZeroUsize::new(4),
             at_once: NonZeroUsize::new(2),
@@ -159,7 +160,7 @@ mod tests {
 
     /// Runs the script in a shell, as the third task of an array and on its own.
     #[test]
-    fn a_shell_gives_the_program_what_was_said() {
+    fn script_passes_arguments_through_the_shell_unchanged() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(SCRIPT);
         let script = script(&ClusterOptions::default()).unwrap();
@@ -184,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn no_text_leaves_its_line() {
+    fn sbatch_options_with_unsafe_characters_are_rejected() {
         for wrong in ["x\n#SBATCH --uid=0", "a b", "$(id)", "\"", "#"] {
             let options = ClusterOptions { partition: Some(wrong.into()), ..Default::default() };
             assert!(script(&options).unwrap_err().to_string().contains("one word"), "{wrong}");

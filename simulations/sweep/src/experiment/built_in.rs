@@ -28,8 +28,8 @@ pub fn load(
     let tables = std::path::absolute(data.root()).map_err(SimulationError::io(data.root()))?;
     let tables = toml::Value::from(tables.to_string_lossy().into_owned());
     let sweep = format!("job = \"{name}-job.toml\"\ndata = {tables}\n\n{sweep}");
-    let (file, beside) = (format!("data/{name}.toml"), format!("data/{name}-job.toml"));
-    written.put(&Contents::from([(file.clone(), sweep.into()), (beside, job.into())]))?;
+    let (file, job_file) = (format!("data/{name}.toml"), format!("data/{name}-job.toml"));
+    written.put(&Contents::from([(file.clone(), sweep.into()), (job_file, job.into())]))?;
     let sweep = Sweep::load(&written.root().join(file))?;
     let cells = sweep.cells(Some(seeds), quick)?;
     write_jobs(written, &cells)?;
@@ -58,7 +58,7 @@ pub fn kind(cell: &Cell) -> String {
 /// Runs as `language.json` and `inventory.json` have them.
 pub fn runs_to_json(runs: &[Run], cells: &[SweepCell]) -> Vec<Value> {
     let exported = |run: &Run| {
-        let cell = &cells.iter().find(|one| one.cell.name == run.name)?.cell;
+        let cell = &cells.iter().find(|sweep_cell| sweep_cell.cell.name == run.name)?.cell;
         let (job, mode) = (&cell.job, cell.job.privacy.mode.name().to_owned());
         let mut exported = json!(Run { name: kind(cell), mode, ..run.clone() });
         exported["parameters"] =
@@ -85,18 +85,18 @@ impl Runner<'_> {
         let tables =
             tables.iter().map(|path| std::fs::read(path).map_err(SimulationError::io(path)));
         let tables = tables.collect::<Result<Vec<_>, _>>()?;
-        for one @ SweepCell { cell, .. } in cells {
+        for sweep_cell @ SweepCell { cell, .. } in cells {
             let name = format!("{}-{}", cell.label, cell.seed);
-            let what = format!("{name}{suffix}");
-            let parts =
-                [what.as_str(), self.trainer.name(), result_key::KEY_VERSION].map(str::as_bytes);
+            let legacy_name = format!("{name}{suffix}");
+            let parts = [legacy_name.as_str(), self.trainer.name(), result_key::KEY_VERSION]
+                .map(str::as_bytes);
             let parts: Vec<&[u8]> =
                 parts.into_iter().chain(tables.iter().map(Vec::as_slice)).collect();
             if let Some(run) =
                 self.cache.find::<Run>(&name, &result_key::key(domain, &cell.job, &parts)?)
             {
                 let Run { problem, name, mode, target, key, .. } =
-                    Run::from_cell(&self.sweep.name, cell, &self.key(one)?);
+                    Run::from_cell(&self.sweep.name, cell, &self.key(sweep_cell)?);
                 let (auc, accuracy) = run.quality.map(|all| (all.auc, all.accuracy)).unzip();
                 let accuracy = accuracy.or(run.accuracy);
                 let run = Run { problem, name, mode, target, key, auc, accuracy, ..run };
@@ -104,7 +104,7 @@ impl Runner<'_> {
             }
         }
         let mut cells: Vec<&SweepCell> = cells.iter().collect();
-        cells.sort_by_key(|one| one.cell.seed);
+        cells.sort_by_key(|sweep_cell| sweep_cell.cell.seed);
         self.run(&cells, NonZeroUsize::MIN, (on_status, &|_| ()), train)
     }
 }
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cells_that_failed_and_results_that_are_not_written_are_both_told() {
+    fn cell_failure_and_write_error_are_both_reported() {
         let dir = tempfile::tempdir().unwrap();
         // A folder is in the way of the file.
         std::fs::create_dir(dir.path().join("x.json")).unwrap();

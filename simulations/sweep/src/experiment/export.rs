@@ -62,7 +62,7 @@ fn figures(runs: &[Run]) -> Frame {
     frame
 }
 
-/// The settings in which runs differ, but for mode and epsilon, which all tables have.
+/// Returns the settings in which runs differ, except mode and epsilon, which every table already has.
 fn varying_settings(runs: &[Run]) -> BTreeSet<&str> {
     let federated = || runs.iter().filter(|run| run.what == TrainingMethod::Federated);
     // Separate `[[vary]]` entries may differ in a setting that only some of them name.
@@ -150,7 +150,7 @@ mod tests {
     use super::*;
     use crate::experiment::intervals;
 
-    fn some() -> Vec<Run> {
+    fn example_runs() -> Vec<Run> {
         let run = |seed: u32, accuracy: f64| Run {
             problem: "toy".into(),
             name: format!("toy-{seed}"),
@@ -167,8 +167,8 @@ mod tests {
     }
 
     #[test]
-    fn each_run_has_a_number_that_its_rounds_name() {
-        let runs = some();
+    fn round_rows_refer_to_runs_by_number() {
+        let runs = example_runs();
         let csv = super::runs(&runs).csv();
         assert!(csv.starts_with("run,problem,what,mode,target,seed,accuracy,"), "{csv}");
         assert!(csv.contains(
@@ -185,11 +185,11 @@ mod tests {
 
     /// The run itself stores the rates of its first and last round.
     #[test]
-    fn a_learning_rate_is_the_one_that_was_listed() {
+    fn learning_rate_column_holds_the_varied_value() {
         let listed = [("learning_rate".to_owned(), "0.1".to_owned())];
         let extract =
             |run: Run| Run { learning_rate: (0.1, 0.1), settings: listed.clone().into(), ..run };
-        let table = csv(&some().into_iter().map(extract).collect::<Vec<_>>());
+        let table = csv(&example_runs().into_iter().map(extract).collect::<Vec<_>>());
         let lines: Vec<Vec<&str>> =
             table.lines().map(|line| line.rsplitn(4, ',').take(3).collect()).collect();
         assert_eq!(lines[0], ["name", "run", "learning_rate"]);
@@ -197,9 +197,9 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_are_learned_have_a_column_of_their_own() {
+    fn regression_runs_have_a_squared_error_column() {
         let extract = |run: Run| Run { accuracy: None, squared_error: Some(0.25), ..run };
-        let runs: Vec<Run> = some().into_iter().map(extract).collect();
+        let runs: Vec<Run> = example_runs().into_iter().map(extract).collect();
         for csv in [super::runs(&runs).csv(), csv(&runs)] {
             let (names, cells) = csv.split_once('\n').unwrap();
             assert!(names.contains("seconds,squared_error,partition.alpha,"), "{csv}");
@@ -232,7 +232,7 @@ mod tests {
             };
             csv.lines().map(cells).collect::<Vec<_>>()
         };
-        // Two lists, of which the second names other rounds and a rate.
+        // Two `[[vary]]` entries, of which the second sets different rounds and a learning rate.
         let rate = [("learning_rate".to_owned(), "4".to_owned())].into();
         let second = Run { given: rate, ..extract("b", 20, 1.0, &[]) };
         let runs = [pooled, extract("a", 10, 1.0, &["delta"]), second];
@@ -257,7 +257,7 @@ mod tests {
 
     #[test]
     fn means_have_the_ends_of_their_intervals() {
-        let runs = some();
+        let runs = example_runs();
         let csv = |runs: &[Run]| means(&intervals::rows(&results::rows(runs)), runs).csv();
         let both = csv(&runs);
         let names = "problem,label,what,mode,target,epsilon,partition.alpha,seeds,accuracy,accuracy_low,\

@@ -69,8 +69,8 @@ impl Sweep {
             overrides = std::mem::replace(&mut scenario, table(&path, &read_text(&path)?)?);
         }
         // A scenario's sweep settings apply unless the experiment that names it overrides them.
-        let own = SWEEP_KEYS.iter().filter_map(|name| scenario.remove_entry(*name));
-        let keys = own.chain(overrides).collect();
+        let scenario_settings = SWEEP_KEYS.iter().filter_map(|name| scenario.remove_entry(*name));
+        let keys = scenario_settings.chain(overrides).collect();
         let mut experiment =
             Experiment::from_table(keys).map_err(|problem| refuse(&path, &problem))?;
         normalise_spelling(&mut scenario);
@@ -171,9 +171,9 @@ mod tests {
 
     fn cells_of(job: &str, text: &str) -> Result<Vec<SweepCell>, SimulationError> {
         // The scenario's top-level keys must precede its sections.
-        let (own, vary) = text.split_once("[[vary]]").unwrap_or((text, ""));
+        let (scenario_settings, vary) = text.split_once("[[vary]]").unwrap_or((text, ""));
         let vary = if vary.is_empty() { String::new() } else { format!("[[vary]]{vary}") };
-        cells_in(job, &format!("{own}\n{TOY}\n{vary}"))
+        cells_in(job, &format!("{scenario_settings}\n{TOY}\n{vary}"))
     }
 
     fn cells_in(job: &str, scenario: &str) -> Result<Vec<SweepCell>, SimulationError> {
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_is_told_from_a_scenario() {
+    fn job_file_is_distinguished_from_a_scenario() {
         let job = misplaced_job_key_advice(JOB).unwrap();
         assert!(job.starts_with("is a job: a scenario names it"), "{job}");
         assert_eq!(misplaced_job_key_advice(TOY), None);
@@ -201,17 +201,17 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_that_is_listed_again_is_no_other_run() {
+    fn duplicate_seeds_are_removed() {
         let cells = cells("seeds = [7, 1, 7, 7, 2]").unwrap();
         assert_eq!(cells.iter().map(|cell| cell.cell.seed).collect::<Vec<_>>(), [7, 1, 2]);
     }
 
     #[test]
-    fn a_file_that_names_a_sweep_changes_what_it_says() {
+    fn experiment_overrides_the_sweep_settings_of_its_scenario() {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name);
-        let own = format!("seeds = [5, 3]\n{TOY}\n[[vary]]\nrounds = [3, 4]");
-        std::fs::write(path("own.toml"), own).unwrap();
+        let scenario_settings = format!("seeds = [5, 3]\n{TOY}\n[[vary]]\nrounds = [3, 4]");
+        std::fs::write(path("own.toml"), scenario_settings).unwrap();
         std::fs::write(path("toy-job.toml"), JOB).unwrap();
         let rows = |more: &str| {
             std::fs::write(path("sweep.toml"), format!("scenario = \"own.toml\"\n{more}")).unwrap();
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_may_be_about_job_and_scenario() {
+    fn vary_accepts_both_job_and_scenario_settings() {
         let text =
             "rounds = 20\nseeds = 1\n[[vary]]\nagencies = [4, 5]\nsynthetic.spread = [0.0, 2.0]";
         let found = cells(text).unwrap();
@@ -235,7 +235,7 @@ mod tests {
         let agencies = found.iter().map(|cell| cell.cell.job.agencies.len());
         assert_eq!(agencies.collect::<Vec<_>>(), [4, 4, 5, 5]);
         assert!(found.iter().all(|cell| cell.cell.job.training.rounds == 20));
-        // The same tables for four agencies and five, others where they are made otherwise.
+        // Cells with four and five agencies share tables, but a different `synthetic.spread` needs separate ones.
         assert!(Arc::ptr_eq(&found[0].source, &found[2].source));
         assert!(!Arc::ptr_eq(&found[0].source, &found[1].source));
         // A fault after the last round is ignored.
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn comparisons_know_who_was_kept_together() {
+    fn baseline_tables_keep_the_person_grouping() {
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
         let rows: String = (0..200).map(|at| format!("p{},{}\n", at % 40, at % 2)).collect();
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mode_with_noise_takes_no_number_that_mode_none_has_brought() {
+    fn private_modes_do_not_inherit_placeholders_of_mode_none() {
         let numbers = "epsilon = 2.0\ndelta = 1e-6\nclip_norm = 1.0\nsampling_rate = 0.1\n";
         assert!(JOB.contains(numbers));
         let job = JOB.replace(numbers, "").replace("\"record\"", "\"none\"");
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_named_without_lines_that_nobody_has_written() {
+    fn errors_omit_line_numbers_of_generated_toml() {
         for (text, expected) in [
             ("sede = 1", "unknown field `sede`, did you mean `seed`?"),
             ("epsilon = [1, 2]", "epsilon: belongs in the job, under [privacy]; a [[vary]] lists"),

@@ -33,28 +33,28 @@ pub fn split_feasible(
     is_trained: impl Fn(&SweepCell) -> bool,
 ) -> Result<(Vec<SweepCell>, Vec<InfeasibleCells>), SimulationError> {
     let (count, mut records) = (cells.len(), Records::default());
-    let (mut found, mut possible) = (BTreeMap::<String, Option<String>>::new(), Vec::new());
-    for one in cells {
-        let row = one.cell.row().to_owned();
+    let (mut found, mut feasible) = (BTreeMap::<String, Option<String>>::new(), Vec::new());
+    for sweep_cell in cells {
+        let row = sweep_cell.cell.row().to_owned();
         let problem = found.entry(row).or_insert_with(|| {
-            if is_trained(&one) {
+            if is_trained(&sweep_cell) {
                 None
             } else {
-                check(&one, out, trainer, &mut records).err().map(|e| e.to_string())
+                check(&sweep_cell, out, trainer, &mut records).err().map(|e| e.to_string())
             }
         });
         if problem.is_none() {
-            possible.push(one);
+            feasible.push(sweep_cell);
         }
     }
     let problems = found.into_iter().filter_map(|(name, problem)| Some((name, problem?)));
     let left_out: Vec<_> =
         problems.map(|(name, problem)| InfeasibleCells { name, problem }).collect();
-    match left_out.first().filter(|_| possible.is_empty()) {
+    match left_out.first().filter(|_| feasible.is_empty()) {
         Some(InfeasibleCells { name, problem }) => Err(SimulationError::Settings(format!(
             "{count} of {count} cells failed; {name}: {problem}"
         ))),
-        None => Ok((possible, left_out)),
+        None => Ok((feasible, left_out)),
     }
 }
 
@@ -62,36 +62,37 @@ pub fn split_feasible(
 type Records = BTreeMap<String, Vec<u64>>;
 
 fn check(
-    one: &SweepCell,
+    sweep_cell: &SweepCell,
     out: &Path,
     trainer: TrainerKind,
-    known: &mut Records,
+    declared_cache: &mut Records,
 ) -> Result<(), SimulationError> {
-    let job = &one.cell.job;
-    if one.cell.method != TrainingMethod::Federated {
+    let job = &sweep_cell.cell.job;
+    if sweep_cell.cell.method != TrainingMethod::Federated {
         return Ok(());
     }
     trainers::check(trainer, (&job.model, &job.data)).map_err(SimulationError::Trainer)?;
-    let (mode, place) = (job.privacy.mode, Arc::as_ptr(&one.source));
-    let read = serde_json::to_string(&(&job.agencies, &job.data, mode.is_private()));
-    let read = read.map_err(SimulationError::settings)?;
-    let key = format!("{place:p} {read}");
-    let declared = match known.get(&key) {
+    let (mode, source_address) = (job.privacy.mode, Arc::as_ptr(&sweep_cell.source));
+    let data_settings = serde_json::to_string(&(&job.agencies, &job.data, mode.is_private()));
+    let data_settings = data_settings.map_err(SimulationError::settings)?;
+    let key = format!("{source_address:p} {data_settings}");
+    let declared = match declared_cache.get(&key) {
         Some(declared) => declared.clone(),
         None => {
-            let data = one.source.data(out)?;
+            let data = sweep_cell.source.data(out)?;
             let tables = data.load(&job.agencies, &job.data).and_then(|tables| {
                 tables.check(job, &data)?;
                 Ok(tables)
             });
-            let tables = tables.map_err(|error| one.source.explain_error(error, &job.data))?;
+            let tables =
+                tables.map_err(|error| sweep_cell.source.explain_error(error, &job.data))?;
             let declared = tables.declared(mode);
-            known.insert(key, declared.clone());
+            declared_cache.insert(key, declared.clone());
             declared
         }
     };
     let mut job = job.clone();
-    one.conditions.choose_hyperparameters(&mut job, &declared);
+    sweep_cell.conditions.choose_hyperparameters(&mut job, &declared);
     let plan = Plan::expected(&job, &declared, false);
     plan.map(drop).map_err(SimulationError::settings)
 }

@@ -29,9 +29,10 @@ pub fn rows(rows: &[Row]) -> Vec<Row> {
 pub fn curve(runs: &[&Run]) -> Vec<(u32, f64, f64)> {
     let Some((first, others)) = runs.split_first() else { return Vec::new() };
     let at = |round: u32| {
-        let of =
+        let value_at_round =
             |run: &&Run| run.curve.iter().find(|(at, _)| *at == round).map(|(_, value)| *value);
-        let values = [first].into_iter().chain(others).map(of).collect::<Option<Vec<f64>>>()?;
+        let values =
+            [first].into_iter().chain(others).map(value_at_round).collect::<Option<Vec<f64>>>()?;
         let (mean, deviation) = mean_and_deviation(&values);
         Some((round, mean, half_width(deviation, values.len())))
     };

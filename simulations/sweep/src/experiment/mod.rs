@@ -112,34 +112,43 @@ pub fn run_with_listeners(
     written.check(&RESULTS.map(str::to_owned))?;
     on_status("preparing the tables");
     let runner = Runner::new(&sweep, &written, trainer)?;
-    let is_trained = |one: &SweepCell| runner.cached_run(one).is_ok_and(|run| run.is_some());
-    let (cells, impossible) = infeasible::split_feasible(cells, (out, trainer), is_trained)?;
-    impossible.iter().for_each(left_out);
+    let is_trained =
+        |sweep_cell: &SweepCell| runner.cached_run(sweep_cell).is_ok_and(|run| run.is_some());
+    let (cells, infeasible_cells) = infeasible::split_feasible(cells, (out, trainer), is_trained)?;
+    infeasible_cells.iter().for_each(left_out);
     write_jobs(&written, &cells)?;
-    let has = |at: usize| options.task.is_none_or(|task| task.has(at));
-    let own = cells.iter().enumerate().filter(|(at, _)| has(*at)).map(|(_, one)| one);
+    let is_in_task = |at: usize| options.task.is_none_or(|task| task.has(at));
+    let task_cells = cells
+        .iter()
+        .enumerate()
+        .filter(|(at, _)| is_in_task(*at))
+        .map(|(_, sweep_cell)| sweep_cell);
     let cached_runs = || -> Result<Vec<Run>, SimulationError> {
-        cells.iter().filter_map(|one| runner.cached_run(one).transpose()).collect()
+        cells.iter().filter_map(|sweep_cell| runner.cached_run(sweep_cell).transpose()).collect()
     };
     if options.task.is_none() {
         // Write the cached results first, so that they are available even if this run does not finish.
         let mut runs = cached_runs()?;
         if !runs.is_empty() && runs.len() < cells.len() {
-            write(&written, &mut runs, &cells, &impossible)?;
+            write(&written, &mut runs, &cells, &infeasible_cells)?;
         }
     }
-    let own: Vec<&SweepCell> = own.collect();
-    let (mut runs, mut failure) =
-        runner.run(&own, options.jobs, (on_status, count), |one, run, on_status| {
-            runner.train(one, run, on_status)
-        })?;
+    let task_cells: Vec<&SweepCell> = task_cells.collect();
+    let (mut runs, mut failure) = runner.run(
+        &task_cells,
+        options.jobs,
+        (on_status, count),
+        |sweep_cell, run, on_status| runner.train(sweep_cell, run, on_status),
+    )?;
     if options.task.is_some() {
         runs = Vec::new();
-        for one in &cells {
-            match runner.cached_run(one)? {
+        for sweep_cell in &cells {
+            match runner.cached_run(sweep_cell)? {
                 Some(run) => runs.push(run),
                 // Do not wait for failed cells.
-                None if runner.cache.has_failed(&one.cell.name, &runner.key(one)?) => {}
+                None if runner
+                    .cache
+                    .has_failed(&sweep_cell.cell.name, &runner.key(sweep_cell)?) => {}
                 None => return failure.map_or(Ok(None), Err),
             }
         }
@@ -149,11 +158,11 @@ pub fn run_with_listeners(
             failure = Some(SimulationError::Settings(text));
         }
     }
-    let table = write(&written, &mut runs, &cells, &impossible);
+    let table = write(&written, &mut runs, &cells, &infeasible_cells);
     if table.is_ok() && runs.len() == cells.len() {
-        runner
-            .cache
-            .remove_leftovers(&cells.iter().map(|one| one.cell.name.as_str()).collect::<Vec<_>>());
+        runner.cache.remove_leftovers(
+            &cells.iter().map(|sweep_cell| sweep_cell.cell.name.as_str()).collect::<Vec<_>>(),
+        );
     }
     combine_outcomes(failure, table.map(Some))
 }
@@ -186,10 +195,12 @@ fn write(
     written: &WrittenFiles,
     runs: &mut [Run],
     cells: &[SweepCell],
-    impossible: &[InfeasibleCells],
+    infeasible_cells: &[InfeasibleCells],
 ) -> Result<String, SimulationError> {
-    let given: BTreeMap<&str, _> =
-        cells.iter().map(|one| (one.cell.name.as_str(), &one.cell.given)).collect();
+    let given: BTreeMap<&str, _> = cells
+        .iter()
+        .map(|sweep_cell| (sweep_cell.cell.name.as_str(), &sweep_cell.cell.given))
+        .collect();
     for run in runs.iter_mut() {
         run.given = given.get(run.name.as_str()).copied().cloned().unwrap_or_default();
     }
@@ -200,7 +211,7 @@ fn write(
         table +=
             "± is half of the 95 % confidence interval of a mean over the seeds (Student's t).\n";
     }
-    for InfeasibleCells { name, problem } in impossible {
+    for InfeasibleCells { name, problem } in infeasible_cells {
         table += &format!("\nLeft out: {name}: {problem}\n");
     }
     let exported: Vec<Run> = runs.iter().map(Run::for_export).collect();

@@ -116,7 +116,7 @@ pub struct Cell {
 }
 
 impl Cell {
-    /// Its name without the seed.
+    /// Returns the cell's name without the seed, which identifies its row in the results.
     pub fn row(&self) -> &str {
         self.name.strip_suffix(&format!("-{}", self.seed)).unwrap_or(&self.name)
     }
@@ -150,8 +150,8 @@ impl Experiment {
 
     /// Shortens a cell for `--quick`.
     pub fn shorten(&self, cell: &mut Cell) -> Result<(), String> {
-        if let Some(piece) = &self.quick {
-            cell.job = apply_to_job(&as_table(&cell.job)?, piece.clone())?;
+        if let Some(overrides) = &self.quick {
+            cell.job = apply_to_job(&as_table(&cell.job)?, overrides.clone())?;
         } else if cell.method == TrainingMethod::Federated {
             cell.job.choose_rounds((cell.job.training.rounds / QUICK_ROUNDS_DIVISOR).max(2));
         }
@@ -180,14 +180,15 @@ impl Experiment {
         if !self.passes.is_empty() && job.data.text.is_none() {
             return Err("passes: are for models of texts; others train to convergence".into());
         }
-        let (mut base, mut plain) = (as_table(job)?, Table::new());
-        plain.insert("privacy".into(), Table::from_iter([("mode".into(), "none".into())]).into());
+        let (mut base, mut without_privacy) = (as_table(job)?, Table::new());
+        without_privacy
+            .insert("privacy".into(), Table::from_iter([("mode".into(), "none".into())]).into());
         if let Some(Value::Table(privacy)) = base.get_mut("privacy") {
             privacy.retain(|name, _| !self.not_given.contains(&name));
         }
-        let whole = [Table::new()];
-        let pieces = if self.vary.is_empty() { &whole[..] } else { &self.vary[..] };
-        let rows = pieces.iter().map(|piece| variants(piece, &base, scenario));
+        let no_overrides = [Table::new()];
+        let vary_entries = if self.vary.is_empty() { &no_overrides[..] } else { &self.vary[..] };
+        let rows = vary_entries.iter().map(|overrides| variants(overrides, &base, scenario));
         let mut rows: Vec<Cell> = rows.collect::<Result<Vec<_>, _>>()?.concat();
         let labels: Vec<String> = rows.iter().map(|row| row.label.clone()).collect();
         rows.sort_by(|a, b| {
@@ -203,7 +204,7 @@ impl Experiment {
         }
         let first = rows.first().map(|row| (row.scenario.clone(), row.settings.clone()));
         let (first, mut data_settings) = first.unwrap_or_default();
-        let undisturbed = sections::baseline_scenario(first, scenario);
+        let baseline_scenario = sections::baseline_scenario(first, scenario);
         data_settings.retain(|name, _| sections::affects_tables(name));
         let seeded = |cell: &Cell| -> Vec<Cell> {
             let with = |seed: &u32| {
@@ -218,11 +219,11 @@ impl Experiment {
         };
         let mut cells = Vec::new();
         for &method in &self.compare {
-            let (job, label) = (apply_to_job(&base, plain.clone())?, "none".to_owned());
+            let (job, label) = (apply_to_job(&base, without_privacy.clone())?, "none".to_owned());
             let (name, passes) =
                 (format!("{name}-{}", method.name()), self.passes.get(&method).copied());
             let (settings, given, scenario) =
-                (data_settings.clone(), BTreeMap::new(), undisturbed.clone());
+                (data_settings.clone(), BTreeMap::new(), baseline_scenario.clone());
             let cell =
                 Cell { name, label, method, job, seed: 0, settings, given, scenario, passes };
             cells.extend(if self.comparisons == BaselineModels::Best {
@@ -249,7 +250,7 @@ mod tests {
 
     /// Baselines use the tables of the first combination.
     #[test]
-    fn a_comparison_says_on_which_tables_it_was_trained() {
+    fn baseline_label_names_the_partition_settings() {
         let job = JobSpec::from_toml(include_str!("../../../scenarios/toy-job.toml")).unwrap();
         let scenario: Table = toml::from_str("partition.alpha = 1").unwrap();
         let label = |alphas: &str| {

@@ -48,25 +48,28 @@ pub fn learning(rows: &[Row], runs: &[Run]) -> Option<String> {
     let mut chart = Chart { has_numeric_axis: true, ..chart };
     for row in rows {
         let curve = intervals::curve(&runs.iter().filter(|run| row.has(run)).collect::<Vec<_>>());
-        let all = curve.last().map_or(1.0, |(round, ..)| f64::from(*round));
+        let total_rounds = curve.last().map_or(1.0, |(round, ..)| f64::from(*round));
         let point = |&(round, mean, half): &(u32, f64, f64)| {
-            (100.0 * f64::from(round) / all, mark(&format!("round {round} of {all}"), (mean, half)))
+            (
+                100.0 * f64::from(round) / total_rounds,
+                mark(&format!("round {round} of {total_rounds}"), (mean, half)),
+            )
         };
         chart.line(&named(row), curve.iter().map(point));
     }
-    let below = "Mean quality on held-out records as training went on, with the 95 % interval over the seeds.";
-    (!chart.is_empty()).then(|| lines(chart, below))
+    let caption = "Mean quality on held-out records as training went on, with the 95 % interval over the seeds.";
+    (!chart.is_empty()).then(|| lines(chart, caption))
 }
 
 /// Renders a line chart. Intervals may extend the axis by the range of the values on each side, and are clipped beyond
 /// that.
-fn lines(mut chart: Chart, below: &str) -> String {
+fn lines(mut chart: Chart, caption: &str) -> String {
     let values = || chart.marks.iter().chain(&chart.reference_lines).filter_map(|mark| mark.value);
-    let ((low, high), (least, most)) =
+    let ((low, high), (interval_min, interval_max)) =
         (min_max(values()), min_max(spreads(&chart).chain(values())));
-    let room = (high - low).max(0.02);
-    chart.range = Some((least.max(low - room), most.min(high + room)));
-    chart.to_svg_file(&[below.to_owned()])
+    let margin = (high - low).max(0.02);
+    chart.range = Some((interval_min.max(low - margin), interval_max.min(high + margin)));
+    chart.to_svg_file(&[caption.to_owned()])
 }
 
 fn spreads(chart: &Chart) -> impl Iterator<Item = f64> {

@@ -189,8 +189,8 @@ impl Row {
 
     /// Whether a run belongs to it.
     pub fn has(&self, run: &Run) -> bool {
-        let own = (&self.problem, self.what, &self.mode, self.target);
-        own == (&run.problem, run.what, &run.mode, run.target)
+        let row_key = (&self.problem, self.what, &self.mode, self.target);
+        row_key == (&run.problem, run.what, &run.mode, run.target)
     }
 }
 
@@ -211,16 +211,17 @@ pub fn rows(runs: &[Run]) -> Vec<Row> {
             ..Row::default()
         };
         let group: Vec<&Run> = runs.iter().filter(|run| row.has(run)).collect();
-        let all = |value: &dyn Fn(&Run) -> Option<f64>| {
+        let summarise = |value: &dyn Fn(&Run) -> Option<f64>| {
             let values: Option<Vec<f64>> = group.iter().map(|run| value(run)).collect();
             values.map(|values| mean_and_deviation(&values))
         };
         row.seeds = group.len();
-        row.figures = FIGURES.iter().map(|(name, .., of)| (*name, all(of))).collect();
+        row.figures =
+            FIGURES.iter().map(|(name, .., extract)| (*name, summarise(extract))).collect();
         row.figures
             .retain(|name, mean| mean.is_some() || ["accuracy", "sites", "auc"].contains(name));
         row.epsilon = group.iter().filter_map(|run| run.epsilon).reduce(f64::max);
-        row.round_millis = all(&|run| run.round_millis).map(|(mean, _)| mean);
+        row.round_millis = summarise(&|run| run.round_millis).map(|(mean, _)| mean);
         rows.push(row);
     }
     rows
@@ -298,11 +299,11 @@ fn by_site(rows: &[Row], runs: &[Run]) -> String {
     for row in rows.iter().filter(shown) {
         let epsilon = row.target.map_or(String::new(), |e| format!(", epsilon {e}"));
         header.push(format!("{}{epsilon}", row.label()));
-        let mut of_agency: BTreeMap<&String, Vec<&Site>> = BTreeMap::new();
+        let mut sites_by_agency: BTreeMap<&String, Vec<&Site>> = BTreeMap::new();
         for (agency, site) in runs.iter().filter(|run| row.has(run)).flat_map(|run| &run.sites) {
-            of_agency.entry(agency).or_default().push(site);
+            sites_by_agency.entry(agency).or_default().push(site);
         }
-        for (agency, sites) in of_agency {
+        for (agency, sites) in sites_by_agency {
             let accuracies: Vec<f64> = sites.iter().map(|site| site.accuracy * 100.0).collect();
             let aucs: Option<Vec<f64>> = sites.iter().map(|site| site.auc).collect();
             let auc =

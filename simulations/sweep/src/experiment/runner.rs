@@ -59,16 +59,16 @@ impl<'a> Runner<'a> {
             (TrainingMethod::Federated, ..) => cell.name.clone(),
             (what, Some(passes), _) => format!("{sweep} {what:?} {passes:?}"),
             (_, None, BaselineModels::SameNetwork) => sweep.clone(),
-            (what, None, contest) => format!("{sweep} {what:?} {contest:?}"),
+            (what, None, baseline_models) => format!("{sweep} {what:?} {baseline_models:?}"),
         };
         let tables = one.source.digest(self.written.root())?;
         let mut parts = vec![tables.as_str(), &name, self.trainer.name(), result_key::KEY_VERSION];
         // Masking does not change the sums, so the protocol alone does not change the key.
-        let mut usual = conditions.clone();
-        (usual.participation, usual.defence) = Default::default();
-        usual.attacks.clear();
-        let faults = (!usual.faults.is_empty()).then(|| format!("{:?}", usual.faults));
-        let others = (usual != *conditions).then(|| format!("{conditions:?}"));
+        let mut undisturbed = conditions.clone();
+        (undisturbed.participation, undisturbed.defence) = Default::default();
+        undisturbed.attacks.clear();
+        let faults = (!undisturbed.faults.is_empty()).then(|| format!("{:?}", undisturbed.faults));
+        let others = (undisturbed != *conditions).then(|| format!("{conditions:?}"));
         // A baseline's result stores its settings, so they enter the key. A federated cell's name already contains
         // them.
         let includes_settings =
@@ -76,16 +76,16 @@ impl<'a> Runner<'a> {
         let settings = includes_settings.then(|| format!("{:?}", cell.settings));
         // Preserve the keys of results cached before the `curve` setting existed.
         let experiment = &self.sweep.experiment;
-        let before = if matches!(experiment.comparisons, BaselineModels::SameNetwork) {
+        let legacy_points = if matches!(experiment.comparisons, BaselineModels::SameNetwork) {
             0
         } else {
             DEFAULT_CURVE_POINTS
         };
         let points = experiment.curve.unwrap_or(DEFAULT_CURVE_POINTS);
-        let has_other_curve = cell.method == TrainingMethod::Federated && points != before;
+        let has_other_curve = cell.method == TrainingMethod::Federated && points != legacy_points;
         let curve = has_other_curve.then(|| format!("curve {points}"));
-        let further = [&faults, &others, &settings, &curve];
-        parts.extend(further.into_iter().filter_map(|part| part.as_deref()));
+        let optional_parts = [&faults, &others, &settings, &curve];
+        parts.extend(optional_parts.into_iter().filter_map(|part| part.as_deref()));
         let parts: Vec<&[u8]> = parts.into_iter().map(str::as_bytes).collect();
         result_key::key("tributary/utility/v1", &cell.job, &parts)
     }
@@ -127,15 +127,16 @@ impl<'a> Runner<'a> {
         one.conditions.choose_hyperparameters(&mut cell.job, &declared);
         let (cell, job) = (&cell, &cell.job);
         tables.check(job, &data)?;
-        let own = |agency: &String| {
+        let agency_specific = |agency: &String| {
             let path = data.train(agency).with_file_name("test.csv");
             Dataset::load_csv(&path, &job.data, &tables.assets)
         };
-        let sites = job.agencies.iter().filter(|_| self.sweep.experiment.sites).map(own);
+        let sites =
+            job.agencies.iter().filter(|_| self.sweep.experiment.sites).map(agency_specific);
         let sites = sites.collect::<Result<Vec<_>, _>>()?;
         let tests: Vec<&Dataset> = [&tables.test].into_iter().chain(&sites).collect();
         let all: Vec<usize> = (0..tables.silos.len()).collect();
-        let mut compare = |groups: &[Vec<usize>]| match &cell.passes {
+        let mut train_baselines = |groups: &[Vec<usize>]| match &cell.passes {
             Some(passes) => {
                 let one = |group: &Vec<usize>| {
                     self.train_text_baseline(
@@ -156,18 +157,19 @@ impl<'a> Runner<'a> {
                 (self.trainer, self.sweep.experiment.comparisons),
             ),
         };
-        // On the common table first, then on each agency's own.
+        // The first evaluation is on the common test table, and the rest are on each agency's own.
         let measured = match cell.method {
             TrainingMethod::Federated => {
                 self.train_federated((cell, &one.conditions), (&tables, &tests), run, on_status)?
             }
-            TrainingMethod::Pooled => compare(&[all])?.concat(),
+            TrainingMethod::Pooled => train_baselines(&[all])?.concat(),
             TrainingMethod::Cyclic => baselines::train_cyclic(job, &tables, &tests, self.trainer)?,
             TrainingMethod::Alone => {
-                let each = compare(&all.iter().map(|at| vec![*at]).collect::<Vec<_>>())?;
+                let each = train_baselines(&all.iter().map(|at| vec![*at]).collect::<Vec<_>>())?;
                 let common: Vec<_> = each.iter().filter_map(|one| one.first().copied()).collect();
-                let own = each.iter().enumerate().filter_map(|(at, one)| one.get(at + 1).copied());
-                [average_evaluations(&common)].into_iter().chain(own).collect()
+                let agency_specific =
+                    each.iter().enumerate().filter_map(|(at, one)| one.get(at + 1).copied());
+                [average_evaluations(&common)].into_iter().chain(agency_specific).collect()
             }
         };
         for (at, measured) in measured.iter().enumerate() {
@@ -277,21 +279,26 @@ impl<'a> Runner<'a> {
         };
         let trained = self.federate((cell, conditions), tables, (&mut *run, on_status), visit)?;
         run.curve = curve;
-        let (state, own) = (&trained.replay.state, &trained.personalised);
-        let mut on = |agency: Option<&String>, table: &Dataset| {
-            let own = agency.and_then(|agency| own.get(agency));
-            measure(own.map_or(state.released(), Vec::as_slice), &state.normalisation, table)
+        let (state, agency_specific) = (&trained.replay.state, &trained.personalised);
+        let mut evaluate_for = |agency: Option<&String>, table: &Dataset| {
+            let agency_specific = agency.and_then(|agency| agency_specific.get(agency));
+            measure(
+                agency_specific.map_or(state.released(), Vec::as_slice),
+                &state.normalisation,
+                table,
+            )
         };
         let sites = job.agencies.iter().zip(tests.iter().skip(1).copied());
-        let sites = sites.map(|(agency, table)| on(Some(agency), table));
+        let sites = sites.map(|(agency, table)| evaluate_for(Some(agency), table));
         let sites = sites.collect::<Result<Vec<_>, _>>()?;
-        let whole = match (own.is_empty(), sites.is_empty()) {
-            (true, _) => on(None, &tables.test)?,
+        let overall = match (agency_specific.is_empty(), sites.is_empty()) {
+            (true, _) => evaluate_for(None, &tables.test)?,
             // Each record is predicted by its own agency's model. AUC is omitted because different models' scores are
             // not comparable.
             (false, false) => Evaluation { auc: None, ..average_evaluations(&sites) },
             (false, true) => {
-                let each = own.keys().map(|agency| on(Some(agency), &tables.test));
+                let each =
+                    agency_specific.keys().map(|agency| evaluate_for(Some(agency), &tables.test));
                 average_evaluations(&each.collect::<Result<Vec<_>, _>>()?)
             }
         };
@@ -300,13 +307,13 @@ impl<'a> Runner<'a> {
             let spent = epsilon_by_round(&trained.replay.record, plan);
             run.epsilon_by_round = spent.map_err(SimulationError::federation)?;
         }
-        if own.is_empty()
+        if agency_specific.is_empty()
             && let Some(triggered) = tables.data.load_triggered(&job.data)?
         {
             run.backdoor_success =
                 measure(state.released(), &state.normalisation, &triggered)?.accuracy;
         }
-        Ok([whole].into_iter().chain(sites).collect())
+        Ok([overall].into_iter().chain(sites).collect())
     }
 }
 

@@ -33,8 +33,8 @@ pub fn normalise_spelling(table: &mut Table) {
 }
 
 /// Returns the sections for which a `[[vary]]` entry lists complete alternatives.
-pub fn listed(piece: &Table) -> Vec<String> {
-    let lists = piece.iter().filter(|(_, value)| value.is_array());
+pub fn listed(vary_entry: &Table) -> Vec<String> {
+    let lists = vary_entry.iter().filter(|(_, value)| value.is_array());
     lists.map(|(name, _)| name.clone()).collect()
 }
 
@@ -53,9 +53,9 @@ pub fn apply_overrides(mut scenario: Table, overrides: Table, listed: &[String])
         if none {
             continue;
         }
-        let many = LIST_SECTIONS.contains(&name.as_str());
+        let is_list_section = LIST_SECTIONS.contains(&name.as_str());
         match value {
-            Value::Table(overrides) if many => match scenario.get_mut(&name) {
+            Value::Table(overrides) if is_list_section => match scenario.get_mut(&name) {
                 // Apply the override to every entry of the list.
                 Some(Value::Array(all)) => {
                     let tables = all.iter_mut().filter_map(Value::as_table_mut);
@@ -94,13 +94,13 @@ mod tests {
         toml::from_str(text).unwrap()
     }
 
-    /// The scenario with the last combination of a piece.
-    fn with(scenario: &str, piece: &str) -> Table {
-        let piece = table(piece);
-        let last = combinations(&piece).pop().unwrap();
+    /// Applies the last combination of a `[[vary]]` entry to a scenario.
+    fn apply_last_combination(scenario: &str, vary_entry: &str) -> Table {
+        let vary_entry = table(vary_entry);
+        let last = combinations(&vary_entry).pop().unwrap();
         let (overrides, rest) = split(last);
         assert!(rest.keys().all(|name| name == "privacy"), "{rest:?}");
-        apply_overrides(table(scenario), overrides, &listed(&piece))
+        apply_overrides(table(scenario), overrides, &listed(&vary_entry))
     }
 
     const SCENARIO: &str = "
@@ -115,26 +115,28 @@ mod tests {
         share = 0.1";
 
     #[test]
-    fn one_setting_leaves_the_others_as_they_are() {
-        let found = with(SCENARIO, "partition.alpha = [1, 0.1]\nprivacy.mode = \"none\"");
+    fn overriding_one_setting_preserves_the_others() {
+        let found =
+            apply_last_combination(SCENARIO, "partition.alpha = [1, 0.1]\nprivacy.mode = \"none\"");
         assert_eq!(found, table(&SCENARIO.replace("alpha = 1.0", "alpha = 0.1")));
-        let found = with(SCENARIO, "attacks.share = [0.2, 0.3]");
+        let found = apply_last_combination(SCENARIO, "attacks.share = [0.2, 0.3]");
         assert_eq!(found, table(&SCENARIO.replace("share = 0.1", "share = 0.3")));
-        let found = with("seed = 1", "participation.cohort = [5, 9]");
+        let found = apply_last_combination("seed = 1", "participation.cohort = [5, 9]");
         assert_eq!(found, table("seed = 1\nparticipation.cohort = 9"));
     }
 
     #[test]
-    fn alternatives_replace_the_whole() {
-        let found = with(SCENARIO, "attacks = [\"none\", { kind = \"backdoor\" }]");
+    fn listed_alternatives_replace_the_whole_section() {
+        let found =
+            apply_last_combination(SCENARIO, "attacks = [\"none\", { kind = \"backdoor\" }]");
         assert_eq!(found["attacks"], table("attacks = [{ kind = \"backdoor\" }]")["attacks"]);
         for none in ["attacks = [{ kind = \"backdoor\" }, \"none\"]", "attacks = \"none\""] {
-            assert!(!with(SCENARIO, none).contains_key("attacks"), "{none}");
+            assert!(!apply_last_combination(SCENARIO, none).contains_key("attacks"), "{none}");
         }
         let two = "attacks = [[{ kind = \"a\" }, { kind = \"b\" }]]";
-        assert_eq!(with(SCENARIO, two)["attacks"].as_array().unwrap().len(), 2);
+        assert_eq!(apply_last_combination(SCENARIO, two)["attacks"].as_array().unwrap().len(), 2);
         let defence = "defence = [{ kind = \"median-of-groups\", groups = 5 }]";
-        let found = with("defence = { kind = \"other\", limit = 1 }", defence);
+        let found = apply_last_combination("defence = { kind = \"other\", limit = 1 }", defence);
         assert_eq!(found, table("defence = { kind = \"median-of-groups\", groups = 5 }"));
     }
 }

@@ -31,8 +31,8 @@ pub struct Sources<'a> {
     path: &'a Path,
     /// How many of its agencies the scenario itself takes.
     agencies: Option<&'a Value>,
-    found: BTreeMap<String, Arc<Source>>,
-    files: BTreeMap<PathBuf, String>,
+    by_scenario: BTreeMap<String, Arc<Source>>,
+    file_hashes: BTreeMap<PathBuf, String>,
 }
 
 /// Where the tables of some cells come from.
@@ -48,7 +48,7 @@ pub struct Source {
 impl<'a> Sources<'a> {
     /// Creates an empty set of sources.
     pub fn new(path: &'a Path, agencies: Option<&'a Value>) -> Self {
-        Self { path, agencies, found: BTreeMap::new(), files: BTreeMap::new() }
+        Self { path, agencies, by_scenario: BTreeMap::new(), file_hashes: BTreeMap::new() }
     }
 
     /// Returns the source for a cell with this scenario. Unless tables are poisoned, cells share them regardless of
@@ -56,9 +56,9 @@ impl<'a> Sources<'a> {
     pub fn source_for(
         &mut self,
         mut scenario: Table,
-        read: &Scenario,
+        parsed: &Scenario,
     ) -> Result<Arc<Source>, SimulationError> {
-        let is_poisoned = read.conditions.attacks.iter().any(Attack::changes_records);
+        let is_poisoned = parsed.conditions.attacks.iter().any(Attack::changes_records);
         let is_derived = is_poisoned || scenario.contains_key("partition");
         NON_DATA_SECTIONS.iter().for_each(|part| drop(scenario.remove(*part)));
         if !is_derived {
@@ -72,24 +72,24 @@ impl<'a> Sources<'a> {
         }
         let wrong = |e: toml::ser::Error| SimulationError::Settings(e.to_string());
         let text = toml::to_string(&scenario).map_err(wrong)?;
-        if let Some(source) = self.found.get(&text) {
+        if let Some(source) = self.by_scenario.get(&text) {
             return Ok(Arc::clone(source));
         }
-        let read = parse(&text, self.path)?;
+        let parsed = parse(&text, self.path)?;
         // Tables that need format conversion are copied.
-        let copied = |own: &OwnTables| !own.are_plain(&read.job);
-        let is_derived =
-            is_derived || matches!(&read.source, DataSource::Folder(own) if copied(own));
+        let copied = |own_tables: &OwnTables| !own_tables.are_plain(&parsed.job);
+        let is_derived = is_derived
+            || matches!(&parsed.source, DataSource::Folder(own_tables) if copied(own_tables));
         let mut parts = vec![result_key::KEY_VERSION.to_owned(), text.clone()];
-        let job = serde_json::to_string(&(&read.job.agencies, &read.job.data));
+        let job = serde_json::to_string(&(&parsed.job.agencies, &parsed.job.data));
         parts.push(job.map_err(SimulationError::settings)?);
         if is_derived {
-            self.read_files(&scenario, &read, &mut parts)?;
+            self.read_files(&scenario, &parsed, &mut parts)?;
         }
         let parts: Vec<&[u8]> = parts.iter().map(String::as_bytes).collect();
         let id = tributary_secagg::hash("tributary/sweep/tables/v2", &parts).to_string();
-        let source = Arc::new(Source { scenario: read, id, is_derived, digest: OnceLock::new() });
-        self.found.insert(text, Arc::clone(&source));
+        let source = Arc::new(Source { scenario: parsed, id, is_derived, digest: OnceLock::new() });
+        self.by_scenario.insert(text, Arc::clone(&source));
         Ok(source)
     }
 
@@ -97,23 +97,23 @@ impl<'a> Sources<'a> {
     fn read_files(
         &mut self,
         scenario: &Table,
-        read: &Scenario,
+        parsed: &Scenario,
         hashes: &mut Vec<String>,
     ) -> Result<(), SimulationError> {
         let folder = self.path.parent().unwrap_or(Path::new("."));
         let values = scenario.iter().filter(|(name, _)| *name != "job").map(|(_, value)| value);
         for path in values.flat_map(texts).map(|text| folder.join(text)) {
-            if let Some(known) = self.files.get(&path) {
-                hashes.push(known.clone());
+            if let Some(cached) = self.file_hashes.get(&path) {
+                hashes.push(cached.clone());
             } else if is_table(&path) {
                 let bytes = contents(&path)?;
                 let hash = tributary_secagg::hash("tributary/sweep/file/v1", &[&bytes]).to_string();
                 hashes.push(hash.clone());
-                self.files.insert(path, hash);
+                self.file_hashes.insert(path, hash);
             }
         }
-        if let DataSource::Folder(own) = &read.source {
-            hashes.push(digest_files(own.paths(&read.job.agencies))?);
+        if let DataSource::Folder(own_tables) = &parsed.source {
+            hashes.push(digest_files(own_tables.paths(&parsed.job.agencies))?);
         }
         Ok(())
     }
@@ -135,8 +135,8 @@ impl Source {
         if self.is_derived {
             return Ok(self.id.clone());
         }
-        if let Some(known) = self.digest.get() {
-            return Ok(known.clone());
+        if let Some(cached) = self.digest.get() {
+            return Ok(cached.clone());
         }
         let found = digest(&self.data(out)?, &self.scenario.job.agencies)?;
         Ok(self.digest.get_or_init(|| found).clone())
@@ -154,36 +154,40 @@ impl Source {
     }
 
     fn find_or_build(&self, out: &Path) -> Result<DataDir, SimulationError> {
-        if let DataSource::Folder(own) = &self.scenario.source
+        if let DataSource::Folder(own_tables) = &self.scenario.source
             && !self.is_derived
         {
-            return own.check(&self.scenario.job.agencies).map(|()| own.original_dir());
+            return own_tables
+                .check(&self.scenario.job.agencies)
+                .map(|()| own_tables.original_dir());
         }
         let folder = out.join("tables");
         make_folder(&folder)?;
-        let (place, path) = (folder.join(&self.id), folder.join(format!("{}.lock", self.id)));
-        if place.is_dir() {
-            return Ok(DataDir::new(place));
+        let (destination, path) = (folder.join(&self.id), folder.join(format!("{}.lock", self.id)));
+        if destination.is_dir() {
+            return Ok(DataDir::new(destination));
         }
         let lock = File::create(&path).map_err(SimulationError::io(&path))?;
         // The operating system releases the lock however its holder ends. Without file locks, several processes build
         // the same tables, which only wastes time.
         let _ = lock.lock();
-        if place.is_dir() {
+        if destination.is_dir() {
             drop(fs::remove_file(&path));
-            return Ok(DataDir::new(place));
+            return Ok(DataDir::new(destination));
         }
         let staging = tempfile::Builder::new().suffix(".part").tempdir_in(&folder);
         let staging = staging.map_err(SimulationError::io(&folder))?;
-        let made = self.scenario.data(staging.path())?;
-        if !made.root().starts_with(staging.path()) {
-            return Ok(made);
+        let built = self.scenario.data(staging.path())?;
+        if !built.root().starts_with(staging.path()) {
+            return Ok(built);
         }
-        match fs::rename(made.root(), &place) {
-            Err(error) if !place.is_dir() => return Err(SimulationError::io(&place)(error)),
+        match fs::rename(built.root(), &destination) {
+            Err(error) if !destination.is_dir() => {
+                return Err(SimulationError::io(&destination)(error));
+            }
             _ => drop(fs::remove_file(&path)),
         }
-        Ok(DataDir::new(place))
+        Ok(DataDir::new(destination))
     }
 }
 

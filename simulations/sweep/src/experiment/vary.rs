@@ -28,19 +28,19 @@ const MAX_NAME_LENGTH: usize = 180;
 const NOISE_KEYS: [&str; 4] = ["epsilon", "noise_multiplier", "adaptive_clip", "compact"];
 
 /// Returns one cell, without a seed, per combination. The entry may also override settings of the `scenario`.
-pub fn variants(piece: &Table, base: &Table, scenario: &Table) -> Result<Vec<Cell>, String> {
-    let mut piece = piece.clone();
-    sections::normalise_spelling(&mut piece);
+pub fn variants(overrides: &Table, base: &Table, scenario: &Table) -> Result<Vec<Cell>, String> {
+    let mut overrides = overrides.clone();
+    sections::normalise_spelling(&mut overrides);
     for (section, names) in SHORTHAND_KEYS {
         for name in names {
-            if let Some(value) = piece.remove(*name) {
+            if let Some(value) = overrides.remove(*name) {
                 let inner = Table::from_iter([((*name).to_owned(), value)]);
-                merge(&mut piece, Table::from_iter([(section.to_owned(), inner.into())]));
+                merge(&mut overrides, Table::from_iter([(section.to_owned(), inner.into())]));
             }
         }
     }
     let others = || OTHER_KEYS.split(' ').chain(sections::SECTIONS);
-    if let Some(name) = piece.keys().find(|name| others().all(|other| other != *name)) {
+    if let Some(name) = overrides.keys().find(|name| others().all(|other| other != *name)) {
         if matches!(name.as_str(), "seed" | "seeds") {
             return Err(format!(
                 "vary: {name}: must come before all sections, as in seeds = [1, 2]"
@@ -54,22 +54,24 @@ pub fn variants(piece: &Table, base: &Table, scenario: &Table) -> Result<Vec<Cel
         let short = SHORTHAND_KEYS.iter().flat_map(|(_, names)| names.iter().copied());
         return Err(unknown_name_message("setting", name, short.chain(others()).collect()));
     }
-    let whole = sections::listed(&piece);
-    let mut pieces = combinations(&piece);
-    if pieces.is_empty() {
+    let replaced_sections = sections::listed(&overrides);
+    let mut expanded = combinations(&overrides);
+    if expanded.is_empty() {
         return Err("vary: a list is empty, so there is nothing to run".into());
     }
-    for piece in pieces.iter_mut().filter(|piece| is_plain(piece)) {
-        without_noise(piece, 2);
+    for overrides in expanded.iter_mut().filter(|overrides| disables_privacy(overrides)) {
+        remove_noise_keys(overrides, 2);
     }
-    let values: Vec<_> = pieces.iter().map(leaves).collect();
-    let cell = |(piece, own): (&Table, &BTreeMap<String, String>)| {
-        let (changes, piece) = sections::split(piece.clone());
-        let scenario = sections::apply_overrides(scenario.clone(), changes, &whole);
-        let job = apply_to_job(base, piece)?;
-        let kind = own.get("name").or(own.get("algorithm").filter(|name| *name != "fedsgd"));
+    let values: Vec<_> = expanded.iter().map(leaves).collect();
+    let cell = |(overrides, leaf_values): (&Table, &BTreeMap<String, String>)| {
+        let (changes, overrides) = sections::split(overrides.clone());
+        let scenario = sections::apply_overrides(scenario.clone(), changes, &replaced_sections);
+        let job = apply_to_job(base, overrides)?;
+        let kind = leaf_values
+            .get("name")
+            .or(leaf_values.get("algorithm").filter(|name| *name != "fedsgd"));
         let mut label = kind.map_or(job.privacy.mode.name(), String::as_str).to_owned();
-        let mut given = own.clone();
+        let mut given = leaf_values.clone();
         given.retain(|name, _| !["name", "mode", "epsilon"].contains(&name.as_str()));
         let mut settings = given.clone();
         settings.retain(|name, value| values.iter().any(|other| other.get(name) != Some(&*value)));
@@ -92,14 +94,14 @@ pub fn variants(piece: &Table, base: &Table, scenario: &Table) -> Result<Vec<Cel
             passes: None,
         })
     };
-    pieces.iter().zip(&values).map(cell).collect()
+    expanded.iter().zip(&values).map(cell).collect()
 }
 
-/// Applies the overrides in `piece` to the base job.
-pub fn apply_to_job(base: &Table, mut piece: Table) -> Result<JobSpec, String> {
+/// Applies `overrides` to the base job.
+pub fn apply_to_job(base: &Table, mut overrides: Table) -> Result<JobSpec, String> {
     let mut job = base.clone();
-    piece.remove("name");
-    if let Some(name) = piece.remove("algorithm") {
+    overrides.remove("name");
+    if let Some(name) = overrides.remove("algorithm") {
         let mut all: Table = toml::from_str(ALGORITHMS).map_err(|e| e.to_string())?;
         match all.remove(&unquoted(&name)) {
             Some(Value::Table(changes)) => merge(&mut job, changes),
@@ -109,20 +111,23 @@ pub fn apply_to_job(base: &Table, mut piece: Table) -> Result<JobSpec, String> {
             }
         }
     }
-    if let Some(Value::Integer(count)) = piece.get("agencies") {
+    if let Some(Value::Integer(count)) = overrides.get("agencies") {
         // A number selects the job's first agencies.
         let names = job.get("agencies").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
         let first = usize::try_from(*count).ok().and_then(|count| names.get(..count));
         let problem = || format!("vary: {count} agencies, but the job names {}", names.len());
         let first = first.ok_or_else(problem)?.to_vec();
-        piece.insert("agencies".to_owned(), Value::Array(first));
+        overrides.insert("agencies".to_owned(), Value::Array(first));
     }
     // A new amount of noise takes the place of the old one.
-    let noise = piece.get("privacy").and_then(Value::as_table);
+    let noise = overrides.get("privacy").and_then(Value::as_table);
     let noise =
         noise.is_some_and(|privacy| NOISE_KEYS[..2].iter().any(|name| privacy.contains_key(*name)));
-    without_noise(&mut job, if is_plain(&piece) { 4 } else { 2 * usize::from(noise) });
-    merge(&mut job, piece);
+    remove_noise_keys(
+        &mut job,
+        if disables_privacy(&overrides) { 4 } else { 2 * usize::from(noise) },
+    );
+    merge(&mut job, overrides);
     let text = toml::to_string(&job).map_err(|e| e.to_string())?;
     JobSpec::from_toml(&text).map_err(|e| {
         // If the job already has the intended key, the parser lists all keys instead of suggesting one.
@@ -139,8 +144,8 @@ pub fn apply_to_job(base: &Table, mut piece: Table) -> Result<JobSpec, String> {
 }
 
 /// Whether a job fragment disables differential privacy.
-fn is_plain(piece: &Table) -> bool {
-    let mode = piece.get("privacy").and_then(|privacy| privacy.get("mode"));
+fn disables_privacy(overrides: &Table) -> bool {
+    let mode = overrides.get("privacy").and_then(|privacy| privacy.get("mode"));
     mode.and_then(Value::as_str) == Some("none")
 }
 
@@ -166,16 +171,16 @@ fn shorten_name(mut name: String) -> String {
 }
 
 /// Removes the first `count` noise settings.
-fn without_noise(job: &mut Table, count: usize) {
+fn remove_noise_keys(job: &mut Table, count: usize) {
     if let Some(Value::Table(privacy)) = job.get_mut("privacy") {
         privacy.retain(|name, _| !NOISE_KEYS[..count].contains(&name));
     }
 }
 
 /// Expands a job fragment into every combination of its listed values.
-pub fn combinations(piece: &Table) -> Vec<Table> {
+pub fn combinations(overrides: &Table) -> Vec<Table> {
     let mut all = vec![Table::new()];
-    for (name, value) in piece {
+    for (name, value) in overrides {
         let values: Vec<Value> = match value {
             Value::Table(inner) => combinations(inner).into_iter().map(Value::Table).collect(),
             Value::Array(values) => values.clone(),
@@ -195,13 +200,13 @@ pub fn combinations(piece: &Table) -> Vec<Table> {
 }
 
 /// Flattens an entry to its values by dotted name, without the `privacy` and `training` prefixes.
-fn leaves(piece: &Table) -> BTreeMap<String, String> {
+fn leaves(overrides: &Table) -> BTreeMap<String, String> {
     let mut out = BTreeMap::new();
-    for (name, value) in piece {
-        let usual = SHORTHAND_KEYS.iter().any(|(section, _)| section == name);
+    for (name, value) in overrides {
+        let is_shorthand = SHORTHAND_KEYS.iter().any(|(section, _)| section == name);
         match value {
             Value::Table(inner) => out.extend(leaves(inner).into_iter().map(|(below, value)| {
-                (if usual { below } else { format!("{name}.{below}") }, value)
+                (if is_shorthand { below } else { format!("{name}.{below}") }, value)
             })),
             one => drop(out.insert(name.clone(), unquoted(one))),
         }
@@ -209,9 +214,9 @@ fn leaves(piece: &Table) -> BTreeMap<String, String> {
     out
 }
 
-/// Merges `piece` into `job` recursively.
-pub fn merge(job: &mut Table, piece: Table) {
-    for (name, value) in piece {
+/// Merges `overrides` into `job` recursively.
+pub fn merge(job: &mut Table, overrides: Table) {
+    for (name, value) in overrides {
         if let (Some(Value::Table(section)), Value::Table(inner)) = (job.get_mut(&name), &value) {
             merge(section, inner.clone());
         } else {

@@ -62,20 +62,20 @@ pub fn round(nodes: u64, dim: u64, rounds: u32) -> Cell {
 /// All cells of a run: each of ours, with those of Flower that are compared with it.
 fn plan(args: &SecaggArgs) -> Vec<(Cell, Vec<Cell>)> {
     let rounds = |full, short| args.rounds.unwrap_or(if args.quick { short } else { full });
-    let beside = |cells: [Cell; 2]| if args.peers { cells.to_vec() } else { Vec::new() };
+    let peer_cells = |cells: [Cell; 2]| if args.peers { cells.to_vec() } else { Vec::new() };
     let kernel = Cell::new("kernel", Program::Secagg, "kernel")
         .require_line(json!({"bench": "mask", "bits": 16}), MASK_NS)
         .require_line(json!({"bench": "mask", "bits": 32}), MASK_NS)
         .require_line(json!({"bench": "node"}), "total_s");
-    let mut cells = vec![(kernel, beside(COMPARED.map(flower_node)))];
+    let mut cells = vec![(kernel, peer_cells(COMPARED.map(flower_node)))];
     for dim in COMPARED.into_iter().take(if args.quick { 1 } else { 2 }) {
         let flower = [true, false].map(|secagg| flower_round(dim, secagg, rounds(3, 2)));
-        cells.push((round(NODES, dim, rounds(5, 3)), beside(flower)));
+        cells.push((round(NODES, dim, rounds(5, 3)), peer_cells(flower)));
     }
     // These cells measure memory, for which one round suffices. The last has the size of a small foundation model.
     let large = [(50, 10_000_000, 2), (100, 10_000_000, 1), (NODES, 100_000_000, 1)];
-    for (nodes, dim, usual) in large.into_iter().filter(|_| !args.quick) {
-        cells.push((round(nodes, dim, rounds(usual, 1)), Vec::new()));
+    for (nodes, dim, default_rounds) in large.into_iter().filter(|_| !args.quick) {
+        cells.push((round(nodes, dim, rounds(default_rounds, 1)), Vec::new()));
     }
     // One parameter each: what a round costs apart from its vectors.
     cells.push((round(100, 1, rounds(5, 2)), Vec::new()));
@@ -170,8 +170,8 @@ fn figures(lines: &[Value], peers: bool) -> Value {
 fn mask_ns(lines: &[Value], bits: u64) -> Option<f64> {
     let masks = || matching_lines(lines, &json!({"bench": "mask", "bits": bits}));
     let largest = masks().filter_map(|line| line["d"].as_u64()).max()?;
-    let there = masks().filter(|line| line["d"] == largest);
-    there.filter_map(|line| time(line, MASK_NS)).min_by(f64::total_cmp)
+    let at_largest = masks().filter(|line| line["d"] == largest);
+    at_largest.filter_map(|line| time(line, MASK_NS)).min_by(f64::total_cmp)
 }
 
 /// A node's computation with nine pairwise masks, by dimension. Of several lane widths the slowest counts.

@@ -29,7 +29,7 @@ fn written(ours: &str, flower: &str, peers: bool) -> Value {
 }
 
 #[test]
-fn our_figures() {
+fn figures_are_derived_from_tributary_output() {
     let file = written(OURS, "", false);
     assert_eq!(file["mask_ns_per_parameter_u16"], 0.17);
     assert_eq!(file["mask_ns_per_parameter_u32"], 0.36);
@@ -57,7 +57,7 @@ fn ratios_are_flowers_time_over_ours() {
 }
 
 #[test]
-fn nothing_measured_is_still_a_file() {
+fn empty_output_gives_an_empty_result_file() {
     let file = written("", "", true);
     assert_eq!(file["round_seconds"], json!({}));
     assert_eq!(file["flower_round_ratio"], json!({}));
@@ -88,7 +88,7 @@ fn the_full_plan_has_flower_beside_ours_and_the_quick_one_is_small() {
 }
 
 #[test]
-fn a_chosen_cell_brings_flowers_beside_it() {
+fn selected_cell_includes_its_flower_counterparts() {
     assert_eq!(names(false, &["10x1e6"]), "10x1e6 flower-secagg-10x1e6 flower-plain-10x1e6");
     assert_eq!(names(false, &["flower-node-1e6"]), "flower-node-1e6");
     let error = cells(false, None, &["10x1e9"]).unwrap_err().to_string();
@@ -114,14 +114,14 @@ fn arguments_are_those_of_the_programs_and_rounds_apply_to_every_round() {
 }
 
 #[test]
-fn a_wrong_sum_is_no_result() {
+fn inexact_sum_fails_the_cell() {
     let cell = cells(false, None, &["virtual-1000x1e5"]).unwrap().remove(0);
     assert!(cell.read(OURS).is_ok());
     assert!(cell.read(&OURS.replace("true", "false")).is_err());
 }
 
 #[test]
-fn round_numbers_are_short_and_others_are_digits() {
+fn large_powers_of_ten_use_exponent_notation() {
     for (d, key) in [(10_000, "1e4"), (10_000_000, "1e7"), (10_000_000_000_000_000_000, "1e19")] {
         assert_eq!(dimension(d), key);
     }

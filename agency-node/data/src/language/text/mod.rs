@@ -29,7 +29,7 @@ pub(crate) fn read_table(
     table: &mut dyn Table,
     spec: &DataSpec,
     text: &TextSpec,
-    (reading, limit): (ReadMode, usize),
+    (mode, limit): (ReadMode, usize),
     assets: &Assets,
     mut window: impl FnMut(&TypedRow) -> bool,
 ) -> Result<Skipped, DataError> {
@@ -42,11 +42,11 @@ pub(crate) fn read_table(
         match reader.read(&row, &mut persons, &mut out) {
             Ok(has_text) => out.skipped.empty_texts += u64::from(!has_text),
             // Real collections of conversations have some that are unusable; a simulation skips them as a node does.
-            Err(RowProblem::Conversation(error)) if reading == ReadMode::Strict => {
+            Err(RowProblem::Conversation(error)) if mode == ReadMode::Strict => {
                 first_malformed.get_or_insert((row.line(), error));
                 out.skipped.count(RowProblem::Conversation(error));
             }
-            Err(problem) if reading == ReadMode::Strict => {
+            Err(problem) if mode == ReadMode::Strict => {
                 return Err(problem.error(row.line(), spec));
             }
             Err(problem) => out.skipped.count(problem),
@@ -59,7 +59,7 @@ pub(crate) fn read_table(
     if let Some((line, error)) = first_malformed.filter(|_| out.kept == 0) {
         return Err(RowProblem::Conversation(error).error(line, spec));
     }
-    reading.finish(out.kept, limit, out.skipped)
+    mode.finish(out.kept, limit, out.skipped)
 }
 
 /// The resolved columns of a specification in one table, and the encoders for its texts.
@@ -93,8 +93,8 @@ impl<'a> Reader<'a> {
         let pair = text.pair.as_ref().map(|pair| push_column(&mut columns, pair));
         text.prompt_columns().for_each(|column| _ = push_unique_column(&mut columns, column));
         table.select(&columns)?;
-        let form = if label.is_some() { TextLayout::Whole } else { TextLayout::Windows };
-        let tokenizer = Tokenizer::new(text, form, assets)?;
+        let layout = if label.is_some() { TextLayout::Whole } else { TextLayout::Windows };
+        let tokenizer = Tokenizer::new(text, layout, assets)?;
         let answers = text.has_answers().then(|| AnswerEncoder::new(text, &tokenizer, &columns));
         let masked = text.masked.then(|| MaskedWindows::new(text, &tokenizer)).transpose()?;
         let conversations = ConversationEncoder::from_spec(text, &tokenizer);
@@ -121,8 +121,8 @@ impl<'a> Reader<'a> {
         }
         let json = row.list(0).unwrap_or(cell.trim().as_bytes());
         if let Some(conversations) = self.conversations.as_ref().filter(|_| !json.is_empty()) {
-            let fit = conversations.encode(json, &self.tokenizer, &mut out.cells.plain);
-            out.push_fitted(fit.map_err(RowProblem::Conversation)?);
+            let truncation = conversations.encode(json, &self.tokenizer, &mut out.cells.plain);
+            out.push_counting_truncation(truncation.map_err(RowProblem::Conversation)?);
             return Ok(true);
         }
         if json.starts_with(b"[{") && parse_messages(json).is_ok() {
@@ -137,11 +137,12 @@ impl<'a> Reader<'a> {
             return self.emit_labelled_text(row, cell, out);
         }
         if let Some(answers) = &self.answers {
-            let Some(fit) = answers.encode(row, cell, &self.tokenizer, &mut out.cells.plain)?
+            let Some(truncation) =
+                answers.encode(row, cell, &self.tokenizer, &mut out.cells.plain)?
             else {
                 return Ok(false);
             };
-            out.push_fitted(fit);
+            out.push_counting_truncation(truncation);
         } else if self.person.is_some() {
             persons.push(&out.cells.person, cell, &self.tokenizer);
         } else {
@@ -186,14 +187,14 @@ impl<'a> Reader<'a> {
     fn emit_windows(&self, mut tokens: Vec<u32>, out: &mut WindowSink<'_>) {
         tokens.push(self.tokenizer.separator());
         out.cells.continues = false;
-        let each = |row: &[f32]| {
+        let emit_window = |row: &[f32]| {
             row.clone_into(&mut out.cells.plain);
             out.push();
             out.cells.continues = true;
         };
         match &self.masked {
-            Some(masked) => masked.cut(&tokens, each),
-            None => windows(&tokens, self.text.context as usize, each),
+            Some(masked) => masked.cut(&tokens, emit_window),
+            None => windows(&tokens, self.text.context as usize, emit_window),
         }
     }
 }
@@ -209,19 +210,19 @@ struct WindowSink<'a> {
 }
 
 impl WindowSink<'_> {
-    fn push_fitted(&mut self, fit: Truncation) {
-        self.skipped.cut_prompts += u64::from(fit.cuts_prompt);
-        self.skipped.cut_answers += u64::from(fit.cuts_answer);
+    fn push_counting_truncation(&mut self, truncation: Truncation) {
+        self.skipped.cut_prompts += u64::from(truncation.cuts_prompt);
+        self.skipped.cut_answers += u64::from(truncation.cuts_answer);
         self.push();
     }
 
     fn push(&mut self) {
         if self.kept >= self.limit {
-            self.skipped.beyond_cap = true;
+            self.skipped.over_record_limit = true;
         } else if (self.window)(&self.cells) {
             self.kept += 1;
         } else {
-            self.skipped.beyond_person += 1;
+            self.skipped.over_person_limit += 1;
         }
     }
 }

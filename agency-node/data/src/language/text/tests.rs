@@ -22,7 +22,7 @@ fn spec(context: u32, person: Option<(&str, u32)>) -> DataSpec {
             prefers_answer: false,
         }),
         person_column: person.map(|(name, _)| name.into()),
-        max_records_per_person: person.map(|(_, most)| most),
+        max_records_per_person: person.map(|(_, max_records)| max_records),
         ..DataSpec::new(LabelSpec::next_token(), Vec::new())
     }
 }
@@ -37,7 +37,7 @@ fn rows(data: &Dataset) -> Vec<String> {
 }
 
 #[test]
-fn without_persons_every_row_is_cut_by_itself() {
+fn without_a_person_column_each_row_is_windowed_separately() {
     let table = "who,says\na,hello you\nb,\"x, \"\nc,\n";
     let (data, skipped) = Dataset::read_tolerant(table.as_bytes(), &spec(4, None)).unwrap();
     assert_eq!(rows(&data), ["\nhell", "lo yo", "ou\n__", "\nx, \n"]);
@@ -48,7 +48,7 @@ fn without_persons_every_row_is_cut_by_itself() {
 }
 
 #[test]
-fn with_persons_their_rows_are_joined_and_at_most_so_many_windows_are_used() {
+fn a_persons_texts_are_joined_and_their_windows_are_capped() {
     let table = "who,says\n b ,one\na,two\nb,three\na,4\n";
     let (data, skipped) =
         Dataset::read_tolerant(table.as_bytes(), &spec(4, Some(("who", 2)))).unwrap();
@@ -58,11 +58,11 @@ fn with_persons_their_rows_are_joined_and_at_most_so_many_windows_are_used() {
         (persons.len(), persons.rows_of(0), persons.rows_of(1)),
         (2, &[0, 1][..], &[2, 3][..])
     );
-    assert_eq!(skipped.beyond_person, 1);
+    assert_eq!(skipped.over_person_limit, 1);
 }
 
 #[test]
-fn a_bad_row_costs_itself_alone_and_the_strict_reader_names_its_line() {
+fn invalid_row_is_skipped_when_tolerant_and_reported_when_strict() {
     let table = b"who,says\na,fine\nb\n,nobody\nc,\xff\nd,too\n";
     let spec = spec(8, Some(("who", 4)));
     let (data, skipped) = Dataset::read_tolerant(&table[..], &spec).unwrap();
@@ -85,7 +85,7 @@ fn a_bad_row_costs_itself_alone_and_the_strict_reader_names_its_line() {
 }
 
 #[test]
-fn windows_beyond_the_cap_are_not_used_and_said() {
+fn windows_beyond_the_cap_are_dropped_and_reported() {
     let text = TextSpec {
         column: "says".into(),
         context: 2,
@@ -110,15 +110,15 @@ fn windows_beyond_the_cap_are_not_used_and_said() {
         (result, kept)
     };
     let (skipped, kept) = count(3, ReadMode::Tolerant);
-    assert!(skipped.unwrap().beyond_cap && kept == 3);
+    assert!(skipped.unwrap().over_record_limit && kept == 3);
     assert!(matches!(count(3, ReadMode::Strict).0, Err(DataError::TooManyRows { limit: 3 })));
     let (skipped, kept) = count(6, ReadMode::Tolerant);
-    assert!(!skipped.unwrap().beyond_cap && kept == 6);
+    assert!(!skipped.unwrap().over_record_limit && kept == 6);
 }
 
 proptest! {
     #[test]
-    fn what_becomes_of_a_person_depends_on_no_other(
+    fn a_persons_treatment_is_independent_of_other_persons(
         cells in proptest::collection::vec((0u8..4, "[a-z]{1,9}"), 0..30), other in 0u8..4) {
         let read = |rows: &[(u8, String)]| {
             let mut text = String::from("who,says\n");
@@ -137,7 +137,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_below_the_header_are_an_error(tail in proptest::collection::vec(
+    fn arbitrary_bytes_below_the_header_cause_no_error(tail in proptest::collection::vec(
         prop_oneof![any::<u8>(), Just(b','), Just(b'\n'), Just(b'"')], 0..200)) {
         let table = [b"who,says\n".as_slice(), &tail].concat();
         prop_assert!(Dataset::read_tolerant(&table[..], &spec(3, Some(("who", 3)))).is_ok());
@@ -147,9 +147,9 @@ proptest! {
 fn rows_by_person(data: &Dataset) -> Vec<Vec<String>> {
     let all = rows(data);
     let persons = data.persons().unwrap();
-    let of =
+    let windows_of =
         |person| persons.rows_of(person).iter().map(|row| all[*row as usize].clone()).collect();
-    (0..persons.len() as u32).map(of).collect()
+    (0..persons.len() as u32).map(windows_of).collect()
 }
 
 /// A word-level tokenizer of five tokens.
@@ -159,7 +159,7 @@ const TOKENIZER: &str = r#"{"version":"1.0","truncation":null,"padding":null,"ad
 "unk_token":"[UNK]"}}"#;
 
 #[test]
-fn texts_with_labels_are_one_window_each_by_a_tokenizer_of_the_jobs_hash() {
+fn labelled_text_becomes_one_window_with_the_jobs_tokenizer_file() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("tokenizer.json");
     std::fs::write(&path, TOKENIZER).unwrap();
@@ -191,7 +191,7 @@ fn texts_with_labels_are_one_window_each_by_a_tokenizer_of_the_jobs_hash() {
     let (data, skipped) = read(&spec(5, &sha256), &assets).unwrap();
     let (mut out, norm) = (Vec::new(), Normalisation::identity(0));
     data.features(&[0, 1], &norm, &mut out);
-    // The comma splits the first row's text off; what is too long is cut.
+    // The second text is truncated to the context length.
     assert_eq!(out, [1.0, 2.0, 3.0, 1.0, 0.0, 3.0]);
     assert_eq!(data.labels(&[0, 1]), [1.0, 0.0]);
     assert_eq!((data.groups(0), data.groups(1)), (&[1][..], &[0][..]));

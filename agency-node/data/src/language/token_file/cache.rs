@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_parsed_once_while_somebody_keeps_it() {
+    fn tokenizer_is_parsed_once_while_a_cache_guard_exists() {
         let parsed = |hashes: &[&str]| {
             let mut count = 0;
             for hash in hashes {

@@ -35,7 +35,7 @@ const MAX_UNICODE_REPLACEMENT_BYTES: f64 = 33.0;
 /// Returns the maximum factor by which a tokenizer component, including nested ones, can lengthen a text.
 fn growth(part: &Value) -> f64 {
     let text = |value: Option<&Value>| value.and_then(Value::as_str).unwrap_or_default().to_owned();
-    let own = match part.get("type").and_then(Value::as_str) {
+    let component_growth = match part.get("type").and_then(Value::as_str) {
         Some("Replace") => {
             let content = text(part.get("content")).len() as f64;
             match text(part.pointer("/pattern/String")).len() {
@@ -52,7 +52,7 @@ fn growth(part: &Value) -> f64 {
     };
     let inner =
         ["normalizers", "pretokenizers"].iter().filter_map(|list| part.get(list)?.as_array());
-    own.max(1.0) * inner.flatten().map(growth).product::<f64>()
+    component_growth.max(1.0) * inner.flatten().map(growth).product::<f64>()
 }
 
 /// Returns the longest replacement in SentencePiece's table, which holds the length of an index, the index, and
@@ -70,7 +70,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn replacements_that_blow_texts_up_and_random_cuts_are_refused() {
+    fn excessive_text_expansion_and_bpe_dropout_are_rejected() {
         let replace =
             |by: &str| json!({ "type": "Replace", "pattern": { "String": "a" }, "content": by });
         let file = |steps: Vec<Value>, dropout: Value| {

@@ -74,7 +74,7 @@ pub(crate) struct TokenizerFile {
     file: tokenizers::Tokenizer,
     /// For conversations, a copy that recognises special tokens in its input.
     with_special: Option<tokenizers::Tokenizer>,
-    form: TextLayout,
+    layout: TextLayout,
     separator: u32,
     mask: u32,
     /// Special tokens before and after a text.
@@ -92,7 +92,7 @@ impl TokenizerFile {
     pub(crate) fn open(
         (sha256, vocabulary): (&str, u32),
         text: &TextSpec,
-        form: TextLayout,
+        layout: TextLayout,
         assets: &Assets,
     ) -> Result<Self, DataError> {
         let refuse = |problem: String| DataError::Tokenizer { problem };
@@ -111,15 +111,15 @@ impl TokenizerFile {
             )));
         }
         file.with_padding(None);
-        let cut = (form == TextLayout::Whole).then(|| tokenizers::TruncationParams {
+        let truncation = (layout == TextLayout::Whole).then(|| tokenizers::TruncationParams {
             max_length: text.max_tokens() as usize,
             ..tokenizers::TruncationParams::default()
         });
-        file.with_truncation(cut).map_err(to_error)?;
+        file.with_truncation(truncation).map_err(to_error)?;
         let mut out = Self {
             with_special: text.conversation.is_some().then(|| file.clone()),
             file,
-            form,
+            layout,
             separator: 0,
             mask: 0,
             frame: Default::default(),
@@ -129,7 +129,7 @@ impl TokenizerFile {
             out.separator = out.find_token(&[end]).ok_or_else(|| {
                 refuse(format!("{name} has no token {end:?}, which data.text.end names"))
             })?;
-        } else if form == TextLayout::Windows && text.conversation.is_none() {
+        } else if layout == TextLayout::Windows && text.conversation.is_none() {
             out.separator = out.end_of_text(&path)?;
         }
         if text.masked {
@@ -171,7 +171,7 @@ impl TokenizerFile {
     pub(crate) fn encode(&self, text: &str, out: &mut Vec<u32>) -> bool {
         // The researcher chooses the tokenizer. A panic on one text must drop only that row, because other parties
         // would notice a node failure.
-        let encode = || self.file.encode(text, self.form == TextLayout::Whole);
+        let encode = || self.file.encode(text, self.layout == TextLayout::Whole);
         match catch_unwind(AssertUnwindSafe(encode)) {
             Ok(Ok(encoding)) => out.extend_from_slice(encoding.get_ids()),
             Ok(Err(_)) | Err(_) => return false,
@@ -233,8 +233,8 @@ impl TokenizerFile {
     fn end_of_text(&self, path: &Path) -> Result<u32, DataError> {
         let mut line_feed = Vec::new();
         self.encode("\n", &mut line_feed);
-        let one = <[u32; 1]>::try_from(line_feed).map(|[token]| token).ok();
-        self.find_token(&END_TOKEN_NAMES).or(one).ok_or_else(|| {
+        let line_feed_token = <[u32; 1]>::try_from(line_feed).map(|[token]| token).ok();
+        self.find_token(&END_TOKEN_NAMES).or(line_feed_token).ok_or_else(|| {
             let (name, names) = (path.display(), END_TOKEN_NAMES.join(", "));
             let problem =
                 format!("{name} has no end-of-text token ({names}) and no line feed token");

@@ -94,7 +94,7 @@ fn masked(data: &mut DataSpec) {
 }
 
 #[test]
-fn byte_level_pairs_are_read_by_decoders_whatever_the_text() {
+fn byte_level_bpe_encodes_any_text_for_a_decoder() {
     let table = "says\nthe th\u{e9}\n";
     let rows = read(&byte_level("<|endoftext|>"), |_| (), table).unwrap();
     // End-of-text, "the", a space, "th", the two bytes of the accented letter, end-of-text.
@@ -109,14 +109,14 @@ fn byte_level_pairs_are_read_by_decoders_whatever_the_text() {
 }
 
 #[test]
-fn masked_windows_stand_between_the_special_tokens_of_their_file() {
-    let of_person = |data: &mut DataSpec| {
+fn masked_windows_are_framed_by_the_tokenizers_special_tokens() {
+    let masked_by_person = |data: &mut DataSpec| {
         masked(data);
         data.person_column = Some("who".into());
     };
     let table = "who,says\nx,a cat\nx,sat cat\n";
     let (begin, end) = (input_only_token(1), input_only_token(2));
-    let rows = read(&framed(), of_person, table).unwrap();
+    let rows = read(&framed(), masked_by_person, table).unwrap();
     let wanted = [[begin, 4.0, 5.0, end, end, 3.0], [begin, 6.0, 5.0, end, PADDING, 3.0]];
     assert_eq!(rows, wanted.concat());
     // A labelled text becomes a single row.
@@ -136,11 +136,11 @@ fn masked_windows_stand_between_the_special_tokens_of_their_file() {
 
 /// GPT-2's tokenizer attaches a space to the following word, so the prompt ends with its last word.
 #[test]
-fn the_space_before_an_answer_is_learned_with_it() {
-    let asked = |data: &mut DataSpec| {
+fn space_before_an_answer_is_a_target_token() {
+    let with_prompt = |data: &mut DataSpec| {
         data.text.iter_mut().for_each(|text| text.prompt = Some("{ask} ".into()));
     };
-    let rows = read(&byte_level("<|endoftext|>"), asked, "ask,says\nthe,th\n").unwrap();
+    let rows = read(&byte_level("<|endoftext|>"), with_prompt, "ask,says\nthe,th\n").unwrap();
     let plain = read(&byte_level("<|endoftext|>"), |_| (), "says\nthe th\n").unwrap();
     let space = plain[2];
     assert_eq!(rows, [input_only_token(257), space, 256.0, 258.0, PADDING, PADDING]);

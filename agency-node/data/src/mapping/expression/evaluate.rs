@@ -37,34 +37,35 @@ pub(super) fn value<'a>(node: &'a Node, row: &'a Row, inputs: Inputs<'_>) -> Val
             }
         }
         Node::Negative(inner) => number(&value_of(inner)).map_or_else(|v| v, |n| Value::Number(-n)),
-        Node::Not(inner) => truth(&value_of(inner)).map_or_else(|v| v, |t| Value::Boolean(!t)),
+        Node::Not(inner) => to_boolean(&value_of(inner)).map_or_else(|v| v, |t| Value::Boolean(!t)),
         Node::Binary(operator, left, right) => {
-            binary(*operator, value_of(left), || value_of(right)).unwrap_or_else(|none| none)
+            binary(*operator, value_of(left), || value_of(right))
+                .unwrap_or_else(|propagated| propagated)
         }
         Node::Call(function, arguments) => {
-            call(*function, arguments, value_of, inputs).unwrap_or_else(|none| none)
+            call(*function, arguments, value_of, inputs).unwrap_or_else(|propagated| propagated)
         }
     }
 }
 
 /// Returns whether a date function receives a value that is not a date.
 pub(super) fn has_invalid_date(node: &Node, row: &Row, inputs: Inputs<'_>) -> bool {
-    let lacks = |node: &Node| has_invalid_date(node, row, inputs);
-    let is_none =
+    let contains_invalid_date = |node: &Node| has_invalid_date(node, row, inputs);
+    let is_invalid_date =
         |node: &Node| matches!(moment(&value(node, row, inputs), inputs.zone), Err(Value::Invalid));
     match node {
         Node::Number(_) | Node::Text(_) | Node::Column(_) => false,
-        Node::Negative(inner) | Node::Not(inner) => lacks(inner),
-        Node::Binary(_, left, right) => lacks(left) || lacks(right),
+        Node::Negative(inner) | Node::Not(inner) => contains_invalid_date(inner),
+        Node::Binary(_, left, right) => contains_invalid_date(left) || contains_invalid_date(right),
         Node::Call(function, arguments) => {
             let here = match function {
                 Function::Date => value(node, row, inputs) == Value::Invalid,
                 Function::DatePart(_) | Function::DateDifference(_) => {
-                    arguments.iter().any(is_none)
+                    arguments.iter().any(is_invalid_date)
                 }
                 _ => false,
             };
-            here || arguments.iter().any(lacks)
+            here || arguments.iter().any(contains_invalid_date)
         }
     }
 }
@@ -97,7 +98,7 @@ fn number<'a>(value: &Value<'_>) -> Result<f64, Value<'a>> {
     }
 }
 
-fn truth<'a>(value: &Value<'_>) -> Result<bool, Value<'a>> {
+fn to_boolean<'a>(value: &Value<'_>) -> Result<bool, Value<'a>> {
     match value {
         Value::Boolean(truth) => Ok(*truth),
         Value::Missing => Err(Value::Missing),
@@ -127,13 +128,13 @@ fn canonical_date(text: Cow<'_, str>) -> Cow<'_, str> {
 
 /// Converts a value to a timestamp. Since a date is expected, `20240131` is read as one.
 fn moment<'a>(value: &Value<'_>, zone: &Zone) -> Result<Moment, Value<'a>> {
-    let of_text = |text: &str| match Moment::parse_instant(text) {
+    let parse_text = |text: &str| match Moment::parse_instant(text) {
         Some((moment, offset)) => Some(zone.to_local(moment, offset)),
         None => Moment::parse_date(text),
     };
     match value {
         Value::Text(text) if is_missing(text.trim().as_bytes()) => Err(Value::Missing),
-        Value::Text(text) => of_text(text).ok_or(Value::Invalid),
+        Value::Text(text) => parse_text(text).ok_or(Value::Invalid),
         Value::Number(number) => Moment::parse_date(&number.to_string()).ok_or(Value::Invalid),
         Value::Missing => Err(Value::Missing),
         _ => Err(Value::Invalid),
@@ -155,7 +156,9 @@ fn binary<'a>(
     Ok(match operator {
         _ if decides(&right) => right,
         _ if left == Value::Invalid || right == Value::Invalid => Value::Invalid,
-        Operator::Logic { .. } => Value::Boolean(zip_operands(truth(&left), truth(&right))?.0),
+        Operator::Logic { .. } => {
+            Value::Boolean(zip_operands(to_boolean(&left), to_boolean(&right))?.0)
+        }
         Operator::Equal { same } => {
             Value::Boolean(equal(&left, &right).ok_or(Value::Missing)? == same)
         }
@@ -221,11 +224,11 @@ fn call<'a>(
     let (mut all, count) = (arguments.iter().map(&apply), count(arguments.get(1)));
     let owned = |text: String| Value::Text(Cow::Owned(text));
     Ok(match function {
-        Function::If => at(if truth(&at(0))? { 1 } else { 2 }),
+        Function::If => at(if to_boolean(&at(0))? { 1 } else { 2 }),
         Function::Coalesce => all.find(|value| *value != Value::Missing).ok_or(Value::Missing)?,
         Function::Missing => Value::Boolean(at(0) == Value::Missing),
         Function::In => match all.next().unwrap_or(Value::Missing) {
-            none @ (Value::Missing | Value::Invalid) => none,
+            propagated @ (Value::Missing | Value::Invalid) => propagated,
             wanted => Value::Boolean(all.any(|other| equal(&wanted, &other) == Some(true))),
         },
         Function::Numeric(apply) => finite(apply(number(&at(0))?)),

@@ -4,17 +4,17 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// The value of an expression over a row whose columns are `names`.
-fn with(text: &str, cells: &[(&str, &str)]) -> Result<String, String> {
+/// Evaluates an expression over a row of `(column name, cell)` pairs, and renders the result as text.
+fn evaluate_with(text: &str, cells: &[(&str, &str)]) -> Result<String, String> {
     let expression = Expression::parse(text)?;
     let mut row = Row::default();
     row.start(1, cells.len());
     for (i, (_, cell)) in cells.iter().enumerate() {
         row.set_text(i, cell.as_bytes());
     }
-    let place = |c: &String| cells.iter().position(|(name, _)| name == c).unwrap();
-    let places: Vec<usize> = expression.columns().iter().map(place).collect();
-    Ok(match expression.value(&row, &places, &Zone::new("+01:00").unwrap()) {
+    let position_of = |c: &String| cells.iter().position(|(name, _)| name == c).unwrap();
+    let positions: Vec<usize> = expression.columns().iter().map(position_of).collect();
+    Ok(match expression.value(&row, &positions, &Zone::new("+01:00").unwrap()) {
         Value::Missing => "missing".into(),
         Value::Invalid => "bad".into(),
         Value::Number(number) => number.to_string(),
@@ -34,7 +34,7 @@ const CELLS: [(&str, &str); 7] = [
 ];
 
 #[test]
-fn the_language() {
+fn operators_and_functions_give_expected_values() {
     for (text, expected) in [
         ("1 + 2 * 3 - 4 / 2", "5"),
         ("(1 + 2) * -3", "-9"),
@@ -76,12 +76,12 @@ fn the_language() {
         ("last(word, 1) + 1", "3"),
         ("first('é', 5)", "'é'"),
     ] {
-        assert_eq!(with(text, &CELLS).as_deref(), Ok(expected), "{text}");
+        assert_eq!(evaluate_with(text, &CELLS).as_deref(), Ok(expected), "{text}");
     }
 }
 
 #[test]
-fn what_is_missing_stays_missing_and_what_is_senseless_is_bad() {
+fn missing_values_propagate_and_undefined_operations_are_invalid() {
     for (text, expected) in [
         ("none + 1", "missing"),
         ("none > 1", "missing"),
@@ -108,13 +108,13 @@ fn what_is_missing_stays_missing_and_what_is_senseless_is_bad() {
         ("word * 2 > 1 or a > 1", "true"),
         ("word * none", "bad"),
     ] {
-        assert_eq!(with(text, &CELLS).as_deref(), Ok(expected), "{text}");
+        assert_eq!(evaluate_with(text, &CELLS).as_deref(), Ok(expected), "{text}");
     }
 }
 
 #[test]
-fn mistakes_are_named() {
-    for (text, words) in [
+fn syntax_errors_give_the_cause() {
+    for (text, expected_message) in [
         ("", "ends too early"),
         ("a +", "ends too early"),
         ("a b", "unexpected b at character 3"),
@@ -133,8 +133,8 @@ fn mistakes_are_named() {
         ("* 2", "where a value is expected"),
         ("and a", "a left operand"),
     ] {
-        let error = with(text, &CELLS).unwrap_err();
-        assert!(error.contains(words), "{text}: {error}");
+        let error = evaluate_with(text, &CELLS).unwrap_err();
+        assert!(error.contains(expected_message), "{text}: {error}");
     }
     let deep = format!("{}a{}", "(".repeat(100), ")".repeat(100));
     assert!(Expression::parse(&deep).unwrap_err().contains("deep"));
@@ -143,17 +143,17 @@ fn mistakes_are_named() {
 }
 
 #[test]
-fn parts_are_about_equal_and_the_same_for_the_same_text() {
+fn hash_partitions_are_balanced_and_deterministic() {
     let mut counts = [0; 3];
     for i in 0..3000 {
         let who = format!("patient-{i}");
-        let part = with("part(who, 3)", &[("who", &who)]).unwrap();
-        assert_eq!(part, with("part(who, 3)", &[("who", &who)]).unwrap());
+        let part = evaluate_with("part(who, 3)", &[("who", &who)]).unwrap();
+        assert_eq!(part, evaluate_with("part(who, 3)", &[("who", &who)]).unwrap());
         counts[part.parse::<usize>().unwrap() - 1] += 1;
     }
     assert!(counts.iter().all(|n| (900..1100).contains(n)), "{counts:?}");
     // The value is pinned so that splits made by older versions stay the same.
-    assert_eq!(with("part('patient-1', 1000)", &[]).as_deref(), Ok(PINNED));
+    assert_eq!(evaluate_with("part('patient-1', 1000)", &[]).as_deref(), Ok(PINNED));
 }
 
 /// The expected value of `part('patient-1', 1000)`.

@@ -56,10 +56,11 @@ impl MappedTable<'_> {
         for ((source, derived), column) in
             self.sources.iter().zip(&mut *derived).zip(&mut batch.columns)
         {
-            let is_only =
+            let has_single_reader =
                 |position| reads().flatten().filter(|read| *read == position).count() == 1;
             if let (None, [position]) = (source.rule, source.positions.as_slice())
-                && let Some(taken) = input.columns.get_mut(*position).filter(|_| is_only(position))
+                && let Some(taken) =
+                    input.columns.get_mut(*position).filter(|_| has_single_reader(position))
             {
                 // The column is unchanged and has no other reader, so it can be moved.
                 std::mem::swap(column, taken);
@@ -133,25 +134,29 @@ impl Combinations {
             let Some(from) = input.columns.get(*position) else { continue };
             is_outdated |= from.known_codes < cells.len();
             cells.truncate(from.known_codes);
-            for fresh in 0..from.new_cells.len() {
+            for new_entry in 0..from.new_cells.len() {
                 let at = cells.push();
-                cells.copy(at, &from.new_cells, fresh);
+                cells.copy(at, &from.new_cells, new_entry);
             }
             codes.push(from.codes.as_slice());
         }
         dictionary.start(column, is_outdated);
         for at in 0..input.rows {
-            let of_row = || codes.iter().map(|codes| codes.get(at).copied().unwrap_or(0));
+            let row_codes = || codes.iter().map(|codes| codes.get(at).copied().unwrap_or(0));
             key.clear();
-            of_row().for_each(|code| key.extend_from_slice(&code.to_le_bytes()));
-            let code =
-                dictionary.code_of_text((key, key.len()), &mut column.new_cells, |fresh, at| {
+            row_codes().for_each(|code| key.extend_from_slice(&code.to_le_bytes()));
+            let code = dictionary.code_of_text(
+                (key, key.len()),
+                &mut column.new_cells,
+                |new_entry, at| {
                     row.start(0, inputs.len());
-                    for (position, ((_, cells), code)) in inputs.iter().zip(of_row()).enumerate() {
+                    for (position, ((_, cells), code)) in inputs.iter().zip(row_codes()).enumerate()
+                    {
                         row.copy(position, cells, code as usize);
                     }
-                    put(row, positions, (fresh, at));
-                });
+                    put(row, positions, (new_entry, at));
+                },
+            );
             column.codes.push(code);
         }
     }

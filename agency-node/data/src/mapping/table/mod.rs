@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use self::batches::Batches;
 use super::Mapping;
-use super::fields::Unmapped as Others;
+use super::fields::Unmapped;
 use super::rule::Rule;
 use crate::error::{DataError, MappingError};
 use crate::source::batch::CellLayout;
@@ -33,7 +33,7 @@ pub struct MappedTable<'a> {
     batches: Batches,
     zone: Zone,
     filtered: u64,
-    observed: bool,
+    records_unlisted_codes: bool,
     /// The person identifier column. Its cells are never reformatted, because that could merge two people.
     person_column: Option<String>,
 }
@@ -61,14 +61,14 @@ impl<'a> MappedTable<'a> {
             batches: Batches::default(),
             zone: mapping.zone(),
             filtered: 0,
-            observed: false,
+            records_unlisted_codes: false,
             person_column: None,
         }
     }
 
     /// Enables recording of the codes that no code table lists, for the local data report.
     pub fn recording_unlisted_codes(self) -> Self {
-        Self { observed: true, ..self }
+        Self { records_unlisted_codes: true, ..self }
     }
 
     /// Sets the job's person identifier column.
@@ -90,8 +90,8 @@ impl<'a> MappedTable<'a> {
             return Ok(source(Some((name.as_str(), rule)), positions));
         }
         match mapping.unmapped {
-            Others::Keep => Ok(source(None, vec![needed.position(column.trim())])),
-            Others::Hide => {
+            Unmapped::Keep => Ok(source(None, vec![needed.position(column.trim())])),
+            Unmapped::Hide => {
                 let near = nearest(column.trim(), mapping.columns()).map(str::to_owned);
                 Err(DataError::MissingColumn { column: column.to_owned(), nearest: near })
             }
@@ -125,13 +125,15 @@ impl<'a> MappedTable<'a> {
     /// Applies missing-value codes, column formats and the time zone before rules and the filter read the cells.
     fn prepare(&self, input: &mut Row, cells: CellLayout) {
         self.mapping.missing.clear_matching_texts(input);
-        for (column, written) in &self.formats {
-            cells.column_cells(*column).for_each(|at| written.apply_in_zone(input, at, &self.zone));
+        for (column, declared_format) in &self.formats {
+            cells
+                .column_cells(*column)
+                .for_each(|at| declared_format.apply_in_zone(input, at, &self.zone));
         }
         self.mapping.missing.clear_matching_numbers(input);
         let names = self.person_inputs.as_deref().unwrap_or_default();
-        let of_rules = self.sources.iter().filter(|source| source.rule.is_some());
-        let read = of_rules.flat_map(|source| &source.positions).chain(&self.filter);
+        let sources_with_rules = self.sources.iter().filter(|source| source.rule.is_some());
+        let read = sources_with_rules.flat_map(|source| &source.positions).chain(&self.filter);
         for column in read.filter(|column| !names.contains(column)) {
             cells.column_cells(*column).for_each(|at| localise(input, at, &self.zone));
         }
@@ -156,14 +158,14 @@ impl<'a> MappedTable<'a> {
             row.start(input.line(), self.sources.len());
             for (i, source) in self.sources.iter_mut().enumerate() {
                 let (codes, unlisted) = (&mut source.codes, &mut source.unlisted);
-                let observed = self.observed;
+                let records_unlisted_codes = self.records_unlisted_codes;
                 write_mapped_cell(
                     source.rule,
                     (input, &source.positions),
                     (&mut *row, i),
                     |code| {
                         *unlisted += 1;
-                        if observed
+                        if records_unlisted_codes
                             && (codes.len() < MAX_RECORDED_CODES || codes.contains_key(code))
                         {
                             *codes.entry(code.to_owned()).or_default() += 1;
@@ -216,19 +218,20 @@ impl Table for MappedTable<'_> {
         }
         let filter = self.mapping.row_filter.iter().flat_map(|rows| rows.columns());
         self.filter = filter.map(|column| needed.position(column)).collect();
-        let of_person = |column: &&String| Some(column.trim()) == self.person_column.as_deref();
-        let person = columns.iter().position(|column| of_person(&column));
+        let is_person_column =
+            |column: &&String| Some(column.trim()) == self.person_column.as_deref();
+        let person = columns.iter().position(|column| is_person_column(&column));
         self.person_inputs =
             person.and_then(|at| self.sources.get(at)).map(|source| source.positions.clone());
         let names = self.person_inputs.as_deref().unwrap_or_default();
         let positions = needed.positions.iter().map(|(column, at)| (fold(column), *at));
         let positions: Vec<(String, usize)> = positions.collect();
-        let written = self.mapping.column_formats.iter();
-        self.formats = written
-            .flat_map(|(name, written)| {
+        let declared_format = self.mapping.column_formats.iter();
+        self.formats = declared_format
+            .flat_map(|(name, declared_format)| {
                 let key = fold(name);
                 let positions = positions.iter().filter(move |(column, _)| *column == key);
-                positions.map(move |(_, at)| (*at, written))
+                positions.map(move |(_, at)| (*at, declared_format))
             })
             .filter(|(at, _)| !names.contains(at))
             .collect();
@@ -248,7 +251,7 @@ impl Table for MappedTable<'_> {
 
     fn names(&self) -> Option<Vec<String>> {
         let mut names: Vec<String> = self.mapping.columns().map(str::to_owned).collect();
-        if self.mapping.unmapped == Others::Keep {
+        if self.mapping.unmapped == Unmapped::Keep {
             let inner = self.inner.names()?;
             names.extend(inner.into_iter().filter(|n| !self.mapping.columns.contains_key(n)));
         }
@@ -307,10 +310,10 @@ struct NeededColumns {
 impl NeededColumns {
     fn position(&mut self, column: &str) -> usize {
         let next = self.names.len();
-        let place = *self.positions.entry(column.to_owned()).or_insert(next);
-        if place == next {
+        let index = *self.positions.entry(column.to_owned()).or_insert(next);
+        if index == next {
             self.names.push(column.to_owned());
         }
-        place
+        index
     }
 }

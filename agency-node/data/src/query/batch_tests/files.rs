@@ -55,7 +55,7 @@ pub(super) fn types(dice: &mut Dice, width: usize) -> Vec<&'static str> {
 }
 
 /// Returns one of about `values` distinct integers.
-fn whole(dice: &mut Dice, values: usize) -> i64 {
+fn random_integer(dice: &mut Dice, values: usize) -> i64 {
     if dice.one_in(30) {
         dice.choose(&[-99, -1, 20_240_131, 1 << 24, 1 << 32, 1_700_000_000_000, i64::MIN >> 2])
     } else {
@@ -63,11 +63,11 @@ fn whole(dice: &mut Dice, values: usize) -> i64 {
     }
 }
 
-fn real(dice: &mut Dice, values: usize) -> f64 {
+fn random_real(dice: &mut Dice, values: usize) -> f64 {
     if dice.one_in(20) {
         dice.choose(&[f64::NAN, f64::INFINITY, -0.0, -99.0, 1e-300, 1e17])
     } else {
-        whole(dice, values) as f64 / dice.choose(&[1.0, 10.0])
+        random_integer(dice, values) as f64 / dice.choose(&[1.0, 10.0])
     }
 }
 
@@ -75,15 +75,15 @@ fn text(dice: &mut Dice, values: usize) -> Vec<u8> {
     if dice.one_in(2) {
         dice.choose(&TEXTS.split(|byte| *byte == b'|').collect::<Vec<_>>()).to_vec()
     } else {
-        real(dice, values).to_string().into_bytes()
+        random_real(dice, values).to_string().into_bytes()
     }
 }
 
 /// Writes columns of these types with random writer settings. Some columns have no missing cells.
 pub(super) fn parquet(dice: &mut Dice, path: &Path, types: &[&str], rows: usize) {
-    let field = |(of, name): (&&str, String)| {
+    let field = |(declaration, name): (&&str, String)| {
         let repetition = dice.choose(&["optional", "optional", "required"]);
-        format!("{repetition} {};", of.replace(" _", &format!(" {name}")))
+        format!("{repetition} {};", declaration.replace(" _", &format!(" {name}")))
     };
     let fields: String = types.iter().zip(names(types.len())).map(field).collect();
     let schema = Arc::new(parse_message_type(&format!("message t {{ {fields} }}")).unwrap());
@@ -109,10 +109,10 @@ pub(super) fn parquet(dice: &mut Dice, path: &Path, types: &[&str], rows: usize)
         left -= rows;
         let mut group = writer.next_row_group().unwrap();
         for field in schema.get_fields() {
-            let gaps =
+            let null_one_in =
                 if field.is_optional() { dice.choose(&[1, 3, 10, 10, usize::MAX]) } else { 0 };
             let levels: Vec<i16> =
-                (0..rows).map(|_| (gaps == 0 || !dice.one_in(gaps)).into()).collect();
+                (0..rows).map(|_| (null_one_in == 0 || !dice.one_in(null_one_in)).into()).collect();
             let mut column = group.next_column().unwrap().unwrap();
             write(dice, column.untyped(), &levels);
             column.close().unwrap();
@@ -133,18 +133,19 @@ fn write(dice: &mut Dice, column: &mut ColumnWriter<'_>, levels: &[i16]) {
     }
     match column {
         ColumnWriter::BoolColumnWriter(w) => write!(w, dice.one_in(2)),
-        ColumnWriter::Int32ColumnWriter(w) => write!(w, whole(dice, values) as i32),
-        ColumnWriter::Int64ColumnWriter(w) => write!(w, whole(dice, values)),
+        ColumnWriter::Int32ColumnWriter(w) => write!(w, random_integer(dice, values) as i32),
+        ColumnWriter::Int64ColumnWriter(w) => write!(w, random_integer(dice, values)),
         ColumnWriter::Int96ColumnWriter(w) => {
             let mut word = || dice.below(values) as u32;
             write!(w, Int96::from(vec![word(), word() % 20_000, 2_460_000 + word()]));
         }
-        ColumnWriter::FloatColumnWriter(w) => write!(w, real(dice, values) as f32),
-        ColumnWriter::DoubleColumnWriter(w) => write!(w, real(dice, values)),
+        ColumnWriter::FloatColumnWriter(w) => write!(w, random_real(dice, values) as f32),
+        ColumnWriter::DoubleColumnWriter(w) => write!(w, random_real(dice, values)),
         ColumnWriter::ByteArrayColumnWriter(w) => write!(w, ByteArray::from(text(dice, values))),
         ColumnWriter::FixedLenByteArrayColumnWriter(w) => {
             let first = 16 - w.get_descriptor().type_length() as usize;
-            let mut bytes = || i128::from(whole(dice, values)).to_be_bytes()[first..].to_vec();
+            let mut bytes =
+                || i128::from(random_integer(dice, values)).to_be_bytes()[first..].to_vec();
             write!(w, ByteArray::from(bytes()).into());
         }
     }
@@ -154,15 +155,16 @@ fn write(dice: &mut Dice, column: &mut ColumnWriter<'_>, levels: &[i16]) {
 pub(super) fn csv(dice: &mut Dice, path: &Path, width: usize, rows: usize) {
     let delimiter = dice.choose(&[b",", b",", b";", b"\t"]);
     let line_end = dice.choose(&["\n", "\n", "\r\n", "\r"]).as_bytes();
-    let (quoted, odd) = (dice.choose(&[1, 3, usize::MAX]), dice.choose(&[8, 100, usize::MAX]));
+    let (quoted, defect_one_in) =
+        (dice.choose(&[1, 3, usize::MAX]), dice.choose(&[8, 100, usize::MAX]));
     let values = dice.choose(&[3, 12, 100_000]);
     let names: Vec<Vec<u8>> = names(width).into_iter().map(String::into_bytes).collect();
     let mut lines = vec![names.join(&delimiter[..])];
     for _ in 0..rows {
-        let cells = if dice.one_in(odd) { dice.below(width + 3) } else { width };
+        let cells = if dice.one_in(defect_one_in) { dice.below(width + 3) } else { width };
         let cell = |_| {
             let text = text(dice, values);
-            let (before, behind) = match (dice.one_in(odd), dice.one_in(quoted)) {
+            let (before, behind) = match (dice.one_in(defect_one_in), dice.one_in(quoted)) {
                 (true, _) => (
                     dice.choose(&[
                         "", "\"", "\"", " \"", "=\"", "\"\"", "\"x\n", "\"\\\"", "\"x,;\t",
@@ -183,7 +185,7 @@ pub(super) fn csv(dice: &mut Dice, path: &Path, width: usize, rows: usize) {
 }
 
 /// One table in both formats: many recurring numbers, few numbers, and many long texts.
-pub(super) fn long(parquet: &Path, csv: &Path, rows: i64) {
+pub(super) fn write_long_table(parquet: &Path, csv: &Path, rows: i64) {
     let many: Vec<i64> = (0..rows).map(|row| row * 7919 % 90_001).collect();
     let few: Vec<i64> = (0..rows).map(|row| row % 11).collect();
     let name = |row| format!("somebody with a long name and the number {}", row / 2 % 70_001);

@@ -29,18 +29,18 @@ impl Dice {
         choices[self.below(choices.len())].clone()
     }
 
-    fn vec_up_to<T>(&mut self, most: usize, mut one: impl FnMut(&mut Self) -> T) -> Vec<T> {
-        (0..self.below(most + 1)).map(|_| one(self)).collect()
+    fn vec_up_to<T>(&mut self, max_length: usize, mut one: impl FnMut(&mut Self) -> T) -> Vec<T> {
+        (0..self.below(max_length + 1)).map(|_| one(self)).collect()
     }
 }
 
 /// A table that yields either only rows or only batches.
-struct Either<'a> {
+struct SingleModeTable<'a> {
     table: MappedTable<'a>,
     by_batches: bool,
 }
 
-impl Table for Either<'_> {
+impl Table for SingleModeTable<'_> {
     fn wrapped(&self) -> Option<&dyn Table> {
         Some(&self.table)
     }
@@ -67,7 +67,8 @@ fn compare(path: &Path, mapping: &str, spec: &QuerySpec, grid: Grid) -> Option<Q
         let table = MappedTable::new(open(path, parsed.read_options(path)).ok()?, &parsed);
         let table =
             table.with_person_column(spec.person.as_ref().map(|person| person.column.as_str()));
-        let (mut table, mut rng) = (Either { table, by_batches }, ChaCha20Rng::seed_from_u64(5));
+        let (mut table, mut rng) =
+            (SingleModeTable { table, by_batches }, ChaCha20Rng::seed_from_u64(5));
         let sums = compute_sums(&mut table, spec, grid, &mut rng).ok()?;
         Some((sums, table.notes().filtered, rng.next_u64()))
     });
@@ -76,23 +77,28 @@ fn compare(path: &Path, mapping: &str, spec: &QuerySpec, grid: Grid) -> Option<Q
 }
 
 /// Runs random queries on a file with these columns.
-fn ask(dice: &mut Dice, path: &Path, columns: &[String], times: usize) -> Vec<Option<QuerySums>> {
+fn run_random_queries(
+    dice: &mut Dice,
+    path: &Path,
+    columns: &[String],
+    times: usize,
+) -> Vec<Option<QuerySums>> {
     let one = |_| {
         // Three grids: unit steps, that of a private release, and one so fine that sums overflow.
         let grid = Grid::finest(dice.choose(&[1 << 62, 1 << 49, 1 << 49, 1]));
         let (mapping, columns) = queries::mapping(dice, columns, path);
-        compare(path, &mapping, &queries::question(dice, &columns), grid)
+        compare(path, &mapping, &queries::random_query(dice, &columns), grid)
     };
     (0..times).map(one).collect()
 }
 
 /// Calls `case` with a fresh generator and folder for each seed.
 fn cases<T>(seeds: u64, case: impl Fn(&mut Dice, &Path) -> Vec<T>) -> Vec<T> {
-    let of = |seed| {
+    let run_seed = |seed| {
         let folder = tempfile::Builder::new().prefix(&format!("seed-{seed}-")).tempdir().unwrap();
         case(&mut Dice(ChaCha20Rng::seed_from_u64(seed)), folder.path())
     };
-    (0..seeds).flat_map(of).collect()
+    (0..seeds).flat_map(run_seed).collect()
 }
 
 /// Asserts that the generated cases were not trivial.
@@ -107,18 +113,18 @@ fn assert_varied(answers: &[Option<QuerySums>]) {
 }
 
 #[test]
-fn parquet_files_of_all_types_and_encodings() {
+fn batches_match_rows_for_all_parquet_types_and_encodings() {
     assert_varied(&cases(100, |dice, folder| {
         let (path, rows) =
             (folder.join("t.parquet"), dice.choose(&[0, 1, 50, 300, 300, 300, 4500]));
         let types = files::types(dice, 4);
         files::parquet(dice, &path, &types, rows);
-        ask(dice, &path, &files::names(4), 8)
+        run_random_queries(dice, &path, &files::names(4), 8)
     }));
 }
 
 #[test]
-fn folders_whose_files_differ() {
+fn batches_match_rows_for_folders_with_differing_schemas() {
     assert_varied(&cases(40, |dice, folder| {
         let mut types = files::types(dice, 4);
         for (part, value) in ["7", "a", "__HIVE_DEFAULT_PARTITION__", "07"].iter().enumerate() {
@@ -130,12 +136,12 @@ fn folders_whose_files_differ() {
                 if part == 3 { (3, 20) } else { (4, dice.choose(&[0, 200, 200, 4200])) };
             files::parquet(dice, &within.join("t.parquet"), &types[..width], rows);
         }
-        ask(dice, folder, &files::names(5), 6)
+        run_random_queries(dice, folder, &files::names(5), 6)
     }));
 }
 
 #[test]
-fn damaged_parquet_files() {
+fn batches_match_rows_for_damaged_parquet_files() {
     let answers = cases(60, |dice, folder| {
         let (path, types) = (folder.join("t.parquet"), files::types(dice, 2));
         files::parquet(dice, &path, &types, 150);
@@ -146,7 +152,7 @@ fn damaged_parquet_files() {
             let end = if dice.one_in(5) { whole.len() } else { whole.len() - footer };
             bytes[dice.below(end)] ^= 1 << dice.below(8);
             std::fs::write(&path, bytes).unwrap();
-            ask(dice, &path, &files::names(2), 1)
+            run_random_queries(dice, &path, &files::names(2), 1)
         };
         (0..25).flat_map(damaged).collect()
     });
@@ -155,22 +161,22 @@ fn damaged_parquet_files() {
 }
 
 #[test]
-fn csv_files_with_lines_of_every_kind() {
+fn batches_match_rows_for_irregular_csv_files() {
     assert_varied(&cases(120, |dice, folder| {
         let (path, rows) =
             (folder.join("t.csv"), dice.choose(&[0, 1, 50, 300, 300, 300, 300, 4500]));
         let width = dice.choose(&[1, 2, 4, 4]);
         files::csv(dice, &path, width, rows);
-        ask(dice, &path, &files::names(width), 8)
+        run_random_queries(dice, &path, &files::names(width), 8)
     }));
 }
 
 /// Dictionary codes are reset and reassigned in the middle of a row group and of its dictionary.
 #[test]
-fn more_values_than_are_remembered() {
+fn batches_match_rows_when_dictionaries_overflow() {
     let answers = cases(1, |_, folder| {
         let paths = ["t.parquet", "t.csv"].map(|name| folder.join(name));
-        files::long(&paths[0], &paths[1], 150_000);
+        files::write_long_table(&paths[0], &paths[1], 150_000);
         let mapping = "rows = \"c1 != 3\"\n[columns.m]\nexpr = \"c0 / 3 + c1\"\n";
         let mut answers = Vec::new();
         for person in [None, Some(("c2", 2))] {
@@ -185,11 +191,11 @@ fn more_values_than_are_remembered() {
 }
 
 #[test]
-fn sums_that_overflow_end_at_the_same_number() {
+fn batches_and_rows_saturate_identically() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("t.csv");
     let rows = ["a,8,1\n".repeat(40_000), "a,0,1\n".repeat(100)].concat();
     std::fs::write(&path, format!("port,x,y\n{rows}")).unwrap();
-    let sums = compare(&path, "", &tests::everything(), Grid::finest(1)).unwrap().sums;
+    let sums = compare(&path, "", &tests::query_with_all_measures(), Grid::finest(1)).unwrap().sums;
     assert!(sums.contains(&i64::MAX) && sums.contains(&(i64::MAX - (100 << 48))));
 }

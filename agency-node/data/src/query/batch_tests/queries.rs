@@ -29,14 +29,20 @@ const RULES: [&str; 12] = [
 
 const FILTERS: [&str; 4] = ["# != 1", "not missing(#)", "# > 1 or missing(@) or @ < 4", "1 < 2"];
 
-const WRITTEN: [&str; 5] =
+const COLUMN_FORMATS: [&str; 5] =
     ["decimal = ','", "decimal = '.'", "date = 'D/M/YYYY'", "date = 'YYYYMMDD'", "truth = true"];
 
 /// Returns a random mapping for a file with these columns, and the resulting column names.
-pub(super) fn mapping(dice: &mut Dice, own: &[String], path: &Path) -> (String, Vec<String>) {
-    let (mut text, mut columns) = (String::new(), own.to_vec());
+pub(super) fn mapping(
+    dice: &mut Dice,
+    source_columns: &[String],
+    path: &Path,
+) -> (String, Vec<String>) {
+    let (mut text, mut columns) = (String::new(), source_columns.to_vec());
     let filled = |dice: &mut Dice, of: &[&str]| {
-        dice.choose(of).replace('#', &dice.choose(own)).replace('@', &dice.choose(own))
+        dice.choose(of)
+            .replace('#', &dice.choose(source_columns))
+            .replace('@', &dice.choose(source_columns))
     };
     if dice.one_in(4) {
         writeln!(text, "rows = '{}'", filled(dice, &FILTERS)).unwrap();
@@ -58,14 +64,14 @@ pub(super) fn mapping(dice: &mut Dice, own: &[String], path: &Path) -> (String, 
         .unwrap();
     }
     text += "[found.types]\n";
-    for column in own {
+    for column in source_columns {
         if dice.one_in(4) {
             writeln!(text, "{column} = '{}'", dice.choose(&["whole", "numbers", "dates"])).unwrap();
         }
     }
-    for column in own {
+    for column in source_columns {
         if dice.one_in(5) {
-            writeln!(text, "[written.{column}]\n{}", dice.choose(&WRITTEN)).unwrap();
+            writeln!(text, "[written.{column}]\n{}", dice.choose(&COLUMN_FORMATS)).unwrap();
         }
     }
     for rule in 0..dice.below(4) {
@@ -76,8 +82,8 @@ pub(super) fn mapping(dice: &mut Dice, own: &[String], path: &Path) -> (String, 
 }
 
 /// Returns a random query over some of these columns.
-pub(super) fn question(dice: &mut Dice, sources: &[String]) -> QuerySpec {
-    let mut spec = tests::question(Vec::new());
+pub(super) fn random_query(dice: &mut Dice, sources: &[String]) -> QuerySpec {
+    let mut spec = tests::query_with_tables(Vec::new());
     let columns = if dice.one_in(15) { 0 } else { 1 + dice.below(4) };
     spec.columns = (0..columns).map(|at| column(dice, sources, at)).collect();
     let columns = &spec.columns.clone();
@@ -110,7 +116,7 @@ fn column(dice: &mut Dice, sources: &[String], at: usize) -> (String, Column) {
 }
 
 /// One of the columns, and whether it has numbers.
-fn any(dice: &mut Dice, columns: &Columns) -> (String, bool) {
+fn random_column(dice: &mut Dice, columns: &Columns) -> (String, bool) {
     let (name, column) = columns.iter().nth(dice.below(columns.len())).unwrap();
     (name.clone(), column.bounds().is_some())
 }
@@ -118,7 +124,7 @@ fn any(dice: &mut Dice, columns: &Columns) -> (String, bool) {
 fn filter(dice: &mut Dice, columns: &Columns, depth: usize) -> Filter {
     use Comparison::{Equal, Greater, GreaterOrEqual, Less, LessOrEqual};
     let part = |dice: &mut Dice| filter(dice, columns, depth - 1);
-    match (dice.below(if depth == 0 { 4 } else { 9 }), any(dice, columns)) {
+    match (dice.below(if depth == 0 { 4 } else { 9 }), random_column(dice, columns)) {
         (0, (column, _)) => Filter::Missing { column },
         (1..4, (column, true)) => {
             let is = dice.choose(&[Less, LessOrEqual, Equal, GreaterOrEqual, Greater]);
@@ -135,7 +141,7 @@ fn filter(dice: &mut Dice, columns: &Columns, depth: usize) -> Filter {
 }
 
 fn key(dice: &mut Dice, columns: &Columns) -> Key {
-    match (any(dice, columns), dice.one_in(2)) {
+    match (random_column(dice, columns), dice.one_in(2)) {
         ((column, false), _) => Key::Values { column },
         ((column, true), true) => Key::Numbers { column, values: vec![0.0, 0.1, 1.0, 5.0] },
         ((column, true), false) => {
@@ -145,23 +151,26 @@ fn key(dice: &mut Dice, columns: &Columns) -> Key {
 }
 
 fn tally(dice: &mut Dice, columns: &Columns) -> Tally {
-    let of_some = |dice: &mut Dice| match (any(dice, columns), any(dice, columns)) {
-        ((x, true), (y, true)) if x != y => moments(&[&x, &y], &[[0, 0], [1, 0], [0, 2], [1, 1]]),
-        ((x, true), _) => moments(&[&x], &[[1, 0], [2, 0]]),
-        ((x, false), _) => moments(&[&x], &[[0, 0]]),
-    };
+    let random_moments =
+        |dice: &mut Dice| match (random_column(dice, columns), random_column(dice, columns)) {
+            ((x, true), (y, true)) if x != y => {
+                moments(&[&x, &y], &[[0, 0], [1, 0], [0, 2], [1, 1]])
+            }
+            ((x, true), _) => moments(&[&x], &[[1, 0], [2, 0]]),
+            ((x, false), _) => moments(&[&x], &[[0, 0]]),
+        };
     Tally {
         filter: dice.one_in(3).then(|| filter(dice, columns, 2)),
         bands: dice.one_in(3).then(|| key(dice, columns)),
-        moments: dice.vec_up_to(2, of_some),
+        moments: dice.vec_up_to(2, random_moments),
         ..rows()
     }
 }
 
-/// A query about every column of [`long`](super::files::long), and about `m`.
+/// A query about every column of [`write_long_table`](super::files::write_long_table), and about `m`.
 pub(super) fn long_table_query(person: Option<(&str, u32)>) -> QuerySpec {
     let both = moments(&["c0", "m"], &[[1, 0], [1, 1]]);
-    let mut spec = tests::question(vec![Tally { moments: vec![both], ..rows() }]);
+    let mut spec = tests::query_with_tables(vec![Tally { moments: vec![both], ..rows() }]);
     let values =
         [7, 40_000, 69_999].map(|of| format!("somebody with a long name and the number {of}"));
     let number = || Column::Number { min: 0.0, max: 80_000.0 };

@@ -79,7 +79,7 @@ pub struct Profile {
     /// Numbers such as `20130210`, which are read as dates if the column has other dates.
     numeric_dates: DateStats,
     /// Number of cells that contain digits but are neither numbers nor dates.
-    others: u64,
+    failed_date_probes: u64,
     /// Whether the column holds only dates in some table.
     is_dated: bool,
     /// Whether a number is written as a code: `007`.
@@ -117,7 +117,7 @@ impl Profile {
             numbers: NumberStats::empty(),
             days: DateStats::empty(),
             numeric_dates: DateStats::empty(),
-            others: 0,
+            failed_date_probes: 0,
             is_dated: false,
             is_coded: false,
             currencies: BTreeSet::new(),
@@ -162,10 +162,12 @@ impl Profile {
                     Cell::Missing | Cell::Real(_) => false,
                 };
             }
-            None if has_digits(text) && (self.days.count > 0 || self.others < MAX_DATE_PROBES) => {
+            None if has_digits(text)
+                && (self.days.count > 0 || self.failed_date_probes < MAX_DATE_PROBES) =>
+            {
                 let before = self.days.count;
                 self.days.add(zone.parse_moment(text));
-                self.others += u64::from(self.days.count == before);
+                self.failed_date_probes += u64::from(self.days.count == before);
             }
             None => {}
         }
@@ -193,7 +195,7 @@ impl Profile {
         self.has_blanks |= other.has_blanks;
         self.currencies.extend(other.currencies);
         self.numeric_dates.merge(other.numeric_dates);
-        self.others += other.others;
+        self.failed_date_probes += other.failed_date_probes;
         self.cells += other.cells;
         self.is_coded |= other.is_coded;
         self.numbers.merge(other.numbers);
@@ -216,7 +218,7 @@ impl Profile {
         self.missing_markers.iter().min().filter(|_| self.has_blanks && is_value).map(AsRef::as_ref)
     }
 
-    /// The currencies of its amounts, if there are several.
+    /// Returns the currencies of the column's amounts, if there are several.
     pub fn currencies(&self) -> Option<String> {
         let names = || self.currencies.iter().map(String::as_str).collect::<Vec<_>>();
         (self.currencies.len() > 1).then(|| names().join(" and "))

@@ -18,8 +18,8 @@ pub(super) struct NumberStats {
 #[derive(Debug, Clone)]
 pub(super) struct DateStats {
     pub(super) count: u64,
-    pub(super) ends: Option<(Moment, Moment)>,
-    pub(super) times: bool,
+    pub(super) range: Option<(Moment, Moment)>,
+    pub(super) has_times: bool,
     pub(super) values: Option<HashSet<Moment>>,
 }
 
@@ -52,7 +52,7 @@ impl NumberStats {
 
 impl DateStats {
     pub(super) fn empty() -> Self {
-        Self { count: 0, ends: None, times: false, values: Some(HashSet::new()) }
+        Self { count: 0, range: None, has_times: false, values: Some(HashSet::new()) }
     }
 
     pub(super) fn add(&mut self, moment: Option<Moment>) {
@@ -60,17 +60,17 @@ impl DateStats {
         // Programs without a date type write dates as midnight timestamps.
         let seconds = moment.seconds.filter(|seconds| *seconds > 0);
         let moment = Moment { seconds, ..moment };
-        let (first, last) = self.ends.unwrap_or((moment, moment));
+        let (first, last) = self.range.unwrap_or((moment, moment));
         self.count += 1;
-        self.ends = Some((first.min(moment), last.max(moment)));
-        self.times |= seconds.is_some();
+        self.range = Some((first.min(moment), last.max(moment)));
+        self.has_times |= seconds.is_some();
         self.values.iter_mut().for_each(|values| _ = values.insert(moment));
     }
 
     pub(super) fn merge(&mut self, other: Self) {
         self.count += other.count;
-        self.times |= other.times;
-        self.ends = match (self.ends, other.ends) {
+        self.has_times |= other.has_times;
+        self.range = match (self.range, other.range) {
             (Some((a, b)), Some((c, d))) => Some((a.min(c), b.max(d))),
             (ends, None) | (None, ends) => ends,
         };
@@ -78,13 +78,13 @@ impl DateStats {
     }
 
     pub(super) fn span(&self) -> Option<Span> {
-        let (first, last) = self.ends?;
+        let (first, last) = self.range?;
         let values = self.values.as_ref().map(|values| {
             let mut values: Vec<Moment> = values.iter().copied().collect();
             values.sort();
             values
         });
-        Some(Span { first, last, times: self.times, values })
+        Some(Span { first, last, times: self.has_times, values })
     }
 }
 

@@ -42,10 +42,12 @@ pub(super) fn summed_columns(
     reader: &Reader<'_>,
     classes: &[(usize, Classes)],
 ) -> Vec<Option<usize>> {
-    let differs = |column: &usize| {
-        classes.iter().any(|(at, of)| at == column && matches!(of, Classes::Numbers { .. }))
+    let varies_within_group = |column: &usize| {
+        classes.iter().any(|(at, class)| at == column && matches!(class, Classes::Numbers { .. }))
     };
-    let column = |source: &Source| source.typed.as_ref().map(|typed| typed.column).filter(differs);
+    let column = |source: &Source| {
+        source.typed.as_ref().map(|typed| typed.column).filter(varies_within_group)
+    };
     reader.sources.iter().map(column).collect()
 }
 
@@ -119,7 +121,7 @@ fn number_classes(direct: &[DirectColumn<'_>], spec: &QuerySpec) -> Classes {
         cuts::ordered(direct.iter().flat_map(|direct| direct.typed.codes.clone()).collect());
     let cuts = direct.iter().flat_map(|direct| cuts::for_column(direct.name, spec));
     let cuts = cuts.chain(apart.iter().copied().flat_map(cuts::around)).collect();
-    Classes::Numbers { cuts: cuts::ordered(cuts), apart }
+    Classes::Numbers { cuts: cuts::ordered(cuts), exact_values: apart }
 }
 
 fn time_classes(

@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_band_begins_where_the_division_says_and_not_at_the_product() {
+    fn band_boundary_matches_floating_point_division_exactly() {
         let key = Key::Bands { column: "x".into(), width: 0.1, first: 0, count: 9, times: 0.1 };
         let third = first_number(|number| key.cell_for_number(number) >= Some(3));
         assert_eq!([third.next_down(), third].map(|x| key.cell_for_number(x)), [Some(2), Some(3)]);

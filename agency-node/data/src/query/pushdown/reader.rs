@@ -62,7 +62,7 @@ impl<'a> Reader<'a> {
         let slot = Rc::new(RefCell::new(PendingRow::default()));
         let names = columns.iter().map(|(name, _)| name.clone()).collect();
         let table =
-            MappedTable::new(Box::new(SingleRowTable { names, held: slot.clone() }), mapping);
+            MappedTable::new(Box::new(SingleRowTable { names, pending: slot.clone() }), mapping);
         let mut table = table.with_person_column(person);
         let requested = spec.columns.iter().map(|(name, column)| column.source(name));
         table.select(&requested.chain(person).map(str::to_owned).collect::<Vec<_>>())?;
@@ -80,29 +80,19 @@ impl<'a> Reader<'a> {
             sources.push(Source { inputs, typed });
         }
         let (selected, zone) = (slot.borrow().selected.clone(), table.zone());
-        let (filtered_by, cells) =
+        let (filter_columns, cells) =
             (positions(mapping.filter_columns())?, CellDecoder::new(spec, zone.clone()));
-        let (row, seen) = Default::default();
-        Ok(Self {
-            selected,
-            sources,
-            filter_columns: filtered_by,
-            zone,
-            slot,
-            table,
-            cells,
-            row,
-            values: seen,
-        })
+        let (row, values) = Default::default();
+        Ok(Self { selected, sources, filter_columns, zone, slot, table, cells, row, values })
     }
 
     /// Reads a row that begins with the selected columns; `None` if the mapping drops it.
     pub(super) fn read(&mut self, row: &Row) -> Result<Option<DecodedRow<'_>>, DataError> {
         {
-            let mut held = self.slot.borrow_mut();
-            held.row.start(row.line(), self.selected.len());
-            (0..self.selected.len()).for_each(|at| held.row.copy(at, row, at));
-            held.is_new = true;
+            let mut pending = self.slot.borrow_mut();
+            pending.row.start(row.line(), self.selected.len());
+            (0..self.selected.len()).for_each(|at| pending.row.copy(at, row, at));
+            pending.is_new = true;
         }
         if !self.table.next(&mut self.row)? {
             return Ok(None);
@@ -140,7 +130,7 @@ impl TypedColumn {
 /// A table that yields only the most recently stored row.
 struct SingleRowTable {
     names: Vec<String>,
-    held: Rc<RefCell<PendingRow>>,
+    pending: Rc<RefCell<PendingRow>>,
 }
 
 #[derive(Default)]
@@ -154,14 +144,14 @@ impl Table for SingleRowTable {
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
         let names = Names::new(self.names.iter().map(String::as_bytes));
         let positions: Result<_, _> = columns.iter().map(|column| names.find(column)).collect();
-        self.held.borrow_mut().selected = positions?;
+        self.pending.borrow_mut().selected = positions?;
         Ok(())
     }
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
-        let mut held = self.held.borrow_mut();
-        std::mem::swap(row, &mut held.row);
-        Ok(std::mem::take(&mut held.is_new))
+        let mut pending = self.pending.borrow_mut();
+        std::mem::swap(row, &mut pending.row);
+        Ok(std::mem::take(&mut pending.is_new))
     }
 
     fn names(&self) -> Option<Vec<String>> {

@@ -99,7 +99,7 @@ pub enum Classes {
         /// Ascending from the lowest finite number.
         cuts: Vec<f64>,
         /// Numbers whose cells are grouped by exact text instead.
-        apart: Vec<f64>,
+        exact_values: Vec<f64>,
     },
     /// Timestamps within [`Classes::YEARS`] that fall into one period of local time form a class, represented by the
     /// period's local start. Other timestamps represent themselves.
@@ -120,7 +120,7 @@ pub enum Periods {
     Every(TimeUnit),
 }
 
-/// A power of `(number - middle) / half`, clamped to [-1, 1].
+/// A power of `(number - middle) / half_range`, clamped to [-1, 1].
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Factor {
     /// The column.
@@ -128,7 +128,7 @@ pub struct Factor {
     /// The midpoint of the column's bounds.
     pub middle: f64,
     /// Half the distance between the bounds.
-    pub half: f64,
+    pub half_range: f64,
     /// 1 or 2.
     pub power: u8,
 }
@@ -144,7 +144,7 @@ impl Selection {
 }
 
 impl Factor {
-    /// Maximum magnitude of a request's bounds. `half` must be at least its inverse, so that no intermediate result
-    /// overflows.
+    /// Maximum magnitude of a request's bounds. `half_range` must be at least its inverse, so that no intermediate
+    /// result overflows.
     pub const MAX_BOUND: f64 = 1e100;
 }

@@ -34,12 +34,12 @@ pub(super) fn for_query(
         Some(filter) => selector.select_rows(filter, true),
         None => Ok(Selection::ALL_ROWS),
     };
-    let asked = rows(&spec.filter)?;
+    let requested = rows(&spec.filter)?;
     if spec.tables.iter().any(|table| table.filter.is_none()) {
-        return Ok(asked);
+        return Ok(requested);
     }
     let tables: Result<_, _> = spec.tables.iter().map(|table| rows(&table.filter)).collect();
-    Ok(all(vec![asked, any(tables?)]))
+    Ok(all(vec![requested, any(tables?)]))
 }
 
 struct Selector<'a, 'b> {
@@ -74,7 +74,7 @@ impl Selector<'_, '_> {
             | Filter::Missing { column } => column,
         };
         let at = column_index(name, self.spec);
-        let (Some(asked), Some(source)) =
+        let (Some(requested), Some(source)) =
             (self.spec.columns.get(name), self.reader.sources.get(at))
         else {
             return Ok(Selection::ALL_ROWS);
@@ -83,7 +83,7 @@ impl Selector<'_, '_> {
             (Some(typed), _) => {
                 let is_instant = typed.cell_type == CellType::Instant;
                 let margin = if is_instant { self.reader.zone.max_offset() } else { 0 };
-                let ranges = Ranges { query_column: asked, typed, margin };
+                let ranges = Ranges { query_column: requested, typed, margin };
                 Ok(match filter {
                     Filter::Compare { is, to, .. } => ranges.compared(*is, *to, expected),
                     Filter::Missing { .. } if expected => ranges.missing(),
@@ -120,10 +120,10 @@ impl Selector<'_, '_> {
             }
         }
         let bytes = texts.iter().map(|text| text.len() + 1).sum();
-        let Some(room) = self.remaining_bytes.checked_sub(bytes) else {
+        let Some(remaining_bytes) = self.remaining_bytes.checked_sub(bytes) else {
             return Ok(Selection::ALL_ROWS);
         };
-        self.remaining_bytes = room;
+        self.remaining_bytes = remaining_bytes;
         let among = (!texts.is_empty()).then_some(Selection::Among(column, texts));
         Ok(any(among.into_iter().chain(null).collect()))
     }
@@ -133,10 +133,14 @@ impl Selector<'_, '_> {
         let (mut row, mut values) = (Row::default(), Vec::new());
         for text in texts.into_iter().map(Some).chain([None]) {
             row.start(1, self.reader.selected.len());
-            for (place, _) in
-                self.reader.selected.iter().enumerate().filter(|(_, of)| **of == column)
+            for (position, _) in self
+                .reader
+                .selected
+                .iter()
+                .enumerate()
+                .filter(|(_, selected_column)| **selected_column == column)
             {
-                row.set_text(place, text.as_deref().unwrap_or_default().as_bytes());
+                row.set_text(position, text.as_deref().unwrap_or_default().as_bytes());
             }
             let value = self.reader.read(&row)?.and_then(|read| read.cells.get(at).copied());
             let Some(value) = value else { return Ok(None) };

@@ -44,7 +44,8 @@ pub(super) struct Totals<'a> {
 
 /// A row's contribution to one sum. Column indices refer to the query.
 enum Term {
-    /// 1 if whether any of these columns is missing equals `missing`, and otherwise 0.
+    /// Counts the rows in which any of these columns is missing if `missing` is true, and otherwise the rows in which
+    /// none is.
     Count { columns: Vec<usize>, missing: bool },
     /// The product of the factors if all are numbers, with the index of the database sum that holds it. There is no
     /// index if the product is constant within a group.
@@ -58,12 +59,13 @@ impl<'a> Totals<'a> {
         grid: Grid,
         summed: Vec<Option<usize>>,
     ) -> Result<Self, DataError> {
-        let nothing = || DataError::Malformed("the query has nothing to sum".to_owned());
-        let (layout, locator) = spec.layout().zip(Sums::new(spec, grid)).ok_or_else(nothing)?;
+        let empty_query_error = || DataError::Malformed("the query has nothing to sum".to_owned());
+        let (layout, locator) =
+            spec.layout().zip(Sums::new(spec, grid)).ok_or_else(empty_query_error)?;
         let mut products = Vec::new();
         let mut term = |measure| Term::from_measure(measure, spec, &summed, &mut products);
         let tables = spec.tables.iter().map(|table| table.measures().map(&mut term).collect());
-        let (tables, fine) = (tables.collect(), vec![0; layout.len()]);
+        let (tables, fixed_point) = (tables.collect(), vec![0; layout.len()]);
         let (rows, bad_numbers, numbers) = (0, 0, vec![(0, 0); spec.columns.len()]);
         Ok(Self {
             products,
@@ -72,7 +74,7 @@ impl<'a> Totals<'a> {
             layout,
             locator,
             tables,
-            exact_sums: fine,
+            exact_sums: fixed_point,
             rows,
             bad_numbers,
             numbers,
@@ -87,30 +89,33 @@ impl<'a> Totals<'a> {
         group: &Row,
         at: usize,
     ) -> Result<(), DataError> {
-        let whole = |at: usize| std::str::from_utf8(group.untrimmed_text(at)).ok()?.parse().ok();
-        let numbers: Option<Vec<i128>> = (at..=at + self.products.len()).map(whole).collect();
+        let integer_at =
+            |at: usize| std::str::from_utf8(group.untrimmed_text(at)).ok()?.parse().ok();
+        let numbers: Option<Vec<i128>> = (at..=at + self.products.len()).map(integer_at).collect();
         let numbers = numbers.as_deref().and_then(<[i128]>::split_first);
         let numbers = numbers.and_then(|(rows, sums)| Some((u64::try_from(*rows).ok()?, sums)));
         let (rows, sums) = numbers
             .ok_or_else(|| DataError::Database("the database's sums are not numbers".into()))?;
-        let Self { layout, locator, tables, exact_sums: fine, .. } = self;
-        locator.for_each_match(read.cells, |matching| {
-            let table = layout.tables.get(matching.table).zip(tables.get(matching.table));
-            let Some((place, terms)) = table else { return };
-            let (group, band) = (matching.cell / place.bands, matching.cell % place.bands);
-            let first = group * layout.width + place.at + band * place.measures;
-            for (sum, term) in fine.iter_mut().skip(first).zip(terms) {
-                let added = term.sum(read.cells, rows, sums) * i128::from(matching.holds);
+        let Self { layout, locator, tables, exact_sums: fixed_point, .. } = self;
+        locator.for_each_match(read.cells, |row_match| {
+            let table = layout.tables.get(row_match.table).zip(tables.get(row_match.table));
+            let Some((table_layout, terms)) = table else { return };
+            let (group, band) =
+                (row_match.cell / table_layout.bands, row_match.cell % table_layout.bands);
+            let first = group * layout.width + table_layout.at + band * table_layout.measures;
+            for (sum, term) in fixed_point.iter_mut().skip(first).zip(terms) {
+                let added = term.sum(read.cells, rows, sums) * i128::from(row_match.holds);
                 *sum = sum.saturating_add(added);
             }
         });
         self.rows = self.rows.saturating_add(rows);
         self.bad_numbers = self.bad_numbers.saturating_add(read.bad_numbers.saturating_mul(rows));
         let columns = self.spec.columns.values().zip(read.cells).zip(&mut self.numbers);
-        for ((column, cell), (all, beyond)) in columns {
+        for ((column, cell), (all, out_of_bounds)) in columns {
             if let (Some((min, max)), CellValue::Number(number)) = (column.bounds(), cell) {
                 *all = all.saturating_add(rows);
-                *beyond = beyond.saturating_add(rows * u64::from(!(min..=max).contains(number)));
+                *out_of_bounds =
+                    out_of_bounds.saturating_add(rows * u64::from(!(min..=max).contains(number)));
             }
         }
         Ok(())
@@ -118,12 +123,12 @@ impl<'a> Totals<'a> {
 
     /// Rounds the sums to the grid.
     pub(super) fn finish<R: RngCore + ?Sized>(self, rng: &mut R) -> QuerySums {
-        let share = |(name, (all, beyond)): (&String, &(u64, u64))| {
-            let share = *beyond as f64 / (*all).max(1) as f64;
+        let share = |(name, (all, out_of_bounds)): (&String, &(u64, u64))| {
+            let share = *out_of_bounds as f64 / (*all).max(1) as f64;
             let is_notable = share >= NOTABLE_FRACTION && is_clamped(self.spec, name);
             is_notable.then(|| (name.clone(), (100.0 * share).round() as u64))
         };
-        let beyond = self.spec.columns.keys().zip(&self.numbers).filter_map(share).collect();
+        let out_of_bounds = self.spec.columns.keys().zip(&self.numbers).filter_map(share).collect();
         let sums = self
             .exact_sums
             .iter()
@@ -134,7 +139,7 @@ impl<'a> Totals<'a> {
             rows: self.rows,
             skipped_rows: 0,
             bad_numbers: self.bad_numbers,
-            clamped_columns: beyond,
+            clamped_columns: out_of_bounds,
         }
     }
 }
@@ -160,7 +165,7 @@ impl Term {
         let factor = |(name, power): (&String, u8)| {
             let (min, max) = spec.columns.get(name).and_then(Column::bounds).unwrap_or((-1.0, 1.0));
             let (middle, half) = (f64::midpoint(min, max), (max - min) / 2.0);
-            Factor { column: column_index(name, spec), middle, half, power }
+            Factor { column: column_index(name, spec), middle, half_range: half, power }
         };
         let factors: Vec<Factor> = columns.iter().zip(powers).map(factor).collect();
         let in_database =
@@ -187,8 +192,9 @@ impl Term {
             }
             Self::Product(factors, sum) => (factors, sum),
         };
-        let value = |Factor { column, middle, half, power }: &Factor| match value_at(cells, *column)
-        {
+        let value = |Factor { column, middle, half_range: half, power }: &Factor| match value_at(
+            cells, *column,
+        ) {
             CellValue::Number(number) => {
                 ((number - middle) / half).clamp(-1.0, 1.0).powi(i32::from(*power))
             }
@@ -204,10 +210,10 @@ impl Term {
 }
 
 /// Rounds a fixed-point sum stochastically to grid steps.
-fn round_to_grid(fine: i128, grid: Grid, random: u64) -> i64 {
+fn round_to_grid(fixed_point: i128, grid: Grid, random: u64) -> i64 {
     // The step is a power of two, so the remainder is uniform.
     let step = i128::from((FIXED_POINT_SCALE / grid.steps().max(1)).max(1));
-    let steps = fine.saturating_add(i128::from(random) % step).div_euclid(step);
+    let steps = fixed_point.saturating_add(i128::from(random) % step).div_euclid(step);
     steps.clamp(i64::MIN.into(), i64::MAX.into()) as i64
 }
 
@@ -233,13 +239,13 @@ mod tests {
     }
 
     #[test]
-    fn the_mean_of_the_rounded_sum_is_the_sum() {
+    fn stochastic_rounding_is_unbiased() {
         // One step of this grid is eight steps of the finest grid.
         let grid = Grid::finest(1 << 17);
-        for fine in -20..20 {
+        for fixed_point in -20..20 {
             assert_eq!(
-                (0..8).map(|random| round_to_grid(fine, grid, random)).sum::<i64>(),
-                fine as i64
+                (0..8).map(|random| round_to_grid(fixed_point, grid, random)).sum::<i64>(),
+                fixed_point as i64
             );
         }
     }

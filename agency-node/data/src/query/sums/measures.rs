@@ -39,8 +39,8 @@ impl Measures {
             Term::Product(factors) => {
                 self.roundings += 1;
                 for factor in factors {
-                    let kept = (*factor, ByCode::new(factor.column));
-                    self.factors.insert((factor.column, factor.power), kept);
+                    let entry = (*factor, ByCode::new(factor.column));
+                    self.factors.insert((factor.column, factor.power), entry);
                 }
             }
         }
@@ -87,8 +87,8 @@ impl Measures {
                     any_missing.clear();
                     any_missing.resize(rows, false);
                     for missing in columns.iter().filter_map(|column| missing.get(column)) {
-                        for (any, is) in any_missing.iter_mut().zip(&missing.rows) {
-                            *any |= is;
+                        for (any, is_missing) in any_missing.iter_mut().zip(&missing.rows) {
+                            *any |= is_missing;
                         }
                     }
                     let (one, wanted) = (grid.steps() * weight, *wanted);
@@ -96,26 +96,29 @@ impl Measures {
                         *steps = one & mask(holds & (*any == wanted));
                     }
                 }
-                Term::Product(read) => {
+                Term::Product(term_factors) => {
                     products.clear();
                     products.resize(rows, 1.0);
-                    for (_, values) in
-                        read.iter().filter_map(|of| factors.get(&(of.column, of.power)))
-                    {
+                    for (_, values) in term_factors.iter().filter_map(|term_factor| {
+                        factors.get(&(term_factor.column, term_factor.power))
+                    }) {
                         for (product, value) in products.iter_mut().zip(&values.rows) {
                             *product *= value;
                         }
                     }
                     drawn.resize(rows, 0);
-                    let (own, fine, weight) = (*used, grid.steps() as f64, weight);
+                    let (rounding_index, grid_steps, weight) = (*used, grid.steps() as f64, weight);
                     for (drawn, row) in
                         drawn.iter_mut().zip(random.as_chunks().0.chunks_exact(*roundings))
                     {
-                        *drawn = u32::from_le_bytes(row.get(own).copied().unwrap_or_default());
+                        *drawn = u32::from_le_bytes(
+                            row.get(rounding_index).copied().unwrap_or_default(),
+                        );
                     }
                     *used += 1;
                     for (((steps, holds), product), drawn) in each.zip(&*products).zip(&*drawn) {
-                        *steps = (round_to_grid(*product, fine, *drawn) * weight) & mask(*holds);
+                        *steps =
+                            (round_to_grid(*product, grid_steps, *drawn) * weight) & mask(*holds);
                     }
                 }
             },

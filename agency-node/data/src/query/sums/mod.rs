@@ -36,7 +36,7 @@ pub(super) struct RowMatch {
     /// The row's result cell in that table.
     pub(super) cell: usize,
     /// Whether a person counts once in a cell.
-    pub(super) once: bool,
+    pub(super) once_per_person: bool,
     /// Whether the table's conditions hold.
     pub(super) holds: bool,
 }
@@ -63,7 +63,8 @@ struct Table<'a> {
 
 /// A row's contribution to one sum.
 enum Term {
-    /// 1 if whether any of these columns is missing equals `missing`, and otherwise 0.
+    /// Counts the rows in which any of these columns is missing if `missing` is true, and otherwise the rows in which
+    /// none is.
     Count { columns: Vec<usize>, missing: bool },
     /// The product of these factors, or 0 if any is missing.
     Product(Vec<Factor>),
@@ -74,7 +75,7 @@ enum Term {
 struct Factor {
     column: usize,
     middle: f64,
-    half: f64,
+    half_range: f64,
     power: u8,
 }
 
@@ -87,7 +88,7 @@ impl<'a> Sums<'a> {
             filter: Condition::from_filter(spec.filter.as_ref(), spec),
             groups: spec.groups.iter().map(|key| GroupingKey::new(key, spec)).collect(),
             tables: tables
-                .map(|(tally, place)| Table::new(tally, *place, layout.width, spec))
+                .map(|(tally, table_layout)| Table::new(tally, *table_layout, layout.width, spec))
                 .collect(),
         };
         Some(Self { matcher: rows, grid, sums: vec![0; layout.len()] })
@@ -142,7 +143,7 @@ impl<'a> RowMatcher<'a> {
             let holds = selected.min(table.filter.evaluate(row)) == Truth::Yes;
             let band = table.bands.as_ref().map_or(0, |key| key.cell(row));
             let cell = group * table.layout.bands + band;
-            (table, RowMatch { table: number, cell, once: table.persons, holds })
+            (table, RowMatch { table: number, cell, once_per_person: table.persons, holds })
         })
     }
 }
@@ -165,13 +166,13 @@ impl<'a> GroupingKey<'a> {
 }
 
 impl<'a> Table<'a> {
-    fn new(tally: &'a Tally, place: TableLayout, width: usize, spec: &QuerySpec) -> Self {
+    fn new(tally: &'a Tally, table_layout: TableLayout, width: usize, spec: &QuerySpec) -> Self {
         Self {
             filter: Condition::from_filter(tally.filter.as_ref(), spec),
             bands: tally.bands.as_ref().map(|key| GroupingKey::new(key, spec)),
             persons: tally.persons,
             weight: i64::from(tally.weight.max(1)),
-            layout: place,
+            layout: table_layout,
             width,
             terms: tally.measures().map(|measure| Term::from_measure(measure, spec)).collect(),
         }
@@ -200,13 +201,15 @@ impl<'a> Table<'a> {
 
 impl Term {
     fn from_measure(measure: Measure<'_>, spec: &QuerySpec) -> Self {
-        let places =
+        let column_indices =
             |columns: &[String]| columns.iter().map(|name| column_index(name, spec)).collect();
         match measure {
             Measure::Rows => Self::Count { columns: Vec::new(), missing: false },
-            Measure::Missing(columns) => Self::Count { columns: places(columns), missing: true },
+            Measure::Missing(columns) => {
+                Self::Count { columns: column_indices(columns), missing: true }
+            }
             Measure::Product(columns, [0, 0]) => {
-                Self::Count { columns: places(columns), missing: false }
+                Self::Count { columns: column_indices(columns), missing: false }
             }
             Measure::Product(columns, powers) => {
                 let factors = columns.iter().zip(powers);
@@ -245,7 +248,7 @@ impl Factor {
             Some((min, max)) => (f64::midpoint(min, max), (max - min) / 2.0),
             None => (0.0, f64::INFINITY),
         };
-        Self { column: column_index(name, spec), middle, half, power }
+        Self { column: column_index(name, spec), middle, half_range: half, power }
     }
 
     /// Returns the factor's value, or NaN if the cell is missing, even for a power of 0.
@@ -253,7 +256,7 @@ impl Factor {
     fn value(&self, row: &[CellValue]) -> f64 {
         match value_at(row, self.column) {
             CellValue::Number(number) => {
-                let scaled = ((number - self.middle) / self.half).clamp(-1.0, 1.0);
+                let scaled = ((number - self.middle) / self.half_range).clamp(-1.0, 1.0);
                 // `powi` would cost a function call per cell.
                 (0..self.power).fold(1.0, |product, _| product * scaled)
             }

@@ -35,7 +35,7 @@ struct BatchMatcher {
 /// The results of matching a batch against one table.
 pub(in crate::query) struct BatchMatches {
     table: usize,
-    once: bool,
+    once_per_person: bool,
     /// For each row, the index of its result cell or of that cell's first sum. Every index fits in 32 bits.
     cells: Vec<u32>,
     holds: Vec<bool>,
@@ -45,16 +45,16 @@ impl BatchAccumulator {
     /// Creates empty caches for these sums.
     pub(in crate::query) fn new(sums: &Sums<'_>) -> Self {
         let RowMatcher { filter, groups, tables } = &sums.matcher;
-        let of_table = |table: &Table<'_>| {
+        let table_matcher = |table: &Table<'_>| {
             let bands = table.bands.as_ref().map_or(UNLISTED, |bands| bands.column);
             (BatchCondition::from_condition(&table.filter), ByCode::new(bands))
         };
         let mut measures = Measures::default();
-        tables.iter().flat_map(|table| &table.terms).for_each(|add| measures.register(add));
+        tables.iter().flat_map(|table| &table.terms).for_each(|term| measures.register(term));
         let batch_matcher = BatchMatcher {
             filter: BatchCondition::from_condition(filter),
             groups: groups.iter().map(|key| ByCode::new(key.column)).collect(),
-            tables: tables.iter().map(of_table).collect(),
+            tables: tables.iter().map(table_matcher).collect(),
         };
         Self { batch_matcher, measures, steps: Default::default(), rows_seen: 0 }
     }
@@ -73,18 +73,18 @@ impl BatchAccumulator {
         let matches =
             batch_matcher.locate(rows, columns, |table| (table.width, table.layout.measures));
         for (table, BatchMatches { cells: first, holds, .. }) in rows.tables.iter().zip(matches) {
-            let is_divided = !rows.groups.is_empty() || table.bands.is_some();
+            let is_grouped = !rows.groups.is_empty() || table.bands.is_some();
             // No row adds more to any sum than it adds to a count.
             let may_overflow = rows_seen.checked_mul(grid.steps() * table.weight).is_none();
-            for (at, adds) in (table.layout.at..)
+            for (at, terms) in (table.layout.at..)
                 .step_by(MEASURES_PER_PASS)
                 .zip(table.terms.chunks(MEASURES_PER_PASS))
             {
-                for (add, steps) in adds.iter().zip(&mut *steps) {
-                    measures.compute_steps(add, (holds.as_slice(), table.weight), *grid, steps);
+                for (term, steps) in terms.iter().zip(&mut *steps) {
+                    measures.compute_steps(term, (holds.as_slice(), table.weight), *grid, steps);
                 }
                 let (sums, [a, b, c, d]) = (sums.get_mut(at..).unwrap_or_default(), &*steps);
-                match adds.len() {
+                match terms.len() {
                     used if may_overflow => {
                         for (at, steps) in steps.iter().take(used).enumerate() {
                             for (first, steps) in first.iter().zip(steps) {
@@ -93,7 +93,7 @@ impl BatchAccumulator {
                             }
                         }
                     }
-                    used if !is_divided => {
+                    used if !is_grouped => {
                         let all = sums.iter_mut().zip(&*steps).take(used);
                         all.for_each(|(sum, steps)| *sum += steps.iter().sum::<i64>());
                     }
@@ -133,17 +133,22 @@ impl BatchMatcher {
         }
         let mut matches = Vec::new();
         for (table, (filter, bands)) in rows.tables.iter().zip(&mut self.tables) {
-            let own = filter.evaluate(columns);
-            let both = |(selected, own): (&Truth, &Truth)| {
-                (*selected == Truth::Yes) & (*own == Truth::Yes)
+            let table_match = filter.evaluate(columns);
+            let both = |(selected, table_match): (&Truth, &Truth)| {
+                (*selected == Truth::Yes) & (*table_match == Truth::Yes)
             };
-            let holds = selected.iter().zip(&own).map(both).collect();
+            let holds = selected.iter().zip(&table_match).map(both).collect();
             let (mut cells, (outer, inner)) = (groups.clone(), strides(table));
             match &table.bands {
                 Some(key) => apply_key(&mut cells, (outer, inner), (key, bands), columns),
                 None => cells.iter_mut().for_each(|cell| *cell = cell.wrapping_mul(outer as u32)),
             }
-            matches.push(BatchMatches { table: matches.len(), once: table.persons, cells, holds });
+            matches.push(BatchMatches {
+                table: matches.len(),
+                once_per_person: table.persons,
+                cells,
+                holds,
+            });
         }
         matches
     }
@@ -155,7 +160,7 @@ impl BatchMatches {
     pub(in crate::query) fn row(&self, at: usize) -> RowMatch {
         let cell = self.cells.get(at).map_or(0, |cell| *cell as usize);
         let holds = self.holds.get(at).is_some_and(|holds| *holds);
-        RowMatch { table: self.table, cell, once: self.once, holds }
+        RowMatch { table: self.table, cell, once_per_person: self.once_per_person, holds }
     }
 }
 

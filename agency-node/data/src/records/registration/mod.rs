@@ -138,23 +138,25 @@ impl Records {
         if self.mapping.has_detected_format() {
             return;
         }
-        let reading = self.read_options();
-        if let (Some(other), Some(form)) = (findings.structure.other_lines_above, findings.form) {
-            let above = form.lines_above.unwrap_or(0);
+        let options = self.read_options();
+        if let (Some(other), Some(dialect)) =
+            (findings.structure.other_lines_above, findings.dialect)
+        {
+            let above = dialect.lines_above.unwrap_or(0);
             needed.file_key(
                 format!("the header may be line {} or line {}", above + 1, other + 1),
                 format!("lines_above = {}  # or {}", above.max(other), above.min(other)),
             );
         }
-        if let Some(form) = findings.form.filter(|form| form.delimiter.is_some()) {
-            let quoting = reading.csv.quoting.or_else(|| infer_quoting(form, findings, needed));
+        if let Some(dialect) = findings.dialect.filter(|dialect| dialect.delimiter.is_some()) {
+            let quoting = options.csv.quoting.or_else(|| infer_quoting(dialect, findings, needed));
             if quoting.is_some() {
-                findings.form =
-                    Some(CsvDialect { quoting, multiline: None, text_rule: None, ..form });
+                findings.dialect =
+                    Some(CsvDialect { quoting, multiline: None, text_rule: None, ..dialect });
                 findings.lost_texts = None;
             }
         }
-        if let (Some(declared), Some(found)) = (reading.encoding, findings.structure.encoding)
+        if let (Some(declared), Some(found)) = (options.encoding, findings.structure.encoding)
             && declared != found
         {
             needed.file_key(
@@ -162,7 +164,7 @@ impl Records {
                 format!("encoding = \"{}\"", found.name()),
             );
         }
-        if let (None, Some(columns)) = (&reading.folder_columns, &findings.structure.columns)
+        if let (None, Some(columns)) = (&options.folder_columns, &findings.structure.columns)
             && !findings.structure.tied_columns.is_empty()
         {
             let tied = &findings.structure.tied_columns;
@@ -181,15 +183,15 @@ impl Records {
     }
 }
 
-/// The quoting of a CSV file. `None` keeps the rule in `form`, where every row has a quoted text and so no line of a text can
-/// pass for a row.
+/// The quoting of a CSV file. `None` keeps the rule in `dialect`, where every row has a quoted text and so no line of a
+/// text can pass for a row.
 fn infer_quoting(
-    form: CsvDialect,
+    dialect: CsvDialect,
     findings: &Findings,
     needed: &mut MissingSettings,
 ) -> Option<Quoting> {
     let quotes = findings.structure.quotes;
-    let has_multiline = form.multiline == Some(true);
+    let has_multiline = dialect.multiline == Some(true);
     if let Some(line) = quotes.stray_mark {
         needed.file_key(
             format!(
@@ -207,7 +209,7 @@ fn infer_quoting(
             format!("a backslash escapes a quotation mark in line {escape}, but seems to be text in line {literal}"),
             "quoting = \"backslash\"  # or \"standard\"".to_owned(),
         );
-    } else if form.text_rule.is_some_and(|rule| rule.quoted) && findings.lost_texts.is_none() {
+    } else if dialect.text_rule.is_some_and(|rule| rule.quoted) && findings.lost_texts.is_none() {
         return None;
     }
     Some(if quotes.backslash.is_some() { Quoting::Backslash } else { Quoting::Standard })
@@ -220,16 +222,17 @@ fn resolve_columns(mapping: &Mapping, findings: &mut Findings, needed: &mut Miss
     let declared: BTreeMap<String, (String, ColumnFormat)> = mapping.declared_formats();
     let is_inferred =
         |name: &String| mapping.infers_formats() && !declared.contains_key(&column_key(name));
-    let Findings { written, types, typed, optional, ambiguous: unclear, outliers, .. } = findings;
+    let Findings { column_formats: written, types, typed, optional, ambiguous, outliers, .. } =
+        findings;
     // Without the types that the survey proposes, no format is optional.
     let has_type =
         |name: &String| !mapping.has_column_types() || mapping.column_type(name).is_some();
     written.retain(|name, _| is_inferred(name) && !(optional.contains(name) && has_type(name)));
     types.retain(|name, _| is_inferred(name) || typed.contains(name));
     outliers.retain(|(name, _)| is_inferred(name));
-    unclear.retain(|open| {
-        let is_stored = open.setting == Setting::Type && mapping.has_column_types();
-        is_inferred(&open.column) && mapping.exposes(&open.column) && !is_stored
+    ambiguous.retain(|ambiguity| {
+        let is_stored = ambiguity.setting == Setting::Type && mapping.has_column_types();
+        is_inferred(&ambiguity.column) && mapping.exposes(&ambiguity.column) && !is_stored
     });
     let typed: BTreeSet<String> = typed.iter().map(|name| column_key(name)).collect();
     for (key, (name, format)) in declared {
@@ -246,9 +249,9 @@ fn resolve_columns(mapping: &Mapping, findings: &mut Findings, needed: &mut Miss
             written.insert(name, shared);
         }
     }
-    for open in unclear.iter().filter(|open| open.setting != Setting::FirstYear) {
-        needed.problems.push(format!("{}: {}", open.column, open.problem));
-        needed.sections.push(open.section());
+    for ambiguity in ambiguous.iter().filter(|ambiguity| ambiguity.setting != Setting::FirstYear) {
+        needed.problems.push(format!("{}: {}", ambiguity.column, ambiguity.problem));
+        needed.sections.push(ambiguity.section());
     }
     if findings.has_untracked_columns && mapping.infers_formats() {
         needed.file_key(

@@ -27,7 +27,8 @@ impl Export {
     }
 }
 
-/// The stored mapping, or the lines that the refusal asks for.
+/// Registers the file with the owner's mapping `own`. Returns the stored mapping, or the mapping lines that the refusal
+/// suggests.
 fn register(path: &Path, own: &str) -> Result<String, String> {
     match Records::new(path.to_owned(), Source::File, Some(own)).unwrap().register() {
         Ok(registration) => Ok(format!("{own}\n{}", registration.stored)),
@@ -50,7 +51,7 @@ fn numbers(path: &Path, mapping: &str, column: &str) -> Vec<Option<f64>> {
 }
 
 #[test]
-fn a_refusal_has_lines_that_settle_it() {
+fn refusal_suggests_mapping_lines_that_resolve_it() {
     let notes = format!("1,\"a\n{}b\",1\n", "2,ok,1\n".repeat(500));
     for (table, line, first) in [
         ("x;y\n7.412;1\n7.389;2\n".to_owned(), "decimal = \",\"  # or \".\"", Some(7412.0)),
@@ -131,11 +132,11 @@ fn mappings_of_earlier_releases_are_read_cell_by_cell() {
 }
 
 #[test]
-fn a_late_text_is_one_row_and_a_late_stray_mark_costs_one_row() {
+fn added_multiline_text_or_stray_quote_affects_only_its_row() {
     let rows = "2,ok\n".repeat(500);
     let export = Export::new("t.csv", format!("x,note\n{rows}"));
     let mapping = register(&export.path, "").unwrap();
-    for (late, count) in [
+    for (added_rows, count) in [
         (format!("1,\"she wrote:\n{rows}2,ok\"\n"), 501),
         (format!("1,\"a\\\"\"\n{rows}Regards,\"\n3,\"\nb\"\n"), 502),
         ("1,\"5 mm cut\n".to_owned(), 500),
@@ -143,8 +144,8 @@ fn a_late_text_is_one_row_and_a_late_stray_mark_costs_one_row() {
         (format!("1,\"5 mm cut\n{rows}3,\"\nbegins with a line break\"\n"), 1001),
         (format!("1,\"5 mm cut\n{rows}3,\",x\"\n3,\"\"\n"), 1002),
     ] {
-        export.write(format!("x,note\n{late}{rows}"));
-        assert_eq!(numbers(&export.path, &mapping, "x").len(), count, "{late:.30}");
+        export.write(format!("x,note\n{added_rows}{rows}"));
+        assert_eq!(numbers(&export.path, &mapping, "x").len(), count, "{added_rows:.30}");
     }
 }
 
@@ -160,7 +161,7 @@ fn the_first_row_does_not_choose_the_encoding_of_json_lines() {
 }
 
 #[test]
-fn an_invalid_character_of_utf_16_costs_no_other_row() {
+fn invalid_utf_16_character_affects_no_other_row() {
     let encoded = |odd: &[u16]| -> Vec<u8> {
         let (before, after) = ("\u{feff}x,note\n1,a".encode_utf16(), "\n2,b\n".encode_utf16());
         before.chain(odd.iter().copied()).chain(after).flat_map(u16::to_le_bytes).collect()
@@ -174,7 +175,7 @@ fn an_invalid_character_of_utf_16_costs_no_other_row() {
 }
 
 #[test]
-fn no_late_file_makes_a_parquet_folder_unreadable() {
+fn parquet_folder_stays_readable_when_bad_files_are_added() {
     let folder = tempfile::tempdir().unwrap();
     let (root, rows) = (folder.path(), [(1, None, None, None, 1), (2, None, None, None, 1)]);
     parquet(&root.join("1.parquet"), &rows);

@@ -33,9 +33,9 @@ impl ColumnStats {
         let class = Class::from_text(text);
         let is_plain = matches!(class, Class::Small | Class::Unmarked | Class::Point);
         // Dashes and spreadsheet errors (#NV, #DIV/0!) are placeholders for missing values.
-        let is_gap = || text.starts_with(b"#") || text.iter().all(u8::is_ascii_punctuation);
+        let is_placeholder = || text.starts_with(b"#") || text.iter().all(u8::is_ascii_punctuation);
         let is_code = || missing.iter().any(|code| code.as_bytes() == text);
-        if (!is_plain && (is_gap() || is_missing(text))) || is_code() {
+        if (!is_plain && (is_placeholder() || is_missing(text))) || is_code() {
             return;
         }
         self.counts[class] += 1;
@@ -90,8 +90,9 @@ impl ColumnStats {
             ),
             Inferred::Dates(Some((row, order))) => (
                 counts.sum(|class| match class {
-                    Class::OrderedDate(own, found) => {
-                        own != row || ![order, Order::Same, Order::Ambiguous].contains(&found)
+                    Class::OrderedDate(separator_row, found) => {
+                        separator_row != row
+                            || ![order, Order::Same, Order::Ambiguous].contains(&found)
                     }
                     _ => false,
                 }),
@@ -220,11 +221,11 @@ fn short_date(text: &[u8]) -> Option<(String, Option<(u32, u32)>)> {
         .ok()
         .filter(|text| text.starts_with(|c: char| c.is_ascii_digit()))?;
     let mark = text.chars().find(|letter| !letter.is_ascii_digit())?;
-    let between = if mark.is_ascii_alphabetic() { String::new() } else { mark.to_string() };
+    let separator = if mark.is_ascii_alphabetic() { String::new() } else { mark.to_string() };
     let is_date = |pattern: &str| {
         Pattern::new(pattern, Some(2000)).is_ok_and(|pattern| pattern.read(text).is_some())
     };
-    let named = format!("D{between}MON{between}YY");
+    let named = format!("D{separator}MON{separator}YY");
     if is_date(&named) {
         return Some((named, None));
     }

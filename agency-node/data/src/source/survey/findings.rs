@@ -16,8 +16,8 @@ pub struct Findings {
     /// The number of rows, if all were readable.
     pub rows: Option<u64>,
     /// Columns whose cells agree on a format that is not the default.
-    pub written: BTreeMap<String, ColumnFormat>,
-    /// Columns of `written` whose format few cells show and no cell needs once the column's type is stored.
+    pub column_formats: BTreeMap<String, ColumnFormat>,
+    /// Columns of `column_formats` whose format few cells show and no cell needs once the column's type is stored.
     pub optional: BTreeSet<String>,
     /// Columns that need a setting.
     pub ambiguous: Vec<Ambiguity>,
@@ -30,7 +30,7 @@ pub struct Findings {
     /// Columns of timestamps in UTC or with a UTC offset, whose local time depends on the dataset's time zone.
     pub instants: Vec<String>,
     /// The dialect of a CSV file.
-    pub form: Option<CsvDialect>,
+    pub dialect: Option<CsvDialect>,
     /// Other detected properties of the file's structure.
     pub structure: Structure,
     /// The types of the columns in which a change of notation would alter how cells are read.
@@ -122,8 +122,10 @@ impl Findings {
             findings.ambiguous.extend(stats.century_ambiguity(name));
             let result = match (shared.get(&column_key(name)), result) {
                 (Some(_), _) if !is_format_sensitive(&stats.counts) => continue,
-                (Some(all), Ok(own)) if all.iter().any(|other| Some(other) != all.first()) => {
-                    Err(match own {
+                (Some(all), Ok(own_inference))
+                    if all.iter().any(|other| Some(other) != all.first()) =>
+                {
+                    Err(match own_inference {
                         Inferred::Numbers(_) => UnresolvedSetting::Decimal,
                         Inferred::Dates(order) => {
                             UnresolvedSetting::DateOrder(order.map_or(0, |(row, _)| row))
@@ -157,7 +159,7 @@ impl Findings {
     fn add(&mut self, name: &str, stats: &ColumnStats, inferred: Inferred) {
         let name = || name.to_owned();
         self.types.extend(stats.column_type(inferred).map(|kind| (name(), kind)));
-        self.written.extend(inferred.format().map(|format| (name(), format)));
+        self.column_formats.extend(inferred.format().map(|format| (name(), format)));
         self.optional.extend((inferred.stored(&stats.counts) != inferred).then(name));
         self.outliers.extend(stats.outliers(inferred).map(|remark| (name(), remark)));
         if let Inferred::Numbers(_) = inferred {
@@ -172,7 +174,7 @@ impl Findings {
 
     /// The section `[found]`, if there is anything for it.
     pub(crate) fn structure_toml(&self) -> String {
-        let mut text = self.form.map(form_toml).unwrap_or_default();
+        let mut text = self.dialect.map(dialect_toml).unwrap_or_default();
         if let Some(encoding) = self.structure.encoding {
             text += &format!("encoding = \"{}\"\n", encoding.name());
         }
@@ -194,7 +196,7 @@ impl Findings {
     /// The sections `[written.NAME]`.
     pub fn written_toml(&self) -> String {
         let mut text = String::new();
-        for (name, ColumnFormat { decimal, date, first_year, truth }) in &self.written {
+        for (name, ColumnFormat { decimal, date, first_year, truth }) in &self.column_formats {
             text += &format!("[written.{}]\n", toml_key(name));
             decimal.iter().for_each(|mark| text += &format!("decimal = \"{mark}\"\n"));
             date.iter().for_each(|pattern| text += &format!("date = {}\n", toml_key(pattern)));
@@ -205,7 +207,7 @@ impl Findings {
     }
 }
 
-fn form_toml(
+fn dialect_toml(
     CsvDialect {
         lines_above: above,
         header_lines: header,

@@ -81,9 +81,10 @@ impl FileEvidence {
 
     /// All values that the evidence can have after one row is added, removed or replaced.
     fn neighbours(self) -> Vec<Self> {
-        let near = |count: u64| count.saturating_sub(2)..=count + 2;
-        let with = |points| near(self.commas).map(move |commas| Self { points, commas, ..self });
-        near(self.points).flat_map(with).collect()
+        let nearby_counts = |count: u64| count.saturating_sub(2)..=count + 2;
+        let with =
+            |points| nearby_counts(self.commas).map(move |commas| Self { points, commas, ..self });
+        nearby_counts(self.points).flat_map(with).collect()
     }
 }
 
@@ -210,34 +211,37 @@ pub(super) fn own_decimal_mark(counts: &Counts) -> Option<char> {
 
 fn decimal_mark(counts: &Counts, file: FileEvidence) -> Result<Option<char>, UnresolvedSetting> {
     let (points, commas) = (counts.points(), counts.commas());
-    let (with_point, with_comma) = (counts[Class::AmbiguousPoint], counts[Class::AmbiguousComma]);
+    let (ambiguous_points, ambiguous_commas) =
+        (counts[Class::AmbiguousPoint], counts[Class::AmbiguousComma]);
     match own_decimal_mark(counts) {
-        Some('.') => return Ok((with_comma > with_point).then_some('.')),
+        Some('.') => return Ok((ambiguous_commas > ambiguous_points).then_some('.')),
         Some(mark) => return Ok(Some(mark)),
-        None if with_point + with_comma > 0 => {}
+        None if ambiguous_points + ambiguous_commas > 0 => {}
         None if points + commas == 0 => return Ok(None),
         None => return Err(UnresolvedSetting::MixedDecimals),
     }
-    let shows = |own, contrary| is_enough(own, with_point + with_comma) && agree(own, contrary);
-    let is_comma_file = file.semicolons && shows(file.commas, file.points);
+    let is_supported =
+        |own, contrary| is_enough(own, ambiguous_points + ambiguous_commas) && agree(own, contrary);
+    let is_comma_file = file.semicolons && is_supported(file.commas, file.points);
     // Thousands have unmarked numbers below 1,000 beside them and none above. Fixed decimals have neither.
     let small = counts[Class::Small];
     let has_thousands = |marked, contrary| {
         is_enough(small, marked) && agree(small, counts[Class::Unmarked] + contrary)
     };
-    if agree(with_point, with_comma + commas) {
-        let has_points = is_enough(file.points, with_point) && 2 * file.points >= file.commas;
-        if has_points || !(file.semicolons || is_enough(file.commas, with_point)) {
+    if agree(ambiguous_points, ambiguous_commas + commas) {
+        let has_points = is_enough(file.points, ambiguous_points) && 2 * file.points >= file.commas;
+        if has_points || !(file.semicolons || is_enough(file.commas, ambiguous_points)) {
             return Ok(None);
         }
-        if is_comma_file && has_thousands(with_point, points) {
+        if is_comma_file && has_thousands(ambiguous_points, points) {
             return Ok(Some(','));
         }
-    } else if is_comma_file && agree(with_comma, with_point + points) {
+    } else if is_comma_file && agree(ambiguous_commas, ambiguous_points + points) {
         return Ok(Some(','));
-    } else if !file.semicolons && agree(with_comma, with_point + commas) {
-        let is_us_export = has_thousands(with_comma, commas) && !is_enough(file.commas, with_comma);
-        if shows(file.points, file.commas) || is_us_export {
+    } else if !file.semicolons && agree(ambiguous_commas, ambiguous_points + commas) {
+        let is_us_export =
+            has_thousands(ambiguous_commas, commas) && !is_enough(file.commas, ambiguous_commas);
+        if is_supported(file.points, file.commas) || is_us_export {
             return Ok(Some('.'));
         }
     }

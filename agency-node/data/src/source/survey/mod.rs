@@ -139,8 +139,8 @@ impl ColumnSurvey {
         let Self { names, columns, long_numbers, rows, non_utf8_rows, is_dos_text } = self;
         let long = names.iter().zip(long_numbers).filter(|(_, is_long)| *is_long);
         let long_numbers = long.map(|(name, _)| name.clone()).collect();
-        let Notes { form, mut structure, lost_texts, types, instants, .. } = notes;
-        let semicolons = form.is_some_and(|form| form.delimiter == Some(b';'));
+        let Notes { dialect, mut structure, lost_texts, types, instants, .. } = notes;
+        let semicolons = dialect.is_some_and(|dialect| dialect.delimiter == Some(b';'));
         let mut findings = Findings::from_columns(&columns, &names, semicolons);
         findings.instants.extend(instants);
         // Types from the schema override inferred ones.
@@ -149,7 +149,7 @@ impl ColumnSurvey {
         structure.columns.iter_mut().for_each(|all| all.retain(|name| names.contains(name)));
         let rows = Some(rows);
         Findings {
-            form,
+            dialect,
             structure,
             long_numbers,
             lost_texts,

@@ -9,12 +9,13 @@ fn from_csv(text: &str) -> Findings {
     survey(&mut table.unwrap(), &["-99,0".to_owned()]).unwrap()
 }
 
-/// The result for a column with so many of each cell: its settings, or `open` and the setting that it needs.
+/// Surveys a column of `(cell, count)` pairs. Returns the inferred settings, or `ambiguity` followed by the setting
+/// that must be declared.
 fn inferred(cells: &[(&str, usize)]) -> String {
     let rows: String = cells.iter().map(|(cell, n)| format!("\"{cell}\",a\n").repeat(*n)).collect();
     let found = from_csv(&format!("x,y\n{rows}"));
     match found.ambiguous.first() {
-        Some(open) => format!("open {:?}", open.setting),
+        Some(ambiguity) => format!("open {:?}", ambiguity.setting),
         None => found.written_toml().replace("[written.\"x\"]", "").trim().replace('"', "'"),
     }
 }
@@ -49,7 +50,7 @@ fn a_format_is_inferred_where_many_cells_agree_and_few_disagree() {
 }
 
 #[test]
-fn weak_or_contradictory_evidence_leaves_a_setting_open() {
+fn weak_or_contradictory_evidence_requires_a_setting() {
     for (cells, expected) in [
         (&[("1,234", 2)][..], "open Decimal"),
         (&[("1,234", 4000), ("1,5", 3)], "open Decimal"),
@@ -64,14 +65,14 @@ fn weak_or_contradictory_evidence_leaves_a_setting_open() {
     ] {
         assert_eq!(inferred(cells), expected, "{cells:?}");
     }
-    for (cell, words) in [
+    for (cell, expected_message) in [
         ("10MAR24", "date = \"DMONYY\" and"),
         ("3/13/24 8:00", "date = \"M/D/YY\" and"),
         ("31.1.24", "date = \"D.M.YY\" and"),
         ("3-10-24", "date = \"D-M-YY\" or \"M-D-YY\" and"),
     ] {
         assert!(
-            from_csv(&format!("x,y\n{cell},a\n")).ambiguous[0].problem.contains(words),
+            from_csv(&format!("x,y\n{cell},a\n")).ambiguous[0].problem.contains(expected_message),
             "{cell}"
         );
     }
@@ -85,7 +86,7 @@ fn the_order_of_rows_does_not_matter() {
 
 #[test]
 fn other_columns_settle_a_decimal_mark_only_with_enough_evidence() {
-    for (header, rows, mark, is_open) in [
+    for (header, rows, mark, is_ambiguous) in [
         ("x;y", "2.947;12,5\n310;1,5\n", Some(','), false),
         ("x;y", "2,947;12,5\n", Some(','), false),
         ("x,y", "\"2,947\",1.5\n950,2\n", Some('.'), false),
@@ -101,18 +102,18 @@ fn other_columns_settle_a_decimal_mark_only_with_enough_evidence() {
         ("x\ty", "62.611\t5,25\n", None, true),
     ] {
         let found = from_csv(&format!("{header}\n{}", rows.repeat(10)));
-        let own = found.written.get("x").and_then(|format| format.decimal);
-        assert_eq!((own, !found.ambiguous.is_empty()), (mark, is_open), "{rows:?}");
+        let inferred_mark = found.column_formats.get("x").and_then(|format| format.decimal);
+        assert_eq!((inferred_mark, !found.ambiguous.is_empty()), (mark, is_ambiguous), "{rows:?}");
     }
     let one_comma = from_csv(&format!("x;y\n{}310;1,5\n", "2.947;1\n310;2\n".repeat(100)));
     assert_eq!(one_comma.ambiguous[0].column, "x");
 }
 
 #[test]
-fn findings_survive_as_a_mapping() {
+fn findings_round_trip_through_a_mapping() {
     let found = from_csv("\"height\n(\"\"m\"\")\";born\n1,5;6/15/1960\n1,6;6/16/1960\n");
-    assert_eq!(found.written["height\n(\"m\")"].decimal, Some(','));
-    assert_eq!(Mapping::parse(&found.to_toml()).unwrap().column_formats(), &found.written);
+    assert_eq!(found.column_formats["height\n(\"m\")"].decimal, Some(','));
+    assert_eq!(Mapping::parse(&found.to_toml()).unwrap().column_formats(), &found.column_formats);
     let foreign = CsvTable::new(&b"a,b\n1,x\n2,\xfc\n3,\xe4\n"[..], b',');
     assert_eq!(survey(&mut foreign.unwrap(), &[]).unwrap().non_utf8_rows, Some((2, 3)));
     let moments = from_csv("a,b\n2024-07-01 08:00:00-04,2024-07-01T12:00:00\n");
@@ -125,10 +126,10 @@ fn json_lines_are_surveyed_by_key_and_each_row_counts_once() {
     let text = "{\"seen\": {\"on\": \"31/01/2024\"}, \"n\": 5, \"at\": \"2024-07-01T12:00:00Z\"}\n\n\
                 {\"seen\": {\"on\": \"30/1/2024\"}, \"kg\": \"12,5\", \"n\": 1.5}\n";
     let found = from_json(text).unwrap();
-    assert_eq!(found.written["seen.on"].date.as_deref(), Some("D/M/YYYY"));
-    assert_eq!(found.written["kg"].decimal, Some(','));
-    assert_eq!((found.written.len(), found.rows), (2, Some(2)), "{found:?}");
-    assert_eq!((found.instants, found.form), (vec!["at".to_owned()], None));
+    assert_eq!(found.column_formats["seen.on"].date.as_deref(), Some("D/M/YYYY"));
+    assert_eq!(found.column_formats["kg"].decimal, Some(','));
+    assert_eq!((found.column_formats.len(), found.rows), (2, Some(2)), "{found:?}");
+    assert_eq!((found.instants, found.dialect), (vec!["at".to_owned()], None));
     let columns = "{\"a\": {\"0\": 1, \"1\": 2}, \"b\": {\"0\": 3, \"1\": 4}}\n";
     assert!(from_json(columns).unwrap_err().to_string().contains("whole columns"));
     assert_eq!(from_json(&columns.repeat(2)).unwrap().rows, Some(2));
@@ -136,10 +137,10 @@ fn json_lines_are_surveyed_by_key_and_each_row_counts_once() {
 
     let ph = "{\"ph\": \"7.412\"}\n".repeat(100);
     let repeated = format!("{ph}{{{}\"n\": 1}}\n", "\"ph\": \"7,4\", ".repeat(500));
-    assert!(from_json(&repeated).unwrap().written.is_empty());
+    assert!(from_json(&repeated).unwrap().column_formats.is_empty());
     // Both spellings of a key would share one format.
     let shared = from_json(&(ph + &"{\"PH\": \"7,4\"}\n".repeat(2))).unwrap();
-    assert_eq!((shared.written.len(), shared.ambiguous.len()), (0, 2));
+    assert_eq!((shared.column_formats.len(), shared.ambiguous.len()), (0, 2));
     let many: String = (0..=MAX_KEYS).map(|i| format!("{{\"{i}\": \"1.234\"}}\n")).collect();
     assert!(from_json(&many).unwrap().has_untracked_columns);
 }

@@ -6,7 +6,7 @@ use super::super::grant::total_rdp;
 use super::*;
 
 /// A ledger as version 0.1 wrote it: reservations without prices, charges with an operation, no unit.
-fn old_book() -> Vec<Entry> {
+fn version_0_1_entries() -> Vec<Entry> {
     let mut chain = Chain::new();
     let limit = json!({"epsilon": 8.0, "delta": 1e-6, "order": 6, "rdp": 5.5});
     let charged = |round: u32, operation: &str, rdp: f64| {
@@ -30,11 +30,11 @@ fn old_book() -> Vec<Entry> {
 }
 
 #[test]
-fn a_book_of_version_0_1_is_gone_on_with() {
+fn ledger_of_version_0_1_can_be_read_and_extended() {
     let identity = identity();
-    let mut entries = old_book();
-    let mut book = BudgetLedger::replay(&entries).unwrap();
-    let account = book.account("d").unwrap();
+    let mut entries = version_0_1_entries();
+    let mut ledger = BudgetLedger::replay(&entries).unwrap();
+    let account = ledger.account("d").unwrap();
     assert!((account.charged().rdp - 0.3).abs() < 1e-9 && account.committed().rdp >= 0.5);
     assert!(account.limit.gaussian.is_none());
     assert_eq!(account.limit.unit, ProtectedUnit::Record);
@@ -44,53 +44,55 @@ fn a_book_of_version_0_1_is_gone_on_with() {
     let order = account.limit.order;
     let small = gaussian(20.0);
     assert!(small.at(order).unwrap() < 0.1);
-    entries.push(book.charge("d", charge("a", 2), Some(&small), AT, &identity).unwrap());
-    let again = book.charge("d", charge("a", 1), Some(&small), AT, &identity).unwrap_err();
+    entries.push(ledger.charge("d", charge("a", 2), Some(&small), AT, &identity).unwrap());
+    let again = ledger.charge("d", charge("a", 1), Some(&small), AT, &identity).unwrap_err();
     assert!(matches!(again, BudgetError::AlreadyCharged { round: 1, .. }), "{again}");
-    let dear = book.charge("d", charge("a", 3), Some(&gaussian(2.0)), AT, &identity).unwrap_err();
-    assert_eq!(dear, BudgetError::NotReserved("a".into()));
-    entries.extend(book.close("a", AT, &identity).unwrap());
-    let before = book.account("d").unwrap().committed().rdp;
-    entries.extend(book.reserve("d", "b", &cost(9.0, 2), AT, &identity).unwrap());
-    assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), book.status("d"));
+    let too_expensive =
+        ledger.charge("d", charge("a", 3), Some(&gaussian(2.0)), AT, &identity).unwrap_err();
+    assert_eq!(too_expensive, BudgetError::NotReserved("a".into()));
+    entries.extend(ledger.close("a", AT, &identity).unwrap());
+    let before = ledger.account("d").unwrap().committed().rdp;
+    entries.extend(ledger.reserve("d", "b", &cost(9.0, 2), AT, &identity).unwrap());
+    assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), ledger.status("d"));
     // The accounting method and the fields of new entries are unchanged.
     let grant = &entries.last().unwrap().body["grant"];
     assert!(grant["lines"]["training"].get("gaussian").is_none(), "{grant}");
     let two = 2.0 * gaussian(9.0).at(order).unwrap();
-    let committed = book.account("d").unwrap().committed().rdp - before;
+    let committed = ledger.account("d").unwrap().committed().rdp - before;
     assert!((committed / two - 1.0).abs() < 1e-9, "{committed} {two}");
 }
 
 /// Accounts that predate Gaussian accounting keep using Renyi accounting alone.
 #[test]
-fn an_account_with_one_count_goes_on_as_it_began() {
+fn renyi_only_account_keeps_renyi_accounting() {
     let identity = identity();
-    let (mut book, mut entries) = renyi_book(&identity, 4.0);
+    let (mut ledger, mut entries) = renyi_ledger(&identity, 4.0);
     let registered = &entries[0].body["limit"];
     assert!(registered["rdp"].is_number() && registered.get("gaussian").is_none(), "{registered}");
-    let limit = book.account("d").unwrap().limit;
+    let limit = ledger.account("d").unwrap().limit;
     let each = gaussian(9.0).at(limit.order).unwrap();
     let mut paid = 0;
-    while let Ok(entry) = book.reserve("d", &format!("job {paid}"), &cost(9.0, 1), AT, &identity) {
+    while let Ok(entry) = ledger.reserve("d", &format!("job {paid}"), &cost(9.0, 1), AT, &identity)
+    {
         entries.extend(entry);
         let charge = charge(&format!("job {paid}"), 0);
-        entries.push(book.charge("d", charge, Some(&gaussian(9.0)), AT, &identity).unwrap());
-        entries.extend(book.close(&format!("job {paid}"), AT, &identity).unwrap());
+        entries.push(ledger.charge("d", charge, Some(&gaussian(9.0)), AT, &identity).unwrap());
+        entries.extend(ledger.close(&format!("job {paid}"), AT, &identity).unwrap());
         paid += 1;
         let epsilon = f64::from(paid) * each + conversion_cost(limit.order, 1e-6 * 0.999);
-        assert!((book.status("d").unwrap().spent - epsilon).abs() < 1e-9, "{paid}");
+        assert!((ledger.status("d").unwrap().spent - epsilon).abs() < 1e-9, "{paid}");
     }
     assert_eq!(paid, (limit.rdp / each) as u32);
     let status = BudgetLedger::replay(&entries).unwrap().status("d");
-    assert_eq!(status, book.status("d"));
-    book.tighten("d", 3.9, AT, &identity).unwrap();
-    assert!(book.account("d").unwrap().limit.gaussian.is_none());
+    assert_eq!(status, ledger.status("d"));
+    ledger.tighten("d", 3.9, AT, &identity).unwrap();
+    assert!(ledger.account("d").unwrap().limit.gaussian.is_none());
 }
 
 /// Checks a grant written by the first release. Each addition is rounded up, so the sum matches for only one ordering
 /// of the kinds.
 #[test]
-fn a_grant_of_the_first_release_adds_up_to_the_last_bit() {
+fn grant_of_the_first_release_has_a_bit_identical_total() {
     let grant: Grant = serde_json::from_value(json!({
         "plan": "static", "unit": "record", "rdp": 0.15699838674315075,
         "lines": { "statistics": { "each": 0.00875000000000001, "releases": 3 },

@@ -36,21 +36,22 @@ fn advice(error: BudgetError) -> BudgetAdvice {
 }
 
 #[test]
-fn every_kind_of_release_pays_and_none_pays_for_another() {
+fn each_operation_is_charged_only_against_its_own_grant_line() {
     let identity = identity();
     for kind in Operation::ALL {
-        let (mut book, mut entries) = book(&identity, 8.0);
-        let of = |kind, round| ChargeEntry { kind, ..charge("a", round) };
-        entries.extend(book.reserve("d", "a", &plan(&[(kind, 20.0, 1)]), AT, &identity).unwrap());
+        let (mut ledger, mut entries) = new_ledger(&identity, 8.0);
+        let charge_of_kind = |kind, round| ChargeEntry { kind, ..charge("a", round) };
+        entries.extend(ledger.reserve("d", "a", &plan(&[(kind, 20.0, 1)]), AT, &identity).unwrap());
         let unit = gaussian(20.0);
         for other in Operation::ALL.into_iter().filter(|other| *other != kind) {
-            let refused = book.charge("d", of(other, 0), Some(&unit), AT, &identity);
+            let refused = ledger.charge("d", charge_of_kind(other, 0), Some(&unit), AT, &identity);
             assert_eq!(refused.unwrap_err(), BudgetError::NotReserved("a".into()), "{other:?}");
         }
-        entries.push(book.charge("d", of(kind, 0), Some(&unit), AT, &identity).unwrap());
-        let second = book.charge("d", of(kind, 1), Some(&unit), AT, &identity);
+        entries
+            .push(ledger.charge("d", charge_of_kind(kind, 0), Some(&unit), AT, &identity).unwrap());
+        let second = ledger.charge("d", charge_of_kind(kind, 1), Some(&unit), AT, &identity);
         assert_eq!(second.unwrap_err(), BudgetError::NotReserved("a".into()));
-        let spent = book.status("d").unwrap().spent;
+        let spent = ledger.status("d").unwrap().spent;
         assert!(spent > 0.0);
         let body = &entries.last().unwrap().body;
         assert_eq!(body["charge"]["kind"], kind.name());
@@ -59,14 +60,14 @@ fn every_kind_of_release_pays_and_none_pays_for_another() {
 }
 
 #[test]
-fn a_static_plan_pays_its_price_and_less_than_its_statement_says() {
+fn static_plan_has_a_fixed_price_below_its_stated_epsilon() {
     let identity = identity();
-    let (mut book, _) = book(&identity, 8.0);
+    let (mut ledger, _) = new_ledger(&identity, 8.0);
     let privacy = privacy(2.0, 50);
     let cost = JobCost::from_privacy(&privacy, ProtectedUnit::Record, 5).unwrap();
-    book.reserve("d", "a", &cost, AT, &identity).unwrap();
-    let order = book.account("d").unwrap().limit.order;
-    let grant = book.account("d").unwrap().open["a"].grant.clone().unwrap();
+    ledger.reserve("d", "a", &cost, AT, &identity).unwrap();
+    let order = ledger.account("d").unwrap().limit.order;
+    let grant = ledger.account("d").unwrap().open["a"].grant.clone().unwrap();
     let one = privacy.main.release.rdp().unwrap().at(order).unwrap();
     let line = grant.lines[&Operation::Training];
     assert_eq!((line.releases, line.each), (50, one));
@@ -74,34 +75,34 @@ fn a_static_plan_pays_its_price_and_less_than_its_statement_says() {
     assert_eq!(stated.epsilon, privacy.epsilon().unwrap().epsilon);
     // Privacy loss distribution accounting gives a lower cost than the best Renyi order, which the privacy statement
     // uses.
-    let committed = book.status("d").unwrap().committed;
+    let committed = ledger.status("d").unwrap().committed;
     assert!(committed < stated.epsilon && committed > 0.85 * stated.epsilon, "{committed}");
     // A release that costs more than granted is refused. A cheaper one is charged the full price.
-    let dear = book.charge("d", charge("a", 0), Some(&gaussian(1.0)), AT, &identity);
-    assert_eq!(dear.unwrap_err(), BudgetError::NotReserved("a".into()));
-    book.charge("d", charge("a", 0), Some(&gaussian(1e4)), AT, &identity).unwrap();
-    let charged = book.account("d").unwrap().charged();
+    let too_expensive = ledger.charge("d", charge("a", 0), Some(&gaussian(1.0)), AT, &identity);
+    assert_eq!(too_expensive.unwrap_err(), BudgetError::NotReserved("a".into()));
+    ledger.charge("d", charge("a", 0), Some(&gaussian(1e4)), AT, &identity).unwrap();
+    let charged = ledger.account("d").unwrap().charged();
     assert!(charged.rdp >= one && charged.gaussian > 0.0);
 }
 
 #[test]
-fn a_job_that_ends_early_gets_its_releases_back() {
+fn early_end_refunds_the_unused_releases() {
     let identity = identity();
-    let (mut book, mut entries) = book(&identity, 4.0);
+    let (mut ledger, mut entries) = new_ledger(&identity, 4.0);
     let privacy = privacy(3.0, 200);
     let cost = JobCost::from_privacy(&privacy, ProtectedUnit::Record, 5).unwrap();
     let curve = privacy.main.release.rdp().unwrap();
-    entries.extend(book.reserve("d", "a", &cost, AT, &identity).unwrap());
-    let reserved = book.account("d").unwrap().committed();
+    entries.extend(ledger.reserve("d", "a", &cost, AT, &identity).unwrap());
+    let reserved = ledger.account("d").unwrap().committed();
     let mut last = 0.0;
     for round in 0..100 {
-        entries.push(book.charge("d", charge("a", round), Some(&curve), AT, &identity).unwrap());
-        let spent = book.status("d").unwrap().spent;
+        entries.push(ledger.charge("d", charge("a", round), Some(&curve), AT, &identity).unwrap());
+        let spent = ledger.status("d").unwrap().spent;
         assert!(spent >= last && spent > 0.0);
         last = spent;
     }
-    entries.extend(book.close("a", AT, &identity).unwrap());
-    let share = book.account("d").unwrap().charged().gaussian / reserved.gaussian;
+    entries.extend(ledger.close("a", AT, &identity).unwrap());
+    let share = ledger.account("d").unwrap().charged().gaussian / reserved.gaussian;
     assert!((0.49..0.6).contains(&share), "{share}");
     // Never less than the composition of what was released.
     let continuous = privacy.main.release.continuous().unwrap();
@@ -111,49 +112,53 @@ fn a_job_that_ends_early_gets_its_releases_back() {
     };
     let needed = tributary_dp::pld_epsilon(&[(mechanism, 100)], 1e-6).unwrap();
     assert!(last > 0.998 * needed && last < 1.1 * needed, "{last} {needed}");
-    assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), book.status("d"));
+    assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), ledger.status("d"));
 }
 
 /// Many small jobs, which cost more under Gaussian accounting, continue under Renyi accounting. A job that fits under
 /// only one method exhausts the other.
 #[test]
-fn an_account_goes_on_while_either_count_has_room() {
+fn jobs_fit_while_either_accounting_method_has_budget() {
     let identity = identity();
-    let (mut book, mut entries) = book(&identity, 4.0);
+    let (mut ledger, mut entries) = new_ledger(&identity, 4.0);
     let release = JobCost::from_privacy(&privacy(2.0, 1), ProtectedUnit::Record, 0).unwrap();
     let curve = &release.releases[&Operation::Training].curve;
-    let whole = book.account("d").unwrap().limit.gaussian.unwrap().mu_squared;
-    let (mut jobs, mut within) = (0, 0);
+    let gaussian_limit = ledger.account("d").unwrap().limit.gaussian.unwrap().mu_squared;
+    let (mut jobs, mut jobs_within_gaussian_limit) = (0, 0);
     loop {
         let job = format!("job {jobs}");
-        let Ok(entry) = book.reserve("d", &job, &release, AT, &identity) else { break };
+        let Ok(entry) = ledger.reserve("d", &job, &release, AT, &identity) else { break };
         entries.extend(entry);
-        entries.push(book.charge("d", charge(&job, 0), Some(curve), AT, &identity).unwrap());
-        entries.extend(book.close(&job, AT, &identity).unwrap());
+        entries.push(ledger.charge("d", charge(&job, 0), Some(curve), AT, &identity).unwrap());
+        entries.extend(ledger.close(&job, AT, &identity).unwrap());
         jobs += 1;
-        within += u32::from(book.account("d").unwrap().charged().gaussian <= whole);
-        assert!(book.status("d").unwrap().spent <= 4.0 + 1e-6);
+        jobs_within_gaussian_limit +=
+            u32::from(ledger.account("d").unwrap().charged().gaussian <= gaussian_limit);
+        assert!(ledger.status("d").unwrap().spent <= 4.0 + 1e-6);
         assert!(jobs < 1000, "nothing adds up");
     }
-    assert!(within > 0 && within < jobs, "{within} {jobs}");
-    assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), book.status("d"));
+    assert!(
+        jobs_within_gaussian_limit > 0 && jobs_within_gaussian_limit < jobs,
+        "{jobs_within_gaussian_limit} {jobs}"
+    );
+    assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), ledger.status("d"));
 }
 
 #[test]
-fn an_adaptive_plan_pays_release_by_release_at_the_one_order() {
+fn adaptive_plan_is_charged_per_release_at_the_accounts_order() {
     let identity = identity();
-    let (mut book, mut entries) = book(&identity, 8.0);
+    let (mut ledger, mut entries) = new_ledger(&identity, 8.0);
     let cost = JobCost {
         adaptive: Some(gaussian(5.0).times(2)),
         ..plan(&[(Operation::Training, 5.0, 100)])
     };
-    entries.extend(book.reserve("d", "a", &cost, AT, &identity).unwrap());
-    let order = book.account("d").unwrap().limit.order;
-    let stated = book.account("d").unwrap().open["a"].grant.as_ref().unwrap().stated.unwrap();
+    entries.extend(ledger.reserve("d", "a", &cost, AT, &identity).unwrap());
+    let order = ledger.account("d").unwrap().limit.order;
+    let stated = ledger.account("d").unwrap().open["a"].grant.as_ref().unwrap().stated.unwrap();
     assert_eq!(stated.order, order, "no order is chosen afterwards");
     // One expensive release and many cheap ones, chosen adaptively until the grant is exhausted.
     let mut release = |z: f64, round| {
-        let entry = book.charge("d", charge("a", round), Some(&gaussian(z)), AT, &identity)?;
+        let entry = ledger.charge("d", charge("a", round), Some(&gaussian(z)), AT, &identity)?;
         entries.push(entry);
         Ok::<_, BudgetError>(())
     };
@@ -164,43 +169,43 @@ fn an_adaptive_plan_pays_release_by_release_at_the_one_order() {
     let replayed = BudgetLedger::replay(&entries).unwrap();
     let job = &replayed.account("d").unwrap().open["a"];
     assert!(job.charged().rdp <= job.reserved().rdp);
-    assert_eq!(replayed.status("d"), book.status("d"));
+    assert_eq!(replayed.status("d"), ledger.status("d"));
 }
 
 #[test]
-fn terms_besides_the_noise_accumulate_over_jobs_and_never_pass_delta() {
+fn non_noise_delta_terms_accumulate_and_stay_within_the_limit() {
     let identity = identity();
-    let (mut book, _) = book(&identity, 4.0);
-    let limit = book.account("d").unwrap().limit;
+    let (mut ledger, _) = new_ledger(&identity, 4.0);
+    let limit = ledger.account("d").unwrap().limit;
     // Beta and the distance are deliberately large: each job uses a tenth of the delta that is set aside.
-    let kept = limit.delta * limit.kept;
+    let reserved_delta = limit.delta * limit.kept;
     let factor = 1.0 + limit.epsilon.exp();
     for (name, delta) in [
-        ("beta", DeltaCost { additive: kept * 0.1, distance: 0.0 }),
-        ("distance", DeltaCost { additive: 0.0, distance: kept * 0.1 / factor }),
+        ("beta", DeltaCost { additive: reserved_delta * 0.1, distance: 0.0 }),
+        ("distance", DeltaCost { additive: 0.0, distance: reserved_delta * 0.1 / factor }),
     ] {
         let dataset = name;
-        book.register(dataset, limit, AT, &identity).unwrap();
+        ledger.register(dataset, limit, AT, &identity).unwrap();
         let one = JobCost { delta, ..cost(200.0, 1) };
         let mut jobs = 0;
         let refused = loop {
             let job = format!("{name}-{jobs}");
-            if let Err(error) = book.reserve(dataset, &job, &one, AT, &identity) {
+            if let Err(error) = ledger.reserve(dataset, &job, &one, AT, &identity) {
                 break error;
             }
-            book.charge(dataset, charge(&job, 0), Some(&gaussian(200.0)), AT, &identity).unwrap();
-            book.close(&job, AT, &identity).unwrap();
+            ledger.charge(dataset, charge(&job, 0), Some(&gaussian(200.0)), AT, &identity).unwrap();
+            ledger.close(&job, AT, &identity).unwrap();
             jobs += 1;
             assert!(jobs < 20, "nothing adds up");
         };
         assert!((9..=10).contains(&jobs), "{name}: {jobs}");
         assert!(matches!(refused, BudgetError::DeltaExhausted { .. }), "{refused}");
-        let account = book.account(dataset).unwrap();
+        let account = ledger.account(dataset).unwrap();
         assert!(account.status().share < 0.5, "it is delta that is used up");
         let terms = account.delta_terms();
-        assert!(factor * terms.distance + terms.additive <= kept);
+        assert!(factor * terms.distance + terms.additive <= reserved_delta);
         // A job's unused reservation is freed, including its share of delta.
-        let unused = book.close(&format!("{name}-none"), AT, &identity).unwrap();
+        let unused = ledger.close(&format!("{name}-none"), AT, &identity).unwrap();
         assert!(unused.is_none());
     }
 }
@@ -208,26 +213,30 @@ fn terms_besides_the_noise_accumulate_over_jobs_and_never_pass_delta() {
 #[test]
 fn an_unused_reservation_gives_its_part_of_delta_back() {
     let identity = identity();
-    let (mut book, _) = book(&identity, 4.0);
-    let before = book.status("d").unwrap();
-    book.reserve("d", "a", &cost(200.0, 1), AT, &identity).unwrap();
-    assert!(book.status("d").unwrap().delta_share > before.delta_share);
-    book.close("a", AT, &identity).unwrap();
-    assert_eq!(book.status("d").unwrap().delta_share, before.delta_share);
+    let (mut ledger, _) = new_ledger(&identity, 4.0);
+    let before = ledger.status("d").unwrap();
+    ledger.reserve("d", "a", &cost(200.0, 1), AT, &identity).unwrap();
+    assert!(ledger.status("d").unwrap().delta_share > before.delta_share);
+    ledger.close("a", AT, &identity).unwrap();
+    assert_eq!(ledger.status("d").unwrap().delta_share, before.delta_share);
     // A job's delta terms are those of its guarantee, without its own factor 1 + e^epsilon.
     let terms = JobCost::from_privacy(&privacy(2.0, 50), ProtectedUnit::Record, 0).unwrap().delta;
     // With a complete graph, masking has no failure probability.
-    let least = DeltaCost::JOB.distance;
-    assert!(terms.additive == 0.0 && terms.distance >= least && terms.distance < 1.01 * least);
+    let min_distance = DeltaCost::JOB.distance;
+    assert!(
+        terms.additive == 0.0
+            && terms.distance >= min_distance
+            && terms.distance < 1.01 * min_distance
+    );
 }
 
 #[test]
 fn exhaustion_says_how_many_rounds_or_how_much_noise_would_fit() {
     let identity = identity();
-    let (mut book, _) = book(&identity, 2.0);
+    let (mut ledger, _) = new_ledger(&identity, 2.0);
     let job =
         |z, rounds| JobCost::from_privacy(&privacy(z, rounds), ProtectedUnit::Record, 10).unwrap();
-    let refused = book.reserve("d", "a", &job(3.0, 300), AT, &identity).unwrap_err();
+    let refused = ledger.reserve("d", "a", &job(3.0, 300), AT, &identity).unwrap_err();
     let text = refused.to_string();
     let advice = advice(refused);
     let (rounds, spare) = advice.rounds.unwrap();
@@ -237,64 +246,64 @@ fn exhaustion_says_how_many_rounds_or_how_much_noise_would_fit() {
     assert!(text.contains(&format!("noise_multiplier of {noise}")), "{text}");
     // The cost that is reported to fit does fit, and a slightly larger one does not.
     let fits = |cost: &JobCost| {
-        super::book(&identity, 2.0).0.reserve("d", "a", cost, AT, &identity).is_ok()
+        new_ledger(&identity, 2.0).0.reserve("d", "a", cost, AT, &identity).is_ok()
     };
     assert!(fits(&job(3.0, rounds + spare)) && !fits(&job(3.0, (rounds + spare) * 11 / 10)));
     assert!(fits(&job(noise, 300)) && !fits(&job(0.93 * noise, 300)));
 }
 
 #[test]
-fn where_nothing_fits_any_more_the_sentence_says_so() {
+fn exhaustion_error_states_when_no_settings_would_fit() {
     let identity = identity();
-    let (mut book, _) = book(&identity, 2.0);
+    let (mut ledger, _) = new_ledger(&identity, 2.0);
     let lone = cost(3.4, 1);
-    book.reserve("d", "a", &lone, AT, &identity).unwrap();
-    book.charge("d", charge("a", 0), Some(&gaussian(3.4)), AT, &identity).unwrap();
-    book.close("a", AT, &identity).unwrap();
+    ledger.reserve("d", "a", &lone, AT, &identity).unwrap();
+    ledger.charge("d", charge("a", 0), Some(&gaussian(3.4)), AT, &identity).unwrap();
+    ledger.close("a", AT, &identity).unwrap();
     let statistics = (Operation::Statistics, 1.0, 1);
     let job = plan(&[statistics, (Operation::Training, 9.0, 3)]);
-    let refused = book.reserve("d", "b", &job, AT, &identity).unwrap_err();
+    let refused = ledger.reserve("d", "b", &job, AT, &identity).unwrap_err();
     assert!(refused.to_string().contains("No number of rounds"), "{refused}");
     assert_eq!(advice(refused), BudgetAdvice::default());
 }
 
 #[test]
-fn an_open_job_ends_at_a_limit_that_was_lowered() {
+fn open_job_stops_at_a_lowered_limit() {
     let identity = identity();
-    let mut book = book(&identity, 8.0).0;
+    let mut ledger = new_ledger(&identity, 8.0).0;
     let cost = plan(&[(Operation::Training, 5.0, 50)]);
-    book.reserve("d", "a", &cost, AT, &identity).unwrap();
-    book.tighten("d", 4.0, AT, &identity).unwrap();
+    ledger.reserve("d", "a", &cost, AT, &identity).unwrap();
+    ledger.tighten("d", 4.0, AT, &identity).unwrap();
     let mut paid = 0;
-    while book.charge("d", charge("a", paid), Some(&gaussian(5.0)), AT, &identity).is_ok() {
+    while ledger.charge("d", charge("a", paid), Some(&gaussian(5.0)), AT, &identity).is_ok() {
         paid += 1;
     }
     assert!((1..50).contains(&paid), "{paid}");
-    assert!(book.status("d").unwrap().spent <= 4.0 + 1e-6);
+    assert!(ledger.status("d").unwrap().spent <= 4.0 + 1e-6);
 }
 
 /// If several jobs have reserved more than a lowered limit allows, they wait, because they would compete for the
 /// remainder.
 #[test]
-fn open_jobs_go_on_at_a_lower_limit_one_at_a_time() {
+fn open_jobs_over_a_lowered_limit_wait_until_one_remains() {
     let identity = identity();
-    let (mut book, mut entries) = book(&identity, 8.0);
+    let (mut ledger, mut entries) = new_ledger(&identity, 8.0);
     let cost = plan(&[(Operation::Training, 5.0, 20)]);
     for job in ["a", "b"] {
-        entries.extend(book.reserve("d", job, &cost, AT, &identity).unwrap());
+        entries.extend(ledger.reserve("d", job, &cost, AT, &identity).unwrap());
     }
-    entries.push(book.tighten("d", 4.0, AT, &identity).unwrap());
+    entries.push(ledger.tighten("d", 4.0, AT, &identity).unwrap());
     let unit = gaussian(5.0);
-    let refused = book.charge("d", charge("a", 0), Some(&unit), AT, &identity).unwrap_err();
+    let refused = ledger.charge("d", charge("a", 0), Some(&unit), AT, &identity).unwrap_err();
     assert!(matches!(refused, BudgetError::Exhausted(_)), "{refused}");
-    entries.extend(book.close("b", AT, &identity).unwrap());
-    entries.push(book.charge("d", charge("a", 0), Some(&unit), AT, &identity).unwrap());
-    assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), book.status("d"));
+    entries.extend(ledger.close("b", AT, &identity).unwrap());
+    entries.push(ledger.charge("d", charge("a", 0), Some(&unit), AT, &identity).unwrap());
+    assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), ledger.status("d"));
 }
 
 /// Noise calibrated to a target epsilon fits a budget of that epsilon, even with evaluations on held-out records.
 #[test]
-fn a_new_budget_of_a_job_s_own_epsilon_holds_it() {
+fn job_fits_a_new_budget_equal_to_its_target_epsilon() {
     for text in [
         include_str!("../../../../../simulations/scenarios/stopping-job.toml"),
         include_str!("../../../../../simulations/scenarios/states-job.toml"),

@@ -10,11 +10,11 @@ fn ledger_with_two_accounts(
     d: BudgetLimit,
     e: BudgetLimit,
 ) -> (BudgetLedger, Vec<Entry>) {
-    let mut book = BudgetLedger::replay(&[]).unwrap();
+    let mut ledger = BudgetLedger::replay(&[]).unwrap();
     let entries = [("d", d), ("e", e)]
-        .map(|(name, limit)| book.register(name, limit, AT, identity).unwrap())
+        .map(|(name, limit)| ledger.register(name, limit, AT, identity).unwrap())
         .to_vec();
-    (book, entries)
+    (ledger, entries)
 }
 
 fn limit(epsilon: f64) -> BudgetLimit {
@@ -23,34 +23,34 @@ fn limit(epsilon: f64) -> BudgetLimit {
 
 /// Runs and closes a job that uses one of its two reserved releases.
 fn spend(
-    book: &mut BudgetLedger,
+    ledger: &mut BudgetLedger,
     (dataset, job): (&str, &str),
     z: f64,
     identity: &Identity,
 ) -> Vec<Entry> {
-    let reserved = book.reserve(dataset, job, &cost(z, 2), AT, identity).unwrap();
-    let paid = book.charge(dataset, charge(job, 0), Some(&gaussian(z)), AT, identity).unwrap();
-    let closed = book.close(job, AT, identity).unwrap();
+    let reserved = ledger.reserve(dataset, job, &cost(z, 2), AT, identity).unwrap();
+    let paid = ledger.charge(dataset, charge(job, 0), Some(&gaussian(z)), AT, identity).unwrap();
+    let closed = ledger.close(job, AT, identity).unwrap();
     reserved.into_iter().chain([paid]).chain(closed).collect()
 }
 
 #[test]
-fn what_both_have_spent_is_added_up_on_the_tighter_terms() {
+fn merge_sums_both_accounts_under_the_tighter_terms() {
     let identity = identity();
     // Both accounting methods, alone and mixed.
-    for (first, second, counts_both) in [
+    for (first, second, keeps_gaussian_accounting) in [
         (limit(4.0), limit(3.0), true),
         (renyi_limit(4.0), renyi_limit(3.0), false),
         (renyi_limit(4.0), limit(3.0), false),
         (limit(4.0), renyi_limit(3.0), false),
     ] {
-        let (mut book, mut entries) = ledger_with_two_accounts(&identity, first, second);
-        entries.push(book.share("f", "e", AT, &identity).unwrap());
-        entries.extend(spend(&mut book, ("d", "one"), 8.0, &identity));
-        entries.extend(spend(&mut book, ("f", "two"), 9.0, &identity));
-        let before = ["d", "e"].map(|name| book.account(name).unwrap().clone());
-        entries.push(book.merge_accounts("e", "d", AT, &identity).unwrap());
-        let joint = book.account("e").unwrap();
+        let (mut ledger, mut entries) = ledger_with_two_accounts(&identity, first, second);
+        entries.push(ledger.share("f", "e", AT, &identity).unwrap());
+        entries.extend(spend(&mut ledger, ("d", "one"), 8.0, &identity));
+        entries.extend(spend(&mut ledger, ("f", "two"), 9.0, &identity));
+        let before = ["d", "e"].map(|name| ledger.account(name).unwrap().clone());
+        entries.push(ledger.merge_accounts("e", "d", AT, &identity).unwrap());
+        let joint = ledger.account("e").unwrap();
         let [d, e] = &before;
         let (sum, distance) = (joint.charged(), d.delta_terms().distance);
         assert!(sum.rdp >= d.charged().rdp + e.charged().rdp);
@@ -59,105 +59,105 @@ fn what_both_have_spent_is_added_up_on_the_tighter_terms() {
         assert_eq!((joint.limit.epsilon, joint.limit.order), (3.0, d.limit.order));
         // Gaussian differential privacy is used as long as every charge has a Gaussian cost.
         let fits = joint.limit.terms().method_with_room(&sum, &Default::default());
-        assert_eq!(fits == Some(AccountingMethod::Gaussian), counts_both, "{fits:?}");
-        let status = book.status("d").unwrap();
+        assert_eq!(fits == Some(AccountingMethod::Gaussian), keeps_gaussian_accounting, "{fits:?}");
+        let status = ledger.status("d").unwrap();
         for account in &before {
             let old = account.status();
             assert!(status.left <= old.left && status.spent > old.spent, "{status:?} {old:?}");
         }
-        let year = book.yearly_spending("e", "three", None, None).unwrap();
+        let year = ledger.yearly_spending("e", "three", None, None).unwrap();
         assert!((year.committed - status.spent).abs() < 1e-9, "{year:?} {status:?}");
         // All datasets now use the merged account, and closed jobs stay closed.
-        assert_eq!(["d", "e", "f"].map(|name| book.account_name(name)), [Some("d"); 3]);
-        assert!(book.is_closed("one") && book.is_closed("two") && book.accounts().len() == 1);
+        assert_eq!(["d", "e", "f"].map(|name| ledger.account_name(name)), [Some("d"); 3]);
+        assert!(ledger.is_closed("one") && ledger.is_closed("two") && ledger.accounts().len() == 1);
         assert_eq!(BudgetLedger::replay(&entries).unwrap().status("f"), Some(status));
         // Later jobs are charged to the merged account, and their unused reservations are freed.
-        entries.extend(book.reserve("e", "three", &cost(20.0, 5), AT, &identity).unwrap());
-        let reserved = book.status("d").unwrap();
+        entries.extend(ledger.reserve("e", "three", &cost(20.0, 5), AT, &identity).unwrap());
+        let reserved = ledger.status("d").unwrap();
         assert!(reserved.committed > reserved.spent && reserved.spent == status.spent);
         let charge = charge("three", 0);
-        entries.push(book.charge("e", charge, Some(&gaussian(20.0)), AT, &identity).unwrap());
-        entries.extend(book.close("three", AT, &identity).unwrap());
-        let after = book.status("f").unwrap();
+        entries.push(ledger.charge("e", charge, Some(&gaussian(20.0)), AT, &identity).unwrap());
+        entries.extend(ledger.close("three", AT, &identity).unwrap());
+        let after = ledger.status("f").unwrap();
         assert!(after.spent > status.spent && after.committed < reserved.committed);
-        entries.push(book.tighten("e", 2.9, AT, &identity).unwrap());
-        assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), book.status("f"));
+        entries.push(ledger.tighten("e", 2.9, AT, &identity).unwrap());
+        assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), ledger.status("f"));
     }
 }
 
 /// Merging with an unused account preserves the other account's accounting method.
 #[test]
-fn who_has_spent_nothing_changes_no_price() {
+fn merge_with_an_unused_account_keeps_the_accounting_method() {
     let identity = identity();
     for (first, second, expected) in [
         (limit(4.0), renyi_limit(4.0), limit(4.0)),
         (renyi_limit(4.0), limit(4.0), renyi_limit(4.0)),
     ] {
-        let (mut book, _) = ledger_with_two_accounts(&identity, first, second);
+        let (mut ledger, _) = ledger_with_two_accounts(&identity, first, second);
         // Reserved, and given back.
-        book.reserve("e", "unused", &cost(20.0, 1), AT, &identity).unwrap();
-        book.close("unused", AT, &identity).unwrap();
-        spend(&mut book, ("d", "one"), 8.0, &identity);
-        let before = book.status("d").unwrap();
-        book.merge_accounts("d", "e", AT, &identity).unwrap();
-        let joint = book.account("e").unwrap();
+        ledger.reserve("e", "unused", &cost(20.0, 1), AT, &identity).unwrap();
+        ledger.close("unused", AT, &identity).unwrap();
+        spend(&mut ledger, ("d", "one"), 8.0, &identity);
+        let before = ledger.status("d").unwrap();
+        ledger.merge_accounts("d", "e", AT, &identity).unwrap();
+        let joint = ledger.account("e").unwrap();
         assert_eq!(joint.limit.gaussian, expected.gaussian);
         assert!((joint.limit.rdp / expected.rdp - 1.0).abs() < 1e-9);
         assert!((joint.status().spent - before.spent).abs() < 1e-9);
     }
     // Without a charge the terms are those of a new account.
-    let (mut book, _) = ledger_with_two_accounts(&identity, renyi_limit(8.0), renyi_limit(2.0));
-    book.merge_accounts("d", "e", AT, &identity).unwrap();
-    assert_eq!(book.account("d").unwrap().limit, limit(2.0));
+    let (mut ledger, _) = ledger_with_two_accounts(&identity, renyi_limit(8.0), renyi_limit(2.0));
+    ledger.merge_accounts("d", "e", AT, &identity).unwrap();
+    assert_eq!(ledger.account("d").unwrap().limit, limit(2.0));
 }
 
 #[test]
-fn nothing_is_left_where_the_sum_or_its_terms_leave_nothing() {
+fn merged_account_is_exhausted_if_spending_or_terms_require_it() {
     let identity = identity();
     // The smaller limit cannot be expressed at the Renyi order of the larger one.
-    let (mut book, _) = ledger_with_two_accounts(&identity, renyi_limit(8.0), renyi_limit(2.0));
-    spend(&mut book, ("d", "one"), 20.0, &identity);
-    book.merge_accounts("e", "d", AT, &identity).unwrap();
-    let status = book.status("e").unwrap();
+    let (mut ledger, _) = ledger_with_two_accounts(&identity, renyi_limit(8.0), renyi_limit(2.0));
+    spend(&mut ledger, ("d", "one"), 20.0, &identity);
+    ledger.merge_accounts("e", "d", AT, &identity).unwrap();
+    let status = ledger.status("e").unwrap();
     assert_eq!((status.limit, status.left, status.share), (2.0, 0.0, 1.0));
-    let refused = book.reserve("e", "two", &cost(1e4, 1), AT, &identity).unwrap_err();
+    let refused = ledger.reserve("e", "two", &cost(1e4, 1), AT, &identity).unwrap_err();
     assert!(matches!(refused, BudgetError::Exhausted(_)), "{refused}");
     // Each has spent more than half.
-    let (mut book, _) = ledger_with_two_accounts(&identity, limit(4.0), limit(4.0));
+    let (mut ledger, _) = ledger_with_two_accounts(&identity, limit(4.0), limit(4.0));
     for (dataset, job) in [("d", "one"), ("e", "two")] {
-        book.reserve(dataset, job, &cost(1.6, 1), AT, &identity).unwrap();
+        ledger.reserve(dataset, job, &cost(1.6, 1), AT, &identity).unwrap();
         let charge = charge(job, 0);
-        book.charge(dataset, charge, Some(&gaussian(1.6)), AT, &identity).unwrap();
-        book.close(job, AT, &identity).unwrap();
+        ledger.charge(dataset, charge, Some(&gaussian(1.6)), AT, &identity).unwrap();
+        ledger.close(job, AT, &identity).unwrap();
     }
-    book.merge_accounts("d", "e", AT, &identity).unwrap();
-    assert!(book.status("e").unwrap().share >= 1.0);
+    ledger.merge_accounts("d", "e", AT, &identity).unwrap();
+    assert!(ledger.status("e").unwrap().share >= 1.0);
     // Entries of one of them were lost.
-    let (mut book, _) = ledger_with_two_accounts(&identity, limit(4.0), limit(4.0));
-    book.write_off(&Head::default(), AT, &identity).unwrap();
-    book.register("f", limit(4.0), AT, &identity).unwrap();
-    book.merge_accounts("f", "e", AT, &identity).unwrap();
-    assert!(book.status("f").unwrap().share >= 1.0);
+    let (mut ledger, _) = ledger_with_two_accounts(&identity, limit(4.0), limit(4.0));
+    ledger.write_off(&Head::default(), AT, &identity).unwrap();
+    ledger.register("f", limit(4.0), AT, &identity).unwrap();
+    ledger.merge_accounts("f", "e", AT, &identity).unwrap();
+    assert!(ledger.status("f").unwrap().share >= 1.0);
 }
 
 #[test]
-fn accounts_stay_apart_during_a_job_and_where_they_hide_different_things() {
+fn merge_is_rejected_for_open_jobs_looser_terms_or_other_units() {
     let identity = identity();
-    let (mut book, _) = ledger_with_two_accounts(&identity, limit(4.0), limit(4.0));
-    let not = |error: BudgetError| match error {
+    let (mut ledger, _) = ledger_with_two_accounts(&identity, limit(4.0), limit(4.0));
+    let merge_error = |error: BudgetError| match error {
         BudgetError::Merge(why) => why,
         other => panic!("{other}"),
     };
-    book.reserve("e", "job", &cost(20.0, 1), AT, &identity).unwrap();
+    ledger.reserve("e", "job", &cost(20.0, 1), AT, &identity).unwrap();
     for (one, two) in [("d", "e"), ("e", "d")] {
-        let why = not(book.merge_accounts(one, two, AT, &identity).unwrap_err());
+        let why = merge_error(ledger.merge_accounts(one, two, AT, &identity).unwrap_err());
         assert_eq!(why, MergeError::JobOpen { dataset: "e".into(), job: "job".into() });
     }
-    book.close("job", AT, &identity).unwrap();
-    let unknown = book.merge_accounts("e", "none", AT, &identity).unwrap_err();
+    ledger.close("job", AT, &identity).unwrap();
+    let unknown = ledger.merge_accounts("e", "none", AT, &identity).unwrap_err();
     assert_eq!(unknown, BudgetError::UnknownDataset("none".into()));
     // A forged entry cannot create budget.
-    spend(&mut book, ("d", "paid"), 20.0, &identity);
+    spend(&mut ledger, ("d", "paid"), 20.0, &identity);
     let four = limit(4.0);
     for limit in [
         limit(5.0),
@@ -170,43 +170,44 @@ fn accounts_stay_apart_during_a_job_and_where_they_hide_different_things() {
     ] {
         let (dataset, with) = ("e".to_owned(), "d".to_owned());
         let entry = BudgetEntry::Joined { dataset, with, limit };
-        assert_eq!(not(book.apply(&entry, AT).unwrap_err()), MergeError::LooserTerms);
+        assert_eq!(merge_error(ledger.apply(&entry, AT).unwrap_err()), MergeError::LooserTerms);
     }
-    book.merge_accounts("e", "d", AT, &identity).unwrap();
-    let again = not(book.merge_accounts("e", "d", AT, &identity).unwrap_err());
+    ledger.merge_accounts("e", "d", AT, &identity).unwrap();
+    let again = merge_error(ledger.merge_accounts("e", "d", AT, &identity).unwrap_err());
     assert_eq!(again, MergeError::AlreadyShared("e".into(), "d".into()));
-    let (mut book, _) =
+    let (mut ledger, _) =
         ledger_with_two_accounts(&identity, four, four.for_unit(ProtectedUnit::Person));
-    let why = not(book.merge_accounts("e", "d", AT, &identity).unwrap_err());
+    let why = merge_error(ledger.merge_accounts("e", "d", AT, &identity).unwrap_err());
     assert_eq!(why, MergeError::DifferentUnits(ProtectedUnit::Person, ProtectedUnit::Record));
 }
 
 /// If a copy of the node directory merged two budgets and kept spending, that spending counts once in each budget here.
 #[test]
-fn what_a_joint_budget_spent_elsewhere_counts_in_every_budget_that_it_was() {
+fn absorbed_spending_of_a_merged_account_counts_in_each_original() {
     let identity = identity();
     for joined_here in [false, true] {
-        let (mut here, mut entries) = ledger_with_two_accounts(&identity, limit(8.0), limit(8.0));
-        entries.extend(spend(&mut here, ("d", "one"), 5.0, &identity));
-        entries.extend(spend(&mut here, ("e", "two"), 5.0, &identity));
-        let (mut there, mut others) = (BudgetLedger::replay(&entries).unwrap(), entries.clone());
-        others.push(there.merge_accounts("d", "e", AT, &identity).unwrap());
-        others.extend(spend(&mut there, ("d", "three"), 20.0, &identity));
+        let (mut local, mut entries) = ledger_with_two_accounts(&identity, limit(8.0), limit(8.0));
+        entries.extend(spend(&mut local, ("d", "one"), 5.0, &identity));
+        entries.extend(spend(&mut local, ("e", "two"), 5.0, &identity));
+        let (mut copy, mut copy_entries) =
+            (BudgetLedger::replay(&entries).unwrap(), entries.clone());
+        copy_entries.push(copy.merge_accounts("d", "e", AT, &identity).unwrap());
+        copy_entries.extend(spend(&mut copy, ("d", "three"), 20.0, &identity));
         if joined_here {
-            entries.push(here.merge_accounts("e", "d", AT, &identity).unwrap());
+            entries.push(local.merge_accounts("e", "d", AT, &identity).unwrap());
         }
         let charged =
-            |book: &BudgetLedger| ["d", "e"].map(|name| book.account(name).unwrap().charged());
-        let before = charged(&here);
-        let absorbed = here.absorb(&entries, &others, AT, &identity).unwrap();
+            |ledger: &BudgetLedger| ["d", "e"].map(|name| ledger.account(name).unwrap().charged());
+        let before = charged(&local);
+        let absorbed = local.absorb(&entries, &copy_entries, AT, &identity).unwrap();
         assert_eq!(absorbed.len(), if joined_here { 1 } else { 2 });
-        let three = gaussian(20.0).at(here.account("e").unwrap().limit.order).unwrap();
-        for (now, before) in charged(&here).into_iter().zip(before) {
+        let three = gaussian(20.0).at(local.account("e").unwrap().limit.order).unwrap();
+        for (now, before) in charged(&local).into_iter().zip(before) {
             let (rdp, mu_squared) = (now.rdp - before.rdp, now.gaussian - before.gaussian);
             assert!(rdp >= three * (1.0 - 1e-12) && rdp < three + 1e-9);
             assert!((mu_squared * 400.0 - 1.0).abs() < 1e-9, "{mu_squared}");
         }
         entries.extend(absorbed);
-        assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), here.status("d"));
+        assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), local.status("d"));
     }
 }

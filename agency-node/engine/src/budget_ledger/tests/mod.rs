@@ -20,11 +20,11 @@ pub(super) fn identity() -> Identity {
     Identity::generate().unwrap()
 }
 
-pub(super) fn book(identity: &Identity, epsilon: f64) -> (BudgetLedger, Vec<Entry>) {
-    let mut book = BudgetLedger::replay(&[]).unwrap();
+pub(super) fn new_ledger(identity: &Identity, epsilon: f64) -> (BudgetLedger, Vec<Entry>) {
+    let mut ledger = BudgetLedger::replay(&[]).unwrap();
     let limit = BudgetLimit::new(epsilon, 1e-6).unwrap();
-    let entry = book.register("d", limit, AT, identity).unwrap();
-    (book, vec![entry])
+    let entry = ledger.register("d", limit, AT, identity).unwrap();
+    (ledger, vec![entry])
 }
 
 pub(super) fn gaussian(z: f64) -> RdpCurve {
@@ -38,10 +38,10 @@ pub(super) fn renyi_limit(epsilon: f64) -> BudgetLimit {
     BudgetLimit { gaussian: None, order, rdp, ..BudgetLimit::new(epsilon, 1e-6).unwrap() }
 }
 
-pub(super) fn renyi_book(identity: &Identity, epsilon: f64) -> (BudgetLedger, Vec<Entry>) {
-    let mut book = BudgetLedger::replay(&[]).unwrap();
-    let entry = book.register("d", renyi_limit(epsilon), AT, identity).unwrap();
-    (book, vec![entry])
+pub(super) fn renyi_ledger(identity: &Identity, epsilon: f64) -> (BudgetLedger, Vec<Entry>) {
+    let mut ledger = BudgetLedger::replay(&[]).unwrap();
+    let entry = ledger.register("d", renyi_limit(epsilon), AT, identity).unwrap();
+    (ledger, vec![entry])
 }
 
 /// Returns the cost of a job with `training` attempts.
@@ -50,141 +50,141 @@ pub(super) fn cost(z: f64, training: u32) -> JobCost {
 }
 
 #[test]
-fn exhaustion_refuses_with_a_sentence_that_says_what_is_left() {
+fn exhaustion_error_states_the_remaining_budget() {
     let identity = identity();
-    let (mut book, _) = book(&identity, 2.0);
-    book.reserve("d", "a", &cost(3.5, 1), AT, &identity).unwrap();
-    let refused = book.reserve("d", "b", &cost(2.8, 1), AT, &identity).unwrap_err();
+    let (mut ledger, _) = new_ledger(&identity, 2.0);
+    ledger.reserve("d", "a", &cost(3.5, 1), AT, &identity).unwrap();
+    let refused = ledger.reserve("d", "b", &cost(2.8, 1), AT, &identity).unwrap_err();
     let text = refused.to_string();
-    for words in ["the limit is 2.000", " is left, and the job needs ", "only reserved"] {
-        assert!(text.contains(words), "{text}");
+    for phrase in ["the limit is 2.000", " is left, and the job needs ", "only reserved"] {
+        assert!(text.contains(phrase), "{text}");
     }
-    assert!(matches!(refused, BudgetError::Exhausted(e) if e.would_be > 2.0));
+    assert!(matches!(refused, BudgetError::Exhausted(e) if e.epsilon_after_job > 2.0));
     // A refusal leaves no trace: closing the first job makes room.
-    book.close("a", AT, &identity).unwrap().unwrap();
-    book.reserve("d", "b", &cost(3.5, 1), AT, &identity).unwrap();
+    ledger.close("a", AT, &identity).unwrap().unwrap();
+    ledger.reserve("d", "b", &cost(3.5, 1), AT, &identity).unwrap();
 }
 
 #[test]
 fn an_attempt_beyond_the_reservation_is_refused() {
     let identity = identity();
-    let (mut book, _) = book(&identity, 8.0);
+    let (mut ledger, _) = new_ledger(&identity, 8.0);
     let unit = gaussian(20.0);
-    book.reserve("d", "a", &cost(20.0, 2), AT, &identity).unwrap();
+    ledger.reserve("d", "a", &cost(20.0, 2), AT, &identity).unwrap();
     for round in 0..2 {
-        book.charge("d", charge("a", round), Some(&unit), AT, &identity).unwrap();
+        ledger.charge("d", charge("a", round), Some(&unit), AT, &identity).unwrap();
     }
-    let third = book.charge("d", charge("a", 2), Some(&unit), AT, &identity);
+    let third = ledger.charge("d", charge("a", 2), Some(&unit), AT, &identity);
     assert_eq!(third.unwrap_err(), BudgetError::NotReserved("a".into()));
-    let foreign = book.charge("d", charge("z", 0), Some(&unit), AT, &identity);
+    let foreign = ledger.charge("d", charge("z", 0), Some(&unit), AT, &identity);
     assert_eq!(foreign.unwrap_err(), BudgetError::NotReserved("z".into()));
 }
 
 #[test]
 fn more_attempts_of_an_operation_than_planned_are_refused_whatever_they_cost() {
     let identity = identity();
-    let (mut book, _) = book(&identity, 8.0);
+    let (mut ledger, _) = new_ledger(&identity, 8.0);
     let cheap = gaussian(1000.0);
     let cost = plan(&[(Operation::Statistics, 10.0, 1), (Operation::Training, 10.0, 2)]);
-    book.reserve("d", "a", &cost, AT, &identity).unwrap();
+    ledger.reserve("d", "a", &cost, AT, &identity).unwrap();
     let statistics =
         |attempt| ChargeEntry { kind: Operation::Statistics, attempt, ..charge("a", 0) };
-    book.charge("d", statistics(0), Some(&cheap), AT, &identity).unwrap();
-    let second = book.charge("d", statistics(1), Some(&cheap), AT, &identity);
+    ledger.charge("d", statistics(0), Some(&cheap), AT, &identity).unwrap();
+    let second = ledger.charge("d", statistics(1), Some(&cheap), AT, &identity);
     assert_eq!(second.unwrap_err(), BudgetError::NotReserved("a".into()));
     for round in 1..3 {
-        book.charge("d", charge("a", round), Some(&cheap), AT, &identity).unwrap();
+        ledger.charge("d", charge("a", round), Some(&cheap), AT, &identity).unwrap();
     }
-    let third = book.charge("d", charge("a", 3), Some(&cheap), AT, &identity);
+    let third = ledger.charge("d", charge("a", 3), Some(&cheap), AT, &identity);
     assert_eq!(third.unwrap_err(), BudgetError::NotReserved("a".into()));
 }
 
 #[test]
 fn one_attempt_is_charged_once_also_after_a_restart() {
     let identity = identity();
-    let (mut book, mut entries) = book(&identity, 8.0);
+    let (mut ledger, mut entries) = new_ledger(&identity, 8.0);
     let unit = gaussian(20.0);
-    entries.extend(book.reserve("d", "a", &cost(20.0, 9), AT, &identity).unwrap());
-    entries.push(book.charge("d", charge("a", 4), Some(&unit), AT, &identity).unwrap());
-    let mut book = BudgetLedger::replay(&entries).unwrap();
-    let again = book.charge("d", charge("a", 4), Some(&unit), AT, &identity).unwrap_err();
+    entries.extend(ledger.reserve("d", "a", &cost(20.0, 9), AT, &identity).unwrap());
+    entries.push(ledger.charge("d", charge("a", 4), Some(&unit), AT, &identity).unwrap());
+    let mut ledger = BudgetLedger::replay(&entries).unwrap();
+    let again = ledger.charge("d", charge("a", 4), Some(&unit), AT, &identity).unwrap_err();
     assert_eq!(again, BudgetError::AlreadyCharged { job: "a".into(), round: 4, attempt: 0 });
     let retry = ChargeEntry { attempt: 1, ..charge("a", 4) };
-    book.charge("d", retry, Some(&unit), AT, &identity).unwrap();
+    ledger.charge("d", retry, Some(&unit), AT, &identity).unwrap();
     // A noisy release without a cost is an error.
-    let free = book.charge("d", charge("a", 5), None, AT, &identity);
+    let free = ledger.charge("d", charge("a", 5), None, AT, &identity);
     assert_eq!(free.unwrap_err(), BudgetError::BadCost);
 }
 
 #[test]
 fn an_open_reservation_counts_and_a_closed_job_stays_closed() {
     let identity = identity();
-    let (mut book, mut entries) = book(&identity, 8.0);
-    entries.extend(book.reserve("d", "a", &cost(10.0, 2), AT, &identity).unwrap());
-    let before = book.status("d").unwrap();
-    assert!(book.reserve("d", "a", &cost(10.0, 2), AT, &identity).unwrap().is_none());
-    assert_eq!(book.status("d").unwrap(), before, "reserved twice");
-    entries.extend(book.close("a", AT, &identity).unwrap());
-    assert!(book.close("a", AT, &identity).unwrap().is_none());
-    let mut book = BudgetLedger::replay(&entries).unwrap();
-    assert!(book.is_closed("a") && !book.is_closed("b"));
+    let (mut ledger, mut entries) = new_ledger(&identity, 8.0);
+    entries.extend(ledger.reserve("d", "a", &cost(10.0, 2), AT, &identity).unwrap());
+    let before = ledger.status("d").unwrap();
+    assert!(ledger.reserve("d", "a", &cost(10.0, 2), AT, &identity).unwrap().is_none());
+    assert_eq!(ledger.status("d").unwrap(), before, "reserved twice");
+    entries.extend(ledger.close("a", AT, &identity).unwrap());
+    assert!(ledger.close("a", AT, &identity).unwrap().is_none());
+    let mut ledger = BudgetLedger::replay(&entries).unwrap();
+    assert!(ledger.is_closed("a") && !ledger.is_closed("b"));
     for again in [
-        book.reserve("d", "a", &cost(10.0, 2), AT, &identity),
-        book.accept_unprotected("d", "a", AT, &identity),
+        ledger.reserve("d", "a", &cost(10.0, 2), AT, &identity),
+        ledger.accept_unprotected("d", "a", AT, &identity),
     ] {
         assert_eq!(again.unwrap_err(), BudgetError::Ended("a".into()));
     }
 }
 
 #[test]
-fn exact_sums_end_every_bound_and_leave_once_per_round() {
+fn noise_free_job_marks_account_unprotected_and_uploads_once_per_round() {
     let identity = identity();
-    let (mut book, mut entries) = book(&identity, 8.0);
-    assert!(!book.status("d").unwrap().unprotected);
-    entries.extend(book.accept_unprotected("d", "a", AT, &identity).unwrap());
-    assert!(book.accept_unprotected("d", "a", AT, &identity).unwrap().is_none());
+    let (mut ledger, mut entries) = new_ledger(&identity, 8.0);
+    assert!(!ledger.status("d").unwrap().unprotected);
+    entries.extend(ledger.accept_unprotected("d", "a", AT, &identity).unwrap());
+    assert!(ledger.accept_unprotected("d", "a", AT, &identity).unwrap().is_none());
     assert_eq!(entries.last().unwrap().kind, "budget-unprotected");
     // Such a job must not make a noisy release, which would go uncharged.
-    let private = book.charge("d", charge("a", 0), Some(&gaussian(9.0)), AT, &identity);
+    let private = ledger.charge("d", charge("a", 0), Some(&gaussian(9.0)), AT, &identity);
     assert_eq!(private.unwrap_err(), BudgetError::BadCost);
-    entries.push(book.charge("d", charge("a", 0), None, AT, &identity).unwrap());
-    let mut book = BudgetLedger::replay(&entries).unwrap();
-    assert!(book.is_round_charged("a", 0) && !book.is_round_charged("a", 1));
+    entries.push(ledger.charge("d", charge("a", 0), None, AT, &identity).unwrap());
+    let mut ledger = BudgetLedger::replay(&entries).unwrap();
+    assert!(ledger.is_round_charged("a", 0) && !ledger.is_round_charged("a", 1));
     let second = ChargeEntry { attempt: 1, ..charge("a", 0) };
-    let refused = book.charge("d", second, None, AT, &identity).unwrap_err();
+    let refused = ledger.charge("d", second, None, AT, &identity).unwrap_err();
     assert_eq!(refused, BudgetError::AlreadyCharged { job: "a".into(), round: 0, attempt: 1 });
-    book.charge("d", charge("a", 1), None, AT, &identity).unwrap();
-    book.close("a", AT, &identity).unwrap().unwrap();
-    let status = book.status("d").unwrap();
+    ledger.charge("d", charge("a", 1), None, AT, &identity).unwrap();
+    ledger.close("a", AT, &identity).unwrap().unwrap();
+    let status = ledger.status("d").unwrap();
     assert!(status.unprotected && status.spent == 0.0);
 }
 
 #[test]
-fn a_closed_job_keeps_what_it_charged() {
+fn closing_a_job_keeps_its_charges_and_frees_the_rest() {
     let identity = identity();
-    let (mut book, _) = book(&identity, 8.0);
-    book.reserve("d", "a", &cost(10.0, 10), AT, &identity).unwrap();
-    book.charge("d", charge("a", 0), Some(&gaussian(10.0)), AT, &identity).unwrap();
-    let open = book.status("d").unwrap();
+    let (mut ledger, _) = new_ledger(&identity, 8.0);
+    ledger.reserve("d", "a", &cost(10.0, 10), AT, &identity).unwrap();
+    ledger.charge("d", charge("a", 0), Some(&gaussian(10.0)), AT, &identity).unwrap();
+    let open = ledger.status("d").unwrap();
     assert!(open.spent > 0.0 && open.spent < open.committed);
-    book.close("a", AT, &identity).unwrap();
-    let status = book.status("d").unwrap();
+    ledger.close("a", AT, &identity).unwrap();
+    let status = ledger.status("d").unwrap();
     assert!(status.spent == open.spent && status.spent == status.committed);
 }
 
 #[test]
-fn what_left_is_noted_once_and_only_what_was_paid_for() {
+fn only_charged_attempts_are_marked_sent_and_only_once() {
     let identity = identity();
-    let (mut book, mut entries) = book(&identity, 8.0);
-    entries.extend(book.reserve("d", "a", &cost(10.0, 3), AT, &identity).unwrap());
-    assert!(book.mark_sent("a", (0, 0), AT, &identity).unwrap().is_none(), "nothing is paid for");
+    let (mut ledger, mut entries) = new_ledger(&identity, 8.0);
+    entries.extend(ledger.reserve("d", "a", &cost(10.0, 3), AT, &identity).unwrap());
+    assert!(ledger.mark_sent("a", (0, 0), AT, &identity).unwrap().is_none(), "nothing is paid for");
     let paid = ChargeEntry { payload: "ab".into(), ..charge("a", 0) };
-    entries.push(book.charge("d", paid, Some(&gaussian(10.0)), AT, &identity).unwrap());
-    let before = book.status("d").unwrap();
-    let sent = book.mark_sent("a", (0, 0), AT, &identity).unwrap().unwrap();
+    entries.push(ledger.charge("d", paid, Some(&gaussian(10.0)), AT, &identity).unwrap());
+    let before = ledger.status("d").unwrap();
+    let sent = ledger.mark_sent("a", (0, 0), AT, &identity).unwrap().unwrap();
     assert_eq!((sent.kind.as_str(), &sent.body["payload"]), ("budget-sent", &"ab".into()));
-    assert!(book.mark_sent("a", (0, 0), AT, &identity).unwrap().is_none());
-    assert_eq!(book.status("d").unwrap(), before, "noting costs nothing and gives nothing back");
+    assert!(ledger.mark_sent("a", (0, 0), AT, &identity).unwrap().is_none());
+    assert_eq!(ledger.status("d").unwrap(), before, "noting costs nothing and gives nothing back");
     let mut twice = entries.clone();
     entries.push(sent);
     let replayed = BudgetLedger::replay(&entries).unwrap();
@@ -203,15 +203,15 @@ fn what_left_is_noted_once_and_only_what_was_paid_for() {
 }
 
 #[test]
-fn a_changed_or_missing_entry_locks_the_book() {
+fn replay_rejects_modified_or_missing_entries() {
     let identity = identity();
-    let (mut book, mut entries) = book(&identity, 8.0);
-    entries.push(book.reserve("d", "a", &cost(10.0, 1), AT, &identity).unwrap().unwrap());
+    let (mut ledger, mut entries) = new_ledger(&identity, 8.0);
+    entries.push(ledger.reserve("d", "a", &cost(10.0, 1), AT, &identity).unwrap().unwrap());
     let unit = gaussian(10.0);
-    entries.push(book.charge("d", charge("a", 0), Some(&unit), AT, &identity).unwrap());
+    entries.push(ledger.charge("d", charge("a", 0), Some(&unit), AT, &identity).unwrap());
     assert!(BudgetLedger::replay(&entries).is_ok());
-    let damaged = |entries: &[Entry], place: u64| match BudgetLedger::replay(entries) {
-        Err(BudgetError::Damaged { at, .. }) => assert_eq!(at, place),
+    let damaged = |entries: &[Entry], expected_index: u64| match BudgetLedger::replay(entries) {
+        Err(BudgetError::Damaged { at, .. }) => assert_eq!(at, expected_index),
         other => panic!("{other:?}"),
     };
     let mut missing = entries.clone();
@@ -231,14 +231,14 @@ fn a_changed_or_missing_entry_locks_the_book() {
 }
 
 #[test]
-fn a_price_that_was_rewritten_with_all_hashes_is_still_no_price() {
+fn replay_rejects_a_forged_price_despite_valid_hashes() {
     let identity = identity();
-    let (mut book, mut entries) = book(&identity, 8.0);
-    entries.push(book.reserve("d", "a", &cost(10.0, 2), AT, &identity).unwrap().unwrap());
+    let (mut ledger, mut entries) = new_ledger(&identity, 8.0);
+    entries.push(ledger.reserve("d", "a", &cost(10.0, 2), AT, &identity).unwrap().unwrap());
     let charge = charge("a", 0);
     for rdp in [0.0, 1e-9, 1e9, f64::NAN] {
         let what = BudgetEntry::Charged { dataset: "d".into(), rdp, charge: charge.clone() };
-        let mut chain = Chain::resume(book.head().clone());
+        let mut chain = Chain::resume(ledger.head().clone());
         let body = what.to_body().unwrap();
         let forged = chain.append(AT, what.kind(), body, |_| [0; 64]).unwrap();
         let all = [entries.clone(), vec![forged]].concat();
@@ -253,12 +253,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn never_more_than_the_limit_whatever_happens(
+    fn spending_never_exceeds_the_limit(
         steps in proptest::collection::vec((0u8..7, 0usize..8, 1u32..6), 1..120),
         restart_at in 0usize..120,
     ) {
         let identity = identity();
-        let (mut book, mut entries) = book(&identity, 3.0);
+        let (mut book, mut entries) = new_ledger(&identity, 3.0);
         let unit = gaussian(9.0);
         let jobs = ["a", "b", "c", "e", "f", "g", "h", "i"];
         let mut charged = 0u32;

@@ -5,50 +5,51 @@ use super::*;
 #[test]
 fn datasets_that_share_a_budget_add_up_in_one_account() {
     let identity = identity();
-    let (mut book, mut entries) = book(&identity, 3.0);
-    entries.push(book.share("copy", "d", AT, &identity).unwrap());
+    let (mut ledger, mut entries) = new_ledger(&identity, 3.0);
+    entries.push(ledger.share("copy", "d", AT, &identity).unwrap());
     // Sharing with a dataset that itself shares an account resolves to that account.
-    entries.push(book.share("extract", "copy", AT, &identity).unwrap());
-    assert_eq!(book.account_name("extract"), Some("d"));
-    entries.extend(book.reserve("d", "a", &cost(4.0, 1), AT, &identity).unwrap());
-    let one = book.status("copy").unwrap();
-    assert!(one.committed > 0.0 && Some(one) == book.status("d"));
-    let both = book.reserve("copy", "b", &cost(1.6, 1), AT, &identity).unwrap_err();
+    entries.push(ledger.share("extract", "copy", AT, &identity).unwrap());
+    assert_eq!(ledger.account_name("extract"), Some("d"));
+    entries.extend(ledger.reserve("d", "a", &cost(4.0, 1), AT, &identity).unwrap());
+    let original = ledger.status("copy").unwrap();
+    assert!(original.committed > 0.0 && Some(original) == ledger.status("d"));
+    let both = ledger.reserve("copy", "b", &cost(1.6, 1), AT, &identity).unwrap_err();
     assert!(matches!(both, BudgetError::Exhausted(_)), "{both}");
-    let alone = super::book(&identity, 3.0).0.reserve("d", "b", &cost(1.6, 1), AT, &identity);
+    let alone = new_ledger(&identity, 3.0).0.reserve("d", "b", &cost(1.6, 1), AT, &identity);
     assert!(alone.is_ok(), "apart they would both have fitted");
-    entries.extend(book.reserve("extract", "b", &cost(8.0, 1), AT, &identity).unwrap());
-    let paid = book.charge("extract", charge("b", 0), Some(&gaussian(8.0)), AT, &identity).unwrap();
+    entries.extend(ledger.reserve("extract", "b", &cost(8.0, 1), AT, &identity).unwrap());
+    let paid =
+        ledger.charge("extract", charge("b", 0), Some(&gaussian(8.0)), AT, &identity).unwrap();
     entries.push(paid);
-    entries.extend(book.mark_sent("b", (0, 0), AT, &identity).unwrap());
-    entries.extend(book.close("b", AT, &identity).unwrap());
+    entries.extend(ledger.mark_sent("b", (0, 0), AT, &identity).unwrap());
+    entries.extend(ledger.close("b", AT, &identity).unwrap());
     let replayed = BudgetLedger::replay(&entries).unwrap();
-    assert_eq!(replayed.status("copy"), book.status("d"));
+    assert_eq!(replayed.status("copy"), ledger.status("d"));
     assert!(replayed.is_closed("b"));
     // Noise-free sums of one dataset also mark the other as unprotected.
-    book.accept_unprotected("copy", "e", AT, &identity).unwrap();
-    assert!(book.status("d").unwrap().unprotected);
+    ledger.accept_unprotected("copy", "e", AT, &identity).unwrap();
+    assert!(ledger.status("d").unwrap().unprotected);
 }
 
 #[test]
-fn a_name_has_one_account_for_good() {
+fn dataset_cannot_be_registered_or_shared_twice() {
     let identity = identity();
-    let (mut book, _) = book(&identity, 3.0);
+    let (mut ledger, _) = new_ledger(&identity, 3.0);
     let limit = BudgetLimit::new(3.0, 1e-6).unwrap();
-    let taken = |name: &str| BudgetError::AlreadyRegistered(name.into());
-    book.register("e", limit, AT, &identity).unwrap();
-    assert_eq!(book.share("e", "d", AT, &identity).unwrap_err(), taken("e"));
-    book.share("f", "d", AT, &identity).unwrap();
-    assert_eq!(book.register("f", limit, AT, &identity).unwrap_err(), taken("f"));
-    assert_eq!(book.share("f", "e", AT, &identity).unwrap_err(), taken("f"));
-    let unknown = book.share("g", "none", AT, &identity).unwrap_err();
+    let already_registered = |name: &str| BudgetError::AlreadyRegistered(name.into());
+    ledger.register("e", limit, AT, &identity).unwrap();
+    assert_eq!(ledger.share("e", "d", AT, &identity).unwrap_err(), already_registered("e"));
+    ledger.share("f", "d", AT, &identity).unwrap();
+    assert_eq!(ledger.register("f", limit, AT, &identity).unwrap_err(), already_registered("f"));
+    assert_eq!(ledger.share("f", "e", AT, &identity).unwrap_err(), already_registered("f"));
+    let unknown = ledger.share("g", "none", AT, &identity).unwrap_err();
     assert_eq!(unknown, BudgetError::UnknownDataset("none".into()));
-    let none = book.reserve("g", "a", &cost(9.0, 1), AT, &identity).unwrap_err();
+    let none = ledger.reserve("g", "a", &cost(9.0, 1), AT, &identity).unwrap_err();
     assert_eq!(none, BudgetError::UnknownDataset("g".into()));
 }
 
 #[test]
-fn a_job_with_another_unit_is_refused_with_a_sentence() {
+fn privacy_unit_mismatch_is_rejected_and_names_both_units() {
     use ProtectedUnit::{Person, Record, Silo};
     let identity = identity();
     for (registered, job, fits) in [
@@ -58,18 +59,18 @@ fn a_job_with_another_unit_is_refused_with_a_sentence() {
         (Person, Person, true),
         (Silo, Person, false),
     ] {
-        let mut book = BudgetLedger::replay(&[]).unwrap();
+        let mut ledger = BudgetLedger::replay(&[]).unwrap();
         let limit = BudgetLimit::new(3.0, 1e-6).unwrap().for_unit(registered);
-        let entries = vec![book.register("d", limit, AT, &identity).unwrap()];
-        let mut book = BudgetLedger::replay(&entries).unwrap();
-        assert_eq!(book.status("d").unwrap().unit, registered);
+        let entries = vec![ledger.register("d", limit, AT, &identity).unwrap()];
+        let mut ledger = BudgetLedger::replay(&entries).unwrap();
+        assert_eq!(ledger.status("d").unwrap().unit, registered);
         let cost = JobCost { unit: job, ..cost(9.0, 1) };
-        let answer = book.reserve("d", "a", &cost, AT, &identity);
+        let answer = ledger.reserve("d", "a", &cost, AT, &identity);
         assert_eq!(answer.is_ok(), fits, "{job} for {registered}");
         if let Err(error) = answer {
             let text = error.to_string();
-            for words in [format!("kept per {registered}"), format!("protects per {job}:")] {
-                assert!(text.contains(&words), "{text}");
+            for phrase in [format!("kept per {registered}"), format!("protects per {job}:")] {
+                assert!(text.contains(&phrase), "{text}");
             }
         }
     }
@@ -77,117 +78,123 @@ fn a_job_with_another_unit_is_refused_with_a_sentence() {
 
 /// A node directory is copied and both copies spend budget. Each counts the other's spending exactly once.
 #[test]
-fn what_a_copy_has_spent_counts_once() {
+fn spending_of_a_copied_ledger_is_absorbed_exactly_once() {
     let identity = identity();
-    let (mut one, mut entries) = book(&identity, 8.0);
-    let spend = |book: &mut BudgetLedger, job: &str, entries: &mut Vec<Entry>| {
+    let (mut original, mut entries) = new_ledger(&identity, 8.0);
+    let spend = |ledger: &mut BudgetLedger, job: &str, entries: &mut Vec<Entry>| {
         let unit = gaussian(20.0);
-        entries.extend(book.reserve("d", job, &cost(20.0, 2), AT, &identity).unwrap());
-        entries.push(book.charge("d", charge(job, 0), Some(&unit), AT, &identity).unwrap());
-        entries.extend(book.close(job, AT, &identity).unwrap());
+        entries.extend(ledger.reserve("d", job, &cost(20.0, 2), AT, &identity).unwrap());
+        entries.push(ledger.charge("d", charge(job, 0), Some(&unit), AT, &identity).unwrap());
+        entries.extend(ledger.close(job, AT, &identity).unwrap());
     };
-    spend(&mut one, "before", &mut entries);
-    let (mut two, mut others) = (BudgetLedger::replay(&entries).unwrap(), entries.clone());
-    let each = one.account("d").unwrap().charged().rdp;
-    spend(&mut one, "here", &mut entries);
-    spend(&mut two, "there", &mut others);
-    let absorbed = one.absorb(&entries, &others, AT, &identity).unwrap();
+    spend(&mut original, "before", &mut entries);
+    let (mut copy, mut other_entries) = (BudgetLedger::replay(&entries).unwrap(), entries.clone());
+    let release_rdp = original.account("d").unwrap().charged().rdp;
+    spend(&mut original, "here", &mut entries);
+    spend(&mut copy, "there", &mut other_entries);
+    let absorbed = original.absorb(&entries, &other_entries, AT, &identity).unwrap();
     entries.extend(absorbed);
-    let charged = |book: &BudgetLedger| book.account("d").unwrap().charged().rdp / each;
-    assert!((charged(&one) - 3.0).abs() < 1e-9 && charged(&one) >= 3.0);
-    assert!(one.absorb(&entries, &others, AT, &identity).unwrap().is_empty(), "once");
+    let charged = |ledger: &BudgetLedger| ledger.account("d").unwrap().charged().rdp / release_rdp;
+    assert!((charged(&original) - 3.0).abs() < 1e-9 && charged(&original) >= 3.0);
+    assert!(original.absorb(&entries, &other_entries, AT, &identity).unwrap().is_empty(), "once");
     // The copy's later spending is absorbed too, even after a restart.
-    spend(&mut two, "later", &mut others);
-    let mut one = BudgetLedger::replay(&entries).unwrap();
-    let later = one.absorb(&entries, &others, AT, &identity).unwrap();
+    spend(&mut copy, "later", &mut other_entries);
+    let mut original = BudgetLedger::replay(&entries).unwrap();
+    let later = original.absorb(&entries, &other_entries, AT, &identity).unwrap();
     assert_eq!(later.len(), 1);
     entries.extend(later);
-    assert!((charged(&one) - 4.0).abs() < 1e-9);
+    assert!((charged(&original) - 4.0).abs() < 1e-9);
     // The directory is copied during a job. The charges of both copies count.
-    entries.extend(one.reserve("d", "open", &cost(20.0, 4), AT, &identity).unwrap());
-    let both = |book: &mut BudgetLedger, round: u32, entries: &mut Vec<Entry>| {
+    entries.extend(original.reserve("d", "open", &cost(20.0, 4), AT, &identity).unwrap());
+    let both = |ledger: &mut BudgetLedger, round: u32, entries: &mut Vec<Entry>| {
         let unit = gaussian(20.0);
-        entries.push(book.charge("d", charge("open", round), Some(&unit), AT, &identity).unwrap());
+        entries
+            .push(ledger.charge("d", charge("open", round), Some(&unit), AT, &identity).unwrap());
     };
-    both(&mut one, 0, &mut entries);
-    let (mut two, mut others) = (BudgetLedger::replay(&entries).unwrap(), entries.clone());
-    assert!(one.absorb(&entries, &others, AT, &identity).unwrap().is_empty());
-    (1..3).for_each(|round| both(&mut two, round, &mut others));
-    others.extend(two.close("open", AT, &identity).unwrap());
-    let before = charged(&one);
-    assert_eq!(one.absorb(&entries, &others, AT, &identity).unwrap().len(), 1);
-    assert!((charged(&one) - before - 2.0).abs() < 1e-9);
-    let (mut new, first) = book(&identity, 2.0);
+    both(&mut original, 0, &mut entries);
+    let (mut copy, mut other_entries) = (BudgetLedger::replay(&entries).unwrap(), entries.clone());
+    assert!(original.absorb(&entries, &other_entries, AT, &identity).unwrap().is_empty());
+    (1..3).for_each(|round| both(&mut copy, round, &mut other_entries));
+    other_entries.extend(copy.close("open", AT, &identity).unwrap());
+    let before = charged(&original);
+    assert_eq!(original.absorb(&entries, &other_entries, AT, &identity).unwrap().len(), 1);
+    assert!((charged(&original) - before - 2.0).abs() < 1e-9);
+    let (mut new, first) = new_ledger(&identity, 2.0);
     assert!(matches!(
-        new.absorb(&first, &others, AT, &identity),
+        new.absorb(&first, &other_entries, AT, &identity),
         Err(BudgetError::IncompatibleTerms(_))
     ));
 }
 
 /// A directory is copied between a job's training and its evaluations, so both copies evaluate on the held-out records.
 #[test]
-fn parts_of_a_job_that_went_on_in_a_copy_count_twice() {
+fn evaluation_that_runs_in_both_copies_is_charged_twice() {
     let identity = identity();
-    let (mut one, mut entries) = book(&identity, 8.0);
+    let (mut original, mut entries) = new_ledger(&identity, 8.0);
     let kinds = [Operation::Training, Operation::Evaluation];
     let mut cost = plan(&kinds.map(|kind| (kind, 20.0, 1)));
     cost.releases.iter_mut().for_each(|(kind, planned)| planned.part = kind.part());
-    entries.extend(one.reserve("d", "job", &cost, AT, &identity).unwrap());
-    let release = |book: &mut BudgetLedger, round: usize, payload: &str| {
+    entries.extend(original.reserve("d", "job", &cost, AT, &identity).unwrap());
+    let release = |ledger: &mut BudgetLedger, round: usize, payload: &str| {
         let payload = payload.to_owned();
         let charge = ChargeEntry { kind: kinds[round], payload, ..charge("job", round as u32) };
-        book.charge("d", charge, Some(&gaussian(20.0)), AT, &identity).unwrap()
+        ledger.charge("d", charge, Some(&gaussian(20.0)), AT, &identity).unwrap()
     };
-    entries.push(release(&mut one, 0, ""));
-    let each = one.account("d").unwrap().charged().rdp;
-    let (mut two, mut others) = (BudgetLedger::replay(&entries).unwrap(), entries.clone());
-    for (book, entries, noise) in [(&mut one, &mut entries, "a"), (&mut two, &mut others, "b")] {
-        entries.push(release(book, 1, noise));
-        entries.extend(book.close("job", AT, &identity).unwrap());
+    entries.push(release(&mut original, 0, ""));
+    let release_rdp = original.account("d").unwrap().charged().rdp;
+    let (mut copy, mut other_entries) = (BudgetLedger::replay(&entries).unwrap(), entries.clone());
+    for (ledger, entries, noise) in
+        [(&mut original, &mut entries, "a"), (&mut copy, &mut other_entries, "b")]
+    {
+        entries.push(release(ledger, 1, noise));
+        entries.extend(ledger.close("job", AT, &identity).unwrap());
     }
-    one.absorb(&entries, &others, AT, &identity).unwrap();
-    let charged = one.account("d").unwrap().charged().rdp;
-    assert!(charged >= 2.0 * each, "{charged} for {each}");
+    original.absorb(&entries, &other_entries, AT, &identity).unwrap();
+    let charged = original.account("d").unwrap().charged().rdp;
+    assert!(charged >= 2.0 * release_rdp, "{charged} for {release_rdp}");
 }
 
 /// A refund for one job may exceed the charges of the next job, whose delta terms must still count.
 #[test]
 fn delta_is_absorbed_also_where_less_was_charged_than_before() {
     let identity = identity();
-    let (mut one, mut entries) = book(&identity, 8.0);
-    let (mut two, mut others) = (BudgetLedger::replay(&entries).unwrap(), entries.clone());
-    let open = |book: &mut BudgetLedger, job: &str, count: u32, others: &mut Vec<Entry>| {
-        others.extend(book.reserve("d", job, &cost(20.0, count), AT, &identity).unwrap());
-        others
-            .push(book.charge("d", charge(job, 0), Some(&gaussian(20.0)), AT, &identity).unwrap());
-    };
-    open(&mut two, "long", 9, &mut others);
-    entries.extend(one.absorb(&entries, &others, AT, &identity).unwrap());
-    let delta = |book: &BudgetLedger| book.account("d").unwrap().delta_terms().additive;
-    let before = delta(&one);
-    others.extend(two.close("long", AT, &identity).unwrap());
-    open(&mut two, "short", 1, &mut others);
-    assert_eq!(one.absorb(&entries, &others, AT, &identity).unwrap().len(), 1);
-    assert!(before > 0.0 && delta(&one) >= 2.0 * before);
+    let (mut original, mut entries) = new_ledger(&identity, 8.0);
+    let (mut copy, mut other_entries) = (BudgetLedger::replay(&entries).unwrap(), entries.clone());
+    let open =
+        |ledger: &mut BudgetLedger, job: &str, count: u32, other_entries: &mut Vec<Entry>| {
+            other_entries
+                .extend(ledger.reserve("d", job, &cost(20.0, count), AT, &identity).unwrap());
+            other_entries.push(
+                ledger.charge("d", charge(job, 0), Some(&gaussian(20.0)), AT, &identity).unwrap(),
+            );
+        };
+    open(&mut copy, "long", 9, &mut other_entries);
+    entries.extend(original.absorb(&entries, &other_entries, AT, &identity).unwrap());
+    let delta = |ledger: &BudgetLedger| ledger.account("d").unwrap().delta_terms().additive;
+    let before = delta(&original);
+    other_entries.extend(copy.close("long", AT, &identity).unwrap());
+    open(&mut copy, "short", 1, &mut other_entries);
+    assert_eq!(original.absorb(&entries, &other_entries, AT, &identity).unwrap().len(), 1);
+    assert!(before > 0.0 && delta(&original) >= 2.0 * before);
 }
 
 /// A ledger that predates Gaussian accounting has no Gaussian costs, so the account continues under Renyi accounting
 /// with the spending of both.
 #[test]
-fn an_older_book_is_absorbed_as_it_counted() {
+fn absorbing_a_renyi_only_ledger_switches_to_renyi_accounting() {
     let identity = identity();
-    let (mut new, mut entries) = book(&identity, 4.0);
-    let (mut old, mut others) = renyi_book(&identity, 4.0);
-    let spend = |book: &mut BudgetLedger, job: &str, entries: &mut Vec<Entry>| {
-        entries.extend(book.reserve("d", job, &cost(20.0, 1), AT, &identity).unwrap());
+    let (mut new, mut entries) = new_ledger(&identity, 4.0);
+    let (mut old, mut other_entries) = renyi_ledger(&identity, 4.0);
+    let spend = |ledger: &mut BudgetLedger, job: &str, entries: &mut Vec<Entry>| {
+        entries.extend(ledger.reserve("d", job, &cost(20.0, 1), AT, &identity).unwrap());
         let curve = gaussian(20.0);
-        entries.push(book.charge("d", charge(job, 0), Some(&curve), AT, &identity).unwrap());
-        entries.extend(book.close(job, AT, &identity).unwrap());
+        entries.push(ledger.charge("d", charge(job, 0), Some(&curve), AT, &identity).unwrap());
+        entries.extend(ledger.close(job, AT, &identity).unwrap());
     };
     spend(&mut new, "here", &mut entries);
-    spend(&mut old, "there", &mut others);
+    spend(&mut old, "there", &mut other_entries);
     let there = old.account("d").unwrap().charged().rdp;
-    entries.extend(new.absorb(&entries, &others, AT, &identity).unwrap());
+    entries.extend(new.absorb(&entries, &other_entries, AT, &identity).unwrap());
     assert!(new.account("d").unwrap().charged().rdp >= 2.0 * there);
     // Both the reported spending and the limit check use only Renyi accounting.
     assert!(new.status("d").unwrap().spent > old.status("d").unwrap().spent);
@@ -197,18 +204,18 @@ fn an_older_book_is_absorbed_as_it_counted() {
 
 /// If a copy lost entries, their charges are unknown, and the copy's limit does not bound them in Renyi divergence.
 #[test]
-fn what_was_lost_elsewhere_leaves_nothing_here() {
+fn absorbing_a_written_off_ledger_exhausts_the_budget() {
     let identity = identity();
-    let (mut here, entries) = book(&identity, 8.0);
-    let (mut there, mut others) = (BudgetLedger::replay(&entries).unwrap(), entries.clone());
-    others.push(there.tighten("d", 1.0, AT, &identity).unwrap());
-    others.push(there.write_off(&Head::default(), AT, &identity).unwrap());
-    let absorbed = here.absorb(&entries, &others, AT, &identity).unwrap();
+    let (mut here, entries) = new_ledger(&identity, 8.0);
+    let (mut there, mut other_entries) = (BudgetLedger::replay(&entries).unwrap(), entries.clone());
+    other_entries.push(there.tighten("d", 1.0, AT, &identity).unwrap());
+    other_entries.push(there.write_off(&Head::default(), AT, &identity).unwrap());
+    let absorbed = here.absorb(&entries, &other_entries, AT, &identity).unwrap();
     let all = [entries, absorbed].concat();
-    for mut book in [BudgetLedger::replay(&all).unwrap(), here] {
-        let status = book.status("d").unwrap();
+    for mut ledger in [BudgetLedger::replay(&all).unwrap(), here] {
+        let status = ledger.status("d").unwrap();
         assert_eq!((status.left, status.share), (0.0, 1.0));
-        let refused = book.reserve("d", "a", &cost(1e4, 1), AT, &identity).unwrap_err();
+        let refused = ledger.reserve("d", "a", &cost(1e4, 1), AT, &identity).unwrap_err();
         assert!(matches!(refused, BudgetError::Exhausted(_)), "{refused}");
     }
 }

@@ -22,11 +22,11 @@ const EXACT_LABEL_WARNING: &str =
 
 /// Describes the model.
 pub(super) fn describe_model(spec: &JobSpec) -> String {
-    let words = spec.model.family().describe_for(&spec.data);
+    let description = spec.model.family().describe_for(&spec.data);
     match (spec.may_reveal_targets(), spec.may_reveal_labels()) {
-        (true, _) => format!("{words}; {EXACT_TARGET_WARNING}"),
-        (false, true) => format!("{words}; {EXACT_LABEL_WARNING}"),
-        (false, false) => words,
+        (true, _) => format!("{description}; {EXACT_TARGET_WARNING}"),
+        (false, true) => format!("{description}; {EXACT_LABEL_WARNING}"),
+        (false, false) => description,
     }
 }
 
@@ -91,16 +91,16 @@ fn describe_query_columns(query: &QuerySpec) -> Vec<String> {
 fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
     let data = &spec.data;
     let feature = |part: FeatureUse<'_>| {
-        let (name, learned) = (part.name(), if part.is_learned { TARGET_NOTE } else { "" });
+        let (name, target_note) = (part.name(), if part.is_target { TARGET_NOTE } else { "" });
         match part.feature {
             FeatureSpec::Numeric { min, max, .. } => {
-                format!("{name} (a number, clamped to {min} to {max}{learned})")
+                format!("{name} (a number, clamped to {min} to {max}{target_note})")
             }
             FeatureSpec::Category { values, .. } => {
-                format!("{name} (one of {} listed values{learned})", values.len())
+                format!("{name} (one of {} listed values{target_note})", values.len())
             }
             FeatureSpec::Block { min, max, .. } => {
-                format!("{name} (numbers, clamped to {min} to {max}{learned})")
+                format!("{name} (numbers, clamped to {min} to {max}{target_note})")
             }
         }
     };
@@ -109,10 +109,10 @@ fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
         let prompts =
             text.prompt_columns().map(|column| format!("{column} (read before each answer)"));
         let kind = if text.conversation.is_some() { "a conversation in each row" } else { "text" };
-        let own = format!("{} ({kind}, {} tokens at a time)", text.column, text.context);
+        let text_column = format!("{} ({kind}, {} tokens at a time)", text.column, text.context);
         let pair =
             text.pair.iter().map(|column| format!("{column} (text that is compared with it)"));
-        std::iter::once(own).chain(pair).chain(prompts)
+        std::iter::once(text_column).chain(pair).chain(prompts)
     });
     // Language models and models that predict their own numeric columns have no separate label.
     let label = data.has_label().then_some(&data.label.column);
@@ -164,11 +164,15 @@ mod tests {
     const BABBLE: &str = include_str!("../../../../../simulations/scenarios/babble-job.toml");
 
     #[test]
-    fn a_job_over_text_names_its_column_and_what_its_model_may_give_away() {
-        for (job, says) in [(BABBLE, "can repeat texts"), (GAPS, "can reveal texts")] {
+    fn text_job_brief_lists_columns_and_warns_of_memorisation() {
+        for (job, expected_warning) in [(BABBLE, "can repeat texts"), (GAPS, "can reveal texts")] {
             let spec = JobSpec::from_toml(job).unwrap();
-            let words = describe_model(&spec);
-            assert!(words.starts_with("language model: ") && words.contains(says), "{words}");
+            let description = describe_model(&spec);
+            assert!(
+                description.starts_with("language model: ")
+                    && description.contains(expected_warning),
+                "{description}"
+            );
             let wanted = ["text (text, 32 tokens at a time)", "speaker (the person identifier)"];
             assert_eq!(describe_columns(&spec), wanted);
         }
@@ -206,7 +210,7 @@ mod tests {
     "#;
 
     #[test]
-    fn numbers_that_are_learned_are_told_from_those_that_are_read() {
+    fn target_columns_are_distinguished_from_input_columns() {
         let spec = JobSpec::from_toml(NUMBERS).unwrap();
         assert!(
             describe_model(&spec).contains("it learns to predict numbers, and can repeat those")
@@ -235,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_column_that_only_counts_is_told_from_an_input() {
+    fn group_only_column_is_distinguished_from_a_model_input() {
         let text = crate::fixtures::groups::job("");
         let columns = |text: &str| describe_columns(&JobSpec::from_toml(text).unwrap()).join("\n");
         let sex = "sex (read to count records by group: f, m";
@@ -243,8 +247,11 @@ mod tests {
         let input = "features = [{ kind = \"category\", column = \"sex\", values = [\"f\"] }, ";
         let input = text.replace("features = [", input);
         assert!(columns(&input).contains(&format!("{sex})")), "{}", columns(&input));
-        let steers = columns(&text.replace("\"f\"", "\"f\\u001b[2J\""));
-        assert!(steers.contains("f [2J, m") && !steers.contains('\u{1b}'), "{steers:?}");
+        let with_escape_sequence = columns(&text.replace("\"f\"", "\"f\\u001b[2J\""));
+        assert!(
+            with_escape_sequence.contains("f [2J, m") && !with_escape_sequence.contains('\u{1b}'),
+            "{with_escape_sequence:?}"
+        );
         let repair = "\n[repair]\nby = \"sex\"\nkeep = [[0.5, 1.0], [1.0, 0.5]]\nshare = 0.7\n";
         assert!(columns(&(text.clone() + repair)).contains("training leaves some records out"));
         let alone = text.split("\n[fairness]").next().unwrap().to_owned() + repair;
@@ -252,18 +259,18 @@ mod tests {
     }
 
     #[test]
-    fn whoever_approves_a_gate_can_read_it() {
+    fn gate_description_lists_metrics_limits_and_threshold() {
         let more = "threshold = 0.7\n";
         let text = crate::fixtures::groups::job(more);
         let ratio = "gate = [{ metric = \"true_positive_rate\", by = \"sex\", ratio = 0.8 }, ";
         let spec = JobSpec::from_toml(&text.replace("gate = [", ratio)).unwrap();
-        let words = describe_gate(&spec).unwrap();
+        let description = describe_gate(&spec).unwrap();
         for part in [
             "true positive rate by sex, at least 0.8 of any other's",
             "; selection rate by sex, at most 0.5 apart (",
             "from probability 0.7)",
         ] {
-            assert!(words.contains(part), "{part}: {words}");
+            assert!(description.contains(part), "{part}: {description}");
         }
         assert_eq!(describe_gate(&JobSpec::from_toml(GAPS).unwrap()), None);
     }

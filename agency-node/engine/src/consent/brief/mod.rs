@@ -29,7 +29,7 @@ pub struct JobBrief {
     pub kind: &'static str,
     /// The job's hash, hex.
     pub job: String,
-    /// Its name.
+    /// The job's name.
     pub name: String,
     /// The purpose stated by the job's author, or a description of the query.
     pub purpose: String,
@@ -38,10 +38,10 @@ pub struct JobBrief {
     /// The aggregator's identifier of the submission. Jobs name no person, but the central team can look up the
     /// submitter by it.
     pub submission: String,
-    /// The study that it names; absent where it names none.
+    /// The study that the job names, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub study: Option<NamedStudy>,
-    /// The project that it names; absent where it names none.
+    /// The project that the job names, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
     /// Description of the query and of the data released to answer it. Empty for a training job.
@@ -79,9 +79,9 @@ pub struct JobBrief {
 /// The study that a job names.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct NamedStudy {
-    /// Its hash, hex.
+    /// The study's hash, hex.
     pub hash: String,
-    /// Its title; absent if it is not known here.
+    /// The study's title, if this node has the study.
     pub title: Option<String>,
 }
 
@@ -92,7 +92,7 @@ pub struct WorkSummary {
     pub model: String,
     /// Number of model parameters.
     pub parameters: u64,
-    /// The tensors among them that stay at this node; empty where all are shared.
+    /// Names of the personalised tensors, which stay at this node. Empty if all tensors are shared.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub personal: Vec<String>,
     /// Hash of the job whose model is the starting point. Absent if training starts from scratch.
@@ -293,7 +293,7 @@ fn summarise_work(job: &Job, declared: u64, policy: &Policy) -> WorkSummary {
 
 fn summarise_privacy(job: &Job) -> PrivacySummary {
     let (spec, plan) = (job.spec(), job.plan());
-    let against = |adversary: Adversary| {
+    let epsilon_against = |adversary: Adversary| {
         let guarantee = plan.privacy.as_ref()?.guarantee(adversary).ok()?;
         Some((adversary.description().to_owned(), guarantee.epsilon.epsilon))
     };
@@ -302,7 +302,7 @@ fn summarise_privacy(job: &Job) -> PrivacySummary {
         promise: spec.privacy.mode.guarantee().to_owned(),
         unit: ProtectedUnit::from_job(spec, plan.main().version).map(|unit| unit.to_string()),
         delta: spec.privacy.delta,
-        epsilon: Adversary::ALL.into_iter().filter_map(against).collect(),
+        epsilon: Adversary::ALL.into_iter().filter_map(epsilon_against).collect(),
         remark: job.delta_warning(),
         not_covered: spec.data.bounds_from.warning_with_remedy(),
     }
@@ -322,7 +322,7 @@ fn budget_impact(job: &Job, inputs: &BriefInputs<'_>) -> Option<BudgetImpact> {
         would_be: inputs.ledger.epsilon_after_job(&spec.dataset, &hash, &cost)?,
         limit: status.limit,
         year: year.committed,
-        year_would_be: year.would_be,
+        year_would_be: year.committed_with_job,
         year_limit: inputs.policy.max_epsilon_per_year,
         delta: status.delta,
         share: spec
@@ -334,15 +334,15 @@ fn budget_impact(job: &Job, inputs: &BriefInputs<'_>) -> Option<BudgetImpact> {
 
 fn describe_disclosures(job: &Job) -> Vec<String> {
     let plan = job.plan();
-    let each = |planned: &OperationPlan| {
+    let describe_release = |planned: &OperationPlan| {
         contribution::for_operation(planned.operation).describe_disclosure(plan, planned)
     };
-    let mut leaves: Vec<String> = plan.releases().map(each).collect();
+    let mut disclosures: Vec<String> = plan.releases().map(describe_release).collect();
     let noise = match plan.privacy {
         Some(_) => "with this node's share of noise in it",
         None => "without any noise: only the sum hides it",
     };
-    leaves.push(format!(
+    disclosures.push(format!(
         "each of them {noise}; only sums over at least {} agencies are opened, and those are public in \
          the federation",
         plan.thresholds.u_min
@@ -353,15 +353,15 @@ fn describe_disclosures(job: &Job) -> Vec<String> {
         (false, true) => " and the noisy ones above",
         (false, false) => "",
     };
-    leaves.push(format!(
+    disclosures.push(format!(
         "keys, signatures, shares of random seeds, codes and times; no record, no cell, no count of \
          rows but the declared one{noisy}"
     ));
     if job.spec().card.as_ref().is_some_and(|card| card.name_agencies) {
-        leaves.push(
+        disclosures.push(
             "to recipients of the model: this agency's name, its declared records and the card of the dataset"
                 .to_owned(),
         );
     }
-    leaves
+    disclosures
 }

@@ -24,7 +24,7 @@ pub struct StudyBrief {
     pub aggregator: [String; 2],
     /// The effect on the privacy budget. Absent if the dataset has none.
     pub budget: Option<StudyBudget>,
-    /// Columns that its jobs may read: those that it names, or else those that the dataset's card shows.
+    /// Columns that the study's jobs may read: those that the study lists, or else those that the dataset card shows.
     pub readable: Vec<String>,
     /// The readable columns that the dataset card does not show.
     #[serde(flatten)]
@@ -83,9 +83,12 @@ impl StudyBrief {
             limit: status.limit,
         });
         // Columns and terms of use apply to the work within a project, not to its charter.
-        let known = card.as_ref().ok().and_then(Option::as_ref).filter(|_| !study.charter);
-        let shown =
-            known.iter().flat_map(|card| &card.columns).filter(|(_, column)| !column.hidden);
+        let applicable_card =
+            card.as_ref().ok().and_then(Option::as_ref).filter(|_| !study.charter);
+        let shown = applicable_card
+            .iter()
+            .flat_map(|card| &card.columns)
+            .filter(|(_, column)| !column.hidden);
         Self {
             kind: study.noun(),
             study: hash.to_owned(),
@@ -97,8 +100,8 @@ impl StudyBrief {
             } else {
                 study.columns.clone()
             },
-            unshown: UnpublishedColumns::from_study(study, known),
-            terms: known.map_or_else(Vec::new, |card| fit_by_code(&card.terms, study)),
+            unshown: UnpublishedColumns::from_study(study, applicable_card),
+            terms: applicable_card.map_or_else(Vec::new, |card| fit_by_code(&card.terms, study)),
             terms_problem: card.as_ref().err().map(ToString::to_string),
             decision,
             approvals,
@@ -107,7 +110,7 @@ impl StudyBrief {
         }
     }
 
-    /// Whether its jobs may train models, and so bring networks of their own.
+    /// Returns whether the study's jobs may train models, and so may supply custom networks.
     pub fn may_train(&self) -> bool {
         !self.asks.charter && self.asks.operations.iter().any(|kind| kind.is_training())
     }
@@ -115,18 +118,18 @@ impl StudyBrief {
 
 /// Evaluates a study against each code of the terms separately.
 fn fit_by_code(terms: &Terms, study: &Study) -> Vec<TermFit> {
-    let alone = |at: usize, code: &str| match at {
+    let single_code_terms = |at: usize, code: &str| match at {
         0 => Terms { permission: code.to_owned(), modifiers: Vec::new() },
         // Permits everything.
         _ => Terms { permission: "NRES".to_owned(), modifiers: vec![code.to_owned()] },
     };
-    let each = |(at, UseTerm { code, words, .. }): (usize, UseTerm)| {
-        let fit = match fit(&alone(at, &code), study) {
+    let evaluate_code = |(at, UseTerm { code, words, .. }): (usize, UseTerm)| {
+        let fit = match fit(&single_code_terms(at, &code), study) {
             Fit::Fits => "fits",
             Fit::NeedsReview(_) => "person",
             Fit::Excluded(_) => "excluded",
         };
         TermFit { code, words, fit }
     };
-    terms.uses().into_iter().enumerate().map(each).collect()
+    terms.uses().into_iter().enumerate().map(evaluate_code).collect()
 }

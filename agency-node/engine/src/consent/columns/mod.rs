@@ -34,10 +34,10 @@ fn hide_derived_columns(mut card: DatasetCard, derived: &DerivedColumns) -> Data
     let hidden = card.columns.iter().filter(|(_, column)| column.hidden);
     let hidden: BTreeSet<String> = hidden.map(|(name, _)| column_key(name)).collect();
     let named: BTreeSet<String> = card.columns.keys().map(|name| column_key(name)).collect();
-    let is_of_hidden =
+    let reads_hidden =
         |inputs: &[String]| inputs.iter().any(|input| hidden.contains(&column_key(input)));
     let derived = derived.iter().filter(|(name, inputs)| {
-        !hidden.is_empty() && is_of_hidden(inputs) && !named.contains(&column_key(name))
+        !hidden.is_empty() && reads_hidden(inputs) && !named.contains(&column_key(name))
     });
     let hide = |(name, _): (&String, _)| {
         (name.clone(), ColumnCard { hidden: true, ..ColumnCard::default() })
@@ -52,8 +52,8 @@ pub fn unshown_columns(
     spec: &JobSpec,
     card: Option<&DatasetCard>,
 ) -> UnpublishedColumns {
-    let persons = policy.person_columns.get(&spec.dataset);
-    UnpublishedColumns::from_job(spec, card, persons.map(String::as_str))
+    let person_column = policy.person_columns.get(&spec.dataset);
+    UnpublishedColumns::from_job(spec, card, person_column.map(String::as_str))
 }
 
 impl ColumnCheck<'_> {
@@ -96,9 +96,9 @@ impl ColumnCheck<'_> {
 
     /// Describes the job's columns that its study does not list, if the study lists any.
     pub(super) fn describe_outside_study(self, study: &Study) -> Option<String> {
-        let persons = self.policy.person_columns.get(&self.spec.dataset);
-        let beside = study.uncovered_columns(self.spec, persons.map(String::as_str));
-        describe_reads(&beside, "which its study does not name")
+        let person_column = self.policy.person_columns.get(&self.spec.dataset);
+        let uncovered = study.uncovered_columns(self.spec, person_column.map(String::as_str));
+        describe_reads(&uncovered, "which its study does not name")
     }
 
     /// Returns the reason why the study's approval does not cover the job. Columns that the study lists were approved

@@ -81,15 +81,15 @@ fn jobs() -> Vec<JobSpec> {
 }
 
 #[test]
-fn a_table_is_asked_for_no_column_that_the_list_lacks() {
+fn columns_read_lists_exactly_the_columns_that_readers_select() {
     for spec in jobs() {
         let mut table = RecordingTable::default();
         // An empty table may be an error, but the columns are selected before any row is read.
         match &spec.query {
-            Some(asked) => {
+            Some(query_spec) => {
                 let mut rng = SecretRng::danger_deterministic([1; 32]);
                 let grid = Grid::finest(1);
-                drop(query::compute_sums(&mut table, asked, grid, &mut rng));
+                drop(query::compute_sums(&mut table, query_spec, grid, &mut rng));
             }
             None => {
                 drop(Dataset::read_table_tolerant(&mut table, &spec.data, &Assets::none()));
@@ -102,14 +102,14 @@ fn a_table_is_asked_for_no_column_that_the_list_lacks() {
 }
 
 #[test]
-fn each_column_is_found_on_the_card_as_a_table_would_find_it() {
+fn card_lookup_folds_column_names_like_table_lookup() {
     for spec in jobs() {
-        let whole = card_for(&spec);
+        let full_card = card_for(&spec);
         let rules = policy();
-        assert!(unshown_columns(&rules, &spec, Some(&whole)).is_empty());
+        assert!(unshown_columns(&rules, &spec, Some(&full_card)).is_empty());
         assert_eq!(unshown_columns(&rules, &spec, None).hidden, [""; 0]);
-        for name in whole.columns.keys() {
-            let mut card = whole.clone();
+        for name in full_card.columns.keys() {
+            let mut card = full_card.clone();
             let mut column = card.columns.remove(name).unwrap();
             let found = unshown_columns(&rules, &spec, Some(&card));
             assert_eq!((found.hidden.len(), found.not_on_card.len()), (0, 1), "{name}");

@@ -28,7 +28,7 @@ pub struct JobCase<'a> {
     pub releases: &'a [Operation],
     /// The planned epsilon. `None` in mode `none`.
     pub epsilon: Option<f64>,
-    /// Secure rounds.
+    /// Number of secure aggregation rounds.
     pub rounds: u32,
     /// Returns the account's epsilon over the last 365 days including this job, or `None` if the job is already
     /// accounted for. Called only if the policy sets a yearly bound.
@@ -123,8 +123,8 @@ impl std::fmt::Display for ApprovalBasis {
                 write!(f, "approved by {name} until {expires}")
             }
             Self::Study { name, study, expires, own_networks, .. } => {
-                let short = study.get(..12).unwrap_or(study);
-                write!(f, "its study {short} is approved by {name} until {expires}")?;
+                let short_hash = study.get(..12).unwrap_or(study);
+                write!(f, "its study {short_hash} is approved by {name} until {expires}")?;
                 f.write_str(if *own_networks {
                     ", including its jobs' custom networks"
                 } else {
@@ -213,8 +213,8 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
             None => return Verdict::Granted(ApprovalBasis::Policy),
             // A steward, if there is one, may still approve this specific job.
             Some(hidden) if subject.has_stewards(rules, consent) => {
-                let waits = subject.describe_awaited_stewards(rules, consent);
-                why = Some(Verdict::Pending(format!("{waits}; {hidden}")));
+                let awaited_stewards = subject.describe_awaited_stewards(rules, consent);
+                why = Some(Verdict::Pending(format!("{awaited_stewards}; {hidden}")));
             }
             Some(hidden) => why = Some(Verdict::HiddenColumn(hidden)),
         }
@@ -245,17 +245,18 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
         if let Some(objection) =
             review::find_review_reason(case.spec, policy.lists_network(case.spec))
         {
-            let waits = subject.describe_awaited_stewards(rules, consent);
-            return why.unwrap_or_else(|| Verdict::Pending(format!("{waits}; {objection}")));
+            let awaited_stewards = subject.describe_awaited_stewards(rules, consent);
+            return why
+                .unwrap_or_else(|| Verdict::Pending(format!("{awaited_stewards}; {objection}")));
         }
         if let Some(unshown) = columns.review_reason() {
-            let waits = subject.describe_awaited_stewards(rules, consent);
+            let awaited_stewards = subject.describe_awaited_stewards(rules, consent);
             return why.unwrap_or_else(|| {
                 if is_query {
                     // An honest researcher would not know of such a column.
                     Verdict::HiddenColumn(unshown)
                 } else {
-                    Verdict::Pending(format!("{waits}; {unshown}"))
+                    Verdict::Pending(format!("{awaited_stewards}; {unshown}"))
                 }
             });
         }
@@ -265,9 +266,9 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
         else {
             return Verdict::Granted(ApprovalBasis::Automatic);
         };
-        let waits = subject.describe_awaited_stewards(rules, consent);
+        let awaited_stewards = subject.describe_awaited_stewards(rules, consent);
         why = why.or(Some(Verdict::Pending(format!(
-            "{waits}; with this job {} would spend more than epsilon {max_epsilon} a year, the limit for automatic approval",
+            "{awaited_stewards}; with this job {} would spend more than epsilon {max_epsilon} a year, the limit for automatic approval",
             case.spec.dataset
         ))));
     }

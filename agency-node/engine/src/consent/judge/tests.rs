@@ -26,7 +26,7 @@ struct Scene {
     releases: Vec<Operation>,
     jane: Identity,
     now: Option<OffsetDateTime>,
-    year: Option<f64>,
+    yearly_epsilon: Option<f64>,
     version: Result<String, String>,
     /// `None` stands for a card that shows every column that the job reads.
     card: Option<CardLookup>,
@@ -45,7 +45,7 @@ fn scene() -> Scene {
         releases: vec![Operation::Statistics, Operation::Training],
         jane,
         now: parse_time(NOW),
-        year: Some(2.0),
+        yearly_epsilon: Some(2.0),
         version: Ok("v1".to_owned()),
         card: None,
     }
@@ -64,7 +64,7 @@ impl Scene {
 
     fn verdict_for(&self, job: &str, epsilon: f64) -> Verdict {
         let (version, year) =
-            (|| self.version.clone().map_err(VersionError::Unreadable), || self.year);
+            (|| self.version.clone().map_err(VersionError::Unreadable), || self.yearly_epsilon);
         let case = JobCase {
             agency: "a",
             job,
@@ -88,7 +88,7 @@ impl Scene {
     }
 
     /// Returns the reason why the job is waiting.
-    fn waits(&self) -> String {
+    fn pending_reason(&self) -> String {
         match self.verdict() {
             Verdict::Pending(why) => why,
             other => panic!("{other:?}"),
@@ -105,19 +105,19 @@ fn granted() -> Scene {
 }
 
 #[test]
-fn nobodys_word_is_no_word() {
+fn job_without_approval_is_pending_unless_none_is_required() {
     let mut scene = scene();
-    assert!(scene.waits().contains("study show"), "{}", scene.waits());
+    assert!(scene.pending_reason().contains("study show"), "{}", scene.pending_reason());
     scene.consent.stewards.clear();
-    assert!(scene.waits().contains("steward add"), "{}", scene.waits());
+    assert!(scene.pending_reason().contains("steward add"), "{}", scene.pending_reason());
     scene.rules.stewards.clear();
-    assert!(scene.waits().contains("approval.stewards"), "{}", scene.waits());
+    assert!(scene.pending_reason().contains("approval.stewards"), "{}", scene.pending_reason());
     scene.rules = Rules::not_required();
     assert_eq!(scene.verdict(), Verdict::Granted(ApprovalBasis::Policy));
 }
 
 #[test]
-fn an_approved_job_under_other_parameters_is_another_job() {
+fn approval_does_not_apply_to_another_job_hash() {
     let scene = granted();
     // Changing one number in the approved job changes its hash, so the approval does not apply.
     assert!(matches!(scene.verdict_for("k", 1.0), Verdict::Pending(_)));
@@ -132,12 +132,12 @@ fn an_approval_of_another_job_agency_dataset_or_version_is_refused() {
         (|a| a.dataset = "e".into(), "for dataset e, not for d"),
         (|a| a.dataset_version = "v0".into(), "it was version v0, and is now version v1"),
     ];
-    for (change, words) in change {
+    for (change, expected_message) in change {
         let (mut scene, mut other) = (scene(), approval());
         change(&mut other);
         let signed = other.sign(&scene.jane).unwrap();
         scene.approve(signed);
-        assert!(scene.waits().contains(words), "{}", scene.waits());
+        assert!(scene.pending_reason().contains(expected_message), "{}", scene.pending_reason());
     }
 }
 
@@ -155,7 +155,7 @@ fn a_tampered_statement_or_a_foreign_signature_is_refused() {
         (signed.statement.clone(), "zz".repeat(64)),
     ] {
         scene.approve(SignedApproval { statement, signature, passkey: None });
-        assert!(scene.waits().contains("not signed by the registered key of jane"));
+        assert!(scene.pending_reason().contains("not signed by the registered key of jane"));
     }
     let spaced = signed.statement.replace(":", ": ");
     for statement in [spaced, "{}".into(), "x".repeat(9000), String::new()] {
@@ -164,7 +164,7 @@ fn a_tampered_statement_or_a_foreign_signature_is_refused() {
             signature: signed.signature.clone(),
             passkey: None,
         });
-        assert!(scene.waits().contains("cannot be read"), "{}", scene.waits());
+        assert!(scene.pending_reason().contains("cannot be read"), "{}", scene.pending_reason());
     }
 }
 
@@ -176,58 +176,78 @@ fn a_steward_who_is_unknown_removed_or_not_named_for_the_dataset_approves_nothin
     joe.steward = "joe".into();
     let signed = joe.sign(&scene.jane).unwrap();
     scene.approve(signed);
-    assert!(scene.waits().contains("joe, who is not registered"), "{}", scene.waits());
+    assert!(
+        scene.pending_reason().contains("joe, who is not registered"),
+        "{}",
+        scene.pending_reason()
+    );
     // Once Joe has his own key, Jane's signature is still invalid for him.
     let key = Identity::generate().unwrap();
     scene.consent.stewards.insert("joe".into(), key.verifying_key());
-    assert!(scene.waits().contains("registered key of joe"), "{}", scene.waits());
+    assert!(scene.pending_reason().contains("registered key of joe"), "{}", scene.pending_reason());
     let mut scene = granted();
     scene.rules.stewards.insert(JANE.into(), vec!["other".into()]);
-    assert!(scene.waits().contains("may not approve jobs on d"), "{}", scene.waits());
+    assert!(
+        scene.pending_reason().contains("may not approve jobs on d"),
+        "{}",
+        scene.pending_reason()
+    );
     let mut scene = granted();
     scene.consent.stewards.remove(JANE);
-    assert!(scene.waits().contains("not registered"), "{}", scene.waits());
+    assert!(scene.pending_reason().contains("not registered"), "{}", scene.pending_reason());
 }
 
 #[test]
-fn an_approval_ends_and_has_a_longest_span() {
+fn approval_expires_and_its_duration_is_limited() {
     let mut scene = granted();
     scene.now = parse_time("2026-03-08T10:59:59Z");
     assert!(matches!(scene.verdict(), Verdict::Granted(_)));
     scene.now = parse_time("2026-03-08T11:00:00Z");
-    assert!(scene.waits().contains("expired at 2026-03-08T11:00:00Z"), "{}", scene.waits());
+    assert!(
+        scene.pending_reason().contains("expired at 2026-03-08T11:00:00Z"),
+        "{}",
+        scene.pending_reason()
+    );
     // Without a clock, the node accepts no approval that can expire.
     scene.now = None;
-    assert!(scene.waits().contains("does not know the time"), "{}", scene.waits());
+    assert!(
+        scene.pending_reason().contains("does not know the time"),
+        "{}",
+        scene.pending_reason()
+    );
     scene.now = parse_time("2026-03-01T10:00:00Z");
-    assert!(scene.waits().contains("from the future"), "{}", scene.waits());
+    assert!(scene.pending_reason().contains("from the future"), "{}", scene.pending_reason());
     let mut scene = granted();
     scene.rules.max_days = 6;
-    assert!(scene.waits().contains("longer than the 6 days"), "{}", scene.waits());
+    assert!(
+        scene.pending_reason().contains("longer than the 6 days"),
+        "{}",
+        scene.pending_reason()
+    );
 }
 
 #[test]
-fn nothing_runs_and_nobody_decides_while_an_approved_dataset_cannot_be_read() {
+fn approved_job_waits_while_its_dataset_is_unreadable() {
     let mut scene = granted();
     scene.version = Err("/srv/d.csv: no such file".into());
     let Verdict::Unreadable(why) = scene.verdict() else { panic!("{:?}", scene.verdict()) };
     assert!(why.contains("/srv/d.csv: no such file. Restore it"), "{why}");
     scene.now = parse_time("2026-03-08T11:00:00Z");
-    assert!(scene.waits().contains("expired"), "{}", scene.waits());
+    assert!(scene.pending_reason().contains("expired"), "{}", scene.pending_reason());
 }
 
 #[test]
-fn a_no_wins_over_everything() {
+fn refusal_overrides_approvals_and_automatic_bounds() {
     let (by, at, reason) = ("joe".to_owned(), NOW.to_owned(), "not this year".to_owned());
     let denied =
         Decision::Denied { by: by.clone(), at: at.clone(), reason: reason.clone(), message: None };
     let revoked = Decision::Revoked { by, at, reason, message: None };
-    for no in [denied, revoked] {
+    for refusal in [denied, revoked] {
         for required in [true, false] {
             let mut scene = granted();
             scene.rules.required = required;
             scene.rules.auto = Some(automatic());
-            scene.consent.decide("j", no.clone());
+            scene.consent.decide("j", refusal.clone());
             let Verdict::Refused(why) = scene.verdict() else { panic!("{:?}", scene.verdict()) };
             assert!(why.contains("joe") && why.contains("not this year"), "{why}");
         }
@@ -247,20 +267,30 @@ fn automatic() -> Automatic {
 
 /// Otherwise repeated automatic jobs could leave no budget for the jobs that a steward approves.
 #[test]
-fn a_steward_is_asked_again_when_a_year_has_had_its_automatic_part() {
+fn automatic_approval_stops_at_its_yearly_epsilon_limit() {
     let mut scene = scene();
-    for (most, year, passes) in [(2.0, Some(2.0), true), (1.9, Some(2.0), false), (1.9, None, true)]
+    for (yearly_limit, year, passes) in
+        [(2.0, Some(2.0), true), (1.9, Some(2.0), false), (1.9, None, true)]
     {
-        scene.rules.auto = Some(Automatic { max_epsilon_per_year: Some(most), ..automatic() });
-        scene.year = year;
-        assert_eq!(scene.verdict() == Verdict::Granted(ApprovalBasis::Automatic), passes, "{most}");
+        scene.rules.auto =
+            Some(Automatic { max_epsilon_per_year: Some(yearly_limit), ..automatic() });
+        scene.yearly_epsilon = year;
+        assert_eq!(
+            scene.verdict() == Verdict::Granted(ApprovalBasis::Automatic),
+            passes,
+            "{yearly_limit}"
+        );
     }
-    scene.year = Some(2.0);
-    assert!(scene.waits().contains("more than epsilon 1.9 a year"), "{}", scene.waits());
+    scene.yearly_epsilon = Some(2.0);
+    assert!(
+        scene.pending_reason().contains("more than epsilon 1.9 a year"),
+        "{}",
+        scene.pending_reason()
+    );
 }
 
 #[test]
-fn nobody_is_asked_only_within_every_automatic_bound() {
+fn automatic_approval_requires_every_bound_to_hold() {
     let mut scene = scene();
     scene.rules.auto = Some(automatic());
     assert_eq!(scene.verdict(), Verdict::Granted(ApprovalBasis::Automatic));
@@ -282,7 +312,7 @@ fn nobody_is_asked_only_within_every_automatic_bound() {
 
 /// Policies that predate queries and fairness rounds list no operations in their automatic bounds.
 #[test]
-fn what_came_later_passes_without_asking_only_where_it_is_named() {
+fn queries_and_fairness_are_auto_approved_only_if_listed() {
     let mut scene = scene();
     let later = |kind: &Operation| kind.is_query() || kind.compares_groups();
     for kind in Operation::ALL.into_iter().filter(later) {
@@ -304,13 +334,13 @@ fn what_came_later_passes_without_asking_only_where_it_is_named() {
 
 /// The author of the automatic bounds has not seen a network that is supplied later.
 #[test]
-fn a_network_that_a_job_brings_passes_without_asking_only_if_it_is_listed() {
+fn custom_network_is_auto_approved_only_if_listed() {
     let text =
         include_str!("../../../../../proto/job/src/family/graph/samples/table-transformer.toml");
     let mut scene = scene();
     scene.spec = JobSpec { dataset: "d".into(), ..JobSpec::from_toml(text).unwrap() };
     scene.rules.auto = Some(automatic());
-    assert!(scene.waits().contains("study show"), "{}", scene.waits());
+    assert!(scene.pending_reason().contains("study show"), "{}", scene.pending_reason());
     let hash = scene.spec.model.family().custom_network().unwrap().hash();
     scene.graphs = Some(vec![hash]);
     assert_eq!(scene.verdict(), Verdict::Granted(ApprovalBasis::Automatic));
@@ -320,7 +350,7 @@ fn a_network_that_a_job_brings_passes_without_asking_only_if_it_is_listed() {
 
 /// Columns that single out one record make the sum reveal that record, whatever the network.
 #[test]
-fn numbers_that_are_learned_without_noise_never_pass_unseen() {
+fn training_without_noise_is_never_auto_approved() {
     let text = r#"
         name = "stay"
         description = "How long a stay will be."
@@ -348,19 +378,23 @@ fn numbers_that_are_learned_without_noise_never_pass_unseen() {
     scene.graphs = Some(vec![scene.spec.model.family().custom_network().unwrap().hash()]);
     let modes = vec![PrivacyMode::None, PrivacyMode::Record];
     scene.rules.auto = Some(Automatic { modes, ..automatic() });
-    assert!(scene.waits().contains("study show"), "{}", scene.waits());
+    assert!(scene.pending_reason().contains("study show"), "{}", scene.pending_reason());
     scene.spec.privacy.mode = PrivacyMode::Record;
     assert_eq!(scene.verdict(), Verdict::Granted(ApprovalBasis::Automatic));
     // The same holds for classification: the sign of a gradient reveals the only record that contributes to it.
     scene.spec = JobSpec::from_toml(JOB).unwrap();
     scene.spec.privacy.mode = PrivacyMode::None;
-    assert!(scene.waits().contains("the labels of individual records"), "{}", scene.waits());
+    assert!(
+        scene.pending_reason().contains("the labels of individual records"),
+        "{}",
+        scene.pending_reason()
+    );
 }
 
 /// Covers jobs that read a column missing from the card and that pass by automatic bounds, by a study, or because no
 /// approval is required.
 #[test]
-fn nobody_but_a_steward_who_has_seen_the_job_gives_it_a_column_that_the_card_does_not_show() {
+fn unpublished_columns_need_a_stewards_approval_of_the_job() {
     let mut scene = scene();
     let shown = card_for(&scene.spec);
     let card = |column: &str, hidden: bool| {
@@ -373,38 +407,42 @@ fn nobody_but_a_steward_who_has_seen_the_job_gives_it_a_column_that_the_card_doe
     for column in ["x", "y"] {
         scene.rules.auto = Some(automatic());
         scene.card = card(column, true);
-        let words = format!("it reads {column}, which the card of d hides");
-        assert!(scene.waits().contains(&words), "{}", scene.waits());
+        let expected_message = format!("it reads {column}, which the card of d hides");
+        assert!(scene.pending_reason().contains(&expected_message), "{}", scene.pending_reason());
         scene.card = card(column, false);
-        assert!(scene.waits().contains("does not show"), "{}", scene.waits());
+        assert!(scene.pending_reason().contains("does not show"), "{}", scene.pending_reason());
         scene.card = Some(Ok(None));
-        assert!(scene.waits().contains("has no card"), "{}", scene.waits());
+        assert!(scene.pending_reason().contains("has no card"), "{}", scene.pending_reason());
         let damaged = [("d".to_owned(), "no card".to_owned())].into();
         scene.card = Some(studies::read_card(&damaged, "d"));
-        assert!(scene.waits().contains("the card of d cannot be read"), "{}", scene.waits());
+        assert!(
+            scene.pending_reason().contains("the card of d cannot be read"),
+            "{}",
+            scene.pending_reason()
+        );
         // If the policy requires no approval, a hidden column is reported to other parties as missing.
         scene.rules.required = false;
         scene.card = card(column, true);
-        assert!(scene.waits().contains(&words), "{}", scene.waits());
+        assert!(scene.pending_reason().contains(&expected_message), "{}", scene.pending_reason());
         let stewards = std::mem::take(&mut scene.consent.stewards);
-        assert!(matches!(scene.verdict(), Verdict::HiddenColumn(why) if why == words));
+        assert!(matches!(scene.verdict(), Verdict::HiddenColumn(why) if why == expected_message));
         scene.consent.stewards = stewards;
         scene.card = card(column, false);
         assert_eq!(scene.verdict(), Verdict::Granted(ApprovalBasis::Policy));
         for required in [true, false] {
-            let mut seen = granted();
-            seen.rules.required = required;
-            seen.card = card(column, true);
-            assert!(matches!(seen.verdict(), Verdict::Granted(ApprovalBasis::Steward { .. })));
+            let mut reviewed = granted();
+            reviewed.rules.required = required;
+            reviewed.card = card(column, true);
+            assert!(matches!(reviewed.verdict(), Verdict::Granted(ApprovalBasis::Steward { .. })));
             // An approval does not cover columns that were hidden after it was given.
             for (hidden, covers) in [(vec![], false), (vec![column.to_owned()], true)] {
                 let known = Approval { hidden: Some(hidden), ..approval() };
-                let signed = known.sign(&seen.jane).unwrap();
-                seen.approve(signed);
+                let signed = known.sign(&reviewed.jane).unwrap();
+                reviewed.approve(signed);
                 if covers {
-                    assert!(matches!(seen.verdict(), Verdict::Granted(_)))
+                    assert!(matches!(reviewed.verdict(), Verdict::Granted(_)))
                 } else {
-                    assert!(seen.waits().contains("since jane approved the job"))
+                    assert!(reviewed.pending_reason().contains("since jane approved the job"))
                 }
             }
         }
@@ -414,7 +452,7 @@ fn nobody_but_a_steward_who_has_seen_the_job_gives_it_a_column_that_the_card_doe
 
 /// Otherwise the mapping, which has a different audience from the card, would expose the column.
 #[test]
-fn what_a_mapping_makes_of_a_hidden_column_is_hidden() {
+fn column_derived_from_a_hidden_column_is_hidden() {
     let mut scene = scene();
     scene.rules = Rules::not_required();
     let mut card = card_for(&scene.spec);
@@ -422,8 +460,8 @@ fn what_a_mapping_makes_of_a_hidden_column_is_hidden() {
     card.columns.insert("Salary".into(), ColumnCard { hidden: true, ..ColumnCard::default() });
     scene.card = Some(Ok(Some(card.clone())));
     assert_eq!(scene.verdict(), Verdict::Granted(ApprovalBasis::Policy));
-    let made = BTreeMap::from([("x".to_owned(), vec!["bonus".to_owned(), "salary".to_owned()])]);
-    scene.consent.derived_columns.insert("d".into(), made);
+    let derived = BTreeMap::from([("x".to_owned(), vec!["bonus".to_owned(), "salary".to_owned()])]);
+    scene.consent.derived_columns.insert("d".into(), derived);
     assert!(matches!(scene.verdict(), Verdict::HiddenColumn(why) if why.contains("it reads x")));
     // The dataset card may still make the column available explicitly.
     card.columns.insert("x".into(), x);
@@ -433,25 +471,25 @@ fn what_a_mapping_makes_of_a_hidden_column_is_hidden() {
 
 /// The agencies' names would appear in the documents of a model that may be distributed to anyone.
 #[test]
-fn no_bounds_let_a_job_name_the_agency() {
+fn model_card_that_names_agencies_is_never_auto_approved() {
     let mut scene = scene();
     scene.rules.auto = Some(automatic());
     let card = CardSpec { name_agencies: true, ..CardSpec::default() };
     scene.spec.card = Some(card);
-    assert!(scene.waits().contains("name this agency"), "{}", scene.waits());
+    assert!(scene.pending_reason().contains("name this agency"), "{}", scene.pending_reason());
     // Nor may a job add unreviewed text to the model card.
     scene.spec.card = Some(CardSpec { limits: Some("none known".into()), ..CardSpec::default() });
     assert!(
-        scene.waits().contains("unreviewed text that speaks for this agency"),
+        scene.pending_reason().contains("unreviewed text that speaks for this agency"),
         "{}",
-        scene.waits()
+        scene.pending_reason()
     );
     scene.spec.card = Some(CardSpec::default());
     assert_eq!(scene.verdict(), Verdict::Granted(ApprovalBasis::Automatic));
 }
 
 /// Jane has approved the job for a week, and joe for longer or shorter.
-fn both(people: u32, joe_until: &str) -> Scene {
+fn approved_by_both(people: u32, joe_until: &str) -> Scene {
     let (mut scene, joe) = (granted(), Identity::generate().unwrap());
     scene.rules.people = people;
     scene.consent.stewards.insert("joe".into(), joe.verifying_key());
@@ -469,7 +507,7 @@ fn grounds(scene: &Scene) -> String {
 }
 
 #[test]
-fn an_approval_holds_whatever_becomes_of_that_by_somebody_else() {
+fn approval_stays_valid_when_another_stewards_lapses() {
     let ends: [fn(&mut Scene); 4] = [
         |scene| {
             scene.consent.stewards.remove("joe");
@@ -485,36 +523,43 @@ fn an_approval_holds_whatever_becomes_of_that_by_somebody_else() {
         },
     ];
     for end in ends {
-        let mut scene = both(1, "2026-03-02T00:00:00Z");
+        let mut scene = approved_by_both(1, "2026-03-02T00:00:00Z");
         end(&mut scene);
         assert_eq!(grounds(&scene), "approved by jane until 2026-03-08T11:00:00Z");
         scene.consent.stewards.remove(JANE);
         assert!(matches!(scene.verdict(), Verdict::Pending(_)));
     }
-    let scene = both(1, "2026-03-20T00:00:00Z");
+    let scene = approved_by_both(1, "2026-03-20T00:00:00Z");
     assert_eq!(grounds(&scene), "approved by joe until 2026-03-20T00:00:00Z");
 }
 
 #[test]
-fn two_people_are_two_and_both_have_to_go_on_wanting_it() {
-    let mut scene = both(2, "2026-03-02T00:00:00Z");
+fn two_person_rule_needs_two_distinct_valid_approvals() {
+    let mut scene = approved_by_both(2, "2026-03-02T00:00:00Z");
     assert_eq!(grounds(&scene), "approved by jane and joe until 2026-03-02T00:00:00Z");
     scene.now = parse_time("2026-03-02T00:00:00Z");
-    let waits = scene.waits();
-    assert!(waits.starts_with("approved by jane, and the policy requires 2 people: waits for joe"));
-    assert!(waits.contains("the approval by joe expired"), "{waits}");
+    let pending_reason = scene.pending_reason();
+    assert!(
+        pending_reason
+            .starts_with("approved by jane, and the policy requires 2 people: waits for joe")
+    );
+    assert!(pending_reason.contains("the approval by joe expired"), "{pending_reason}");
 
     let mut alone = granted();
     alone.rules.people = 2;
-    assert!(alone.waits().contains("waits for joe"), "{}", alone.waits());
+    assert!(alone.pending_reason().contains("waits for joe"), "{}", alone.pending_reason());
     // Jane's key under another name still counts as one person.
     alone.consent.stewards.insert("joe".into(), alone.jane.verifying_key());
     let signed = Approval { steward: "joe".into(), ..approval() }.sign(&alone.jane).unwrap();
     alone.approve(signed);
-    assert!(alone.waits().contains("the policy requires 2 people"), "{}", alone.waits());
+    assert!(
+        alone.pending_reason().contains("the policy requires 2 people"),
+        "{}",
+        alone.pending_reason()
+    );
 
     // One steward's refusal decides for the agency.
-    let mut scene = both(2, "2026-03-02T00:00:00Z");
+    let mut scene = approved_by_both(2, "2026-03-02T00:00:00Z");
     let (by, at, reason) = ("joe".to_owned(), NOW.to_owned(), "a person withdrew".to_owned());
     scene.consent.decide("j", Decision::Revoked { by, at, reason, message: None });
     assert!(matches!(scene.verdict(), Verdict::Refused(_)));
@@ -522,9 +567,9 @@ fn two_people_are_two_and_both_have_to_go_on_wanting_it() {
 
 /// The node may have been stopped between the refusal and the approval, with the job in progress.
 #[test]
-fn a_job_that_was_refused_is_over_whoever_approves_it_later() {
+fn later_approval_does_not_revive_a_refused_job() {
     for required in [true, false] {
-        let mut scene = both(1, "2026-03-02T00:00:00Z");
+        let mut scene = approved_by_both(1, "2026-03-02T00:00:00Z");
         scene.rules.auto = Some(automatic());
         scene.rules.required = required;
         let (by, at, reason) = ("joe".to_owned(), NOW.to_owned(), "not this year".to_owned());
@@ -541,17 +586,20 @@ fn a_passkey_approves_under_the_same_rules_as_a_key_file() {
     let (mut scene, jane) = (scene(), Authenticator::new(ORIGIN));
     let signed = jane.approve(&approval());
     scene.approve(signed.clone());
-    assert!(scene.waits().contains("not signed by the registered key"), "she has a key file alone");
+    assert!(
+        scene.pending_reason().contains("not signed by the registered key"),
+        "she has a key file alone"
+    );
     let key_file = scene.consent.stewards.remove(JANE).unwrap();
     scene.consent.passkeys.insert(JANE.into(), jane.passkey.clone());
     assert!(matches!(scene.verdict(), Verdict::Granted(ApprovalBasis::Steward { .. })));
     scene.version = Ok("v2".into());
-    assert!(scene.waits().contains("has changed"));
+    assert!(scene.pending_reason().contains("has changed"));
     scene.approve(SignedApproval {
         statement: signed.statement.replace("v1", "v2"),
         ..signed.clone()
     });
-    assert!(scene.waits().contains("a different request"), "{}", scene.waits());
+    assert!(scene.pending_reason().contains("a different request"), "{}", scene.pending_reason());
 
     // Two names for one passkey are one person, and so are one person's key file and passkey.
     (scene.version, scene.rules.people) = (Ok("v1".into()), 2);
@@ -561,7 +609,7 @@ fn a_passkey_approves_under_the_same_rules_as_a_key_file() {
     let by_joe = Approval { steward: "joe".into(), ..approval() };
     scene.consent.passkeys.insert("joe".into(), jane.passkey.clone());
     scene.approve(jane.approve(&by_joe));
-    assert!(scene.waits().contains("requires 2 people"));
+    assert!(scene.pending_reason().contains("requires 2 people"));
     let joe = Authenticator::new(ORIGIN);
     scene.consent.passkeys.insert("joe".into(), joe.passkey.clone());
     scene.approve(joe.approve(&by_joe));

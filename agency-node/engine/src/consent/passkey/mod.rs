@@ -29,7 +29,7 @@ const MAX_FIELD_BYTES: usize = 4096;
 pub struct Passkey {
     /// The desk's address, as in `https://desk.example.gov`. Its host is the relying party ID.
     pub origin: String,
-    /// The authenticator's name for it, hex.
+    /// The credential ID that the authenticator assigned, hex.
     pub credential_id: String,
     /// One of [`ALGORITHMS`].
     pub algorithm: i32,
@@ -37,7 +37,7 @@ pub struct Passkey {
     pub public_key: String,
 }
 
-/// What a passkey's signature covers.
+/// The data that a passkey's signature covers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SignedData {
@@ -56,10 +56,10 @@ pub enum PasskeyError {
     /// The key is of another kind, or is no valid key.
     #[error("the passkey has no valid ES256, Ed25519 or RS256 key")]
     Key,
-    /// It answers another challenge, or belongs to the other ceremony.
+    /// The response is for a different challenge or ceremony.
     #[error("the passkey's response belongs to a different request")]
     Challenge,
-    /// The origin or the relying party ID is another, or the page was in a frame.
+    /// The origin or the relying party ID does not match, or the page was in a frame.
     #[error("the passkey was used on a site other than the desk for which it was created")]
     Origin,
     /// The flag for user presence or user verification is missing.

@@ -8,17 +8,26 @@ use crate::fixtures::authenticator::{Authenticator, ORIGIN};
 const CHALLENGE: [u8; 32] = [0xfb; 32];
 
 #[test]
-fn every_algorithm_verifies_its_own_signature_alone() {
+fn each_algorithm_accepts_only_the_matching_signature() {
     for algorithm in ALGORITHMS {
-        let own = Authenticator::with_algorithm(ORIGIN, algorithm);
-        own.passkey.check_creation(&CHALLENGE, &own.data("webauthn.create", &CHALLENGE)).unwrap();
-        let (mut data, signature) = own.sign(&CHALLENGE);
-        own.passkey.verify(&CHALLENGE, &data, &signature).unwrap();
-        assert_eq!(own.passkey.verify(&[0; 32], &data, &signature), Err(PasskeyError::Challenge));
+        let signer = Authenticator::with_algorithm(ORIGIN, algorithm);
+        signer
+            .passkey
+            .check_creation(&CHALLENGE, &signer.data("webauthn.create", &CHALLENGE))
+            .unwrap();
+        let (mut data, signature) = signer.sign(&CHALLENGE);
+        signer.passkey.verify(&CHALLENGE, &data, &signature).unwrap();
+        assert_eq!(
+            signer.passkey.verify(&[0; 32], &data, &signature),
+            Err(PasskeyError::Challenge)
+        );
         let other = Authenticator::new(ORIGIN).passkey;
         assert_eq!(other.verify(&CHALLENGE, &data, &signature), Err(PasskeyError::Signature));
         data.client_data.push(' ');
-        assert_eq!(own.passkey.verify(&CHALLENGE, &data, &signature), Err(PasskeyError::Signature));
+        assert_eq!(
+            signer.passkey.verify(&CHALLENGE, &data, &signature),
+            Err(PasskeyError::Signature)
+        );
     }
 }
 
@@ -47,20 +56,23 @@ fn site_ceremony_and_user_verification_are_checked() {
 
 #[test]
 fn truncated_fields_and_unfit_keys_are_refused() {
-    let own = Authenticator::new(ORIGIN);
-    let (data, signature) = own.sign(&CHALLENGE);
+    let signer = Authenticator::new(ORIGIN);
+    let (data, signature) = signer.sign(&CHALLENGE);
     for length in 0..data.authenticator_data.len() {
         let authenticator_data = data.authenticator_data[..length].to_owned();
         let cut = SignedData { authenticator_data, ..data.clone() };
-        assert_eq!(own.passkey.verify(&CHALLENGE, &cut, &signature), Err(PasskeyError::Malformed));
+        assert_eq!(
+            signer.passkey.verify(&CHALLENGE, &cut, &signature),
+            Err(PasskeyError::Malformed)
+        );
     }
-    let created = own.data("webauthn.create", &CHALLENGE);
+    let created = signer.data("webauthn.create", &CHALLENGE);
     for unfit in [
-        Passkey { algorithm: RS256, ..own.passkey.clone() },
-        Passkey { algorithm: -65535, ..own.passkey.clone() },
-        Passkey { public_key: "00".into(), ..own.passkey.clone() },
+        Passkey { algorithm: RS256, ..signer.passkey.clone() },
+        Passkey { algorithm: -65535, ..signer.passkey.clone() },
+        Passkey { public_key: "00".into(), ..signer.passkey.clone() },
     ] {
         assert_eq!(unfit.check_creation(&CHALLENGE, &created), Err(PasskeyError::Key));
-        assert_ne!(unfit.fingerprint(), own.passkey.fingerprint());
+        assert_ne!(unfit.fingerprint(), signer.passkey.fingerprint());
     }
 }

@@ -1,7 +1,7 @@
 //! Decides the status of a study at this agency and whether it covers a job. Also applies a dataset's terms of use to
 //! jobs without a study.
 //!
-//! These functions are pure, like their caller [`judge`](super::judge::judge_job). `tributary_job` defines the meaning
+//! These functions are pure, like their caller [`judge_job`](super::judge::judge_job). `tributary_job` defines the meaning
 //! of the terms' codes.
 
 use std::collections::BTreeMap;
@@ -150,8 +150,8 @@ pub fn study_status(
             study.dataset
         ));
     }
-    if let Some(standing) = projects::study_restriction(policy, consent, case) {
-        return standing;
+    if let Some(restricted_status) = projects::study_restriction(policy, consent, case) {
+        return restricted_status;
     }
     // Requiring projects would be pointless if the node joined each one automatically.
     let needs_no_approval = !(policy.required || study.charter && policy.project_required);
@@ -204,13 +204,13 @@ pub(super) fn check_access(
         let (by_policy, by_steward) = (why.is_none(), why.map(|why| Err(Verdict::Pending(why))));
         return Ok(JobAccess { by_policy, by_steward });
     };
-    let short = hash.get(..12).unwrap_or(hash);
+    let short_hash = hash.get(..12).unwrap_or(hash);
     let study = consent.studies.get(hash).ok_or_else(|| {
         let why = "is not known here: the aggregator has not offered it, or it ended long ago";
-        Verdict::NotCovered(format!("the job's study {short} {why}"))
+        Verdict::NotCovered(format!("the job's study {short_hash} {why}"))
     })?;
     let not_covered =
-        |why: String| Err(Verdict::NotCovered(format!("the job's study {short} {why}")));
+        |why: String| Err(Verdict::NotCovered(format!("the job's study {short_hash} {why}")));
     if study.dataset != *dataset {
         return not_covered(format!("is about the dataset {}, not {dataset}", study.dataset));
     }
@@ -223,17 +223,19 @@ pub(super) fn check_access(
         }
     }
     let (now, dataset_version) = (case.now, case.dataset_version);
-    let of = |with_networks| {
+    let status_case = |with_networks| {
         let (agency, terms) = (case.agency, &terms);
-        let of = StudyCase { agency, hash, study, terms, now, dataset_version, with_networks };
-        study_status(&policy.approval, consent, &of)
+        let status_case =
+            StudyCase { agency, hash, study, terms, now, dataset_version, with_networks };
+        study_status(&policy.approval, consent, &status_case)
     };
     // One steward may have approved the study with custom networks, and another for longer without them.
-    let networks = case.spec.model.family().custom_network().map(|_| of(true));
-    let status = networks.filter(|status| matches!(status, StudyStatus::Approved { .. }));
-    let by_steward = match status.unwrap_or_else(|| of(false)) {
+    let status_with_networks = case.spec.model.family().custom_network().map(|_| status_case(true));
+    let status =
+        status_with_networks.filter(|status| matches!(status, StudyStatus::Approved { .. }));
+    let by_steward = match status.unwrap_or_else(|| status_case(false)) {
         StudyStatus::Approved { grounds, .. } => {
-            let beyond = match grounds {
+            let uncovered_reason = match grounds {
                 ApprovalBasis::Study { own_networks, .. } => {
                     let objection = review::find_review_reason(case.spec, own_networks);
                     let objection = objection.map(|objection| objection.to_string());
@@ -241,20 +243,22 @@ pub(super) fn check_access(
                 }
                 _ => columns.describe_hidden().or_else(|| columns.describe_outside_study(study)),
             };
-            let waits = beyond.map(|beyond| {
-                let waits =
+            let waiting = uncovered_reason.map(|uncovered_reason| {
+                let waiting =
                     case.subject(Vec::new()).describe_awaited_stewards(&policy.approval, consent);
                 Verdict::Pending(format!(
-                    "{waits}; {beyond}, so that its study {short} does not cover it"
+                    "{waiting}; {uncovered_reason}, so that its study {short_hash} does not cover it"
                 ))
             });
-            waits.map_or(Ok(grounds), Err)
+            waiting.map_or(Ok(grounds), Err)
         }
-        StudyStatus::Pending(why) => Err(Verdict::Pending(format!("study {short}: {why}"))),
+        StudyStatus::Pending(why) => Err(Verdict::Pending(format!("study {short_hash}: {why}"))),
         StudyStatus::Unreadable { why, .. } => Err(Verdict::Unreadable(why)),
-        StudyStatus::Refused(why) => return Err(Verdict::Refused(format!("study {short}: {why}"))),
+        StudyStatus::Refused(why) => {
+            return Err(Verdict::Refused(format!("study {short_hash}: {why}")));
+        }
         StudyStatus::Excluded(why) => {
-            return Err(Verdict::Excluded(format!("study {short}: {why}")));
+            return Err(Verdict::Excluded(format!("study {short_hash}: {why}")));
         }
         StudyStatus::Expired(why) => return not_covered(format!("is over: {why}")),
     };
@@ -296,11 +300,12 @@ fn terms_restriction(terms: &CardTerms, dataset: &str) -> Option<String> {
         Ok(terms) => terms.as_ref()?,
         Err(problem) => return Some(problem.to_string()),
     };
-    let free = terms.modifiers.is_empty() && ["NRES", "GRU"].contains(&terms.permission.as_str());
-    let words = terms.describe();
-    (!free).then(|| {
+    let is_unrestricted =
+        terms.modifiers.is_empty() && ["NRES", "GRU"].contains(&terms.permission.as_str());
+    let description = terms.describe();
+    (!is_unrestricted).then(|| {
         format!(
-            "{dataset} may be used only on these terms: {words}. The researcher can name a study that fits them, or \
+            "{dataset} may be used only on these terms: {description}. The researcher can name a study that fits them, or \
              a data steward can approve this job individually"
         )
     })

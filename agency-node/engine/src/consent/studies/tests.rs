@@ -31,8 +31,8 @@ struct Scene {
 fn study() -> Study {
     let text = "title = \"Delays\"\npurpose = \"Find out when they begin.\"\ndataset = \"d\"\n\
                 operations = [\"statistics\", \"training\"]\nepsilon = 1.0\nuntil = \"2026-06-30\"\n";
-    let asked = StudyRequester { by: "researcher/ada".into(), on: "2026-01-01".into() };
-    Study::from_toml(text, asked).unwrap()
+    let requester = StudyRequester { by: "researcher/ada".into(), on: "2026-01-01".into() };
+    Study::from_toml(text, requester).unwrap()
 }
 
 fn terms(permission: &str, modifiers: &[&str]) -> CardTerms {
@@ -82,7 +82,7 @@ impl Scene {
     }
 
     /// Returns a scene whose policy requires no approval.
-    fn unasked() -> Self {
+    fn without_required_approval() -> Self {
         let mut scene = scene();
         scene.policy.approval = Rules::not_required();
         scene
@@ -113,7 +113,7 @@ impl Scene {
     }
 
     /// Returns the status of the study itself.
-    fn standing(&self) -> StudyStatus {
+    fn status(&self) -> StudyStatus {
         let case = StudyCase {
             agency: "a",
             hash: STUDY,
@@ -140,9 +140,12 @@ impl Scene {
         }
     }
 
-    fn expect(&self, word: &str, part: &str) {
+    fn expect(&self, expected_verdict: &str, reason_part: &str) {
         let (verdict, why) = self.verdict_summary();
-        assert!(verdict == word && why.contains(part), "{word}, {part:?}: {verdict}: {why}");
+        assert!(
+            verdict == expected_verdict && why.contains(reason_part),
+            "{expected_verdict}, {reason_part:?}: {verdict}: {why}"
+        );
     }
 }
 
@@ -164,16 +167,16 @@ fn an_approved_study_covers_its_own_jobs_alone() {
         (|s| study_of(s).commercial = true, "excluded", "NCU: no commercial use"),
         (|s| s.version = "v2", "waits", "approve the study again"),
     ];
-    for (change, word, part) in change {
+    for (change, expected_verdict, reason_part) in change {
         let mut scene = Scene::approved();
         change(&mut scene);
-        scene.expect(word, part);
+        scene.expect(expected_verdict, reason_part);
     }
 }
 
 /// The steward who approved the study has not seen the network.
 #[test]
-fn a_job_that_brings_a_network_waits_unless_the_approval_of_its_study_covers_those() {
+fn custom_network_waits_unless_the_study_approval_covers_it() {
     let text =
         include_str!("../../../../../proto/job/src/family/graph/samples/table-transformer.toml");
     let (dataset, study) = ("d".to_owned(), Some(STUDY.to_owned()));
@@ -183,7 +186,7 @@ fn a_job_that_brings_a_network_waits_unless_the_approval_of_its_study_covers_tho
     scene.approve("j", ("d", "v1"));
     scene.expect("granted", "approved by jane");
     // The same as without a study, if the policy requires no approval.
-    Scene { spec, ..Scene::unasked() }.expect("granted", "requires no approval");
+    Scene { spec, ..Scene::without_required_approval() }.expect("granted", "requires no approval");
 
     scene.consent.approvals.remove("j");
     let approval = scene.consent.approvals_of(STUDY).next().unwrap().clone();
@@ -228,17 +231,17 @@ fn an_approval_is_for_one_study_one_dataset_and_one_version_unless_it_says_any()
 }
 
 #[test]
-fn a_no_to_either_wins_over_every_yes() {
+fn refusal_of_job_or_study_overrides_all_approvals() {
     let (by, at, reason) = ("joe".to_owned(), String::new(), "not this year".to_owned());
     let denied =
         Decision::Denied { by: by.clone(), at: at.clone(), reason: reason.clone(), message: None };
-    for no in [denied, Decision::Revoked { by, at, reason, message: None }] {
+    for refusal in [denied, Decision::Revoked { by, at, reason, message: None }] {
         for refused in [STUDY, "j"] {
-            for mut scene in [scene(), Scene::unasked()] {
+            for mut scene in [scene(), Scene::without_required_approval()] {
                 scene.terms = Ok(None);
                 scene.approve(STUDY, ("d", "v1"));
                 scene.approve("j", ("d", "v1"));
-                scene.consent.decide(refused, no.clone());
+                scene.consent.decide(refused, refusal.clone());
                 scene.expect("refused", "not this year");
             }
         }
@@ -249,7 +252,7 @@ fn a_no_to_either_wins_over_every_yes() {
 #[test]
 fn a_refused_study_covers_nothing_until_enough_people_have_approved_it_since() {
     let (by, at, reason) = ("joe".to_owned(), String::new(), "not this year".to_owned());
-    let mut scene = Scene::unasked();
+    let mut scene = Scene::without_required_approval();
     scene.policy.approval = Rules { people: 2, ..scene.policy.approval.clone() };
     let joe = Identity::generate().unwrap();
     scene.consent.stewards.insert("joe".into(), joe.verifying_key());
@@ -259,7 +262,7 @@ fn a_refused_study_covers_nothing_until_enough_people_have_approved_it_since() {
     scene.expect("granted", "requires no approval");
     scene.consent.decide(STUDY, Decision::Denied { by, at, reason, message: None });
     scene.approve(STUDY, ("d", "v1"));
-    assert!(matches!(scene.standing(), StudyStatus::Pending(why) if why.contains("not this year")));
+    assert!(matches!(scene.status(), StudyStatus::Pending(why) if why.contains("not this year")));
     scene.expect("waits", "not this year");
     let janes = scene.consent.approvals_of(STUDY).next().unwrap().read().unwrap();
     let joes = Approval { steward: "joe".into(), ..janes }.sign(&joe).unwrap();
@@ -269,7 +272,7 @@ fn a_refused_study_covers_nothing_until_enough_people_have_approved_it_since() {
 
 /// An individually approved job must still respect its study's bounds.
 #[test]
-fn a_job_that_is_approved_by_hand_keeps_within_its_study() {
+fn individually_approved_job_must_stay_within_its_study() {
     let mut scene = scene();
     scene.approve("j", ("d", "v1"));
     scene.expect("granted", "approved by jane");
@@ -282,7 +285,7 @@ fn a_job_that_is_approved_by_hand_keeps_within_its_study() {
 
 /// If the policy requires no approval, the terms of use decide whether one is needed.
 #[test]
-fn the_policy_alone_lets_pass_what_fits_the_terms() {
+fn without_required_approval_the_terms_of_use_decide() {
     type Row<'a> = (&'a str, &'a [&'a str], &'a str, &'a str);
     // Permission, modifiers, the verdict with a study and the one without.
     let rows: [Row<'_>; 10] = [
@@ -298,7 +301,7 @@ fn the_policy_alone_lets_pass_what_fits_the_terms() {
         ("POA", &[], "excluded", "waits"),
     ];
     for (permission, modifiers, with, without) in rows {
-        let mut scene = Scene::unasked();
+        let mut scene = Scene::without_required_approval();
         scene.terms = terms(permission, modifiers);
         assert_eq!(scene.verdict_summary().0, with, "{permission} {modifiers:?} with a study");
         scene.spec.study = None;
@@ -307,18 +310,18 @@ fn the_policy_alone_lets_pass_what_fits_the_terms() {
         scene.expect("granted", "requires no approval");
     }
     let damaged = read_terms(&[("d".to_owned(), "no card".to_owned())].into(), "d");
-    for (terms, word) in [(Ok(None), "granted"), (damaged, "waits")] {
+    for (terms, expected_verdict) in [(Ok(None), "granted"), (damaged, "waits")] {
         for study in [Some(STUDY.to_owned()), None] {
-            let mut scene = Scene { terms: terms.clone(), ..Scene::unasked() };
+            let mut scene = Scene { terms: terms.clone(), ..Scene::without_required_approval() };
             scene.spec.study = study;
-            assert_eq!(scene.verdict_summary().0, word, "{terms:?}");
+            assert_eq!(scene.verdict_summary().0, expected_verdict, "{terms:?}");
         }
     }
 }
 
 #[test]
 fn a_job_without_a_study_on_restricted_data_needs_its_own_approval() {
-    let mut scene = Scene::unasked();
+    let mut scene = Scene::without_required_approval();
     scene.spec.study = None;
     scene.expect(
         "waits",
@@ -336,12 +339,12 @@ fn a_job_without_a_study_on_restricted_data_needs_its_own_approval() {
 #[test]
 fn a_study_needs_no_steward_where_its_jobs_need_none() {
     for (modifiers, waits) in [(vec!["NCU"], false), (vec!["COL"], true)] {
-        let mut scene = Scene::unasked();
+        let mut scene = Scene::without_required_approval();
         scene.terms = terms("GRU", &modifiers);
-        let stands = scene.standing();
-        assert_eq!(matches!(stands, StudyStatus::Pending(_)), waits, "{stands:?}");
+        let status = scene.status();
+        assert_eq!(matches!(status, StudyStatus::Pending(_)), waits, "{status:?}");
         let policy = ApprovalBasis::Policy;
-        let approved = matches!(stands, StudyStatus::Approved { grounds, .. } if grounds == policy);
+        let approved = matches!(status, StudyStatus::Approved { grounds, .. } if grounds == policy);
         assert_eq!(approved, !waits);
     }
 }
@@ -349,7 +352,7 @@ fn a_study_needs_no_steward_where_its_jobs_need_none() {
 #[test]
 fn an_approval_ends_with_its_study() {
     let mut scene = Scene::approved();
-    let until = |scene: &Scene| match scene.standing() {
+    let until = |scene: &Scene| match scene.status() {
         StudyStatus::Approved { until, .. } => until,
         other => panic!("{other:?}"),
     };
@@ -364,7 +367,7 @@ fn a_study_that_names_its_columns_covers_these_alone() {
     let named = |scene: &mut Scene, names: &[&str]| {
         study_of(scene).columns = names.iter().map(|name| (*name).to_owned()).collect();
     };
-    for make in [Scene::approved, Scene::unasked] {
+    for make in [Scene::approved, Scene::without_required_approval] {
         let mut scene = make();
         named(&mut scene, &["Y", "x "]);
         assert_eq!(scene.verdict_summary().0, "granted");
@@ -383,7 +386,7 @@ fn a_study_that_names_its_columns_covers_these_alone() {
 }
 
 #[test]
-fn an_approved_study_lets_no_job_name_the_agency_that_its_steward_has_not_read() {
+fn study_approval_does_not_cover_a_card_that_names_agencies() {
     let mut scene = Scene::approved();
     scene.spec.card = Some(CardSpec { name_agencies: true, ..CardSpec::default() });
     scene.expect("waits", "the documents of its model name this agency, so that its study");

@@ -44,8 +44,8 @@ pub(super) fn sum_units(
         data.features(&rows, &state.normalisation, &mut features);
         let features = Rows::new(&features, data.input_width())?;
         let predictions = predict(input.trainer, features)?;
-        let of_rows = rows.iter().zip(&predictions.probabilities).enumerate();
-        let mut records = of_rows.map(|(i, (row, p))| PredictedRecord {
+        let row_probabilities = rows.iter().zip(&predictions.probabilities).enumerate();
+        let mut records = row_probabilities.map(|(i, (row, p))| PredictedRecord {
             groups: data.groups(*row),
             label: is_positive(data, *row),
             inputs: predictions.inputs_of(i),
@@ -58,8 +58,8 @@ pub(super) fn sum_units(
             Some(lengths) => {
                 for length in lengths {
                     unit_sum.fill(0.0);
-                    let of_unit = records.by_ref().take(length as usize);
-                    of_unit.for_each(|record| add(&record, &mut unit_sum));
+                    let unit_records = records.by_ref().take(length as usize);
+                    unit_records.for_each(|record| add(&record, &mut unit_sum));
                     unit_sum.iter_mut().for_each(|value| *value /= f64::from(length.max(1)));
                     tributary_dp::add_clipped(&unit_sum, operation.clip_norm(), &mut sum)?;
                 }

@@ -15,7 +15,7 @@ const TABLES: [Table; 5] = [Table::Apart, Table::Apart, Table::Turned, Table::Ap
 const ATTRIBUTION: &str = "attribution = true\n";
 
 /// Returns the state before the round of the named kind.
-fn before(job: &Job, states: &[ModelState], kind: &str) -> ModelState {
+fn state_before(job: &Job, states: &[ModelState], kind: &str) -> ModelState {
     let is_next = |state: &&ModelState| {
         job.plan().next(state).is_some_and(|planned| planned.operation.name() == kind)
     };
@@ -23,7 +23,7 @@ fn before(job: &Job, states: &[ModelState], kind: &str) -> ModelState {
 }
 
 /// A record's only input, and its probability, in plain f64.
-fn seen(data: &Dataset, row: u32, state: &ModelState) -> ([f32; 1], f64) {
+fn input_and_probability(data: &Dataset, row: u32, state: &ModelState) -> ([f32; 1], f64) {
     let mut x = Vec::new();
     data.features(&[row], &state.normalisation, &mut x);
     let [weight, bias] = state.released() else { panic!("a weight and a bias") };
@@ -32,17 +32,17 @@ fn seen(data: &Dataset, row: u32, state: &ModelState) -> ([f32; 1], f64) {
 }
 
 #[test]
-fn the_sums_are_those_of_a_plain_loop() {
+fn group_sums_match_a_reference_loop() {
     let federation = federation(&job(ATTRIBUTION), TABLES);
     let (job, states) = (&federation.job, states(&federation));
     let (own, data) = (3, data(&federation, 3));
     for kind in ["fairness", "direction", "attribution"] {
-        let state = before(job, &states, kind);
+        let state = state_before(job, &states, kind);
         let planned = job.plan().next(&state).unwrap();
         let mut wanted = vec![0.0; planned.vector_len as usize];
         for row in 0..data.len() as u32 {
             let (groups, label) = (data.groups(row), data.label(row) > 0.5);
-            let (x, p) = seen(&data, row, &state);
+            let (x, p) = input_and_probability(&data, row, &state);
             match (kind, data.is_held_out(row, 0.5)) {
                 ("fairness", true) => {
                     Cells::from_spec(job.spec()).add(groups, label, p, &mut wanted)
@@ -72,10 +72,10 @@ fn the_sums_are_those_of_a_plain_loop() {
 
 /// A person with many records has the same weight as one with few, regardless of the predictions.
 #[test]
-fn a_person_counts_once() {
+fn each_person_has_weight_one_in_group_sums() {
     let federation = federation(&job_of_persons(ATTRIBUTION), TABLES);
     let (job, states, data) = (&federation.job, states(&federation), data(&federation, 0));
-    let state = before(job, &states, "fairness");
+    let state = state_before(job, &states, "fairness");
     let planned = job.plan().next(&state).unwrap();
     let (persons, mut wanted) = (data.persons().unwrap(), vec![0.0; planned.vector_len as usize]);
     let (mut one, mut trained) = (wanted.clone(), 0.0);
@@ -86,7 +86,7 @@ fn a_person_counts_once() {
         }
         one.fill(0.0);
         for row in rows {
-            let (_, p) = seen(&data, *row, &state);
+            let (_, p) = input_and_probability(&data, *row, &state);
             Cells::from_spec(job.spec()).add(
                 data.groups(*row),
                 data.label(*row) > 0.5,
@@ -102,16 +102,18 @@ fn a_person_counts_once() {
         assert!((*found as f64 - wanted).abs() < 1.5 + 1e-5 * wanted.abs(), "{found} {wanted}");
     }
     // The per-record scores that a steward sees pass the same check.
-    let scores = score_records(job, &before(job, &states, "attribution"), &data).unwrap();
-    let counted: f64 = scores.iter().map(|scored| scored.share).sum();
+    let scores = score_records(job, &state_before(job, &states, "attribution"), &data).unwrap();
+    let counted: f64 = scores.iter().map(|scored| scored.weight).sum();
     assert!((counted - trained).abs() < 1e-9, "{counted} {trained}");
 }
 
 /// Prepends one record, or all records of one person, to the table.
 #[test]
-fn no_unit_moves_a_sum_by_more_than_the_release_counts_on() {
+fn one_unit_changes_group_sums_by_at_most_the_sensitivity() {
     let trees = job_of_trees(ATTRIBUTION);
-    for (text, first) in [(job(ATTRIBUTION), 1), (trees, 1), (job_of_persons(ATTRIBUTION), 4)] {
+    for (text, unit_records) in
+        [(job(ATTRIBUTION), 1), (trees, 1), (job_of_persons(ATTRIBUTION), 4)]
+    {
         let federation = federation(&text, TABLES);
         let (job, states) = (&federation.job, states(&federation));
         let spec = &job.spec().data;
@@ -121,7 +123,7 @@ fn no_unit_moves_a_sum_by_more_than_the_release_counts_on() {
         };
         let others = "p1,f,2,0\np1,m,8,1\np2,m,2,1\np2,f,8,0\n".repeat(20);
         for kind in ["fairness", "direction", "attribution"] {
-            let state = before(job, &states, kind);
+            let state = state_before(job, &states, kind);
             let release = job.plan().next(&state).unwrap().release().cloned().unwrap();
             let mut largest = 0.0_f64;
             // Some of them are held out.
@@ -132,11 +134,11 @@ fn no_unit_moves_a_sum_by_more_than_the_release_counts_on() {
                     let mut rng = SecretRng::danger_deterministic([2; 32]);
                     vector(job, (0, data), &state, &mut rng)
                 };
-                let with = sum(&read(&format!("{}{others}", unit.repeat(first))));
+                let with = sum(&read(&format!("{}{others}", unit.repeat(unit_records))));
                 let pairs = with.into_iter().zip(sum(&read(&others)));
-                let moved = pairs.map(|(a, b)| ((a - b) as f64).powi(2)).sum::<f64>().sqrt();
-                assert!(moved <= release.sensitivity, "{kind} {i}: {moved}");
-                largest = largest.max(moved);
+                let distance = pairs.map(|(a, b)| ((a - b) as f64).powi(2)).sum::<f64>().sqrt();
+                assert!(distance <= release.sensitivity, "{kind} {i}: {distance}");
+                largest = largest.max(distance);
             }
             assert!(largest > 0.4 * release.sensitivity, "{kind}: nobody took part, {largest}");
         }
@@ -155,10 +157,10 @@ fn records_add_up_to_the_agencys_own_score() {
         for part in &found.agencies {
             let agency = job.spec().agencies.iter().position(|agency| *agency == part.agency);
             let scores = score_records(job, last, &data(&federation, agency.unwrap())).unwrap();
-            let own: f64 = scores.iter().map(|scored| scored.share * (scored.score - mean)).sum();
+            let own: f64 = scores.iter().map(|scored| scored.weight * (scored.score - mean)).sum();
             let change = own / (1.0 - scores.len() as f64 / all);
-            let said = part.change.unwrap().value;
-            assert!((change - said).abs() < 0.01 * said.abs() + 1e-4, "{part:?} {change}");
+            let reported = part.change.unwrap().value;
+            assert!((change - reported).abs() < 0.01 * reported.abs() + 1e-4, "{part:?} {change}");
         }
         assert!(score_records(job, &states[0], &data(&federation, 0)).is_err());
     }

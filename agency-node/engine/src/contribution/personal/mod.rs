@@ -11,11 +11,12 @@ use super::ContributionError;
 pub(super) fn merge_parameters<'a>(
     operation: &OperationPlan,
     state: &'a ModelState,
-    own: Option<&[f32]>,
+    personal_parameters: Option<&[f32]>,
 ) -> Result<Cow<'a, [f32]>, ContributionError> {
     let Some(personal) = &operation.personal else { return Ok((&state.parameters).into()) };
-    let whole = own.and_then(|own| personal.join(&state.parameters, own));
-    whole.map(Cow::Owned).ok_or(ContributionError::MissingPersonalTensors)
+    let merged = personal_parameters
+        .and_then(|personal_parameters| personal.join(&state.parameters, personal_parameters));
+    merged.map(Cow::Owned).ok_or(ContributionError::MissingPersonalTensors)
 }
 
 /// Splits trained parameters into the shared part and the personalised part, if there is one.
@@ -25,8 +26,8 @@ pub(super) fn split_parameters(
 ) -> Result<(Vec<f32>, Option<Vec<f32>>), ContributionError> {
     let Some(personal) = &operation.personal else { return Ok((trained, None)) };
     let parts = personal.split(&trained);
-    let (shared, own) = parts.ok_or(ContributionError::ModelLength)?;
-    Ok((shared, Some(own)))
+    let (shared, personal_parameters) = parts.ok_or(ContributionError::ModelLength)?;
+    Ok((shared, Some(personal_parameters)))
 }
 
 #[cfg(test)]

@@ -38,21 +38,23 @@ fn silo() -> Silo {
 }
 
 #[test]
-fn what_leaves_is_the_change_of_the_shared_tensors_and_nothing_else() {
+fn vector_contains_only_the_update_of_shared_tensors() {
     let Silo { job, data, mut trainer } = silo();
     let (plan, state) = (job.plan(), job.initial_state());
     let personal = plan.personal.as_ref().unwrap();
     let operation = OperationPlan { holdout: 0.0, max_records: 40, ..plan.main().clone() };
     assert_eq!((operation.vector_len, personal.own().total()), (6, 4));
     let mut sizes = Vec::new();
-    for own in [personal.own().initial_parameters(0), vec![0.0; 4], vec![-3.0, 5.0, 0.5, 2.0]] {
+    for personal_parameters in
+        [personal.own().initial_parameters(0), vec![0.0; 4], vec![-3.0, 5.0, 0.5, 2.0]]
+    {
         let seeded = || SecretRng::danger_deterministic([3; 32]);
-        let made = compute_lanes(
+        let contribution = compute_lanes(
             (&operation, 0),
             &data,
             &mut trainer,
             &state,
-            Some(&own),
+            Some(&personal_parameters),
             None,
             &mut seeded(),
         )
@@ -69,37 +71,44 @@ fn what_leaves_is_the_change_of_the_shared_tensors_and_nothing_else() {
             proximal: 0.0,
         };
         let source = [Source { dataset: &data, rows: &rows }];
-        let before = personal.join(&state.parameters, &own).unwrap();
+        let before = personal.join(&state.parameters, &personal_parameters).unwrap();
         let after = train(&mut trainer, &source, &state.normalisation, before, &settings).unwrap();
-        let (shared, kept) = personal.split(&after).unwrap();
+        let (shared, trained_personal) = personal.split(&after).unwrap();
         let change = state.parameters.iter().zip(&shared);
         let change: Vec<f64> = change.map(|(a, b)| f64::from(*a) - f64::from(*b)).collect();
         let mut clipped = vec![0.0; change.len()];
         tributary_dp::add_clipped(&change, operation.clip_norm(), &mut clipped).unwrap();
         let expected =
             tributary_dp::quantise(&clipped, operation.scale(), operation.clamp(), &mut rng);
-        assert_eq!(operation.from_lanes(&made.lanes), expected);
-        assert_ne!(own, kept);
-        assert_eq!(made.client_state, Some(kept));
-        sizes.push(operation.pack(&made.lanes).len());
+        assert_eq!(operation.from_lanes(&contribution.lanes), expected);
+        assert_ne!(personal_parameters, trained_personal);
+        assert_eq!(contribution.client_state, Some(trained_personal));
+        sizes.push(operation.pack(&contribution.lanes).len());
     }
     assert_eq!(sizes, [(6 * usize::from(operation.lane_bits())).div_ceil(8); 3]);
 }
 
 /// The personalised last layer predicts the same class for every record.
 #[test]
-fn an_evaluation_is_of_the_agencys_own_model() {
+fn evaluation_uses_the_personalised_model() {
     let Silo { job, data, mut trainer } = silo();
     let (operation, state) =
         (job.plan().for_operation(Operation::Evaluation).unwrap(), job.initial_state());
     let mut bins = |bias: f32| {
         let mut rng = SecretRng::danger_deterministic([4; 32]);
-        let own = [0.0, 0.0, 0.0, bias];
-        let made =
-            compute_lanes((operation, 0), &data, &mut trainer, &state, Some(&own), None, &mut rng)
-                .unwrap();
-        assert_eq!(made.client_state, None, "it measures and changes nothing");
-        let sum = operation.from_lanes(&made.lanes);
+        let personal_parameters = [0.0, 0.0, 0.0, bias];
+        let contribution = compute_lanes(
+            (operation, 0),
+            &data,
+            &mut trainer,
+            &state,
+            Some(&personal_parameters),
+            None,
+            &mut rng,
+        )
+        .unwrap();
+        assert_eq!(contribution.client_state, None, "it measures and changes nothing");
+        let sum = operation.from_lanes(&contribution.lanes);
         // Without the loss at the end.
         let counts = &sum[..sum.len() - 1];
         (0..counts.len()).filter(|i| counts[*i] != 0).collect::<Vec<_>>()
@@ -110,24 +119,31 @@ fn an_evaluation_is_of_the_agencys_own_model() {
 }
 
 #[test]
-fn a_model_that_diverges_leaves_the_own_tensors_as_they_were() {
+fn divergence_leaves_personalised_tensors_unchanged() {
     let Silo { job, data, mut trainer } = silo();
     let (plan, state) = (job.plan(), job.initial_state());
     let personal = plan.personal.as_ref().unwrap();
-    let own = personal.own().initial_parameters(0);
+    let personal_parameters = personal.own().initial_parameters(0);
     let mut rng = SecretRng::danger_deterministic([5; 32]);
     let local = plan.main().local.unwrap();
     let local = LocalSpec { learning_rate: f32::MAX, momentum: 0.9, ..local };
     let diverging = OperationPlan { local: Some(local), ..plan.main().clone() };
-    let made =
-        compute_lanes((&diverging, 0), &data, &mut trainer, &state, Some(&own), None, &mut rng)
-            .unwrap();
-    assert_eq!((made.client_state, made.non_finite), (None, 1));
-    assert_eq!(diverging.from_lanes(&made.lanes), vec![0; 6]);
+    let contribution = compute_lanes(
+        (&diverging, 0),
+        &data,
+        &mut trainer,
+        &state,
+        Some(&personal_parameters),
+        None,
+        &mut rng,
+    )
+    .unwrap();
+    assert_eq!((contribution.client_state, contribution.non_finite), (None, 1));
+    assert_eq!(diverging.from_lanes(&contribution.lanes), vec![0; 6]);
     // Training is impossible without the complete personalised tensors.
-    for missing in [None, Some(&own[1..])] {
-        let made =
+    for missing in [None, Some(&personal_parameters[1..])] {
+        let contribution =
             compute_lanes((plan.main(), 0), &data, &mut trainer, &state, missing, None, &mut rng);
-        assert!(matches!(made, Err(crate::ContributionError::MissingPersonalTensors)));
+        assert!(matches!(contribution, Err(crate::ContributionError::MissingPersonalTensors)));
     }
 }

@@ -56,10 +56,10 @@ impl<'a> ControlVariates<'a> {
     /// option II). It uses the quantised `x - y`, so that rounding and clipping keep the mean of all c_i equal to c.
     pub(super) fn updated_variate(&self, change: &[i64], scale: f64) -> Vec<f32> {
         let divisor = scale * self.distance;
-        let moved = |((c, own), units): ((&f32, &f32), &i64)| {
-            (f64::from(*own) - f64::from(*c) + *units as f64 / divisor) as f32
+        let update = |((c, own), quantised_change): ((&f32, &f32), &i64)| {
+            (f64::from(*own) - f64::from(*c) + *quantised_change as f64 / divisor) as f32
         };
-        self.shared.iter().zip(self.own).zip(change).map(moved).collect()
+        self.shared.iter().zip(self.own).zip(change).map(update).collect()
     }
 }
 

@@ -36,7 +36,7 @@ struct Silos {
     data: Vec<Dataset>,
     trainer: Box<dyn Trainer>,
     state: ModelState,
-    own: Vec<Option<Vec<f32>>>,
+    client_variates: Vec<Option<Vec<f32>>>,
     rng: SecretRng,
 }
 
@@ -52,7 +52,7 @@ impl Silos {
         Self {
             data: tables.iter().map(read).collect(),
             trainer: Box::new(ReferenceTrainer::new(&spec.model, 1, 1)),
-            own: vec![state.control.clone(); tables.len()],
+            client_variates: vec![state.control.clone(); tables.len()],
             rng: SecretRng::danger_deterministic([5; 32]),
             state,
             job,
@@ -66,9 +66,9 @@ impl Silos {
         let round = plan.schedule.trained_in(self.state.completed);
         let mut sum = vec![0; operation.vector_len as usize];
         for i in survivors {
-            let (data, own) = (&self.data[*i], self.own[*i].as_deref());
+            let (data, own) = (&self.data[*i], self.client_variates[*i].as_deref());
             let trainer = self.trainer.as_mut();
-            let made = compute_lanes(
+            let contribution = compute_lanes(
                 (operation, round),
                 data,
                 trainer,
@@ -77,10 +77,10 @@ impl Silos {
                 None,
                 &mut self.rng,
             );
-            let made = made.unwrap();
-            let values = operation.from_lanes(&made.lanes);
+            let contribution = contribution.unwrap();
+            let values = operation.from_lanes(&contribution.lanes);
             sum.iter_mut().zip(values).for_each(|(sum, value)| *sum += value);
-            self.own[*i] = made.client_state;
+            self.client_variates[*i] = contribution.client_state;
         }
         let next = self.job.apply(&self.state, &sum, survivors.len());
         self.state = next.unwrap();
@@ -90,8 +90,8 @@ impl Silos {
     fn variate_gap(&self) -> f32 {
         let shared = self.state.control.as_ref().unwrap();
         let mean = |j: usize| {
-            let all = self.own.iter().map(|own| own.as_ref().unwrap()[j]);
-            all.sum::<f32>() / self.own.len() as f32
+            let all = self.client_variates.iter().map(|own| own.as_ref().unwrap()[j]);
+            all.sum::<f32>() / self.client_variates.len() as f32
         };
         (0..shared.len()).map(|j| (shared[j] - mean(j)).abs()).fold(0.0, f32::max)
     }
@@ -123,21 +123,21 @@ fn pooled_optimum() -> [f64; 2] {
 #[test]
 fn fedavg_settles_off_the_pooled_optimum_and_scaffold_on_it() {
     let optimum = pooled_optimum();
-    let settles = |scaffold, survivors: &dyn Fn(usize) -> Vec<usize>| {
+    let final_distance = |scaffold, survivors: &dyn Fn(usize) -> Vec<usize>| {
         let mut silos = Silos::new(scaffold, &tables());
         (0..60).for_each(|round| silos.round(&survivors(round)));
         silos.distance(optimum)
     };
     let everybody = |_: usize| vec![0, 1, 2, 3, 4];
-    let fedavg = settles(false, &everybody);
+    let fedavg = final_distance(false, &everybody);
     assert!(fedavg > 0.4, "{fedavg} from {optimum:?}");
-    let scaffold = settles(true, &everybody);
+    let scaffold = final_distance(true, &everybody);
     assert!(scaffold < 0.03, "{scaffold} from {optimum:?}");
     // This also holds if an agency drops out of every second round.
     let lossy = |round: usize| -> Vec<usize> {
         (0..5).filter(|i| round.is_multiple_of(2) || *i != round / 2 % 5).collect()
     };
-    let scaffold = settles(true, &lossy);
+    let scaffold = final_distance(true, &lossy);
     assert!(scaffold < 0.05, "{scaffold} from {optimum:?}");
 }
 
@@ -147,23 +147,23 @@ fn the_shared_control_variate_is_the_mean_of_the_agencies() {
     let mut tables = tables();
     tables[4].clear();
     let mut silos = Silos::new(true, &tables);
-    let mut moved = 0.0f32;
+    let mut max_variate = 0.0f32;
     for round in 0..40usize {
         let lost = [round % 7, round % 3 + 2];
         let survivors: Vec<usize> = (0..5).filter(|i| !lost.contains(i)).collect();
         silos.round(&survivors);
         assert!(silos.variate_gap() < 1e-5, "round {round}: {}", silos.variate_gap());
-        moved = moved.max(silos.state.control.as_ref().unwrap()[0].abs());
+        max_variate = max_variate.max(silos.state.control.as_ref().unwrap()[0].abs());
     }
-    assert!(moved > 0.01, "it never moved");
+    assert!(max_variate > 0.01, "it never moved");
     // An agency without records has a zero gradient, and therefore a zero control variate.
     silos.round(&[0, 1, 2, 3, 4]);
-    let nobody = silos.own[4].as_ref().unwrap();
-    assert!(nobody.iter().all(|v| v.abs() < 0.01), "{nobody:?}");
+    let empty_agency_variate = silos.client_variates[4].as_ref().unwrap();
+    assert!(empty_agency_variate.iter().all(|v| v.abs() < 0.01), "{empty_agency_variate:?}");
 }
 
 #[test]
-fn after_a_round_an_agency_knows_its_mean_gradient() {
+fn first_round_sets_the_control_variate_to_the_mean_gradient() {
     let mut silos = Silos::new(true, &tables());
     let before = silos.state.clone();
     silos.round(&[0, 1, 2, 3, 4]);
@@ -176,16 +176,16 @@ fn after_a_round_an_agency_knows_its_mean_gradient() {
         proximal: 0.0,
     };
     let rows: Vec<u32> = (0..8).collect();
-    for (own, dataset) in silos.own.iter().zip(&silos.data) {
+    for (own, dataset) in silos.client_variates.iter().zip(&silos.data) {
         let source = [tributary_training::local::Source { dataset, rows: &rows }];
         let start = before.parameters.clone();
         let trainer = silos.trainer.as_mut();
         let norm = &before.normalisation;
         let after =
             tributary_training::local::train(trainer, &source, norm, start, &settings).unwrap();
-        let moves = before.parameters.iter().zip(&after).map(|(x, y)| (x - y) / 10.0);
-        // Within one unit of the vector, of which there are 35 in one.
-        for (own, mean) in own.as_ref().unwrap().iter().zip(moves) {
+        let mean_gradients = before.parameters.iter().zip(&after).map(|(x, y)| (x - y) / 10.0);
+        // The tolerance corresponds to one quantisation step of the vector, which is 1/35.
+        for (own, mean) in own.as_ref().unwrap().iter().zip(mean_gradients) {
             assert!((own - mean).abs() < 0.004, "{own} {mean}");
         }
     }

@@ -26,15 +26,15 @@ const HEADER: &str = "who,a,b,c,ward,rare,grade,cost,visits,event,days,xor\n";
 
 fn rows(count: usize, seed: u8) -> String {
     let mut rng = SecretRng::danger_deterministic([seed; 32]);
-    let mut unit = move || (f64::from(rng.next_u32()) + 0.5) / 4_294_967_296.0;
+    let mut uniform = move || (f64::from(rng.next_u32()) + 0.5) / 4_294_967_296.0;
     let row = |at: usize| {
-        let (a, b, c, ward) = (unit(), unit(), unit(), (unit() * 5.0) as usize);
+        let (a, b, c, ward) = (uniform(), uniform(), uniform(), (uniform() * 5.0) as usize);
         let score = 3.0 * (a - 0.5) + 2.0 * (b - 0.5) + f64::from(ward == 2);
-        let logistic = score + (1.0 / unit() - 1.0).ln();
+        let logistic = score + (1.0 / uniform() - 1.0).ln();
         let grade = [0.0, 2.0, 3.2].iter().filter(|edge| logistic > **edge).count();
         let (cost, visits) =
-            (-unit().ln() * (score / 2.0).exp(), -unit().ln() * (score / 2.0 - 0.5).exp());
-        let days = -unit().ln() / (0.02 * score.exp());
+            (-uniform().ln() * (score / 2.0).exp(), -uniform().ln() * (score / 2.0 - 0.5).exp());
+        let days = -uniform().ln() / (0.02 * score.exp());
         let (rare, event, xor) =
             (u8::from(logistic > 3.0), u8::from(days < 5.0), u8::from((a > 0.4) != (b > 0.7)));
         format!(
@@ -96,9 +96,8 @@ fn run(job: &Job, records: usize, mut watch: impl FnMut(&ModelState)) -> ModelSt
     while let Some(operation) = job.plan().next(&state) {
         watch(&state);
         let (mut sum, hash) = (vec![0; operation.vector_len as usize], state.hash(&job.hash()));
-        for (place, data) in tables.iter().enumerate() {
-            let agency =
-                Agency { roster_index: place, identity: &identity, data, client_state: None };
+        for (roster_index, data) in tables.iter().enumerate() {
+            let agency = Agency { roster_index, identity: &identity, data, client_state: None };
             let addend = unmasked.compute_addend(
                 operation,
                 (&state, &hash),
@@ -159,7 +158,7 @@ fn private_models_predict_the_right_mean() {
 #[test]
 fn calibration_rounds_remove_the_bias_of_a_narrow_clip_norm() {
     let privacy = format!("{PRIVATE}, clip_norm = 0.5");
-    let [(biased, ranking), (calibrated, same)] = [0, 10].map(|rounds| {
+    let [(biased, biased_auc), (calibrated, calibrated_auc)] = [0, 10].map(|rounds| {
         let job = job(
             NETWORK,
             BINARY,
@@ -174,7 +173,10 @@ fn calibration_rounds_remove_the_bias_of_a_narrow_clip_norm() {
         (mean_ratio(&job, &state), quality.unwrap().auc.unwrap())
     });
     assert!(biased < 0.5 && (0.88..1.12).contains(&calibrated), "{biased} became {calibrated}");
-    assert!(ranking > 0.7 && (ranking - same).abs() < 0.02, "{ranking} became {same}");
+    assert!(
+        biased_auc > 0.7 && (biased_auc - calibrated_auc).abs() < 0.02,
+        "{biased_auc} became {calibrated_auc}"
+    );
 }
 
 #[test]
@@ -225,14 +227,14 @@ fn no_unit_moves_a_sum_by_more_than_the_clip_norm() {
                 });
                 for other in neighbours {
                     let squares = base.iter().zip(other).map(|(a, b)| ((a - b) as f64).powi(2));
-                    let moved =
+                    let relative_change =
                         squares.sum::<f64>().sqrt() / (operation.scale() * operation.clip_norm());
                     assert!(
-                        moved <= 1.000_01,
-                        "{model}, {label}, round {}: {moved}",
+                        relative_change <= 1.000_01,
+                        "{model}, {label}, round {}: {relative_change}",
                         state.completed
                     );
-                    largest = largest.max(moved);
+                    largest = largest.max(relative_change);
                 }
             });
             assert!(

@@ -17,7 +17,7 @@ use tributary_training::{Batch, ClippedSum, MICROBATCH, ReferenceTrainer, Rows, 
 use super::gradients::chunk_units;
 
 #[test]
-fn the_plan_allows_for_the_rounding_of_every_summation_used() {
+fn planned_float_error_covers_every_summation_order() {
     let records = MAX_RECORDS_PER_NODE as usize;
     assert!(tributary_training::table_float_error(records) <= FLOAT_ERROR);
     assert!(records <= tributary_training::trainer::MAX_RECORDS);
@@ -29,7 +29,7 @@ fn the_plan_allows_for_the_rounding_of_every_summation_used() {
 }
 
 #[test]
-fn summing_by_groups_lengthens_no_chain_of_additions() {
+fn chunked_summation_does_not_increase_addition_depth() {
     // The first addition to zero is exact and rounds nothing.
     let additions = |parts: usize| parts.saturating_sub(1);
     for records in (1..40 * SUM_GROUP_ROWS).step_by(37).chain([MAX_RECORDS_PER_NODE as usize]) {
@@ -124,7 +124,7 @@ fn a_text_is_clipped_as_one_whatever_its_length() {
 }
 
 #[test]
-fn a_large_batch_comes_in_groups_and_gives_the_same_sum() {
+fn large_batch_is_chunked_and_gives_the_same_sum() {
     let numeric = FeatureSpec::numeric("x", 0.0, 1000.0, Transform::Identity);
     let spec = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![numeric]);
     let mut text = String::from("x,y\n");
@@ -149,7 +149,7 @@ fn a_large_batch_comes_in_groups_and_gives_the_same_sum() {
     assert!(sum.iter().zip(&whole.sum).all(|(a, b)| (a - b).abs() < 1e-8));
     // An empty sample gives a full-length zero vector, not an error.
     let none = clipped_gradients(&operation, None, &data, &mut trainer, &state, &[]).unwrap();
-    assert_eq!((none.values, none.count), (vec![0.0; layout.total()], 0.0));
+    assert_eq!((none.values, none.centred_unclipped_count), (vec![0.0; layout.total()], 0.0));
 }
 
 /// 600 persons with 1 to 16 records; one value apiece, so that their gradients add up.
@@ -190,9 +190,12 @@ fn with_persons_as_units_each_is_clipped_as_a_whole() {
     let norm = |v: &[f64]| v.iter().map(|v| v * v).sum::<f64>().sqrt();
     let mut expected = vec![0.0; layout.total()];
     for person in &all {
-        let own = run(&[*person]);
-        assert!(norm(&own) <= 1e-3 && norm(&own) > 0.99e-3, "a person weighs one clip norm");
-        expected.iter_mut().zip(&own).for_each(|(e, v)| *e += v);
+        let person_sum = run(&[*person]);
+        assert!(
+            norm(&person_sum) <= 1e-3 && norm(&person_sum) > 0.99e-3,
+            "a person weighs one clip norm"
+        );
+        expected.iter_mut().zip(&person_sum).for_each(|(e, v)| *e += v);
     }
     let found = run(&all);
     assert!(found.iter().zip(&expected).all(|(a, b)| (a - b).abs() < 1e-12));
@@ -219,9 +222,11 @@ fn the_unit_decides_what_is_summed_and_persons_need_a_column() {
     let mut rng = SecretRng::danger_deterministic([1; 32]);
     let mut count = |unit, data: &Dataset, operation: &OperationPlan| {
         let operation = OperationPlan { unit, ..operation.clone() };
-        let made =
+        let contribution =
             compute_lanes((&operation, 0), data, &mut trainer, &state, None, None, &mut rng)?;
-        Ok::<_, ContributionError>(operation.from_lanes(&made.lanes)[0] as f64 / operation.scale())
+        Ok::<_, ContributionError>(
+            operation.from_lanes(&contribution.lanes)[0] as f64 / operation.scale(),
+        )
     };
     let records = count(Unit::Record, &data, &statistics).unwrap();
     assert!((records - data.len() as f64).abs() < 1.0);
@@ -240,7 +245,7 @@ fn the_unit_decides_what_is_summed_and_persons_need_a_column() {
 }
 
 #[test]
-fn a_release_for_single_records_refuses_a_table_that_leaves_out_rows_of_persons() {
+fn record_level_release_rejects_a_table_grouped_by_person() {
     let (data, _) = table_of_persons();
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
     let layout = ParameterLayout::from_model(&model, 1, 1);
@@ -278,7 +283,7 @@ fn a_release_for_single_records_refuses_a_table_that_leaves_out_rows_of_persons(
 }
 
 #[test]
-fn groups_of_persons_lengthen_no_chain_beyond_the_bound() {
+fn person_chunks_keep_addition_depth_within_the_bound() {
     // Any two adjacent microbatches, or groups, together hold more than one full one.
     for records in [1, 255, 5000, 100_000, MAX_RECORDS_PER_NODE as usize] {
         let within = 2 * SUM_GROUP_ROWS.min(records).div_ceil(MICROBATCH) + 1;
@@ -289,7 +294,7 @@ fn groups_of_persons_lengthen_no_chain_beyond_the_bound() {
 }
 
 #[test]
-fn an_agency_as_the_unit_weighs_one_clip_norm_however_many_records_it_has() {
+fn silo_level_update_is_clipped_as_one_unit() {
     let numeric = FeatureSpec::numeric("x", 0.0, 1000.0, Transform::Identity);
     let spec = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![numeric]);
     let rows: String = (0..500).map(|i| format!("{},{}\n", i * 2, u8::from(i > 250))).collect();
@@ -316,20 +321,20 @@ fn an_agency_as_the_unit_weighs_one_clip_norm_however_many_records_it_has() {
             local: Some(local),
             ..operation(&layout)
         };
-        let made =
+        let contribution =
             compute_lanes((&operation, 0), &data, &mut trainer, &state, None, None, &mut rng)
                 .unwrap();
-        let sum = operation.from_lanes(&made.lanes);
+        let sum = operation.from_lanes(&contribution.lanes);
         let sum: Vec<f64> = sum.iter().map(|v| *v as f64 / operation.scale()).collect();
-        (sum.iter().map(|v| v * v).sum::<f64>().sqrt(), made.non_finite)
+        (sum.iter().map(|v| v * v).sum::<f64>().sqrt(), contribution.non_finite)
     };
-    let (free, _) = change(local, 1000.0);
-    assert!(free > 0.05 && free < 100.0, "{free}");
-    let (clipped, _) = change(local, free / 10.0);
-    assert!((clipped / (free / 10.0) - 1.0).abs() < 1e-2, "{clipped}");
+    let (unclipped_norm, _) = change(local, 1000.0);
+    assert!(unclipped_norm > 0.05 && unclipped_norm < 100.0, "{unclipped_norm}");
+    let (clipped, _) = change(local, unclipped_norm / 10.0);
+    assert!((clipped / (unclipped_norm / 10.0) - 1.0).abs() < 1e-2, "{clipped}");
     let adam = LocalSpec { momentum: 0.0, optimiser: OptimiserKind::Adam, ..local };
-    let (moved, _) = change(adam, 1000.0);
-    assert!(moved > 0.05 && (moved - free).abs() > 1e-3, "{moved}");
+    let (change_norm, _) = change(adam, 1000.0);
+    assert!(change_norm > 0.05 && (change_norm - unclipped_norm).abs() > 1e-3, "{change_norm}");
     // If local training diverges, the node contributes zeros and reports it to the operator.
     let diverging = LocalSpec { learning_rate: f32::MAX, momentum: 0.9, ..local };
     assert_eq!(change(diverging, 1.0), (0.0, 1));
@@ -341,9 +346,9 @@ fn an_agency_as_the_unit_weighs_one_clip_norm_however_many_records_it_has() {
         unit: Unit::Silo,
         ..operation(&layout)
     };
-    let made =
+    let contribution =
         compute_lanes((&statistics, 0), &data, &mut trainer, &state, None, None, &mut rng).unwrap();
-    let sum = statistics.from_lanes(&made.lanes);
+    let sum = statistics.from_lanes(&contribution.lanes);
     assert_eq!(sum[0], statistics.scale() as i64, "every cell present: one");
     assert!(sum.iter().all(|v| v.unsigned_abs() <= statistics.scale() as u64 + 1));
 }
@@ -371,21 +376,22 @@ fn adaptive_clipping_scales_with_the_clip_norm_and_counts_units() {
         vector_len: layout.total() as u32 + 1,
         ..operation(&layout)
     };
-    let mut made = |state: &ModelState| {
-        let made = compute_lanes((&operation, 0), &data, &mut trainer, state, None, None, &mut rng)
-            .unwrap();
-        operation.from_lanes(&made.lanes)
+    let mut contribution = |state: &ModelState| {
+        let contribution =
+            compute_lanes((&operation, 0), &data, &mut trainer, state, None, None, &mut rng)
+                .unwrap();
+        operation.from_lanes(&contribution.lanes)
     };
-    let narrow = made(&state);
+    let narrow = contribution(&state);
     assert_eq!(narrow.len(), layout.total() + 1);
     assert_eq!(narrow[2], -450 * 100, "all 900 were clipped");
     // Every unit still clipped: the integers stay what they were, up to rounding.
     state.clip_factor = Some(3.0);
-    let wider = made(&state);
+    let wider = contribution(&state);
     assert!(narrow.iter().zip(&wider).all(|(a, b)| (a - b).abs() <= 1), "{narrow:?} {wider:?}");
     // With a clip norm far above every gradient norm, no unit is clipped and the integers are small.
     state.clip_factor = Some(1e5);
-    let widest = made(&state);
+    let widest = contribution(&state);
     assert_eq!(widest[2], 450 * 100);
     let mut features = Vec::new();
     let all: Vec<u32> = (0..900).collect();
@@ -401,7 +407,7 @@ fn adaptive_clipping_scales_with_the_clip_norm_and_counts_units() {
 /// Prepends one record to a table that has more records than declared. A cap at the declared count would displace
 /// another record; the sums must differ only by the new one.
 #[test]
-fn a_unit_more_pushes_no_other_out_of_a_private_sum() {
+fn added_unit_displaces_no_other_from_a_private_sum() {
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
     let layout = ParameterLayout::from_model(&model, 1, 1);
     let state = ModelState::initial(&layout, 1, 7);
@@ -448,7 +454,7 @@ fn a_unit_more_pushes_no_other_out_of_a_private_sum() {
             let noise = DiscreteGaussian::new(release.sigma_local).unwrap();
             let noise = noise.prepare(operation.vector_len as usize, &mut rng);
             let mut rng = SecretRng::danger_deterministic([7; 32]);
-            let made = compute_lanes(
+            let contribution = compute_lanes(
                 (&operation, 0),
                 data,
                 &mut trainer,
@@ -457,12 +463,12 @@ fn a_unit_more_pushes_no_other_out_of_a_private_sum() {
                 Some(noise),
                 &mut rng,
             );
-            operation.from_lanes(&made.unwrap().lanes)
+            operation.from_lanes(&contribution.unwrap().lanes)
         };
         let (without, with) = (sum(&data("")), sum(&data("new,1000,0\n")));
         let squared = |(a, b): (&i64, &i64)| ((a - b) as f64).powi(2);
-        let moved = without.iter().zip(&with).map(squared).sum::<f64>().sqrt();
-        assert!(moved <= release.sensitivity, "{moved} of {}", release.sensitivity);
-        assert!(moved > 0.9 * release.scale * clip, "the new one is in: {moved}");
+        let change_norm = without.iter().zip(&with).map(squared).sum::<f64>().sqrt();
+        assert!(change_norm <= release.sensitivity, "{change_norm} of {}", release.sensitivity);
+        assert!(change_norm > 0.9 * release.scale * clip, "the new one is in: {change_norm}");
     }
 }

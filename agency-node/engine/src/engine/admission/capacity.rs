@@ -37,7 +37,7 @@ impl Engine {
         if job.spec().is_query() {
             return Ok(());
         }
-        let together = |mib: &dyn Fn(&Job) -> u64| {
+        let total_mib = |mib: &dyn Fn(&Job) -> u64| {
             let active = self.jobs.training.iter().map(|active| mib(&active.job));
             active.fold(mib(job), u64::saturating_add)
         };
@@ -45,10 +45,10 @@ impl Engine {
         for (resource, needed, limit) in [
             (
                 "memory",
-                together(&|job| resources::peak_memory_mib(job, policy)),
+                total_mib(&|job| resources::peak_memory_mib(job, policy)),
                 policy.max_memory_mib,
             ),
-            ("disk", together(&resources::disk_mib), policy.max_disk_mib),
+            ("disk", total_mib(&resources::disk_mib), policy.max_disk_mib),
         ] {
             if needed > limit {
                 let text = format!(
@@ -66,14 +66,14 @@ impl Engine {
     /// The decision depends only on the refusal code and the manifests, so it reveals neither which datasets share an
     /// account nor the cause behind the code.
     pub(crate) fn defer_if_reserved(&self, job: &Job, refusal: Deferral) -> Deferral {
-        let is_in_the_way = |active: &Job| match refusal.code {
+        let may_hold_reservation = |active: &Job| match refusal.code {
             RefusalCode::BudgetSpent => true,
             RefusalCode::UnknownStudy => active.spec().study == job.spec().study,
             RefusalCode::OutsideProject => active.spec().project == job.spec().project,
             _ => false,
         };
         if job.spec().is_query()
-            || !self.jobs.training.iter().any(|active| is_in_the_way(&active.job))
+            || !self.jobs.training.iter().any(|active| may_hold_reservation(&active.job))
         {
             return refusal;
         }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use time::{Duration, OffsetDateTime};
 use tributary_wire::Text;
-use tributary_wire::session::{JobAnswer, RefusalCode, RefusalDetail};
+use tributary_wire::session::{JobDecision, RefusalCode, RefusalDetail};
 
 use crate::policy::Refusal;
 
@@ -34,7 +34,7 @@ pub(crate) struct Deferral {
     pub(crate) detail: Option<RefusalDetail>,
     pub(crate) public: String,
     pub(crate) local: String,
-    /// Whether it waits for a data steward's decision.
+    /// Whether the job waits for a data steward's decision.
     pub(crate) needs_steward: bool,
 }
 
@@ -96,8 +96,8 @@ impl Deferral {
         key == (other.code, &other.public, other.needs_steward)
     }
 
-    pub(crate) fn answer(&self) -> JobAnswer {
-        JobAnswer::Refused {
+    pub(crate) fn answer(&self) -> JobDecision {
+        JobDecision::Refused {
             code: self.code,
             detail: self.detail,
             text: Text::clipped(&self.public),

@@ -51,7 +51,7 @@ impl PendingOffer {
         self.offered.job.spec().is_query()
     }
 
-    /// Whether it lacks nothing but its trainer.
+    /// Returns whether the offer waits only for its trainer.
     pub(crate) fn lacks_trainer(&self) -> bool {
         self.deferral.is_none()
     }
@@ -77,22 +77,22 @@ impl Engine {
             Ok(read) => read,
             Err(refusal) => return self.refuse(now, hash, &refusal.into(), out),
         };
-        let seen = self.offer_limiter.mark_seen(hash).then(|| Event::OfferSeen {
+        let seen_event = self.offer_limiter.mark_seen(hash).then(|| Event::OfferSeen {
             job: job_event(&offered.job),
             aggregator_key: self.setup.aggregator.fingerprint(),
         });
         if !offered.job.spec().is_query() {
-            let seen = seen.filter(|_| self.offer_limiter.admit_event(now));
-            out.extend(seen.map(Output::Audit));
+            let seen_event = seen_event.filter(|_| self.offer_limiter.admit_event(now));
+            out.extend(seen_event.map(Output::Audit));
             return self.decide_offer(now, offered, out);
         }
         let before = out.len();
         self.with_job_in_slot(&hash, |engine| engine.decide_offer(now, offered, out));
         // An automatically accepted query needs only its acceptance event.
-        if let Some(seen) = seen.filter(|_| self.jobs.get(&hash).is_none())
+        if let Some(seen_event) = seen_event.filter(|_| self.jobs.get(&hash).is_none())
             && self.offer_limiter.admit_event(now)
         {
-            out.insert(before, Output::Audit(seen));
+            out.insert(before, Output::Audit(seen_event));
         }
     }
 
@@ -120,7 +120,7 @@ impl Engine {
         if let Err(deferral) = self.check_withdrawn(&offered.job.spec().dataset) {
             return self.refuse(now, hash, &deferral, out);
         }
-        if let Err(refusal) = self.check_free(&hash, slot) {
+        if let Err(refusal) = self.check_not_ended_or_blocked(&hash, slot) {
             return self.refuse(now, hash, &refusal.into(), out);
         }
         if !self.offer_limiter.may_accept_job(now) {
@@ -149,9 +149,11 @@ impl Engine {
         self.consider_offer(now, offered, None, out);
     }
 
-    /// Keeps as many waiting offers of training jobs as could be taken, the oldest ones. The others are offered again later.
+    /// Keeps the oldest pending training offers, up to the number of slots, and refuses the rest as busy so that they
+    /// are offered again later.
     ///
-    /// One more stays if it lacks only its trainer. Otherwise it would load its model at every offer and never be accepted.
+    /// One further offer stays if it waits only for its trainer. Otherwise it would load its model at every offer and
+    /// never be accepted.
     fn refuse_surplus(&mut self, now: &Now, out: &mut Vec<Output>) {
         let training = self.waiting.iter().filter(|waiting| !waiting.is_query());
         let mut surplus: Vec<_> =
@@ -250,7 +252,7 @@ impl Engine {
             self.waiting.push(PendingOffer { hash, offered, epsilon, cost, deferral, retry });
             return;
         }
-        let again = offered.clone();
+        let offer_for_retry = offered.clone();
         match self.accept_job(now, offered, (admitted, &preempted), out) {
             Ok(job) => {
                 let spec = &job.manifest().spec;
@@ -258,7 +260,7 @@ impl Engine {
                 out.push(job.acceptance());
                 self.postponed.extend(self.jobs.add(job));
             }
-            Err(deferral) => self.handle_load_failure(now, again, (deferral, retry), out),
+            Err(deferral) => self.handle_load_failure(now, offer_for_retry, (deferral, retry), out),
         }
     }
 
@@ -324,18 +326,19 @@ impl Engine {
         }
         let ParsedOffer { job, origin, .. } = offered;
         // Reject the thresholds of unmasked simulations, which give no protection.
-        let protects = job.roster().thresholds.check();
-        protects.map_err(|e| Refusal::new(RefusalCode::Unsupported, e.to_string()))?;
+        let threshold_check = job.roster().thresholds.check();
+        threshold_check.map_err(|e| Refusal::new(RefusalCode::Unsupported, e.to_string()))?;
         // Jobs that were accepted before this check existed continue.
-        let (has, needs) = (job.manifest().version, Version::minimum_for(job.spec()).number());
-        if has < needs {
+        let (manifest_version, required_version) =
+            (job.manifest().version, Version::minimum_for(job.spec()).number());
+        if manifest_version < required_version {
             let text = format!(
-                "manifest version {has} cannot express this job, which requires version {needs}"
+                "manifest version {manifest_version} cannot express this job, which requires version {required_version}"
             );
             return Err(Refusal::new(RefusalCode::BadManifest, text).into());
         }
-        let persons = job.spec().check_person_column(column_key);
-        persons.map_err(|e| Refusal::new(RefusalCode::BadManifest, e.to_string()))?;
+        let person_column_check = job.spec().check_person_column(column_key);
+        person_column_check.map_err(|e| Refusal::new(RefusalCode::BadManifest, e.to_string()))?;
         self.setup.policy.check(job)?;
         self.check_capacity(job)?;
         let dataset = &job.spec().dataset;
@@ -375,7 +378,7 @@ impl Engine {
         }
         let yearly_limit = self.setup.policy.max_epsilon_per_year;
         let year = self.ledger.yearly_spending(dataset, &job, cost, now.time());
-        match year.filter(|year| cost.is_some() && year.would_be > yearly_limit) {
+        match year.filter(|year| cost.is_some() && year.committed_with_job > yearly_limit) {
             Some(year) if year.min_epsilon >= yearly_limit => Err(budget_spent(format!(
                 "dataset {dataset}: the policy allows epsilon {yearly_limit} a year, and with this budget's terms \
                  even the smallest release counts as {:.3}: raise max_epsilon_per_year above that, or lower the \
@@ -386,7 +389,7 @@ impl Engine {
                 "dataset {dataset}: this job would bring the last 365 days to epsilon {:.3} (delta \
                  {:e}), the policy allows {yearly_limit} a year: {:.3} is spent or reserved in them. It fits \
                  again when older charges are a year old",
-                year.would_be, year.delta, year.committed
+                year.committed_with_job, year.delta, year.committed
             ))),
             None => Ok(()),
         }
@@ -412,7 +415,7 @@ impl Engine {
     }
 
     /// Refuses a job that has already ended here, or that a stuck job blocks.
-    fn check_free(&self, hash: &[u8; 32], slot: Slot) -> Result<(), Refusal> {
+    fn check_not_ended_or_blocked(&self, hash: &[u8; 32], slot: Slot) -> Result<(), Refusal> {
         let refuse = |code, text: &str| Err(Refusal::new(code, text));
         if self.stuck.iter().any(|stuck| stuck.job == *hash) {
             // The refusal is temporary, because the data may be back at the next start.
@@ -440,16 +443,19 @@ impl Engine {
             let text = "not signed by the pinned aggregator key";
             Refusal::new(RefusalCode::BadSignature, text)
         })?;
-        let bad = |text: String| Refusal::new(RefusalCode::BadManifest, text);
-        let text = std::str::from_utf8(&offer.manifest).map_err(|e| bad(e.to_string()))?;
-        let job = Job::from_canonical(text).map_err(|e| bad(e.to_string()))?;
+        let bad_manifest = |text: String| Refusal::new(RefusalCode::BadManifest, text);
+        let text = std::str::from_utf8(&offer.manifest).map_err(|e| bad_manifest(e.to_string()))?;
+        let job = Job::from_canonical(text).map_err(|e| bad_manifest(e.to_string()))?;
         if job.roster().aggregator != self.setup.aggregator {
-            return Err(bad("names an aggregator key other than the pinned one".into()));
+            return Err(bad_manifest("names an aggregator key other than the pinned one".into()));
         }
         if job.manifest().is_simulated() && !self.setup.simulated {
-            return Err(bad("is marked as a simulation, but this agency is not simulated".into()));
+            return Err(bad_manifest(
+                "is marked as a simulation, but this agency is not simulated".into(),
+            ));
         }
-        let origin = start::origin(job.manifest(), offer).map_err(|e| bad(e.to_string()))?;
+        let origin =
+            start::origin(job.manifest(), offer).map_err(|e| bad_manifest(e.to_string()))?;
         let rank = offer.rank.filter(|_| !job.spec().is_query());
         Ok(ParsedOffer { precedence: rank.map(|rank| (rank, job.hash().0)), job, origin })
     }
@@ -500,12 +506,13 @@ impl Engine {
     /// Pins keys on first use. The pins are persisted before the job.
     fn pin_peers(&mut self, now: &Now, job: &str, new: Vec<NewPin>, out: &mut Vec<Output>) {
         for NewPin { agency, fingerprint } in new {
-            let how = format!("first use in job {job}");
-            let (what, by) = ("pinned".to_owned(), how.clone());
+            let pin_origin = format!("first use in job {job}");
+            let (what, by) = ("pinned".to_owned(), pin_origin.clone());
             self.consent.peers.insert(agency.clone(), fingerprint.clone());
             let added = now.0.clone();
             let (agency_, fingerprint_) = (agency.clone(), fingerprint.clone());
-            let row = PeerRow { agency: agency_, fingerprint: fingerprint_, origin: how, added };
+            let row =
+                PeerRow { agency: agency_, fingerprint: fingerprint_, origin: pin_origin, added };
             out.push(Output::Persist(StateChange::Pinned(row)));
             out.push(Output::Audit(Event::Peer { what, agency, fingerprint, by }));
         }
@@ -557,7 +564,7 @@ impl Engine {
     pub(crate) fn close_request(&self, hash: [u8; 32], outcome: String, out: &mut Vec<Output>) {
         let job = hex::encode(hash);
         let in_progress = self.jobs.get(&hash).is_some()
-            || self.postponed.iter().any(|question| question.hash() == hash)
+            || self.postponed.iter().any(|postponed_query| postponed_query.hash() == hash)
             || self.stuck.iter().any(|stuck| stuck.job == hash);
         if !in_progress {
             out.push(Output::Persist(StateChange::RequestClosed { job, outcome }));

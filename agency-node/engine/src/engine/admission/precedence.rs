@@ -20,8 +20,8 @@ pub(super) type Precedence = (u64, [u8; 32]);
 impl Engine {
     /// Returns the accepted jobs that a job of this precedence may preempt, the oldest first.
     ///
-    /// A job keeps its room once this node has answered a key agreement of it: forgetting the job would also forget
-    /// which epochs were answered, and each may be answered only once.
+    /// A job cannot be preempted once this node has answered one of its key agreements: forgetting the job would also
+    /// forget which epochs were answered, and each may be answered only once.
     pub(super) fn younger_jobs(&self, precedence: Option<Precedence>) -> Vec<[u8; 32]> {
         let Some(precedence) = precedence else { return Vec::new() };
         let has_not_begun = |job: &&ActiveJob| {

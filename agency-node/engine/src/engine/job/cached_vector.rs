@@ -15,7 +15,7 @@ pub(in crate::engine) struct CachedVector {
     /// The dataset version from which the vector was computed. Another version would give a different vector, which
     /// must not be sent.
     pub(in crate::engine) dataset: String,
-    /// Its lanes before masking, packed.
+    /// The vector's packed lanes before masking.
     pub(in crate::engine) lanes: Zeroizing<Vec<u8>>,
     /// The client state that applies if the vector is in a certified sum.
     pub(in crate::engine) client_state: Option<Vec<f32>>,
@@ -41,7 +41,7 @@ mod tests {
     use crate::fixtures::{Federation, job_without_noise};
 
     #[test]
-    fn a_repeated_round_gets_the_same_vector_and_nothing_is_computed() {
+    fn repeated_round_resends_the_cached_vector() {
         let mut federation = Federation::new(&job_without_noise()).accepted();
         let (facts, everybody) = (federation.agree(1), NodeSet::full(5));
         federation.attempt(0, &facts, everybody.clone());

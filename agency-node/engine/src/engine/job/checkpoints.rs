@@ -34,30 +34,36 @@ pub(in crate::engine) struct CheckpointHistory {
     /// The heads of all consistent checkpoints, by log length.
     signed: BTreeMap<u64, [u8; 32]>,
     /// The reason why the log is permanently distrusted.
-    broken: Option<String>,
+    permanent_conflict: Option<String>,
     /// The reason why the log is distrusted until it regains its length.
-    shorter: Option<String>,
+    length_conflict: Option<String>,
 }
 
 impl CheckpointHistory {
     fn from_stored(stored: &[StoredCheckpoint]) -> Self {
-        let good = stored.iter().filter(|k| k.conflict.is_none());
-        let newest = good.clone().map(|k| (k.length, k.head)).max_by_key(|(length, _)| *length);
-        let signed: BTreeMap<_, _> = good.map(|k| (k.length, k.head)).collect();
-        let exchanged =
-            |k: &&StoredCheckpoint| signed.get(&k.length).is_some_and(|head| *head != k.head);
-        let found = |exchange: bool| {
-            let mut conflicts =
-                stored.iter().filter(|k| k.conflict.is_some() && exchanged(k) == exchange);
-            conflicts.next_back().and_then(|k| k.conflict.clone())
+        let consistent = stored.iter().filter(|checkpoint| checkpoint.conflict.is_none());
+        let newest = consistent
+            .clone()
+            .map(|checkpoint| (checkpoint.length, checkpoint.head))
+            .max_by_key(|(length, _)| *length);
+        let signed: BTreeMap<_, _> =
+            consistent.map(|checkpoint| (checkpoint.length, checkpoint.head)).collect();
+        let is_replaced = |checkpoint: &&StoredCheckpoint| {
+            signed.get(&checkpoint.length).is_some_and(|head| *head != checkpoint.head)
         };
-        let (broken, shorter) = (found(true), found(false));
-        Self { newest, signed, broken, shorter }
+        let found = |wants_replaced: bool| {
+            let mut conflicts = stored.iter().filter(|checkpoint| {
+                checkpoint.conflict.is_some() && is_replaced(checkpoint) == wants_replaced
+            });
+            conflicts.next_back().and_then(|checkpoint| checkpoint.conflict.clone())
+        };
+        let (permanent_conflict, length_conflict) = (found(true), found(false));
+        Self { newest, signed, permanent_conflict, length_conflict }
     }
 
     /// Returns the reason why this node does not participate, if any.
     pub(in crate::engine) fn objection(&self) -> Option<&String> {
-        self.broken.as_ref().or(self.shorter.as_ref())
+        self.permanent_conflict.as_ref().or(self.length_conflict.as_ref())
     }
 
     /// Whether `new` signs a different entry at the same position of the job log.
@@ -94,8 +100,9 @@ impl ActiveJob {
         if !self.certificate.as_ref().is_some_and(|qc| qc.survivors.contains(self.own_index)) {
             return;
         }
-        let round = qc_round(self.state.completed);
-        if self.history.broken.is_some() || ledger.is_round_charged(&self.hex(), round) {
+        let round = last_certified_round(self.state.completed);
+        if self.history.permanent_conflict.is_some() || ledger.is_round_charged(&self.hex(), round)
+        {
             return;
         }
         let why = format!(
@@ -105,12 +112,12 @@ impl ActiveJob {
              recover --export FILE`), or write off the budgets (`agency-node budget recover --write-off`)"
         );
         out.push(Output::Note(why.clone()));
-        self.history.broken = Some(why);
+        self.history.permanent_conflict = Some(why);
     }
 }
 
 /// Returns the round that produced the state after `completed` rounds.
-fn qc_round(completed: u32) -> u32 {
+fn last_certified_round(completed: u32) -> u32 {
     completed.saturating_sub(1)
 }
 
@@ -140,21 +147,25 @@ impl Engine {
             return;
         }
         if job.history.newest == Some((new.length, new.head)) {
-            job.history.shorter = None;
+            job.history.length_conflict = None;
             return;
         }
         let conflict = job.history.conflict(new);
         match &conflict {
             Some(why) => {
-                let exchanged = job.history.replaces_entry(new);
+                let is_replaced = job.history.replaces_entry(new);
                 let history = &mut job.history;
-                let slot = if exchanged { &mut history.broken } else { &mut history.shorter };
+                let slot = if is_replaced {
+                    &mut history.permanent_conflict
+                } else {
+                    &mut history.length_conflict
+                };
                 slot.get_or_insert_with(|| why.clone());
             }
             None => {
                 job.history.newest = Some((new.length, new.head));
                 job.history.signed.insert(new.length, new.head);
-                job.history.shorter = None;
+                job.history.length_conflict = None;
             }
         }
         out.push(Output::Persist(StateChange::Checkpoint {
@@ -172,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_that_was_exchanged_further_down_is_told_from_a_shorter_record() {
+    fn replaced_entry_is_distinguished_from_a_shorter_log() {
         let stored = |length, head| {
             let (head, signature) = ([head; 32], [0; 64]);
             StoredCheckpoint { length, head, signature, conflict: None }
@@ -182,7 +193,7 @@ mod tests {
             let new = Checkpoint { job: [0; 32], length, head: [head; 32], signature: [0; 64] };
             (history.replaces_entry(&new), history.conflict(&new).unwrap_or_default())
         };
-        for (length, head, exchanged, words) in [
+        for (length, head, is_replaced, expected_message) in [
             (3, 9, true, "another entry at 3"),
             (5, 9, true, "another entry at 5"),
             (3, 1, false, "only 3"),
@@ -191,7 +202,10 @@ mod tests {
             (6, 9, false, ""),
         ] {
             let (found, text) = judged(length, head);
-            assert!(found == exchanged && text.contains(words), "{length} {head}: {text}");
+            assert!(
+                found == is_replaced && text.contains(expected_message),
+                "{length} {head}: {text}"
+            );
         }
     }
 }

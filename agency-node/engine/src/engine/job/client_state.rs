@@ -49,11 +49,11 @@ impl ClientState {
         &mut self,
         completed: u32,
         certificate: &ResultQc,
-        me: NodeIndex,
+        own_index: NodeIndex,
     ) {
         let due = |pending: &mut PendingUpdate| pending.round.checked_add(1) == Some(completed);
         let Some(pending) = self.pending.take_if(due) else { return };
-        if certificate.context == pending.context && certificate.survivors.contains(me) {
+        if certificate.context == pending.context && certificate.survivors.contains(own_index) {
             self.value = pending.value;
         }
     }
@@ -83,8 +83,8 @@ impl ClientState {
 
     /// Decodes the output of [`Self::encode`] for the given number of parameters. Returns `None` for any other input.
     pub(in crate::engine) fn decode(bytes: &[u8], parameters: usize) -> Option<Self> {
-        let vector = parameters.checked_mul(4)?;
-        let (value, rest) = bytes.strip_prefix(MAGIC)?.split_at_checked(vector)?;
+        let vector_bytes = parameters.checked_mul(4)?;
+        let (value, rest) = bytes.strip_prefix(MAGIC)?.split_at_checked(vector_bytes)?;
         let floats = |bytes: &[u8]| -> Vec<f32> {
             bytes.chunks_exact(4).map(|c| f32::from_le_bytes([c[0], c[1], c[2], c[3]])).collect()
         };
@@ -94,7 +94,7 @@ impl ClientState {
             let (round, rest) = rest.split_first_chunk()?;
             let (context, rest) = rest.split_first_chunk()?;
             let (round, context) = (u32::from_le_bytes(*round), Digest(*context));
-            let whole = Some(rest).filter(|rest| rest.len() == vector)?;
+            let whole = Some(rest).filter(|rest| rest.len() == vector_bytes)?;
             Some(PendingUpdate { round, context, value: floats(whole) })
         };
         Some(Self { value: floats(value), pending })
@@ -117,7 +117,7 @@ mod tests {
         }
     }
 
-    fn waiting() -> ClientState {
+    fn state_with_pending_update() -> ClientState {
         let mut client_state = ClientState { value: vec![1.0, 2.0], pending: None };
         client_state.propose(7, Digest([9; 32]), vec![3.0, 4.0]);
         client_state
@@ -129,22 +129,22 @@ mod tests {
     }
 
     #[test]
-    fn it_follows_the_certificate_of_the_attempt_that_it_took_part_in() {
-        for (completed, context, survivors, expected, waits) in [
+    fn update_applies_only_if_its_attempt_is_certified_with_this_node() {
+        for (completed, context, survivors, expected, stays_pending) in [
             (8, 9, &[0, 1, 2][..], [3.0, 4.0], false),
             // Not among the survivors; another attempt of the round; the round has not ended.
             (8, 9, &[1, 2, 3], [1.0, 2.0], false),
             (8, 5, &[0, 1, 2], [1.0, 2.0], false),
             (7, 9, &[0, 1, 2], [1.0, 2.0], true),
         ] {
-            let mut client_state = round_trip(&waiting());
+            let mut client_state = round_trip(&state_with_pending_update());
             client_state.settle(completed, &certificate(context, survivors), NodeIndex(0));
             assert_eq!(
                 round_trip(&client_state).value(),
                 expected,
                 "{completed} {context} {survivors:?}"
             );
-            assert_eq!(client_state.pending.is_some(), waits);
+            assert_eq!(client_state.pending.is_some(), stays_pending);
             assert_eq!(client_state.undecided_round(completed), None);
         }
     }
@@ -152,7 +152,7 @@ mod tests {
     /// A later round's certificate does not determine this round's outcome, so the node must not guess.
     #[test]
     fn a_round_whose_certificate_was_never_seen_stays_undecided() {
-        let mut client_state = waiting();
+        let mut client_state = state_with_pending_update();
         client_state.settle(9, &certificate(9, &[0, 1, 2]), NodeIndex(0));
         client_state.settle(10, &certificate(1, &[0, 1, 2]), NodeIndex(0));
         assert_eq!(
@@ -162,8 +162,8 @@ mod tests {
     }
 
     #[test]
-    fn bytes_of_another_shape_are_refused() {
-        let bytes = waiting().encode().0;
+    fn decode_rejects_bytes_of_the_wrong_length() {
+        let bytes = state_with_pending_update().encode().0;
         assert!(ClientState::decode(&bytes, 2).is_some());
         for parameters in [0, 1, 3] {
             assert!(ClientState::decode(&bytes, parameters).is_none(), "{parameters}");
@@ -172,6 +172,6 @@ mod tests {
             let whole = cut == MAGIC.len() + 8;
             assert_eq!(ClientState::decode(&bytes[..cut], 2).is_some(), whole, "{cut}");
         }
-        assert!(format!("{:?}", waiting().encode()).contains("redacted"));
+        assert!(format!("{:?}", state_with_pending_update().encode()).contains("redacted"));
     }
 }

@@ -1,7 +1,7 @@
-//! Agreeing on an epoch's keys with every other agency.
+//! Key agreement with all other agencies for a key epoch.
 //!
-//! The keys of the newest complete epoch stay in use until a newer agreement is complete: no
-//! message, forged or late or broken, takes them away.
+//! The keys of the latest complete epoch stay in use until a newer agreement completes, so no forged, late or malformed
+//! message can remove them.
 
 use tributary_secagg::{
     Digest, EpochStart, Fault, NodeEpoch, NodeEpochHello, NodeEpochKem, NodeEpochPeers,
@@ -106,10 +106,11 @@ impl ActiveJob {
     }
 
     fn epoch_step(&mut self, message: ServerMessage, out: &mut Vec<Output>) -> Result<(), Fault> {
-        let late = || Output::Note("a key-agreement message out of order; ignored".into());
+        let out_of_order_note =
+            || Output::Note("a key-agreement message out of order; ignored".into());
         let context = message.context();
         let Some(pending) = self.keys.pending.take_if(|p| p.context == context) else {
-            out.push(late());
+            out.push(out_of_order_note());
             return Ok(());
         };
         // From here a fault ends this agreement; the next epoch's start begins another.
@@ -136,7 +137,7 @@ impl ActiveJob {
                 return Ok(());
             }
             (_, stage) => {
-                out.push(late());
+                out.push(out_of_order_note());
                 stage
             }
         };

@@ -26,8 +26,8 @@ impl ActiveJob {
     /// occasion only.
     pub(in crate::engine) fn pin_table(&mut self) -> Option<String> {
         let kind = self.running.as_ref()?.kind();
-        let is_about_a_part = !self.cost.as_ref()?.releases.get(&kind)?.part.is_all();
-        if !is_about_a_part || self.is_table_pinned() {
+        let uses_one_side_of_split = !self.cost.as_ref()?.releases.get(&kind)?.part.is_all();
+        if !uses_one_side_of_split || self.is_table_pinned() {
             return None;
         }
         self.held_out.table = self.table_fingerprint();

@@ -58,7 +58,7 @@ pub struct ActiveJob {
     pub(super) epsilon: Option<f64>,
     pub(super) history: CheckpointHistory,
     pub(super) obstacles: Obstacles,
-    /// Its place in the order of reservations, from its newest offer.
+    /// The job's rank in the reservation order, from its latest offer.
     pub(super) rank: Option<u64>,
 }
 
@@ -287,11 +287,11 @@ pub(super) fn resolve_participation<'a>(
     job: &Job,
 ) -> Result<(NodeIndex, &'a DatasetSource), Refusal> {
     let (manifest, spec) = (job.manifest(), job.spec());
-    let not_there = |text: &str| Refusal::new(RefusalCode::NotInRoster, text);
+    let not_in_roster = |text: &str| Refusal::new(RefusalCode::NotInRoster, text);
     let own_index =
-        manifest.index_of(&setup.agency).ok_or_else(|| not_there("agency not listed"))?;
+        manifest.index_of(&setup.agency).ok_or_else(|| not_in_roster("agency not listed"))?;
     if job.roster().members.get(usize::from(own_index)) != Some(&setup.identity.verifying_key()) {
-        return Err(not_there("listed with another signing key"));
+        return Err(not_in_roster("listed with another signing key"));
     }
     let source = setup.datasets.get(&spec.dataset).ok_or_else(|| {
         Refusal::new(RefusalCode::UnknownDataset, format!("dataset {}", spec.dataset))
@@ -321,11 +321,11 @@ pub fn job_cost(job: &Job) -> Result<Option<JobCost>, Refusal> {
 /// release for its sampler builds no table.
 pub(super) fn samplers(plan: &Plan) -> Result<Vec<DiscreteGaussian>, Refusal> {
     let releases = plan.releases().filter_map(OperationPlan::release);
-    let both = |release: &Release| {
-        let tolerant = release.for_survivors(plan.thresholds.u_min);
-        [release.sampler(), tolerant.sampler()]
+    let sampler_pair = |release: &Release| {
+        let for_min_survivors = release.for_survivors(plan.thresholds.u_min);
+        [release.sampler(), for_min_survivors.sampler()]
     };
-    releases.flat_map(both).collect::<Result<_, DpError>>().map_err(unsupported)
+    releases.flat_map(sampler_pair).collect::<Result<_, DpError>>().map_err(unsupported)
 }
 
 /// Builds the refusal for a plan whose public numbers the accountant or sampler does not support.

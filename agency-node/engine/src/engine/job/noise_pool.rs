@@ -19,9 +19,9 @@ use super::cached_vector::CachedVector;
 pub(in crate::engine) struct NoisePool {
     /// At most one noise vector. It is moved out when used, so it can never be used twice.
     noise: Option<(NoiseKey, PreparedNoise)>,
-    /// The survivors that the last attempt with a choice was calibrated for.
+    /// The number of survivors for which the latest attempt with adjustable noise was calibrated.
     last_survivors: Option<u16>,
-    /// Keep the tables of the job's usual noise shares in memory.
+    /// Held only so that the sampling tables for the job's usual noise shares stay in memory.
     _usual_samplers: Vec<DiscreteGaussian>,
     /// Keeps the table of the last noise share in memory.
     last_sampler: Option<DiscreteGaussian>,
@@ -212,22 +212,22 @@ mod tests {
         assert!(noise_pool.cached(&seed, "v1").is_none());
     }
 
-    fn in_reserve(federation: &Federation) -> Vec<bool> {
+    fn has_pooled_noise(federation: &Federation) -> Vec<bool> {
         federation.engines.iter().map(|e| e.job().unwrap().noise_pool.noise.is_some()).collect()
     }
 
     #[test]
-    fn it_is_there_before_a_round_opens_and_used_up_in_it() {
+    fn noise_is_sampled_before_a_round_and_consumed_by_it() {
         let mut federation = Federation::new(JOB).accepted();
-        assert_eq!(in_reserve(&federation), [true; 5]);
+        assert_eq!(has_pooled_noise(&federation), [true; 5]);
         let facts = federation.agree(1);
-        assert_eq!(in_reserve(&federation), [true; 5]);
+        assert_eq!(has_pooled_noise(&federation), [true; 5]);
         // The sum is unmasked but not certified, so the attempt is still running and its noise is consumed.
         federation.attempt(0, &facts, NodeSet::full(5));
-        assert_eq!(in_reserve(&federation), [false; 5]);
+        assert_eq!(has_pooled_noise(&federation), [false; 5]);
         (0..5).for_each(|i| federation.restart(i));
-        assert_eq!(in_reserve(&federation), [true; 5]);
+        assert_eq!(has_pooled_noise(&federation), [true; 5]);
         let exact = Federation::new(&job_without_noise()).accepted();
-        assert_eq!(in_reserve(&exact), [false; 5]);
+        assert_eq!(has_pooled_noise(&exact), [false; 5]);
     }
 }

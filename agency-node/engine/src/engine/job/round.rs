@@ -115,7 +115,7 @@ impl ActiveJob {
         }
         // This node's own state decides: a job that has stopped early has no further round.
         let Some(operation) = self.plan().next(&self.state).cloned() else {
-            let why = if self.plan().stops(&self.state) {
+            let why = if self.plan().stops_early(&self.state) {
                 "the evaluations in the certified sums have ended this job"
             } else if self.plan().is_settled(&self.state) {
                 "the fairness verdict in the certified sums has ended this job"
@@ -165,8 +165,8 @@ impl ActiveJob {
         let secret = Secret(keys.to_secret_bytes());
         out.push(Output::Persist(StateChange::Epoch { job: self.hex(), secret }));
         if attempt_kind != AttemptKind::Empty {
-            let drawn = self.noise_pool.fill(&operation, &setup.randomness);
-            drawn.map_err(training_failed)?;
+            let filled = self.noise_pool.fill(&operation, &setup.randomness);
+            filled.map_err(training_failed)?;
         }
         self.running = Some(RunningAttempt {
             machine,
@@ -185,8 +185,8 @@ impl ActiveJob {
         Ok(())
     }
 
-    /// The attempt that the aggregator has announced, unless this node would pay a second time for a round that has one
-    /// paid attempt.
+    /// Returns the plan of the attempt that the aggregator announced. Fails if it would charge a second attempt in a
+    /// round that allows only one charge.
     fn announced_attempt(
         &self,
         ledger: &BudgetLedger,
@@ -197,9 +197,9 @@ impl ActiveJob {
         let attempt = plan.announced_attempt(operation, start.view.params_hash, start.cohort.len());
         let attempt =
             attempt.map_err(|e| AttemptFailure(ReportCode::ProtocolFault, e.to_string()))?;
-        let is_paid =
+        let is_charged =
             plan.pays_once(operation) && ledger.is_round_charged(&self.hex(), self.state.completed);
-        if is_paid && attempt.kind != AttemptKind::Empty {
+        if is_charged && attempt.kind != AttemptKind::Empty {
             let text =
                 "this node has already charged the round; it can only be closed as an empty round";
             return Err(AttemptFailure(ReportCode::AttemptSpent, text.to_owned()));
@@ -223,8 +223,8 @@ impl ActiveJob {
         round: u32,
         cohort: &NodeSet,
     ) -> Result<(), AttemptFailure> {
-        let whole = NodeSet::full(self.job.roster().size());
-        if *cohort != whole {
+        let full_roster = NodeSet::full(self.job.roster().size());
+        if *cohort != full_roster {
             let text = "mode none: only part of the roster is invited".to_owned();
             return Err(AttemptFailure(ReportCode::ProtocolFault, text));
         }
@@ -377,12 +377,12 @@ impl ActiveJob {
                 .map_err(training_failed)?;
                 if setup.constant_time {
                     let table = (data.len(), cached_rows);
-                    for rest in
+                    for padding_rows in
                         contribution::padding::missing_rows((spec, operation), table, vector.rows)
                     {
                         let trainer = trainer.as_mut();
                         constant_time::compute_padding(
-                            rest,
+                            padding_rows,
                             operation,
                             data,
                             trainer,

@@ -6,7 +6,7 @@
 
 use tributary_job::source::{ApprovalKind, SignedSource, SourceStatement};
 use tributary_wire::limits::MAX_SOURCE_BYTES;
-use tributary_wire::session::{FromNode, JobAnswer, JobReply, SignedJson};
+use tributary_wire::session::{FromNode, JobDecision, JobReply, SignedJson};
 
 use super::ActiveJob;
 use crate::consent::ApprovalBasis;
@@ -84,6 +84,6 @@ impl ActiveJob {
             signature: source.signature,
         };
         let (job, source) = (self.hash(), self.source.as_ref().map(signed));
-        Output::Send(FromNode::JobReply(JobReply { job, answer: JobAnswer::Accepted, source }))
+        Output::Send(FromNode::JobReply(JobReply { job, answer: JobDecision::Accepted, source }))
     }
 }

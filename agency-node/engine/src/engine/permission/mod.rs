@@ -151,11 +151,11 @@ impl Engine {
             let local = format!("the policy of this node refuses the job now: {objection}");
             return Err(Deferral { local, ..Refusal::new(RefusalCode::NotApproved, "").into() });
         }
-        let known =
+        let check_pins =
             |trust| pins::check_roster(trust, &self.consent, &self.setup.agency, job.manifest());
-        known(self.setup.policy.roster).map_err(|problem| {
+        check_pins(self.setup.policy.roster).map_err(|problem| {
             // A key that conflicts with a pin ends the job, whereas an unknown key can still be pinned.
-            let code = match known(RosterTrust::Aggregator) {
+            let code = match check_pins(RosterTrust::Aggregator) {
                 Err(_) => RefusalCode::PolicyRoster,
                 Ok(_) => RefusalCode::NotApproved,
             };
@@ -167,8 +167,8 @@ impl Engine {
         self.check_approval(now, &query).map_err(|deferral| match deferral.code {
             // The card has hidden a column since the job was accepted. A data steward may still approve this job.
             RefusalCode::SchemaMismatch if !is_query => {
-                let waits = Refusal::new(RefusalCode::NotApproved, "").into();
-                Deferral { local: deferral.local, needs_steward: true, ..waits }
+                let not_approved = Refusal::new(RefusalCode::NotApproved, "").into();
+                Deferral { local: deferral.local, needs_steward: true, ..not_approved }
             }
             _ if deferral.needs_steward => match self.dataset_version(&job.manifest().spec.dataset)
             {
@@ -235,8 +235,8 @@ impl Engine {
         let mut out = Vec::new();
         self.end_stuck(now, &mut out);
         self.reconsider_offers(now, &mut out);
-        let held: Vec<_> = self.jobs.iter().map(ActiveJob::hash).collect();
-        for hash in &held {
+        let active_jobs: Vec<_> = self.jobs.iter().map(ActiveJob::hash).collect();
+        for hash in &active_jobs {
             self.reload_dataset(now, hash, &mut out);
             self.reconsider_job(now, hash, &mut out);
         }
@@ -273,12 +273,12 @@ impl Engine {
         &mut self,
         now: &Now,
         hash: &[u8; 32],
-        begins: bool,
+        is_round_start: bool,
         out: &mut Vec<Output>,
     ) -> bool {
         let Some(job) = self.jobs.get(hash) else { return false };
         let deferral = match self.check_permission(now, job) {
-            Ok(_) if begins => self.outside_hours(now),
+            Ok(_) if is_round_start => self.outside_hours(now),
             Ok(_) => None,
             Err(deferral) => Some(deferral),
         };
@@ -327,11 +327,11 @@ impl Engine {
         let source = self.sign_source_statement(job, grounds, out);
         let Some(job) = self.jobs.get_mut(hash) else { return };
         let source = job.update_source(source);
-        let waited = job.obstacles.paused.take().is_some();
-        if waited {
+        let was_paused = job.obstacles.paused.take().is_some();
+        if was_paused {
             out.push(Output::Note(format!("job {} resumes: {grounds}", job.manifest().spec.name)));
         }
-        if waited || source.is_some() {
+        if was_paused || source.is_some() {
             let (job, grounds) = (job.hex(), grounds.to_string());
             out.push(Output::Audit(Event::JobResumed { job, grounds, source }));
         }
@@ -362,16 +362,11 @@ impl Engine {
         };
         out.push(Output::Note(format!("job {name} is over: {outcome}")));
         let (job, audit_outcome) = (hex.clone(), outcome.clone());
-        let keeps = match self.jobs.get(&hash) {
+        let keeps_tensors = match self.jobs.get(&hash) {
             Some(job) => job.plan().personal.is_some(),
             None => self.stuck.iter().any(|stuck| stuck.job == hash && stuck.keeps_tensors),
         };
-        out.push(Output::Persist(StateChange::Ended {
-            entry,
-            job: hex,
-            outcome,
-            keeps_tensors: keeps,
-        }));
+        out.push(Output::Persist(StateChange::Ended { entry, job: hex, outcome, keeps_tensors }));
         out.push(Output::Audit(Event::JobEnded { job, outcome: audit_outcome }));
         self.jobs.remove(&hash);
         self.stuck.retain(|stuck| stuck.job != hash);

@@ -30,29 +30,35 @@ impl Engine {
             return;
         }
         let version = version.to_owned();
-        let (dataset, was) = (job.manifest().spec.dataset.clone(), job.dataset_version.clone());
+        let (dataset, old_version) =
+            (job.manifest().spec.dataset.clone(), job.dataset_version.clone());
         let hidden = self.hidden_columns(&job.manifest().spec);
         let Some(job) = self.jobs.get_mut(hash) else { return };
         if job.mark_table_changed() {
             return;
         }
-        let failed = job.obstacles.unreadable.as_mut().filter(|unread| unread.version == version);
+        let failed =
+            job.obstacles.unreadable.as_mut().filter(|unreadable| unreadable.version == version);
         let mut pause = FIRST_RETRY_DELAY;
-        if let Some(unread) = failed {
-            if time < *unread.due.get_or_insert(time + unread.pause) {
+        if let Some(unreadable) = failed {
+            if time < *unreadable.due.get_or_insert(time + unreadable.pause) {
                 return;
             }
-            pause = MAX_RETRY_DELAY.min(unread.pause + unread.pause);
+            pause = MAX_RETRY_DELAY.min(unreadable.pause + unreadable.pause);
         }
         let hidden = hidden.map_err(Deferral::from);
         match hidden.and_then(|hidden| job.reload_dataset(&self.setup, &hidden)) {
             Ok(()) => {
                 job.obstacles.unreadable = None;
-                let is = job.dataset_version.clone();
+                let new_version = job.dataset_version.clone();
                 out.push(Output::Note(format!(
-                    "the dataset {dataset} was read again: version {is}"
+                    "the dataset {dataset} was read again: version {new_version}"
                 )));
-                out.push(Output::Audit(Event::DatasetChanged { dataset, was, is }));
+                out.push(Output::Audit(Event::DatasetChanged {
+                    dataset,
+                    was: old_version,
+                    is: new_version,
+                }));
             }
             Err(refusal) => {
                 job.obstacles.unreadable = Some(UnreadableVersion { version, pause, due: None });

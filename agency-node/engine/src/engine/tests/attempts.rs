@@ -57,14 +57,14 @@ fn run(
     (server, opened)
 }
 
-fn paid(f: &Federation) -> Vec<usize> {
+fn charge_counts(f: &Federation) -> Vec<usize> {
     (0..5)
         .map(|i| charges(&f.ledger_entries(i)).iter().filter(|charge| !charge.empty).count())
         .collect()
 }
 
 #[test]
-fn noise_for_five_is_never_opened_over_four() {
+fn whole_cohort_attempt_is_not_unmasked_after_a_dropout() {
     let (mut f, facts) = federation();
     assert!(run(&mut f, &facts, (0, WholeCohort), Some(4)).1.is_none());
     assert_eq!(f.reports, [0, 1, 2, 3].map(|i| (i, ReportCode::ProtocolFault)));
@@ -73,12 +73,12 @@ fn noise_for_five_is_never_opened_over_four() {
 }
 
 #[test]
-fn a_training_round_is_paid_for_once() {
+fn training_round_is_charged_only_once() {
     let (mut f, facts) = federation();
     assert!(run(&mut f, &facts, (0, WholeCohort), None).1.is_some());
     assert!(run(&mut f, &facts, (1, Tolerant), None).1.is_none());
     assert_eq!(f.reports, [0, 1, 2, 3, 4].map(|i| (i, ReportCode::AttemptSpent)));
-    assert_eq!(paid(&f), [1; 5]);
+    assert_eq!(charge_counts(&f), [1; 5]);
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn an_empty_round_sends_zeros_for_free_and_does_not_look_like_a_restored_backup(
     let mut next = f.job.initial_state();
     next.completed = 1;
     let certificate = certify(&mut f, &mut Open { server, next });
-    assert_eq!((certificate.survivors.len(), paid(&f)), (5, vec![1, 1, 1, 1, 0]));
+    assert_eq!((certificate.survivors.len(), charge_counts(&f)), (5, vec![1, 1, 1, 1, 0]));
     // The last agency is in the certified sum without having paid for the round.
     f.restart(4);
     assert_eq!(spent(&f), before);

@@ -24,7 +24,7 @@ fn run(tables: [Table; 5]) -> (Federation, Certified) {
 }
 
 /// Attempts that were charged of each kind of round that compares groups.
-fn compared(f: &Federation) -> BTreeMap<&'static str, usize> {
+fn group_round_charges(f: &Federation) -> BTreeMap<&'static str, usize> {
     let kinds = charged(f, 0).into_iter().map(|(_, _, kind)| kind);
     let mut found = BTreeMap::<&'static str, usize>::new();
     for kind in kinds.filter(|kind| kind.compares_groups()) {
@@ -34,25 +34,25 @@ fn compared(f: &Federation) -> BTreeMap<&'static str, usize> {
 }
 
 #[test]
-fn a_job_whose_model_passes_ends_after_its_verdict_and_gives_the_rest_back() {
+fn passing_verdict_ends_the_job_and_frees_its_reservation() {
     let (f, Certified { state, .. }) = run([Table::Alike; 5]);
     let checked = f.job.fairness(&state).unwrap();
     assert_eq!(checked.verdict, Verdict::Pass, "{checked:?}");
     assert!(f.job.plan().is_settled(&state) && f.job.attribution(&state).is_none());
-    assert_eq!(compared(&f), BTreeMap::from([("fairness", 1)]));
+    assert_eq!(group_round_charges(&f), BTreeMap::from([("fairness", 1)]));
     let account = f.engines[0].ledger().status("d").unwrap();
     assert!((account.committed - account.spent).abs() < 1e-9, "{account:?}");
 }
 
 #[test]
-fn a_job_whose_model_fails_goes_on_and_says_whose_data_it_was() {
+fn failing_verdict_leads_to_attribution_by_agency() {
     let tables = [Table::Apart, Table::Apart, Table::Turned, Table::Apart, Table::Apart];
     let (f, Certified { state, .. }) = run(tables);
     let checked = f.job.fairness(&state).unwrap();
     assert_eq!(checked.verdict, Verdict::Fail, "{checked:?}");
     assert_eq!(state.completed, f.job.plan().rounds);
     let all = ["attribution", "direction", "fairness"].map(|kind| (kind, 1));
-    assert_eq!(compared(&f), BTreeMap::from(all));
+    assert_eq!(group_round_charges(&f), BTreeMap::from(all));
     let found = f.job.attribution(&state).unwrap();
     let changes: Vec<_> = found.agencies.iter().map(|a| (&*a.agency, a.change)).collect();
     let (last, change) = changes[4];

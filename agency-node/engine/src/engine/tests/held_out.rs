@@ -1,7 +1,7 @@
 //! Tests that a held-out record is never trained on: a job that relies on the split ends if its table changes.
 
 use tributary_job::JobSpec;
-use tributary_wire::session::{FromNode, JobAnswer, JobReply, RefusalCode};
+use tributary_wire::session::{FromNode, JobDecision, JobReply, RefusalCode};
 
 use super::consent::{Scene, code};
 use super::stopping::{Certified, outcomes};
@@ -13,7 +13,7 @@ fn evaluated() -> String {
 }
 
 /// Returns a federation that has certified `rounds` rounds: one of statistics, then training.
-fn after(rounds: u32) -> Federation {
+fn after_rounds(rounds: u32) -> Federation {
     let mut f = Federation::new(&evaluated()).accepted();
     run(&mut f, rounds);
     f
@@ -29,33 +29,33 @@ fn change(f: &mut Federation, version: &str, table: &str) {
     *f.versions[0].lock().unwrap() = Ok(version.to_owned());
 }
 
-/// What agency 0 answers when the job is offered again.
+/// Offers the job to agency 0 again, and returns the refusal code, if any.
 fn refusal(f: &mut Federation) -> Option<RefusalCode> {
     match f.answer(0) {
-        JobAnswer::Accepted => None,
-        JobAnswer::Refused { code, .. } => Some(code),
+        JobDecision::Accepted => None,
+        JobDecision::Refused { code, .. } => Some(code),
     }
 }
 
 #[test]
-fn a_job_ends_where_a_restart_finds_another_table() {
-    let more = format!("{TABLE}4,1\n");
-    let turned = "x,y\n9,1\n3,0\n2,1\n1,0\n";
+fn job_ends_if_its_pinned_table_differs_after_a_restart() {
+    let with_extra_row = format!("{TABLE}4,1\n");
+    let reordered = "x,y\n9,1\n3,0\n2,1\n1,0\n";
     for (version, table, expected) in [
         ("v1", TABLE, None),
         // A database has no version of its own, and may give out its rows in any order.
-        ("v1", turned, None),
-        ("v1", &*more, Some(RefusalCode::DatasetChanged)),
+        ("v1", reordered, None),
+        ("v1", &*with_extra_row, Some(RefusalCode::DatasetChanged)),
         ("v2", TABLE, Some(RefusalCode::DatasetChanged)),
     ] {
-        let mut f = after(2);
+        let mut f = after_rounds(2);
         change(&mut f, version, table);
         f.restart(0);
         assert_eq!(refusal(&mut f), expected, "{version} {table}");
         assert_eq!(f.engines[0].job().is_some(), expected.is_none());
         if expected.is_some() {
-            let said = outcomes(&f).remove(0);
-            assert!(said.contains("the dataset d has changed since the job began"), "{said}");
+            let message = outcomes(&f).remove(0);
+            assert!(message.contains("the dataset d has changed since the job began"), "{message}");
             assert_eq!(refusal(&mut f), Some(RefusalCode::Unsupported), "it is over for good");
         }
     }
@@ -63,9 +63,9 @@ fn a_job_ends_where_a_restart_finds_another_table() {
 
 /// Statistics use all records, so they are charged on both sides of the split.
 #[test]
-fn a_job_that_has_told_nobody_apart_yet_goes_on_with_another_table() {
+fn table_may_change_before_any_release_uses_the_holdout_split() {
     for rounds in [0, 1] {
-        let mut f = after(rounds);
+        let mut f = after_rounds(rounds);
         change(&mut f, "v2", &format!("{TABLE}4,1\n"));
         f.restart(0);
         assert_eq!(refusal(&mut f), None, "{rounds}");
@@ -73,7 +73,7 @@ fn a_job_that_has_told_nobody_apart_yet_goes_on_with_another_table() {
 }
 
 #[test]
-fn jobs_that_count_on_no_parts_go_on_with_another_table() {
+fn table_may_change_if_the_cost_does_not_rely_on_the_split() {
     for (job, version) in [(JOB.to_owned(), 12), (evaluated(), 11)] {
         let mut f = Federation::of_version(&job, vec![TABLE.to_owned(); 5], version).accepted();
         run(&mut f, 2);
@@ -97,17 +97,17 @@ fn an_approval_of_another_table_ends_the_job() {
         *scene.federation.versions[0].lock().unwrap() = Ok("v2".into());
         let sent = scene.federation.reconsider(0);
         assert!(matches!(&sent[..], [FromNode::JobReply(_)]), "{sent:?}");
-        let said = scene.federation.notes.last().unwrap();
-        assert!(said.contains("If the changed one is approved, the job ends here"), "{said}");
+        let message = scene.federation.notes.last().unwrap();
+        assert!(message.contains("If the changed one is approved, the job ends here"), "{message}");
         scene
     };
     let answer = |scene: &mut Scene| match &scene.federation.reconsider(0)[..] {
         [FromNode::JobReply(JobReply { answer, .. })] => answer.clone(),
         other => panic!("{other:?}"),
     };
-    let mut back = scene();
-    *back.federation.versions[0].lock().unwrap() = Ok("v1".into());
-    assert_eq!(answer(&mut back), JobAnswer::Accepted);
+    let mut restored = scene();
+    *restored.federation.versions[0].lock().unwrap() = Ok("v1".into());
+    assert_eq!(answer(&mut restored), JobDecision::Accepted);
     let mut other = scene();
     other.approve_version("v2", until);
     assert_eq!(code(&answer(&mut other)), RefusalCode::DatasetChanged);

@@ -6,34 +6,34 @@ use tributary_wire::session::ReportCode;
 
 use crate::fixtures::{Federation, JOB};
 
-fn held(federation: &Federation) -> Option<u32> {
+fn current_epoch(federation: &Federation) -> Option<u32> {
     federation.engines[0].job().unwrap().epoch_number()
 }
 
 #[test]
-fn no_bad_message_takes_the_keys_away() {
+fn invalid_messages_do_not_discard_the_current_keys() {
     let mut federation = Federation::new(JOB).accepted();
     let facts = federation.agree(1);
     let forger = Identity::generate().unwrap();
     let forged = EpochStart::new(federation.job.roster(), &forger, 2, 0, NodeSet::new(5));
     assert!(federation.tell(0, &forged.into()).is_empty());
     assert_eq!(federation.reports, [(0, ReportCode::ProtocolFault)]);
-    assert_eq!(held(&federation), Some(1));
+    assert_eq!(current_epoch(&federation), Some(1));
     // A valid start followed by invalid hellos aborts the new key agreement, but keeps the current keys.
     let start = federation.epoch_start(2);
     let answers = federation.tell(0, &start);
     let [NodeMessage::EpochHello(own)] = answers.as_slice() else { panic!("{answers:?}") };
-    assert_eq!(held(&federation), Some(1));
+    assert_eq!(current_epoch(&federation), Some(1));
     let broken =
         EpochHellos { context: own.context, hellos: vec![own.entry.clone(), own.entry.clone()] };
     assert!(federation.tell(0, &ServerMessage::EpochHellos(broken)).is_empty());
     assert_eq!(federation.reports.len(), 2);
-    assert_eq!(held(&federation), Some(1));
+    assert_eq!(current_epoch(&federation), Some(1));
     let everybody = NodeSet::full(5);
     let server = federation.attempt(0, &facts, everybody.clone());
     assert_eq!(server.survivors(), Some(&everybody));
     federation.agree(3);
-    assert_eq!(held(&federation), Some(3));
+    assert_eq!(current_epoch(&federation), Some(3));
 }
 
 #[test]
@@ -51,11 +51,11 @@ fn a_forged_start_and_late_messages_do_not_end_a_pending_agreement() {
     // An epoch number never gets two random coins: a repeated start is ignored, and the next one is answered.
     assert!(federation.tell(0, &start).is_empty());
     federation.agree(3);
-    assert_eq!(held(&federation), Some(3));
+    assert_eq!(current_epoch(&federation), Some(3));
 }
 
 #[test]
-fn a_job_has_few_epochs() {
+fn key_epochs_beyond_the_limit_are_rejected() {
     let mut federation = Federation::new(JOB).accepted();
     let beyond = federation.epoch_start(MAX_EPOCHS + 1);
     assert!(federation.tell(0, &beyond).is_empty());
@@ -65,7 +65,7 @@ fn a_job_has_few_epochs() {
 }
 
 #[test]
-fn one_epoch_number_gets_one_coin_also_after_a_restart_of_the_node() {
+fn each_epoch_is_answered_only_once_even_after_a_restart() {
     let mut federation = Federation::new(JOB).accepted();
     let start = federation.epoch_start(4);
     assert_eq!(federation.tell(0, &start).len(), 1);

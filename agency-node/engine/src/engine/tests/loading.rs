@@ -1,4 +1,4 @@
-//! A model that takes long to load: nothing else at the node waits for it.
+//! Tests that loading a large model does not block other work at the node.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tributary_training::ReferenceTrainer;
 use tributary_wire::Text;
-use tributary_wire::session::{FromNode, JobAnswer, JobEnd, JobOutcome, RefusalDetail, ToNode};
+use tributary_wire::session::{FromNode, JobDecision, JobEnd, JobOutcome, RefusalDetail, ToNode};
 
 use crate::budget_ledger::BudgetLedger;
 use crate::engine::{Engine, MakeTrainerError, Now, TrainerHandle, TrainerResult};
@@ -16,16 +16,19 @@ use crate::fixtures::{Federation, JOB, policy};
 
 /// Returns a federation whose first agency finishes loading a model on a signal, the signal's sender, and a count of
 /// started loads.
-pub(super) fn slow() -> (Federation, mpsc::Sender<()>, Arc<AtomicU32>) {
+pub(super) fn with_slow_loading() -> (Federation, mpsc::Sender<()>, Arc<AtomicU32>) {
     let mut federation = Federation::new(JOB);
-    let (tell, told) = mpsc::channel();
-    let (told, begun) = (Arc::new(Mutex::new(told)), Arc::new(AtomicU32::new(0)));
-    let (mut setup, count) = (federation.setup(0), begun.clone());
+    let (finish_sender, finish_receiver) = mpsc::channel();
+    let (finish_receiver, started_loads) =
+        (Arc::new(Mutex::new(finish_receiver)), Arc::new(AtomicU32::new(0)));
+    let (mut setup, count) = (federation.setup(0), started_loads.clone());
     setup.trainers = Box::new(move |model, data, _| {
         count.fetch_add(1, Ordering::Relaxed);
-        let (told, trainer) = (told.clone(), ReferenceTrainer::from_spec(model, data));
+        let (finish_receiver, trainer) =
+            (finish_receiver.clone(), ReferenceTrainer::from_spec(model, data));
         TrainerHandle::Loading(thread::spawn(move || -> TrainerResult {
-            told.lock()
+            finish_receiver
+                .lock()
                 .unwrap()
                 .recv()
                 .map_err(|error| MakeTrainerError::Factory(error.to_string()))?;
@@ -34,7 +37,7 @@ pub(super) fn slow() -> (Federation, mpsc::Sender<()>, Arc<AtomicU32>) {
     });
     federation.engines[0] =
         Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
-    (federation, tell, begun)
+    (federation, finish_sender, started_loads)
 }
 
 fn offer(federation: &mut Federation) -> Vec<FromNode> {
@@ -43,7 +46,7 @@ fn offer(federation: &mut Federation) -> Vec<FromNode> {
 }
 
 /// Waits for the thread that loads the model.
-pub(super) fn wait(federation: &Federation) {
+pub(super) fn wait_for_trainer(federation: &Federation) {
     for _ in 0..1000 {
         if !federation.engines[0].is_loading_trainer() {
             return;
@@ -54,26 +57,26 @@ pub(super) fn wait(federation: &Federation) {
 }
 
 #[test]
-fn a_question_is_accepted_while_the_model_of_a_job_is_loaded() {
-    let (mut federation, tell, begun) = slow();
+fn query_is_accepted_while_a_model_is_loading() {
+    let (mut federation, finish_sender, started_loads) = with_slow_loading();
     assert_eq!(offer(&mut federation), [], "no answer yet");
     assert_eq!(offer(&mut federation), [], "nor to the same offer once more");
-    let long = federation.job.clone();
+    let training_job = federation.job.clone();
     federation.change(ask);
-    assert_eq!(federation.answer(0), JobAnswer::Accepted);
+    assert_eq!(federation.answer(0), JobDecision::Accepted);
     assert_eq!(federation.reconsider(0), []);
-    tell.send(()).unwrap();
-    wait(&federation);
+    finish_sender.send(()).unwrap();
+    wait_for_trainer(&federation);
     let sent = federation.reconsider(0);
     let [FromNode::JobReply(reply)] = &sent[..] else { panic!("one answer expected: {sent:?}") };
-    assert_eq!((reply.job, &reply.answer), (long.hash().0, &JobAnswer::Accepted));
-    assert_eq!(begun.load(Ordering::Relaxed), 1);
+    assert_eq!((reply.job, &reply.answer), (training_job.hash().0, &JobDecision::Accepted));
+    assert_eq!(started_loads.load(Ordering::Relaxed), 1);
     assert!(federation.engines[0].trainer.is_none(), "the job has it");
 }
 
 #[test]
-fn a_job_that_ends_while_its_model_is_loaded_leaves_nothing() {
-    let (mut federation, tell, begun) = slow();
+fn job_that_ends_during_model_loading_does_not_block_the_next() {
+    let (mut federation, finish_sender, started_loads) = with_slow_loading();
     assert_eq!(offer(&mut federation), []);
     let (outcome, text) = (JobOutcome::Stopped, Text::clipped("enough"));
     let end = JobEnd { job: federation.job.hash().0, outcome, text, certificate: None };
@@ -81,30 +84,30 @@ fn a_job_that_ends_while_its_model_is_loaded_leaves_nothing() {
     // Models load one at a time, so the next job's model waits.
     federation.change(|manifest| manifest.nonce = "01".into());
     assert_eq!(offer(&mut federation), []);
-    assert_eq!(begun.load(Ordering::Relaxed), 1);
+    assert_eq!(started_loads.load(Ordering::Relaxed), 1);
     for count in [2, 2] {
-        tell.send(()).unwrap();
-        wait(&federation);
+        finish_sender.send(()).unwrap();
+        wait_for_trainer(&federation);
         federation.reconsider(0);
-        assert_eq!(begun.load(Ordering::Relaxed), count);
+        assert_eq!(started_loads.load(Ordering::Relaxed), count);
     }
     assert_eq!(federation.engines[0].job().unwrap().hash(), federation.job.hash().0);
 }
 
 #[test]
 fn a_loaded_model_is_not_kept_for_a_job_that_waits_for_something_else() {
-    let (mut federation, tell, begun) = slow();
+    let (mut federation, finish_sender, started_loads) = with_slow_loading();
     assert_eq!(offer(&mut federation), []);
     federation.engines[0].suspend("no policy at x");
-    tell.send(()).unwrap();
-    wait(&federation);
+    finish_sender.send(()).unwrap();
+    wait_for_trainer(&federation);
     let sent = federation.reconsider(0);
     let [FromNode::JobReply(reply)] = &sent[..] else { panic!("one answer expected: {sent:?}") };
-    assert_ne!(reply.answer, JobAnswer::Accepted);
+    assert_ne!(reply.answer, JobDecision::Accepted);
     assert!(federation.engines[0].trainer.is_none(), "it may take a lot of memory");
     federation.engines[0].set_policy(policy());
     assert_eq!(federation.reconsider(0), []);
-    assert_eq!(begun.load(Ordering::Relaxed), 2);
+    assert_eq!(started_loads.load(Ordering::Relaxed), 2);
 }
 
 #[test]
@@ -121,7 +124,7 @@ fn a_job_waits_for_a_missing_model_as_long_as_it_takes() {
     });
     federation.engines[0] =
         Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
-    let JobAnswer::Refused { code, detail, text } = federation.answer(0) else {
+    let JobDecision::Refused { code, detail, text } = federation.answer(0) else {
         panic!("accepted")
     };
     assert!(code.is_temporary() && !text.as_str().contains("secret"), "{code} {text}");
@@ -136,5 +139,5 @@ fn a_job_waits_for_a_missing_model_as_long_as_it_takes() {
     is_fetched.store(true, Ordering::Relaxed);
     let sent = [at_minute(30), at_minute(31)].concat();
     let [FromNode::JobReply(reply)] = &sent[..] else { panic!("one answer expected: {sent:?}") };
-    assert_eq!(reply.answer, JobAnswer::Accepted);
+    assert_eq!(reply.answer, JobDecision::Accepted);
 }

@@ -6,7 +6,7 @@ use tributary_job::manifest::simulated_nonce;
 use tributary_job::spec::DataSpec;
 use tributary_wire::Text;
 use tributary_wire::session::{
-    FromNode, JobAnswer, JobEnd, JobOutcome, JobReply, RefusalCode, ToNode,
+    FromNode, JobDecision, JobEnd, JobOutcome, JobReply, RefusalCode, ToNode,
 };
 
 use crate::audit::Event;
@@ -26,10 +26,10 @@ fn end_of(federation: &Federation) -> ToNode {
     })
 }
 
-fn code(answer: JobAnswer) -> RefusalCode {
+fn code(answer: JobDecision) -> RefusalCode {
     match answer {
-        JobAnswer::Refused { code, .. } => code,
-        JobAnswer::Accepted => panic!("accepted"),
+        JobDecision::Refused { code, .. } => code,
+        JobDecision::Accepted => panic!("accepted"),
     }
 }
 
@@ -53,25 +53,25 @@ fn no_cell_changes_the_answer_to_an_offer() {
 }
 
 #[test]
-fn a_missing_column_is_a_mismatch_and_names_nothing() {
+fn missing_column_refusal_reveals_no_column_names() {
     let mut tables = vec![TABLE.to_owned(); 5];
     tables[0] = "age,y\n1,0\n".into();
     let mut federation = Federation::with_tables(JOB, tables);
-    let JobAnswer::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };
+    let JobDecision::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };
     assert_eq!(code, RefusalCode::SchemaMismatch);
     assert!(!text.to_string().contains("age"), "{text}");
 }
 
 /// An empty file, or a workbook in place of the table, is reported as unreadable rather than as a schema mismatch.
 #[test]
-fn a_file_that_is_no_table_cannot_be_read_now() {
+fn empty_or_foreign_file_is_reported_as_unreadable() {
     // A training job waits, since the file may soon be complete. A query continues without this agency.
-    let (later, never) = (RefusalCode::NotApproved, RefusalCode::SchemaMismatch);
+    let (deferred, refused) = (RefusalCode::NotApproved, RefusalCode::SchemaMismatch);
     for (job, file, expected) in
-        [(JOB, "", later), (QUESTION, "", never), (QUESTION, "PK\u{3}\u{4}", never)]
+        [(JOB, "", deferred), (QUESTION, "", refused), (QUESTION, "PK\u{3}\u{4}", refused)]
     {
         let mut federation = Federation::with_tables(job, vec![file.to_owned(); 5]);
-        let JobAnswer::Refused { code, text, .. } = federation.answer(0) else {
+        let JobDecision::Refused { code, text, .. } = federation.answer(0) else {
             panic!("accepted")
         };
         assert_eq!((code, text.as_str()), (expected, "the dataset cannot be read now"));
@@ -80,25 +80,25 @@ fn a_file_that_is_no_table_cannot_be_read_now() {
 
 /// The aggregator distinguishes this from a schema mismatch by the text.
 #[test]
-fn why_a_dataset_cannot_be_read_is_said_here_alone() {
+fn read_error_stays_local_and_retries_end_in_a_refusal() {
     let mut federation = Federation::new(JOB);
     *federation.versions[0].lock().unwrap() = Err("/srv/d.csv: no such file".into());
-    let JobAnswer::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };
+    let JobDecision::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };
     assert_eq!((code, text.as_str()), (RefusalCode::NotApproved, "the dataset cannot be read now"));
-    let (_, said) = federation.audits.last().unwrap();
+    let (_, event) = federation.audits.last().unwrap();
     let is_named = |why: &str| why == "/srv/d.csv: no such file";
-    assert!(matches!(said, Event::RequestOpened { why, .. } if is_named(why)), "{said:?}");
+    assert!(matches!(event, Event::RequestOpened { why, .. } if is_named(why)), "{event:?}");
     // It is tried again for a while, and then the others go on without this agency.
-    let mut look = |seconds: i64| {
+    let mut reconsider_after = |seconds: i64| {
         let time = now().time().unwrap() + time::Duration::seconds(seconds);
         federation.time = Now(time.format(&time::format_description::well_known::Rfc3339).unwrap());
         federation.reconsider(0)
     };
     for seconds in [1, 5, 6, 7, 16, 17, 18, 37] {
-        assert_eq!(look(seconds), [], "{seconds}");
+        assert_eq!(reconsider_after(seconds), [], "{seconds}");
     }
-    let sent = look(38);
-    let [FromNode::JobReply(JobReply { answer: JobAnswer::Refused { code, text, .. }, .. })] =
+    let sent = reconsider_after(38);
+    let [FromNode::JobReply(JobReply { answer: JobDecision::Refused { code, text, .. }, .. })] =
         &sent[..]
     else {
         panic!("{sent:?}")
@@ -110,22 +110,22 @@ fn why_a_dataset_cannot_be_read_is_said_here_alone() {
 }
 
 #[test]
-fn a_job_is_not_refused_for_data_that_are_away_for_a_moment() {
+fn briefly_unreadable_dataset_does_not_cause_a_refusal() {
     let mut federation = Federation::new(JOB);
-    let there = federation.versions[0].lock().unwrap().clone();
+    let original_version = federation.versions[0].lock().unwrap().clone();
     *federation.versions[0].lock().unwrap() = Err("/srv/d.csv: no such file".into());
-    assert_ne!(federation.answer(0), JobAnswer::Accepted);
+    assert_ne!(federation.answer(0), JobDecision::Accepted);
     assert_eq!(federation.reconsider(0), []);
-    *federation.versions[0].lock().unwrap() = there;
+    *federation.versions[0].lock().unwrap() = original_version;
     federation.time = Now("2026-01-01T00:00:10Z".into());
     let sent = federation.reconsider(0);
-    let is_accepted = |reply: &JobReply| reply.answer == JobAnswer::Accepted;
+    let is_accepted = |reply: &JobReply| reply.answer == JobDecision::Accepted;
     assert!(matches!(&sent[..], [FromNode::JobReply(reply)] if is_accepted(reply)), "{sent:?}");
 }
 
 /// The partially written file has none of the job's columns.
 #[test]
-fn a_file_that_is_replaced_while_it_is_read_does_not_speak_against_the_job() {
+fn file_replaced_during_reading_is_not_a_schema_mismatch() {
     for (changes, expected) in [(1, None), (2, Some(RefusalCode::NotApproved))] {
         let mut federation = Federation::new(JOB);
         let mut setup = federation.setup(0);
@@ -142,11 +142,11 @@ fn a_file_that_is_replaced_while_it_is_read_does_not_speak_against_the_job() {
             load(spec)
         });
         setup.datasets.insert("d".into(), DatasetSource { load, ..source });
-        let book = BudgetLedger::replay(&federation.ledger_entries(0)).unwrap();
-        federation.engines[0] = Engine::new(setup, book);
+        let ledger = BudgetLedger::replay(&federation.ledger_entries(0)).unwrap();
+        federation.engines[0] = Engine::new(setup, ledger);
         let code = match federation.answer(0) {
-            JobAnswer::Accepted => None,
-            JobAnswer::Refused { code, .. } => Some(code),
+            JobDecision::Accepted => None,
+            JobDecision::Refused { code, .. } => Some(code),
         };
         assert_eq!(code, expected, "{changes}");
     }
@@ -157,27 +157,27 @@ fn a_file_that_is_replaced_while_it_is_read_does_not_speak_against_the_job() {
 fn a_job_that_calls_itself_a_simulation_is_refused() {
     let mut federation = Federation::new(JOB);
     federation.change(|manifest| manifest.nonce = simulated_nonce(&[7; 32]));
-    let JobAnswer::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };
+    let JobDecision::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };
     assert_eq!(code, RefusalCode::BadManifest);
     assert!(text.to_string().contains("is marked as a simulation"), "{text}");
 }
 
 /// The table has one column x, which both names mean.
 #[test]
-fn a_new_job_brings_no_identifiers_into_its_model() {
+fn person_column_cannot_be_a_feature() {
     let persons = |column: &str| format!("[data]\nperson_column = \"{column}\"\n");
     let offered = |column: &str| {
         let job = job_without_noise().replace("[data]\n", &persons(column));
         Federation::with_tables(&job, vec!["x,y,who\n1,0,a\n2,1,b\n".to_owned(); 5]).answer(0)
     };
-    assert_eq!(offered("who"), JobAnswer::Accepted);
-    let JobAnswer::Refused { code, text, .. } = offered("X") else { panic!("accepted") };
+    assert_eq!(offered("who"), JobDecision::Accepted);
+    let JobDecision::Refused { code, text, .. } = offered("X") else { panic!("accepted") };
     assert_eq!(code, RefusalCode::BadManifest);
     assert!(text.to_string().contains("X identifies persons"), "{text}");
 }
 
 #[test]
-fn a_tensor_librarys_words_stay_here() {
+fn trainer_error_text_is_not_sent_to_the_aggregator() {
     let mut federation = Federation::new(JOB);
     let mut setup = federation.setup(0);
     setup.trainers = Box::new(|_, _, _| {
@@ -187,7 +187,7 @@ fn a_tensor_librarys_words_stay_here() {
     });
     federation.engines[0] =
         Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
-    let JobAnswer::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };
+    let JobDecision::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };
     assert_eq!(code, RefusalCode::Unsupported);
     assert!(!text.to_string().contains("secret"), "{text}");
 }
@@ -206,12 +206,12 @@ fn the_policy_bounds_the_model_before_the_file_is_opened() {
 }
 
 #[test]
-fn acceptance_is_one_record_and_a_repeated_offer_is_none() {
+fn acceptance_is_persisted_once_despite_repeated_offers() {
     let mut federation = Federation::new(JOB);
-    assert_eq!(federation.answer(0), JobAnswer::Accepted);
+    assert_eq!(federation.answer(0), JobDecision::Accepted);
     let before = federation.engines[0].ledger().status("d").unwrap();
     assert!(before.committed > 0.0);
-    assert_eq!(federation.answer(0), JobAnswer::Accepted);
+    assert_eq!(federation.answer(0), JobDecision::Accepted);
     let [_, accepted] = federation.persisted[0].as_slice() else { panic!("one record") };
     assert!(matches!(accepted, StateChange::Accepted { entry: Some(_), .. }));
     assert_eq!(federation.engines[0].ledger().status("d").unwrap(), before);
@@ -221,27 +221,27 @@ fn acceptance_is_one_record_and_a_repeated_offer_is_none() {
 fn a_reservation_that_is_open_already_is_not_made_twice() {
     let mut federation = Federation::new(JOB);
     let setup = federation.setup(0);
-    let mut book = BudgetLedger::replay(&federation.ledger_entries(0)).unwrap();
+    let mut ledger = BudgetLedger::replay(&federation.ledger_entries(0)).unwrap();
     let privacy = federation.job.plan().privacy.as_ref().unwrap();
     let cost = JobCost::from_privacy(privacy, ProtectedUnit::Record, 0).unwrap();
     let job = federation.job.hash().to_string();
-    book.reserve("d", &job, &cost, &now().0, &setup.identity).unwrap().unwrap();
-    let before = book.status("d").unwrap();
-    federation.engines[0] = Engine::new(setup, book);
-    assert_eq!(federation.answer(0), JobAnswer::Accepted);
+    ledger.reserve("d", &job, &cost, &now().0, &setup.identity).unwrap().unwrap();
+    let before = ledger.status("d").unwrap();
+    federation.engines[0] = Engine::new(setup, ledger);
+    assert_eq!(federation.answer(0), JobDecision::Accepted);
     assert_eq!(federation.engines[0].ledger().status("d").unwrap(), before);
     assert!(matches!(federation.persisted[0][1], StateChange::Accepted { entry: None, .. }));
 }
 
 #[test]
-fn a_job_that_protects_less_than_the_dataset_needs_is_refused_with_the_reason() {
+fn weaker_privacy_unit_is_refused_with_the_reason() {
     let mut federation = Federation::new(JOB);
     let setup = federation.setup(0);
-    let mut book = BudgetLedger::replay(&[]).unwrap();
+    let mut ledger = BudgetLedger::replay(&[]).unwrap();
     let limit = BudgetLimit::new(20.0, 1e-6).unwrap().for_unit(ProtectedUnit::Person);
-    book.register("d", limit, &now().0, &setup.identity).unwrap();
-    federation.engines[0] = Engine::new(setup, book);
-    let JobAnswer::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };
+    ledger.register("d", limit, &now().0, &setup.identity).unwrap();
+    federation.engines[0] = Engine::new(setup, ledger);
+    let JobDecision::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };
     assert_eq!(code, RefusalCode::PolicyMode);
     assert_eq!(text.to_string(), "protects a record, the dataset needs a person");
     let note = &federation.notes[0];
@@ -249,19 +249,19 @@ fn a_job_that_protects_less_than_the_dataset_needs_is_refused_with_the_reason() 
 }
 
 #[test]
-fn a_spent_budget_says_in_the_log_what_would_fit_and_nothing_outside() {
+fn budget_refusal_keeps_amounts_and_advice_in_the_local_log() {
     let mut federation = Federation::new(JOB);
     let setup = federation.setup(0);
-    let mut book = BudgetLedger::replay(&[]).unwrap();
+    let mut ledger = BudgetLedger::replay(&[]).unwrap();
     let limit = BudgetLimit::new(2.0, 1e-6).unwrap();
-    book.register("d", limit, &now().0, &setup.identity).unwrap();
-    federation.engines[0] = Engine::new(setup, book);
-    let JobAnswer::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };
+    ledger.register("d", limit, &now().0, &setup.identity).unwrap();
+    federation.engines[0] = Engine::new(setup, ledger);
+    let JobDecision::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };
     assert_eq!(code, RefusalCode::BudgetSpent);
     assert!(!text.to_string().contains(char::is_numeric), "{text}");
     let note = &federation.notes[0];
-    for words in ["the limit is 2.000", "2.000 is left", "fit"] {
-        assert!(note.contains(words), "{note}");
+    for phrase in ["the limit is 2.000", "2.000 is left", "fit"] {
+        assert!(note.contains(phrase), "{note}");
     }
     assert_eq!(federation.engines[0].ledger().status("d").unwrap().committed, 0.0);
 }
@@ -270,13 +270,13 @@ fn a_spent_budget_says_in_the_log_what_would_fit_and_nothing_outside() {
 fn a_job_that_ended_is_refused_also_after_a_restart() {
     for job in [JOB.to_owned(), job_without_noise()] {
         let mut federation = Federation::new(&job);
-        assert_eq!(federation.answer(0), JobAnswer::Accepted);
+        assert_eq!(federation.answer(0), JobDecision::Accepted);
         let end = end_of(&federation);
         federation.give(0, end);
         let last = federation.persisted[0].last();
         assert!(matches!(last, Some(StateChange::Ended { entry: Some(_), .. })), "{last:?}");
         for _ in 0..2 {
-            let JobAnswer::Refused { code, text, .. } = federation.answer(0) else {
+            let JobDecision::Refused { code, text, .. } = federation.answer(0) else {
                 panic!("accepted again")
             };
             assert_eq!(code, RefusalCode::Unsupported);
@@ -296,18 +296,18 @@ fn a_manifest_too_old_for_its_job_is_refused_and_an_accepted_job_goes_on() {
             let tables = vec![TABLE.to_owned(); 5];
             Federation::of_version(job, tables, version)
         };
-        assert_eq!(federation(version + 1).answer(0), JobAnswer::Accepted);
+        assert_eq!(federation(version + 1).answer(0), JobDecision::Accepted);
         let mut older = federation(version);
-        let JobAnswer::Refused { code, text, .. } = older.answer(0) else { panic!("accepted") };
+        let JobDecision::Refused { code, text, .. } = older.answer(0) else { panic!("accepted") };
         assert_eq!(code, RefusalCode::BadManifest);
-        let takes = format!("requires version {}", version + 1);
-        assert!(text.to_string().contains(&takes), "{text}");
+        let expected_text = format!("requires version {}", version + 1);
+        assert!(text.to_string().contains(&expected_text), "{text}");
         let manifest = older.job.text().to_owned();
         let (epoch, start, state, answered, client_state) = (None, None, None, None, None);
         let stored =
             StoredJob { manifest, epoch, start, state, answered, client_state, held_out: None };
         older.engines[0].resume(&stored).unwrap();
-        assert_eq!(older.answer(0), JobAnswer::Accepted);
+        assert_eq!(older.answer(0), JobDecision::Accepted);
     }
 }
 
@@ -334,5 +334,5 @@ fn a_job_that_cannot_be_resumed_is_refused_and_the_node_runs() {
     assert_eq!(code(federation.answer(0)), RefusalCode::Busy);
     federation.give(0, end);
     assert!(matches!(federation.persisted[0].last(), Some(StateChange::Ended { .. })));
-    assert_eq!(federation.answer(0), JobAnswer::Accepted);
+    assert_eq!(federation.answer(0), JobDecision::Accepted);
 }

@@ -6,7 +6,7 @@ use tributary_secagg::{EpochFacts, NodeSet, RoundView, ServerRound};
 use tributary_wire::Text;
 use tributary_wire::session::{JobEnd, JobOutcome, ToNode};
 
-use super::scaffold::{client_state, signed, transfer};
+use super::scaffold::{client_state, quorum_certificate, transfer};
 use crate::engine::{AgencyModel, StateChange, StoredJob};
 use crate::fixtures::certified::{certify, federation_of, job, open};
 use crate::fixtures::{Federation, sends, stored_jobs};
@@ -31,19 +31,20 @@ fn end(federation: &mut Federation, i: usize) {
 }
 
 #[test]
-fn they_move_with_the_certified_state_and_are_durable_before_the_charge() {
+fn personal_tensors_persist_before_the_charge_and_apply_when_certified() {
     let (mut federation, facts) = federation();
     let initial = initial(&federation);
     assert_eq!((initial.len(), federation.job.plan().main().vector_len), (1, 1));
     let mut attempt = open(&mut federation, &facts, None);
     for i in 0..5 {
         assert_eq!(client_state(&federation, i), initial, "an open sum is not a certified one");
-        let place =
+        let position_of =
             |wanted: fn(&StateChange) -> bool| federation.persisted[i].iter().position(wanted);
-        let kept = place(|r| matches!(r, StateChange::ClientState { .. })).unwrap();
+        let client_state_position =
+            position_of(|r| matches!(r, StateChange::ClientState { .. })).unwrap();
         let charged =
             |r: &StateChange| matches!(r, StateChange::Ledger(e) if e.kind == "budget-charged");
-        assert!(kept < place(charged).unwrap());
+        assert!(client_state_position < position_of(charged).unwrap());
     }
     certify(&mut federation, &mut attempt);
     assert_ne!(
@@ -62,7 +63,7 @@ fn they_move_with_the_certified_state_and_are_durable_before_the_charge() {
 
 /// One node is killed with its vector in the sum, another's vector never arrives.
 #[test]
-fn a_restart_in_the_middle_loses_nothing_and_who_is_not_in_the_sum_keeps_its_own() {
+fn personal_tensor_update_survives_a_restart_and_skips_dropouts() {
     let (mut federation, facts) = federation();
     let initial = initial(&federation);
     let mut attempt = open(&mut federation, &facts, Some(4));
@@ -80,11 +81,11 @@ fn a_restart_in_the_middle_loses_nothing_and_who_is_not_in_the_sum_keeps_its_own
 /// The job advanced two rounds after the node sent its vector. With a control variate the node would sit out, but
 /// personalised tensors bias no other agency's model.
 #[test]
-fn a_node_that_missed_rounds_goes_on_with_its_own() {
+fn node_that_missed_rounds_continues_with_its_personal_tensors() {
     let (mut federation, facts) = federation();
     let attempt = open(&mut federation, &facts, None);
     let later = ModelState { completed: 2, ..attempt.next };
-    let certificate = signed(&federation, &later);
+    let certificate = quorum_certificate(&federation, &later);
     transfer(&mut federation, 0, &later, &certificate);
     federation.restart(0);
     assert_eq!(client_state(&federation, 0), initial(&federation));
@@ -103,13 +104,13 @@ fn a_node_that_missed_rounds_goes_on_with_its_own() {
 }
 
 #[test]
-fn the_whole_model_is_there_when_the_job_is_over() {
+fn personalised_model_is_kept_after_the_job_ends() {
     let (mut federation, facts) = federation();
     let mut attempt = open(&mut federation, &facts, None);
     certify(&mut federation, &mut attempt);
-    let whole = vec![attempt.next.parameters[0], client_state(&federation, 0)[0]];
+    let full_parameters = vec![attempt.next.parameters[0], client_state(&federation, 0)[0]];
     let stored = stored_jobs(&federation.persisted[0]);
-    assert_eq!(AgencyModel::from_stored(&stored[0]).unwrap().parameters, whole);
+    assert_eq!(AgencyModel::from_stored(&stored[0]).unwrap().parameters, full_parameters);
     end(&mut federation, 0);
     assert!(matches!(
         federation.persisted[0].last(),
@@ -119,7 +120,7 @@ fn the_whole_model_is_there_when_the_job_is_over() {
 
 /// A job that could not be resumed also ends, and its personalised tensors are kept.
 #[test]
-fn a_job_that_is_stuck_keeps_them_too() {
+fn unresumable_job_keeps_its_personal_tensors() {
     let (mut federation, facts) = federation();
     let mut attempt = open(&mut federation, &facts, None);
     certify(&mut federation, &mut attempt);

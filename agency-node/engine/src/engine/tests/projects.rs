@@ -1,7 +1,7 @@
-//! Projects at a node: nothing of one runs before the agency has joined, after it has left, or beyond its bounds.
+//! Tests that no job of a project runs before the agency joins it, after the agency leaves it, or outside its bounds.
 
 use tributary_job::catalogue::Study;
-use tributary_wire::session::{JobAnswer, RefusalCode, StudyAnswer};
+use tributary_wire::session::{JobDecision, RefusalCode, StudyAnswer};
 
 use super::consent::{Scene, charges, code, up_to_the_charge};
 use super::several_jobs::end as end_job;
@@ -13,12 +13,12 @@ use crate::fixtures::now;
 use crate::fixtures::questions::{SHOWN, ask, card};
 use crate::fixtures::studies::{canonical, study};
 
-fn of_cardio(title: &str) -> Study {
+fn cardio_study(title: &str) -> Study {
     Study { project: Some("cardio".into()), ..study(title) }
 }
 
 fn charter() -> Study {
-    Study { charter: true, ..of_cardio("Hearts") }
+    Study { charter: true, ..cardio_study("Hearts") }
 }
 
 /// Offers a charter to all agencies and puts the scene's job in its project. Returns the charter's hash.
@@ -44,7 +44,7 @@ fn a_job_needs_the_project_and_its_own_approval() {
     scene.approve("2026-01-31T00:00:00Z");
     assert_eq!(code(&scene.answer()), RefusalCode::NotApproved, "the agency has not joined");
     approve(&mut scene, &hash, ANY_VERSION);
-    assert_eq!(scene.answer(), JobAnswer::Accepted);
+    assert_eq!(scene.answer(), JobDecision::Accepted);
 
     let mut scene = Scene::new();
     let hash = in_project(&mut scene, &charter());
@@ -55,7 +55,7 @@ fn a_job_needs_the_project_and_its_own_approval() {
 }
 
 #[test]
-fn what_a_project_does_not_cover_is_refused_whoever_approves_it() {
+fn job_outside_its_projects_bounds_is_refused_despite_approval() {
     let agencies = ["a", "b", "c"].map(str::to_owned).into();
     for other in [
         Study { project: Some("other".into()), ..charter() },
@@ -74,7 +74,7 @@ fn what_a_project_does_not_cover_is_refused_whoever_approves_it() {
         if is_over {
             assert_eq!(code(&scene.answer()), RefusalCode::OutsideProject)
         } else {
-            assert_eq!(scene.answer(), JobAnswer::Accepted)
+            assert_eq!(scene.answer(), JobDecision::Accepted)
         }
     }
     let mut scene = Scene::new();
@@ -84,7 +84,7 @@ fn what_a_project_does_not_cover_is_refused_whoever_approves_it() {
 }
 
 #[test]
-fn an_agency_that_leaves_is_not_charged_again_and_answers_no_question() {
+fn leaving_a_project_stops_its_charges_and_queries() {
     let mut scene = Scene::new();
     let hash = joined(&mut scene, &charter());
     scene.everybody_accepts();
@@ -108,7 +108,7 @@ fn no_second_charter_undoes_an_agencys_leaving() {
         offer(&mut scene, &study(&number.to_string()));
         end(&mut scene, &study(&number.to_string()));
     }
-    let kept = scene.federation.persisted[0].len();
+    let persisted_count = scene.federation.persisted[0].len();
     let others = [
         Study { title: "Lungs".into(), ..charter() },
         Study { epsilon: charter().epsilon / 2.0, ..charter() },
@@ -117,7 +117,7 @@ fn no_second_charter_undoes_an_agencys_leaving() {
     for other in &others {
         assert_eq!(answer(&offer(&mut scene, other)).0, StudyAnswer::Refused, "{other:?}");
     }
-    assert_eq!(scene.federation.persisted[0].len(), kept);
+    assert_eq!(scene.federation.persisted[0].len(), persisted_count);
     assert_eq!(code(&scene.answer()), RefusalCode::OutsideProject);
 
     let mut scene = Scene::with(|policy| policy.approval.required = false);
@@ -128,94 +128,103 @@ fn no_second_charter_undoes_an_agencys_leaving() {
 }
 
 #[test]
-fn jobs_of_all_studies_take_no_more_than_their_project_may() {
+fn project_epsilon_limit_covers_the_jobs_of_all_its_studies() {
     let mut scene = Scene::new();
     in_project(&mut scene, &charter());
     let cost = job_cost(&scene.federation.job).unwrap().unwrap();
     let identity = scene.federation.setup(0).identity;
-    let with = |jobs: usize| {
+    let ledger_with_jobs = |jobs: usize| {
         let mut entries = scene.federation.ledger_entries(0);
-        let mut book = BudgetLedger::replay(&entries).unwrap();
+        let mut ledger = BudgetLedger::replay(&entries).unwrap();
         for job in (0..jobs).map(|job| job.to_string()) {
-            let under = (job.as_str(), Some(job.as_str()), Some("cardio"));
-            entries.extend(book.reserve_for("d", under, &cost, &now().0, &identity).unwrap());
+            let job_and_scopes = (job.as_str(), Some(job.as_str()), Some("cardio"));
+            entries.extend(
+                ledger.reserve_for("d", job_and_scopes, &cost, &now().0, &identity).unwrap(),
+            );
         }
         // As after a restart.
         BudgetLedger::replay(&entries).unwrap()
     };
-    let taken = |jobs| with(jobs).committed_by_study("d", &project_key("cardio")).unwrap();
-    let epsilon = f64::midpoint(taken(2), taken(3));
+    let committed_after =
+        |jobs| ledger_with_jobs(jobs).committed_by_study("d", &project_key("cardio")).unwrap();
+    let epsilon = f64::midpoint(committed_after(2), committed_after(3));
     for (before, accepted) in [(1, true), (2, false)] {
         let mut scene = Scene::new();
         let mut setup = scene.federation.setup(0);
         setup.policy = scene.policy();
-        scene.federation.engines[0] = Engine::new(setup, with(before));
+        scene.federation.engines[0] = Engine::new(setup, ledger_with_jobs(before));
         joined(&mut scene, &Study { epsilon, ..charter() });
         if accepted {
-            assert_eq!(scene.answer(), JobAnswer::Accepted)
+            assert_eq!(scene.answer(), JobDecision::Accepted)
         } else {
             assert_eq!(code(&scene.answer()), RefusalCode::OutsideProject)
         }
-        let book = scene.federation.engines[0].ledger();
-        assert_eq!(book.committed_by_study("d", &project_key("cardio")), Some(taken(2)));
+        let ledger = scene.federation.engines[0].ledger();
+        assert_eq!(
+            ledger.committed_by_study("d", &project_key("cardio")),
+            Some(committed_after(2))
+        );
     }
 }
 
 #[test]
-fn beside_a_job_of_its_project_a_job_waits_whether_the_epsilon_is_reserved_or_the_agency_has_left()
-{
+fn busy_reply_hides_why_a_concurrent_project_job_is_blocked() {
     let mut scene = Scene::new();
     in_project(&mut scene, &charter());
     let cost = job_cost(&scene.federation.job).unwrap().unwrap();
     let identity = scene.federation.setup(0).identity;
-    let mut book = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
+    let mut ledger = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
     let [one, two] = ["1", "2"].map(|job| {
-        book.reserve_for("d", (job, None, Some("cardio")), &cost, &now().0, &identity).unwrap();
-        book.committed_by_study("d", &project_key("cardio")).unwrap()
+        ledger.reserve_for("d", (job, None, Some("cardio")), &cost, &now().0, &identity).unwrap();
+        ledger.committed_by_study("d", &project_key("cardio")).unwrap()
     });
     let answers = [false, true].map(|leaves| {
         let mut scene = Scene::with(|policy| policy.max_training_jobs = 2);
         let hash = joined(&mut scene, &Study { epsilon: f64::midpoint(one, two), ..charter() });
-        assert_eq!(scene.answer(), JobAnswer::Accepted);
+        assert_eq!(scene.answer(), JobDecision::Accepted);
         let first = scene.federation.job.clone();
         scene.federation.change(|m| m.nonce = "01".into());
         scene.approve("2026-01-31T00:00:00Z");
         if leaves {
             revoke(&mut scene, &hash);
         }
-        let beside = scene.answer();
+        let concurrent_answer = scene.answer();
         end_job(&mut scene.federation, &first);
         if leaves {
             assert_eq!(code(&scene.answer()), RefusalCode::OutsideProject)
         } else {
-            assert_eq!(scene.answer(), JobAnswer::Accepted)
+            assert_eq!(scene.answer(), JobDecision::Accepted)
         }
-        beside
+        concurrent_answer
     });
     assert_eq!((code(&answers[0]), &answers[0]), (RefusalCode::Busy, &answers[1]));
 }
 
 #[test]
-fn a_study_stands_no_better_than_its_project_and_covers_no_job_outside() {
-    let (mut scene, own) = (Scene::new(), of_cardio("Delays"));
-    let hash = name_in_job(&mut scene, &own);
+fn study_depends_on_its_project_and_covers_only_project_jobs() {
+    let (mut scene, project_study) = (Scene::new(), cardio_study("Delays"));
+    let hash = name_in_job(&mut scene, &project_study);
     approve(&mut scene, &hash, "v1");
-    assert_eq!(answer(&offer(&mut scene, &own)).0, StudyAnswer::Waits, "no such project is known");
+    assert_eq!(
+        answer(&offer(&mut scene, &project_study)).0,
+        StudyAnswer::Waits,
+        "no such project is known"
+    );
     let (project, _) = canonical(&charter());
     scene.consent.studies.insert(project.clone(), charter());
     scene.sync_consent();
-    assert_eq!(answer(&offer(&mut scene, &own)).0, StudyAnswer::Waits);
+    assert_eq!(answer(&offer(&mut scene, &project_study)).0, StudyAnswer::Waits);
     approve(&mut scene, &project, ANY_VERSION);
-    assert_eq!(answer(&offer(&mut scene, &own)).0, StudyAnswer::Approved);
+    assert_eq!(answer(&offer(&mut scene, &project_study)).0, StudyAnswer::Approved);
     assert_eq!(code(&scene.answer()), RefusalCode::UnknownStudy, "the job names no project");
     scene.federation.change(|m| (m.version, m.spec.project) = (12, Some("cardio".into())));
-    assert_eq!(scene.answer(), JobAnswer::Accepted);
+    assert_eq!(scene.answer(), JobDecision::Accepted);
     revoke(&mut scene, &project);
-    assert_eq!(answer(&offer(&mut scene, &own)).0, StudyAnswer::Refused);
+    assert_eq!(answer(&offer(&mut scene, &project_study)).0, StudyAnswer::Refused);
 }
 
 #[test]
-fn a_policy_demands_a_project_that_a_steward_has_joined() {
+fn project_required_policy_needs_a_steward_approved_charter() {
     let demanding = |demands| {
         let mut scene = Scene::with(|policy| {
             (policy.approval.required, policy.approval.project_required) = (false, demands);
@@ -224,27 +233,32 @@ fn a_policy_demands_a_project_that_a_steward_has_joined() {
         scene
     };
     let mut scene = demanding(true);
-    let JobAnswer::Refused { code: said, text, .. } = scene.answer() else { panic!("accepted") };
-    assert_eq!((said, text.as_str()), (RefusalCode::PolicyOperation, "a job without a project"));
+    let JobDecision::Refused { code: refusal_code, text, .. } = scene.answer() else {
+        panic!("accepted")
+    };
+    assert_eq!(
+        (refusal_code, text.as_str()),
+        (RefusalCode::PolicyOperation, "a job without a project")
+    );
     assert_eq!(answer(&offer(&mut scene, &study("Delays"))).0, StudyAnswer::Refused);
     let hash = in_project(&mut scene, &charter());
     assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
     approve(&mut scene, &hash, ANY_VERSION);
-    assert_eq!(scene.answer(), JobAnswer::Accepted, "nobody is asked about the job");
+    assert_eq!(scene.answer(), JobDecision::Accepted, "nobody is asked about the job");
 
     let mut scene = demanding(false);
     in_project(&mut scene, &charter());
-    assert_eq!(scene.answer(), JobAnswer::Accepted, "a policy that asks nobody joins");
+    assert_eq!(scene.answer(), JobDecision::Accepted, "a policy that asks nobody joins");
 }
 
 #[test]
-fn a_job_that_has_to_wait_does_not_hear_what_that_of_a_project_is_called() {
+fn busy_reply_does_not_name_a_projects_job() {
     let mut scene = Scene::with(|policy| {
         (policy.approval.required, policy.max_training_jobs) = (false, 1);
     });
     in_project(&mut scene, &charter());
-    assert_eq!(scene.answer(), JobAnswer::Accepted);
+    assert_eq!(scene.answer(), JobDecision::Accepted);
     scene.federation.change(|m| m.spec.project = None);
-    let JobAnswer::Refused { code, text, .. } = scene.answer() else { panic!("accepted") };
+    let JobDecision::Refused { code, text, .. } = scene.answer() else { panic!("accepted") };
     assert_eq!((code, text.as_str()), (RefusalCode::Busy, "in job (of a project)"));
 }

@@ -7,7 +7,7 @@ use tributary_job::Operation;
 use tributary_job::query::{Accuracy, AnswerValue, Label};
 use tributary_job::spec::PrivacyMode;
 use tributary_secagg::{EpochFacts, NodeSet, ServerOutput, ServerRound};
-use tributary_wire::session::{JobAnswer, RefusalCode};
+use tributary_wire::session::{JobDecision, RefusalCode};
 
 use crate::engine::StoredJob;
 use crate::fixtures::questions::{QUESTION, card};
@@ -26,7 +26,12 @@ fn federation() -> Federation {
 }
 
 /// Runs an attempt and returns the published sum. With `withheld`, nothing is certified.
-fn ask(f: &mut Federation, facts: &EpochFacts, attempt: u16, withheld: bool) -> Vec<u8> {
+fn run_query_attempt(
+    f: &mut Federation,
+    facts: &EpochFacts,
+    attempt: u16,
+    withheld: bool,
+) -> Vec<u8> {
     let operation = f.job.plan().main().clone();
     let opened = ServerRound::open(&f.server(), facts, f.view(attempt), NodeSet::full(5));
     let (mut server, out) = opened.unwrap();
@@ -51,10 +56,10 @@ fn ask(f: &mut Federation, facts: &EpochFacts, attempt: u16, withheld: bool) -> 
 }
 
 #[test]
-fn an_answer_is_that_of_the_tables_within_its_noise() {
+fn query_answer_matches_the_tables_within_the_noise() {
     let mut f = federation().accepted();
     let facts = f.agree(1);
-    let sum = ask(&mut f, &facts, 0, false);
+    let sum = run_query_attempt(&mut f, &facts, 0, false);
     assert!(f.reports.is_empty(), "{:?}", f.notes);
     let answer = f.job.answer(&sum, 5).unwrap();
     let release = f.job.plan().main().release().cloned().unwrap();
@@ -79,19 +84,23 @@ fn an_answer_is_that_of_the_tables_within_its_noise() {
 }
 
 #[test]
-fn the_record_says_what_was_asked() {
+fn audit_log_describes_the_accepted_query() {
     let f = federation().accepted();
-    let said: Vec<String> = f.audits.iter().map(|(_, event)| event.describe()).collect();
-    let asked = "the question query-toy on d (Of all rows, for each y (0, 1): the number of rows";
-    let is_said = |said: &String| said.starts_with(asked) && said.contains(") was accepted: ");
-    assert!(said.iter().any(is_said), "{said:?}");
+    let descriptions: Vec<String> = f.audits.iter().map(|(_, event)| event.describe()).collect();
+    let expected_prefix =
+        "the query query-toy on d (Of all rows, for each y (0, 1): the number of rows";
+    let is_acceptance = |descriptions: &String| {
+        descriptions.starts_with(expected_prefix) && descriptions.contains(") was accepted: ")
+    };
+    assert!(descriptions.iter().any(is_acceptance), "{descriptions:?}");
 }
 
 #[test]
 fn each_attempt_has_noise_of_its_own_and_is_charged() {
     let mut f = federation().accepted();
     let facts = f.agree(1);
-    let sums: Vec<_> = (0..3).map(|attempt| ask(&mut f, &facts, attempt, true)).collect();
+    let sums: Vec<_> =
+        (0..3).map(|attempt| run_query_attempt(&mut f, &facts, attempt, true)).collect();
     assert!(sums[0] != sums[1] && sums[1] != sums[2]);
     assert_eq!(charges(&f.ledger_entries(0)).len(), 3);
     let open = f.engines[0].ledger().account("d").unwrap().open.values().next().unwrap();
@@ -100,13 +109,13 @@ fn each_attempt_has_noise_of_its_own_and_is_charged() {
 
 /// Neither a cell value nor a row affects whether the query is accepted.
 #[test]
-fn any_table_with_the_columns_is_counted() {
+fn query_runs_on_any_table_that_has_its_columns() {
     let tables =
         ["x,y\n", "x,y\nmany,?\n,\n", "x,y\n1\n1,0,0\n", "y,x\n1,99\n", "x,y,z\n1,0,\"open\n"];
     let tables = tables.map(str::to_owned).to_vec();
     let mut f = Federation::with_tables(QUESTION, tables).accepted();
     let facts = f.agree(1);
-    ask(&mut f, &facts, 0, false);
+    run_query_attempt(&mut f, &facts, 0, false);
     assert!(f.reports.is_empty(), "{:?}", f.notes);
 }
 
@@ -119,20 +128,20 @@ fn a_hidden_column_is_refused_as_if_it_were_missing() {
     };
     let hides = |column: &str| card(&format!("{column} = {{ hidden = true }}"));
     let missing = refused(vec!["z,y\n1,0\n".to_owned(); 5], BTreeMap::new());
-    let JobAnswer::Refused { code, .. } = &missing else { panic!("accepted") };
+    let JobDecision::Refused { code, .. } = &missing else { panic!("accepted") };
     assert_eq!(*code, RefusalCode::SchemaMismatch);
     // Every spelling that would match the table's column is covered.
     for column in ["x", "X"] {
         assert_eq!(refused(vec![table(); 5], hides(column)), missing);
     }
-    assert_eq!(refused(vec![table(); 5], hides("z")), JobAnswer::Accepted);
+    assert_eq!(refused(vec![table(); 5], hides("z")), JobDecision::Accepted);
     let broken = BTreeMap::from([("d".to_owned(), "{}".to_owned())]);
-    assert_ne!(refused(vec![table(); 5], broken), JobAnswer::Accepted);
+    assert_ne!(refused(vec![table(); 5], broken), JobDecision::Accepted);
 }
 
 /// An agency that approves queries automatically has stated on the card what others may learn about the table.
 #[test]
-fn a_question_that_nobody_is_asked_about_reads_what_the_card_shows() {
+fn auto_approved_query_may_read_only_columns_on_the_card() {
     let auto = Automatic {
         datasets: vec!["d".into()],
         modes: vec![PrivacyMode::Record],
@@ -150,17 +159,20 @@ fn a_question_that_nobody_is_asked_about_reads_what_the_card_shows() {
     };
     // A card that is withdrawn shows nothing any more.
     let missing = answer(BTreeMap::new());
-    let JobAnswer::Refused { code, .. } = &missing else { panic!("accepted") };
+    let JobDecision::Refused { code, .. } = &missing else { panic!("accepted") };
     assert_eq!(*code, RefusalCode::SchemaMismatch);
     let x = "x = { about = \"a number\" }";
     assert_eq!(answer(card(x)), missing);
     assert_eq!(answer(card(&format!("{x}, y = {{ hidden = true }}"))), missing);
-    assert_eq!(answer(card(&format!("{x}, Y = {{ about = \"yes or no\" }}"))), JobAnswer::Accepted);
+    assert_eq!(
+        answer(card(&format!("{x}, Y = {{ about = \"yes or no\" }}"))),
+        JobDecision::Accepted
+    );
 }
 
 /// Queries and their reservations end with the process, since resuming would need another scan of the table.
 #[test]
-fn nobody_goes_on_with_a_question_after_a_restart() {
+fn query_is_not_resumed_after_a_restart() {
     let mut f = federation();
     let stored = StoredJob {
         manifest: f.job.text().to_owned(),

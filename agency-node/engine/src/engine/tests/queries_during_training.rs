@@ -4,7 +4,7 @@ use tributary_job::Job;
 use tributary_secagg::NodeSet;
 use tributary_wire::Text;
 use tributary_wire::session::{
-    FromNode, Hello, JobAnswer, JobEnd, JobOutcome, JobReply, RefusalCode, ToNode,
+    FromNode, Hello, JobDecision, JobEnd, JobOutcome, JobReply, RefusalCode, ToNode,
 };
 
 use crate::audit::Event;
@@ -15,11 +15,11 @@ use crate::fixtures::wire::charges;
 use crate::fixtures::{Federation, JOB, policy};
 
 /// Returns a federation that has accepted a training job and a query, together with the training job.
-fn both() -> (Federation, Job) {
+fn with_training_and_query() -> (Federation, Job) {
     let mut federation = Federation::new(JOB).accepted();
-    let long = federation.job.clone();
+    let training_job = federation.job.clone();
     federation.change(ask);
-    (federation.accepted(), long)
+    (federation.accepted(), training_job)
 }
 
 fn end(federation: &mut Federation, i: usize) {
@@ -28,10 +28,10 @@ fn end(federation: &mut Federation, i: usize) {
     federation.give(i, ToNode::JobEnd(end));
 }
 
-fn code(answer: JobAnswer) -> Option<RefusalCode> {
+fn code(answer: JobDecision) -> Option<RefusalCode> {
     match answer {
-        JobAnswer::Refused { code, .. } => Some(code),
-        JobAnswer::Accepted => None,
+        JobDecision::Refused { code, .. } => Some(code),
+        JobDecision::Accepted => None,
     }
 }
 
@@ -41,48 +41,51 @@ fn hello(federation: &mut Federation) -> Hello {
 }
 
 #[test]
-fn training_goes_on_after_a_question_with_its_keys_and_attempts() {
-    let (mut federation, long) = both();
-    let short = std::mem::replace(&mut federation.job, long.clone());
+fn training_keeps_its_keys_and_attempts_across_a_query() {
+    let (mut federation, training_job) = with_training_and_query();
+    let query_job = std::mem::replace(&mut federation.job, training_job.clone());
     let (everybody, facts) = (NodeSet::full(5), federation.agree(1));
     federation.attempt(0, &facts, everybody.clone());
-    federation.job = short.clone();
-    let own = federation.agree(1);
-    let server = federation.attempt(0, &own, everybody.clone());
+    federation.job = query_job.clone();
+    let query_epoch = federation.agree(1);
+    let server = federation.attempt(0, &query_epoch, everybody.clone());
     assert_eq!(server.survivors(), Some(&everybody));
     end(&mut federation, 0);
     assert!(federation.engines[0].jobs.query.is_none());
-    federation.job = long.clone();
+    federation.job = training_job.clone();
     let server = federation.attempt(1, &facts, everybody.clone());
     assert_eq!(server.survivors(), Some(&everybody));
     assert_eq!(federation.reports, [], "{:?}", federation.notes);
     let charged = charges(&federation.ledger_entries(0))
         .into_iter()
         .map(|charge| (charge.job, charge.attempt));
-    let [long, short] = [long, short].map(|job| job.hash().to_string());
-    assert_eq!(charged.collect::<Vec<_>>(), [(long.clone(), 0), (short, 0), (long, 1)]);
+    let [training_job, query_job] = [training_job, query_job].map(|job| job.hash().to_string());
+    assert_eq!(
+        charged.collect::<Vec<_>>(),
+        [(training_job.clone(), 0), (query_job, 0), (training_job, 1)]
+    );
 }
 
 #[test]
-fn the_book_knows_both_reservations_at_once() {
+fn ledger_holds_training_and_query_reservations_together() {
     let mut federation = Federation::new(JOB).accepted();
     let committed = |federation: &Federation| {
-        let book = federation.engines[0].ledger();
-        (book.account("d").unwrap().open.len(), book.status("d").unwrap().committed)
+        let ledger = federation.engines[0].ledger();
+        (ledger.account("d").unwrap().open.len(), ledger.status("d").unwrap().committed)
     };
     let (open, alone) = committed(&federation);
     assert_eq!(open, 1);
     federation.change(ask);
-    assert_eq!(federation.answer(0), JobAnswer::Accepted);
-    let (open, with_question) = committed(&federation);
-    assert!(open == 2 && with_question > alone, "{with_question} {alone}");
+    assert_eq!(federation.answer(0), JobDecision::Accepted);
+    let (open, with_query) = committed(&federation);
+    assert!(open == 2 && with_query > alone, "{with_query} {alone}");
     end(&mut federation, 0);
     let (open, after) = committed(&federation);
-    assert!(open == 1 && after < with_question, "{with_question} {after}");
+    assert!(open == 1 && after < with_query, "{with_query} {after}");
 }
 
 /// Runs an attempt of the accepted query without certifying it, so that the query stays open.
-fn answer_question(federation: &mut Federation) {
+fn start_query_attempt(federation: &mut Federation) {
     let facts = federation.agree(1);
     federation.attempt(0, &facts, NodeSet::full(5));
     assert!(federation.engines[0].is_answering_query());
@@ -90,11 +93,11 @@ fn answer_question(federation: &mut Federation) {
 
 #[test]
 fn a_node_is_busy_only_where_the_jobs_slot_is_taken() {
-    let (mut federation, long) = both();
-    answer_question(&mut federation);
+    let (mut federation, training_job) = with_training_and_query();
+    start_query_attempt(&mut federation);
     federation.change(|manifest| manifest.nonce = "01".into());
     assert_eq!(code(federation.answer(0)), Some(RefusalCode::Busy), "a second question");
-    let second = std::mem::replace(&mut federation.job, long);
+    let second = std::mem::replace(&mut federation.job, training_job);
     federation.change(|manifest| manifest.nonce = "01".into());
     assert_eq!(code(federation.answer(0)), Some(RefusalCode::Busy), "a second one that trains");
     federation.change(|manifest| manifest.nonce = "00".into());
@@ -105,16 +108,16 @@ fn a_node_is_busy_only_where_the_jobs_slot_is_taken() {
 }
 
 #[test]
-fn a_question_that_waits_for_others_ends_beside_the_one_that_is_answered() {
-    let (mut federation, long) = both();
+fn postponed_query_can_end_while_another_is_running() {
+    let (mut federation, training_job) = with_training_and_query();
     let first = federation.job.clone();
     federation.change(|manifest| manifest.nonce = "01".into());
     let mut federation = federation.accepted();
-    answer_question(&mut federation);
+    start_query_attempt(&mut federation);
     let second = std::mem::replace(&mut federation.job, first.clone());
-    assert_eq!(federation.answer(0), JobAnswer::Accepted, "it is known");
+    assert_eq!(federation.answer(0), JobDecision::Accepted, "it is known");
     let hello = hello(&mut federation);
-    assert_eq!(hello.resume.unwrap().job, long.hash().0);
+    assert_eq!(hello.resume.unwrap().job, training_job.hash().0);
     assert_eq!(hello.waiting_jobs, [second.hash().0, first.hash().0]);
     end(&mut federation, 1);
     let engine = &federation.engines[1];
@@ -124,59 +127,59 @@ fn a_question_that_waits_for_others_ends_beside_the_one_that_is_answered() {
 }
 
 #[test]
-fn a_restart_ends_the_question_and_not_the_training() {
-    let (mut federation, long) = both();
-    let short = std::mem::replace(&mut federation.job, long.clone());
+fn restart_ends_the_query_but_not_the_training_job() {
+    let (mut federation, training_job) = with_training_and_query();
+    let query_job = std::mem::replace(&mut federation.job, training_job.clone());
     let facts = federation.agree(1);
     federation.restart(0);
     let engine = &federation.engines[0];
     assert!(engine.job().is_some() && engine.jobs.query.is_none());
-    assert!(engine.ledger().is_closed(&short.hash().to_string()));
-    assert!(!engine.ledger().is_closed(&long.hash().to_string()));
+    assert!(engine.ledger().is_closed(&query_job.hash().to_string()));
+    assert!(!engine.ledger().is_closed(&training_job.hash().to_string()));
     let everybody = NodeSet::full(5);
     let server = federation.attempt(0, &facts, everybody.clone());
     assert_eq!(server.survivors(), Some(&everybody));
-    federation.job = short;
+    federation.job = query_job;
     assert_eq!(code(federation.answer(0)), Some(RefusalCode::Unsupported), "it stays ended");
 }
 
 #[test]
-fn a_new_session_names_both() {
-    let (mut federation, long) = both();
-    let short = std::mem::replace(&mut federation.job, long.clone());
+fn hello_lists_the_training_job_and_the_query() {
+    let (mut federation, training_job) = with_training_and_query();
+    let query_job = std::mem::replace(&mut federation.job, training_job.clone());
     federation.agree(1);
     let hello = hello(&mut federation);
     let resume = hello.resume.unwrap();
-    assert_eq!((resume.job, resume.epoch), (long.hash().0, Some(1)));
-    assert_eq!(hello.waiting_jobs, [short.hash().0]);
+    assert_eq!((resume.job, resume.epoch), (training_job.hash().0, Some(1)));
+    assert_eq!(hello.waiting_jobs, [query_job.hash().0]);
     // Once the training job ends, the hello resumes the query.
     end(&mut federation, 0);
     let hello = self::hello(&mut federation);
-    assert_eq!(hello.resume.unwrap().job, short.hash().0);
+    assert_eq!(hello.resume.unwrap().job, query_job.hash().0);
     assert!(hello.waiting_jobs.is_empty());
 }
 
 #[test]
-fn each_job_stands_still_and_goes_on_by_itself() {
-    let (mut federation, long) = both();
-    let short = federation.job.hash().0;
-    let said = |sent: Vec<FromNode>| {
+fn training_job_and_query_each_pause_and_resume() {
+    let (mut federation, training_job) = with_training_and_query();
+    let query_job = federation.job.hash().0;
+    let replies = |sent: Vec<FromNode>| {
         let answer = |frame| match frame {
             FromNode::JobReply(JobReply { job, answer, .. }) => (job, code(answer)),
             other => panic!("an answer expected: {other:?}"),
         };
         sent.into_iter().map(answer).collect::<Vec<_>>()
     };
-    let all = |code| [(long.hash().0, code), (short, code)];
+    let all = |code| [(training_job.hash().0, code), (query_job, code)];
     federation.engines[0].suspend("no policy at x");
-    assert_eq!(said(federation.reconsider(0)), all(Some(RefusalCode::NotApproved)));
+    assert_eq!(replies(federation.reconsider(0)), all(Some(RefusalCode::NotApproved)));
     assert!(federation.reconsider(0).is_empty(), "said once");
     federation.engines[0].set_policy(policy());
-    assert_eq!(said(federation.reconsider(0)), all(None));
+    assert_eq!(replies(federation.reconsider(0)), all(None));
 }
 
 #[test]
-fn questions_that_end_without_an_answer_fill_no_disk() {
+fn jobs_that_end_uncharged_are_rate_limited() {
     // The same limit applies to training jobs.
     for trains in [false, true] {
         let mut federation = Federation::new(JOB);
@@ -187,25 +190,25 @@ fn questions_that_end_without_an_answer_fill_no_disk() {
         if !trains {
             federation.change(ask);
         }
-        assert_eq!(federation.answer(0), JobAnswer::Accepted);
+        assert_eq!(federation.answer(0), JobDecision::Accepted);
         end(&mut federation, 0);
         federation.change(|manifest| manifest.nonce = "01".into());
         assert_eq!(code(federation.answer(0)), Some(RefusalCode::Busy));
         federation.time = Now("2026-01-01T01:00:00Z".into());
-        assert_eq!(federation.answer(0), JobAnswer::Accepted);
+        assert_eq!(federation.answer(0), JobDecision::Accepted);
     }
 }
 
 #[test]
-fn a_question_that_passes_has_one_entry_in_the_audit_record() {
+fn auto_accepted_query_has_a_single_audit_event() {
     let mut federation = Federation::new(JOB);
     federation.change(ask);
-    assert_eq!(federation.answer(0), JobAnswer::Accepted);
+    assert_eq!(federation.answer(0), JobDecision::Accepted);
     let [(0, Event::JobAccepted { .. })] = &federation.audits[..] else {
         panic!("{:?}", federation.audits)
     };
     let mut federation = federation.accepted();
-    answer_question(&mut federation);
+    start_query_attempt(&mut federation);
     federation.audits.clear();
     federation.change(|manifest| manifest.nonce = "01".into());
     assert_eq!(code(federation.answer(0)), Some(RefusalCode::Busy));

@@ -17,12 +17,12 @@ use crate::fixtures::{Federation, JOB};
 const TABLE_ROWS: usize = 992;
 
 /// The cache of a trainer, which counts a byte for each record, and the rows that it was asked for.
-type Shared = Arc<Mutex<(RecordCache<u32, ()>, u64)>>;
+type SharedCache = Arc<Mutex<(RecordCache<u32, ()>, u64)>>;
 
 /// A trainer that looks every row up in a cache, as one with frozen blocks does.
 struct CachingTrainer {
     inner: ReferenceTrainer,
-    shared: Shared,
+    shared: SharedCache,
     writes: bool,
 }
 
@@ -83,10 +83,10 @@ fn work(capacity: usize, training: &str, restart: Option<u32>) -> Vec<(u64, u64)
     let rows: String = (0..TABLE_ROWS).map(|row| format!("{row},{}\n", row % 2)).collect();
     let tables = vec![format!("x,y\n{rows}"); 5];
     let mut federation = Federation::declaring(1000, &job, tables, MANIFEST_VERSION);
-    let shared = Shared::new(Mutex::new((RecordCache::new(capacity), 0)));
-    let (mut setup, of_trainer) = (federation.setup(0), shared.clone());
+    let shared = SharedCache::new(Mutex::new((RecordCache::new(capacity), 0)));
+    let (mut setup, trainer_cache) = (federation.setup(0), shared.clone());
     setup.trainers = Box::new(move |model, data, _| {
-        let (inner, shared) = (ReferenceTrainer::from_spec(model, data), of_trainer.clone());
+        let (inner, shared) = (ReferenceTrainer::from_spec(model, data), trainer_cache.clone());
         TrainerHandle::Ready(Ok(Box::new(CachingTrainer { inner, shared, writes: true })))
     });
     federation.engines[0] =
@@ -146,7 +146,7 @@ fn persons_with_rows_inside_and_outside_the_cache_are_padded_in_both() {
     let rows: String = (0..10).map(|row| format!("{row},{},p{}\n", row % 2, row % 5)).collect();
     let (data, _) = Dataset::read_tolerant(format!("x,y,who\n{rows}").as_bytes(), spec).unwrap();
     for stratum in [0..5, 5..10] {
-        let shared = Shared::new(Mutex::new((RecordCache::new(10), 0)));
+        let shared = SharedCache::new(Mutex::new((RecordCache::new(10), 0)));
         let inner = ReferenceTrainer::from_spec(model, spec);
         let mut trainer = CachingTrainer { inner, shared: shared.clone(), writes: true };
         let (state, mut rng) = (job.initial_state(), SecretRng::danger_deterministic([1; 32]));

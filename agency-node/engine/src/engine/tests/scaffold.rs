@@ -15,7 +15,7 @@ fn federation() -> (Federation, EpochFacts) {
     federation_of(&job())
 }
 
-/// The certified state for an agency that missed it.
+/// Sends the certified state to an agency that missed it.
 pub(super) fn transfer(federation: &mut Federation, i: usize, state: &ModelState, qc: &ResultQc) {
     let (job, round) = (federation.job.hash().0, state.completed);
     let (data, certificate) = (state.encode().into(), Some(qc.encode()));
@@ -34,7 +34,7 @@ fn is_zero(values: &[f32]) -> bool {
 }
 
 /// Asserts that the shared control variate is nonzero and equals the mean of the agencies' variates.
-pub(super) fn together(federation: &Federation, state: &ModelState) {
+pub(super) fn assert_variates_consistent(federation: &Federation, state: &ModelState) {
     let shared = state.control.as_ref().unwrap();
     assert!(!is_zero(shared));
     for (j, c) in shared.iter().enumerate() {
@@ -44,7 +44,7 @@ pub(super) fn together(federation: &Federation, state: &ModelState) {
 }
 
 #[test]
-fn a_certified_round_moves_it_in_the_same_record_as_the_state() {
+fn control_variate_is_persisted_with_the_certified_state() {
     let (mut federation, facts) = federation();
     let mut attempt = open(&mut federation, &facts, None);
     assert!(
@@ -52,7 +52,7 @@ fn a_certified_round_moves_it_in_the_same_record_as_the_state() {
         "an open sum is not a certified one"
     );
     certify(&mut federation, &mut attempt);
-    together(&federation, &attempt.next);
+    assert_variates_consistent(&federation, &attempt.next);
     assert_ne!(
         client_state(&federation, 0),
         client_state(&federation, 4),
@@ -72,16 +72,16 @@ fn a_certified_round_moves_it_in_the_same_record_as_the_state() {
 
 /// The pending update is persisted before the vector is sent, but is never applied.
 #[test]
-fn an_abandoned_attempt_leaves_it_as_it_was() {
+fn abandoned_attempt_leaves_the_control_variate_unchanged() {
     let (mut federation, facts) = federation();
     let mut attempt = open(&mut federation, &facts, None);
     for i in 0..5 {
-        let place =
+        let position_of =
             |wanted: fn(&StateChange) -> bool| federation.persisted[i].iter().position(wanted);
-        let control = place(|r| matches!(r, StateChange::ClientState { .. })).unwrap();
+        let control = position_of(|r| matches!(r, StateChange::ClientState { .. })).unwrap();
         let charged =
             |r: &StateChange| matches!(r, StateChange::Ledger(e) if e.kind == "budget-charged");
-        assert!(control < place(charged).unwrap(), "before it is paid for and leaves");
+        assert!(control < position_of(charged).unwrap(), "before it is paid for and leaves");
     }
     // One agency loses its session, one is killed, and the others are notified that the attempt ended.
     federation.engines[0].hello("again");
@@ -105,7 +105,7 @@ fn a_node_that_died_before_its_certificate_catches_up_with_the_others() {
     let qc = certify(&mut federation, &mut attempt);
     assert!(is_zero(&client_state(&federation, 2)));
     transfer(&mut federation, 2, &attempt.next, &qc);
-    together(&federation, &attempt.next);
+    assert_variates_consistent(&federation, &attempt.next);
     // The same state again changes nothing, before and after another restart.
     let after = client_state(&federation, 2);
     transfer(&mut federation, 2, &attempt.next, &qc);
@@ -115,20 +115,20 @@ fn a_node_that_died_before_its_certificate_catches_up_with_the_others() {
 }
 
 #[test]
-fn an_agency_that_is_not_among_the_survivors_keeps_its_own() {
+fn dropout_keeps_its_previous_control_variate() {
     let (mut federation, facts) = federation();
     let mut attempt = open(&mut federation, &facts, Some(4));
     let qc = certify(&mut federation, &mut attempt);
     transfer(&mut federation, 4, &attempt.next, &qc);
     assert!(is_zero(&client_state(&federation, 4)));
     assert!(!is_zero(&client_state(&federation, 0)));
-    together(&federation, &attempt.next);
+    assert_variates_consistent(&federation, &attempt.next);
     federation.restart(4);
     assert!(is_zero(&client_state(&federation, 4)));
 }
 
 /// A certificate of another attempt as a quorum would sign it, the first agency not among them.
-pub(super) fn signed(federation: &Federation, state: &ModelState) -> ResultQc {
+pub(super) fn quorum_certificate(federation: &Federation, state: &ModelState) -> ResultQc {
     let survivors = NodeSet::from_nodes(5, (1..5).map(NodeIndex));
     let (digest, state_hash) = (Digest([7; 32]), state.hash(&federation.job.hash()));
     let signature = |i: usize| {
@@ -159,7 +159,7 @@ fn a_node_that_cannot_tell_whether_its_vector_counted_sits_out() {
     let (mut federation, facts) = federation();
     let attempt = open(&mut federation, &facts, None);
     let later = ModelState { completed: 2, ..attempt.next };
-    let qc = signed(&federation, &later);
+    let qc = quorum_certificate(&federation, &later);
     transfer(&mut federation, 0, &later, &qc);
     assert!(is_zero(&client_state(&federation, 0)));
     federation.restart(0);
@@ -170,13 +170,13 @@ fn a_node_that_cannot_tell_whether_its_vector_counted_sits_out() {
     let start = sends(out).into_iter().find(|(node, _)| node.0 == 0).unwrap().1;
     assert!(federation.tell(0, &start).is_empty());
     assert_eq!(federation.reports, [(0, ReportCode::TrainingFailed)]);
-    let said = federation.notes.iter().any(|note| note.contains("vector of round 0"));
-    assert!(said, "{:?}", federation.notes);
+    let is_logged = federation.notes.iter().any(|note| note.contains("vector of round 0"));
+    assert!(is_logged, "{:?}", federation.notes);
 }
 
 /// Adam's moment estimates also make the state longer.
 #[test]
-fn a_state_of_three_vectors_is_caught_up_with() {
+fn state_with_adam_moments_can_be_transferred() {
     let adam = job()
         .replace("scaffold = true\n", "")
         .replace("rounds = 3", "rounds = 3\noptimiser = \"adam\"\nmomentum = 0.9");
@@ -185,7 +185,7 @@ fn a_state_of_three_vectors_is_caught_up_with() {
     let initial = federation.job.initial_state();
     assert!(initial.second_moment.is_some());
     let later = ModelState { completed: 2, ..initial };
-    let qc = signed(&federation, &later);
+    let qc = quorum_certificate(&federation, &later);
     transfer(&mut federation, 0, &later, &qc);
 }
 
@@ -193,10 +193,10 @@ fn a_state_of_three_vectors_is_caught_up_with() {
 fn a_state_without_a_control_variate_is_refused_and_none_survives_the_job() {
     let (mut federation, facts) = federation();
     let mut attempt = open(&mut federation, &facts, None);
-    let bare = ModelState { control: None, ..attempt.next.clone() };
-    let qc = signed(&federation, &bare);
-    let (job, round) = (federation.job.hash().0, bare.completed);
-    let (data, certificate) = (bare.encode().into(), Some(qc.encode()));
+    let without_variate = ModelState { control: None, ..attempt.next.clone() };
+    let qc = quorum_certificate(&federation, &without_variate);
+    let (job, round) = (federation.job.hash().0, without_variate.completed);
+    let (data, certificate) = (without_variate.encode().into(), Some(qc.encode()));
     let chunk = StateChunk { job, round, index: 0, count: 1, data, certificate };
     federation.give(0, ToNode::StateChunk(chunk));
     assert_eq!(federation.engines[0].job().unwrap().state().completed, 0);

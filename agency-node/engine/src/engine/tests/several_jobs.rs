@@ -6,7 +6,7 @@ use tributary_job::Job;
 use tributary_secagg::{NodeSet, ServerMessage, ServerRound};
 use tributary_wire::Text;
 use tributary_wire::session::{
-    FromNode, Hello, JobAnswer, JobEnd, JobOutcome, RefusalCode, ToNode,
+    FromNode, Hello, JobDecision, JobEnd, JobOutcome, RefusalCode, ToNode,
 };
 
 use crate::budget_ledger::{BudgetLedger, BudgetLimit};
@@ -15,20 +15,20 @@ use crate::fixtures::wire::charges;
 use crate::fixtures::{Federation, JOB, identity, now, policy, sends, stored_jobs, withdrawal};
 use crate::policy::{EXAMPLE, Policy, resources};
 
-/// From now on another job like the first, which is returned.
-fn next(federation: &mut Federation, nonce: &str) -> Job {
+/// Switches the federation to a copy of its job with another nonce, and returns the new job.
+fn switch_to_new_job(federation: &mut Federation, nonce: &str) -> Job {
     federation.change(|manifest| manifest.nonce = nonce.into());
     federation.job.clone()
 }
 
 /// Returns a federation that has accepted two jobs.
-fn two() -> (Federation, [Job; 2]) {
+fn with_two_jobs() -> (Federation, [Job; 2]) {
     let mut federation = Federation::new(JOB).taking_two().accepted();
-    let jobs = [federation.job.clone(), next(&mut federation, "01")];
+    let jobs = [federation.job.clone(), switch_to_new_job(&mut federation, "01")];
     (federation.accepted(), jobs)
 }
 
-fn two_at_most() -> Policy {
+fn two_job_policy() -> Policy {
     Policy { max_training_jobs: 2, ..policy() }
 }
 
@@ -38,8 +38,8 @@ pub(super) fn end(federation: &mut Federation, job: &Job) {
     federation.give(0, ToNode::JobEnd(end));
 }
 
-fn refusal(answer: JobAnswer) -> (RefusalCode, String) {
-    let JobAnswer::Refused { code, text, .. } = answer else { panic!("accepted") };
+fn refusal(answer: JobDecision) -> (RefusalCode, String) {
+    let JobDecision::Refused { code, text, .. } = answer else { panic!("accepted") };
     (code, text.into_string())
 }
 
@@ -51,7 +51,7 @@ fn hello(federation: &mut Federation) -> Hello {
 /// Returns the jobs for which the first agency replies on reconsidering, and whether it accepts each.
 fn reconsidered_replies(federation: &mut Federation) -> Vec<([u8; 32], bool)> {
     let answer = |frame| match frame {
-        FromNode::JobReply(reply) => (reply.job, reply.answer == JobAnswer::Accepted),
+        FromNode::JobReply(reply) => (reply.job, reply.answer == JobDecision::Accepted),
         other => panic!("an answer expected: {other:?}"),
     };
     federation.reconsider(0).into_iter().map(answer).collect()
@@ -59,7 +59,7 @@ fn reconsidered_replies(federation: &mut Federation) -> Vec<([u8; 32], bool)> {
 
 #[test]
 fn attempts_of_two_jobs_may_overlap_frame_by_frame() {
-    let (mut federation, jobs) = two();
+    let (mut federation, jobs) = with_two_jobs();
     let mut rounds = jobs.clone().map(|job| {
         federation.job = job.clone();
         let (facts, view) = (federation.agree(1), federation.view(0));
@@ -84,8 +84,8 @@ fn attempts_of_two_jobs_may_overlap_frame_by_frame() {
 }
 
 #[test]
-fn a_frame_of_one_job_under_the_name_of_the_other_gets_nothing() {
-    let (mut federation, [first, _]) = two();
+fn frame_sent_under_another_jobs_hash_is_rejected() {
+    let (mut federation, [first, _]) = with_two_jobs();
     let second = std::mem::replace(&mut federation.job, first);
     let (facts, view) = (federation.agree(1), federation.view(0));
     let (_, out) = ServerRound::open(&federation.server(), &facts, view, NodeSet::full(5)).unwrap();
@@ -96,12 +96,12 @@ fn a_frame_of_one_job_under_the_name_of_the_other_gets_nothing() {
 }
 
 #[test]
-fn a_job_too_many_is_asked_for_again_when_another_is_over() {
-    let (mut federation, [first, _]) = two();
-    next(&mut federation, "02");
+fn job_beyond_the_slot_limit_is_busy_until_another_ends() {
+    let (mut federation, [first, _]) = with_two_jobs();
+    switch_to_new_job(&mut federation, "02");
     assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "in job toy and toy".into()));
     end(&mut federation, &first);
-    assert_eq!(federation.answer(0), JobAnswer::Accepted);
+    assert_eq!(federation.answer(0), JobDecision::Accepted);
     assert_eq!(Policy::parse(EXAMPLE).unwrap().max_training_jobs, 2);
     for wrong in [0, 17] {
         let error = Policy::parse(&format!("max_training_jobs = {wrong}\n{EXAMPLE}"))
@@ -115,52 +115,60 @@ fn a_job_too_many_is_asked_for_again_when_another_is_over() {
 fn memory_and_disk_count_over_all_jobs() {
     let job = Federation::new(JOB).job;
     let (memory, disk) =
-        (resources::peak_memory_mib(&job, &two_at_most()), resources::disk_mib(&job));
+        (resources::peak_memory_mib(&job, &two_job_policy()), resources::disk_mib(&job));
     for (what, max_memory_mib, max_disk_mib) in
         [("memory", 2 * memory - 1, 2 * disk), ("disk", 2 * memory, 2 * disk - 1)]
     {
         let mut federation = Federation::new(JOB).accepted();
-        federation.engines[0].set_policy(Policy { max_memory_mib, max_disk_mib, ..two_at_most() });
-        next(&mut federation, "01");
+        federation.engines[0].set_policy(Policy {
+            max_memory_mib,
+            max_disk_mib,
+            ..two_job_policy()
+        });
+        switch_to_new_job(&mut federation, "01");
         let (code, text) = refusal(federation.answer(0));
         assert!(code == RefusalCode::Busy && text.contains(what), "{code}: {text}");
         let (max_memory_mib, max_disk_mib) = (2 * memory, 2 * disk);
-        federation.engines[0].set_policy(Policy { max_memory_mib, max_disk_mib, ..two_at_most() });
-        assert_eq!(federation.answer(0), JobAnswer::Accepted);
+        federation.engines[0].set_policy(Policy {
+            max_memory_mib,
+            max_disk_mib,
+            ..two_job_policy()
+        });
+        assert_eq!(federation.answer(0), JobDecision::Accepted);
     }
 }
 
 #[test]
-fn reservations_count_together_and_a_job_waits_for_what_another_may_leave() {
+fn job_waits_for_budget_that_another_has_reserved() {
     let mut federation = Federation::new(JOB);
     let (first, cost) = (federation.job.clone(), job_cost(&federation.job).unwrap().unwrap());
     // The smallest of these budgets that holds one such job.
     let limits = (1..200).filter_map(|tenths| BudgetLimit::new(f64::from(tenths) / 10.0, 1e-6));
     let limit = limits.step_by(3).find(|limit| limit.fits_job(&cost)).unwrap();
-    let mut book = BudgetLedger::replay(&[]).unwrap();
-    book.register("d", limit, &now().0, &identity(1)).unwrap();
-    federation.engines[0] = Engine::new(federation.setup(0), book);
+    let mut ledger = BudgetLedger::replay(&[]).unwrap();
+    ledger.register("d", limit, &now().0, &identity(1)).unwrap();
+    federation.engines[0] = Engine::new(federation.setup(0), ledger);
     let mut federation = federation.taking_two();
-    assert_eq!(federation.answer(0), JobAnswer::Accepted);
-    next(&mut federation, "01");
+    assert_eq!(federation.answer(0), JobDecision::Accepted);
+    switch_to_new_job(&mut federation, "01");
     assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "in job toy".into()));
     assert_eq!(federation.engines[0].ledger().account("d").unwrap().open.len(), 1);
     end(&mut federation, &first);
-    assert_eq!(federation.answer(0), JobAnswer::Accepted, "nothing was charged");
+    assert_eq!(federation.answer(0), JobDecision::Accepted, "nothing was charged");
 }
 
 #[test]
-fn a_refusal_is_put_off_also_for_a_job_on_another_account() {
+fn budget_refusal_is_deferred_even_for_another_account() {
     let mut federation = Federation::new(JOB);
-    let (first, mut book) =
+    let (first, mut ledger) =
         (federation.job.clone(), BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
-    book.register("e", BudgetLimit::new(0.01, 1e-6).unwrap(), &now().0, &identity(1)).unwrap();
+    ledger.register("e", BudgetLimit::new(0.01, 1e-6).unwrap(), &now().0, &identity(1)).unwrap();
     let mut setup = federation.setup(0);
-    setup.policy = two_at_most();
+    setup.policy = two_job_policy();
     setup.policy.datasets.push("e".into());
     setup.datasets.insert("e".into(), federation.setup(0).datasets.remove("d").unwrap());
-    federation.engines[0] = Engine::new(setup, book);
-    assert_eq!(federation.answer(0), JobAnswer::Accepted);
+    federation.engines[0] = Engine::new(setup, ledger);
+    assert_eq!(federation.answer(0), JobDecision::Accepted);
     federation.change(|manifest| manifest.spec.dataset = "e".into());
     assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "in job toy".into()));
     end(&mut federation, &first);
@@ -169,7 +177,7 @@ fn a_refusal_is_put_off_also_for_a_job_on_another_account() {
 
 #[test]
 fn a_restart_resumes_both_and_the_hello_begins_with_the_one_that_runs() {
-    let (mut federation, jobs) = two();
+    let (mut federation, jobs) = with_two_jobs();
     let facts = [(0, 1), (1, 2)].map(|(job, epoch)| {
         federation.job = jobs[job].clone();
         federation.agree(epoch)
@@ -190,8 +198,8 @@ fn a_restart_resumes_both_and_the_hello_begins_with_the_one_that_runs() {
 }
 
 #[test]
-fn a_job_that_cannot_be_resumed_holds_up_no_other_that_can() {
-    let (mut federation, _) = two();
+fn unresumable_job_does_not_block_a_resumed_one() {
+    let (mut federation, _) = with_two_jobs();
     let mut stored = stored_jobs(&federation.persisted[0]);
     stored.sort_by_key(|job| job.hash() == federation.job.hash().0);
     stored[0].epoch = Some(vec![1, 2, 3]);
@@ -201,17 +209,17 @@ fn a_job_that_cannot_be_resumed_holds_up_no_other_that_can() {
     );
     assert!(engine.resume(&stored[0]).is_err() && engine.resume(&stored[1]).is_ok());
     federation.engines[0] = engine;
-    assert_eq!(federation.answer(0), JobAnswer::Accepted);
+    assert_eq!(federation.answer(0), JobDecision::Accepted);
     assert_eq!(hello(&mut federation).waiting_jobs, [stored[0].hash()]);
 }
 
 #[test]
-fn what_stops_a_job_stops_all_that_it_concerns() {
-    let (mut federation, jobs) = two();
-    let all = |goes_on| jobs.iter().map(|job| (job.hash().0, goes_on)).collect::<Vec<_>>();
+fn suspension_and_withdrawal_stop_every_affected_job() {
+    let (mut federation, jobs) = with_two_jobs();
+    let all = |is_accepted| jobs.iter().map(|job| (job.hash().0, is_accepted)).collect::<Vec<_>>();
     federation.engines[0].suspend("no policy at x");
     assert_eq!(reconsidered_replies(&mut federation), all(false));
-    federation.engines[0].set_policy(two_at_most());
+    federation.engines[0].set_policy(two_job_policy());
     assert_eq!(reconsidered_replies(&mut federation), all(true));
     federation.engines[0].set_withdrawals(vec![withdrawal("d")]);
     assert_eq!(reconsidered_replies(&mut federation), all(false));
@@ -220,12 +228,12 @@ fn what_stops_a_job_stops_all_that_it_concerns() {
 }
 
 #[test]
-fn as_many_offers_wait_as_can_be_taken_and_no_more_are_accepted() {
+fn pending_and_accepted_offers_are_limited_by_slots() {
     for (allowed, second) in [(2, true), (1, false)] {
         let mut federation = Federation::new(JOB).taking_two();
         federation.engines[0].suspend("no policy at x");
         let jobs = ["01", "02", "03"].map(|nonce| {
-            let job = next(&mut federation, nonce);
+            let job = switch_to_new_job(&mut federation, nonce);
             assert_eq!(refusal(federation.answer(0)).0, RefusalCode::NotApproved);
             job.hash().0
         });
@@ -235,8 +243,8 @@ fn as_many_offers_wait_as_can_be_taken_and_no_more_are_accepted() {
 }
 
 #[test]
-fn a_session_is_replaced_within_an_attempt_only_before_the_upload() {
-    let (mut federation, _) = two();
+fn reconnect_during_an_attempt_is_allowed_only_before_upload() {
+    let (mut federation, _) = with_two_jobs();
     assert!(federation.engines[0].may_reconnect(true), "the jobs wait for others");
     let (facts, view) = (federation.agree(1), federation.view(0));
     assert!(!federation.engines[0].may_reconnect(false), "an attempt may be on its way");
@@ -257,8 +265,8 @@ fn a_session_is_replaced_within_an_attempt_only_before_the_upload() {
 }
 
 #[test]
-fn a_book_that_a_command_has_added_to_is_taken_and_no_other() {
-    let (mut federation, _) = two();
+fn external_ledger_is_applied_only_if_it_extends_the_current_one() {
+    let (mut federation, _) = with_two_jobs();
     let mut entries = federation.ledger_entries(0);
     let limit = BudgetLimit::new(1.0, 1e-6).unwrap();
     let register = |entries: &[_]| {

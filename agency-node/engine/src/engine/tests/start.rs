@@ -7,9 +7,9 @@ use tributary_secagg::{
     Digest, EpochFacts, NodeSet, ResultQc, RoundView, ServerMessage, ServerRound,
 };
 use tributary_wire::limits::MAX_STATE_CHUNK_BYTES;
-use tributary_wire::session::{JobAnswer, JobStart, RefusalCode, ReportCode, StateChunk, ToNode};
+use tributary_wire::session::{JobDecision, JobStart, RefusalCode, ReportCode, StateChunk, ToNode};
 
-use super::scaffold::{signed, together};
+use super::scaffold::{assert_variates_consistent, quorum_certificate};
 use crate::engine::StateChange;
 use crate::fixtures::certified::{certify, open_from};
 use crate::fixtures::{Federation, JOB, TABLE, job_without_noise, policy, sends};
@@ -30,7 +30,7 @@ impl FinishedJob {
         state.parameters[0] = 7.5;
         state.momentum[0] = 2.5;
         state.normalisation.mean[0] = 0.25;
-        let certificate = signed(&federation, &state);
+        let certificate = quorum_certificate(&federation, &state);
         Self { federation, state, certificate }
     }
 
@@ -76,13 +76,13 @@ fn round_start(federation: &Federation, facts: &EpochFacts, first: &ModelState) 
     sends(out).into_iter().find(|(node, _)| node.0 == 0).unwrap().1
 }
 
-fn stored(federation: &Federation) -> usize {
+fn stored_initial_states(federation: &Federation) -> usize {
     let is_start = |record: &&StateChange| matches!(record, StateChange::Start { .. });
     federation.persisted[0].iter().filter(is_start).count()
 }
 
 #[test]
-fn no_round_begins_before_the_model_is_here() {
+fn no_round_starts_before_the_initial_model_arrives() {
     let old = FinishedJob::new(JOB);
     let mut next = old.next(JOB).accepted();
     let (facts, first) = (next.agree(1), old.first(&next));
@@ -93,12 +93,12 @@ fn no_round_begins_before_the_model_is_here() {
         next.give(0, piece);
     }
     assert_eq!(next.engines[0].job().unwrap().state(), &first);
-    assert_eq!(stored(&next), 1);
+    assert_eq!(stored_initial_states(&next), 1);
     // The state is sent again to a node that was offline.
     for piece in old.pieces() {
         next.give(0, piece);
     }
-    assert_eq!(stored(&next), 1);
+    assert_eq!(stored_initial_states(&next), 1);
     next.restart(0);
     assert_eq!(next.engines[0].job().unwrap().state(), &first);
     assert_eq!(next.tell(0, &start).len(), 1, "{:?}", next.notes);
@@ -108,7 +108,7 @@ fn no_round_begins_before_the_model_is_here() {
 /// The learning rate decays with the training rounds, which start at round 0 because there is no statistics round. A
 /// node that counted differently would make its control variate inconsistent with the shared one.
 #[test]
-fn a_node_counts_the_rounds_of_training_as_everybody_does() {
+fn continued_job_numbers_training_rounds_consistently() {
     let local = "[training.local]\nepochs = 2\nbatch_size = 2\nlearning_rate = 0.5\ndecay = \
                  0.5\nscaffold = true\n\n[privacy]";
     let job = job_without_noise().replace("[privacy]", local);
@@ -125,7 +125,7 @@ fn a_node_counts_the_rounds_of_training_as_everybody_does() {
         let mut attempt = open_from(&mut next, &facts, None, view, &state);
         previous = certify(&mut next, &mut attempt).digest();
         state = attempt.next;
-        together(&next, &state);
+        assert_variates_consistent(&next, &state);
     }
 }
 
@@ -137,43 +137,45 @@ fn a_node_that_dies_in_the_middle_of_the_transfer_gets_all_of_it_again() {
     let mut next = old.next(&job);
     let large = Policy { max_parameters: 300_000, ..policy() };
     next.engines[0].set_policy(large.clone());
-    assert_eq!(next.answer(0), JobAnswer::Accepted);
+    assert_eq!(next.answer(0), JobDecision::Accepted);
     let [one, two]: [ToNode; 2] = old.pieces().try_into().unwrap();
     next.give(0, one.clone());
     next.restart(0);
     next.engines[0].set_policy(large);
     next.give(0, two.clone());
-    assert!(stored(&next) == 0 && next.reports.is_empty(), "{:?}", next.notes);
-    assert_eq!(next.answer(0), JobAnswer::Accepted);
+    assert!(stored_initial_states(&next) == 0 && next.reports.is_empty(), "{:?}", next.notes);
+    assert_eq!(next.answer(0), JobDecision::Accepted);
     next.give(0, one);
     next.give(0, two);
-    assert_eq!(stored(&next), 1, "{:?}", next.notes);
+    assert_eq!(stored_initial_states(&next), 1, "{:?}", next.notes);
     assert!(next.engines[0].job().unwrap().state() == &old.first(&next));
 }
 
 #[test]
-fn another_state_is_refused_and_the_right_one_still_taken() {
+fn wrong_initial_state_is_rejected_and_the_right_one_accepted() {
     let old = FinishedJob::new(JOB);
     let mut next = old.next(JOB);
-    assert_eq!(next.answer(0), JobAnswer::Accepted);
+    assert_eq!(next.answer(0), JobDecision::Accepted);
     let mut other = FinishedJob::new(JOB);
     other.state.parameters[0] = 8.5;
     for piece in other.pieces() {
         next.give(0, piece);
     }
-    assert_eq!(stored(&next), 0);
+    assert_eq!(stored_initial_states(&next), 0);
     assert_eq!(next.reports, [(0, ReportCode::StateMismatch)]);
     for piece in old.pieces() {
         next.give(0, piece);
     }
-    assert_eq!(stored(&next), 1, "{:?}", next.notes);
+    assert_eq!(stored_initial_states(&next), 1, "{:?}", next.notes);
 }
 
-/// Its state has a sum for each of its evaluations.
+/// The predecessor's state grows with its length, because it holds a sum for each evaluation.
 #[test]
-fn the_policy_bounds_the_job_to_go_on_from_as_well() {
+fn policy_size_limits_apply_to_the_predecessor_job() {
     let old = FinishedJob::new(&JOB.replace("rounds = 3", "rounds = 200"));
-    let JobAnswer::Refused { code, text, .. } = old.next(JOB).answer(0) else { panic!("accepted") };
+    let JobDecision::Refused { code, text, .. } = old.next(JOB).answer(0) else {
+        panic!("accepted")
+    };
     assert_eq!(code, RefusalCode::PolicyOperation);
     assert!(
         text.to_string().contains("the job to continue from: 201 rounds, at most 100"),
@@ -182,18 +184,18 @@ fn the_policy_bounds_the_job_to_go_on_from_as_well() {
 }
 
 #[test]
-fn an_offer_that_does_not_show_where_the_job_starts_from_is_refused() {
+fn offer_without_a_matching_predecessor_is_refused() {
     let old = FinishedJob::new(JOB);
     let other = FinishedJob::new(&JOB.replace("rounds = 3", "rounds = 4"));
     let mut next = old.next(JOB);
     for start in [None, other.next(JOB).start] {
         next.start = start;
-        let JobAnswer::Refused { code, text, .. } = next.answer(0) else { panic!("accepted") };
+        let JobDecision::Refused { code, text, .. } = next.answer(0) else { panic!("accepted") };
         assert_eq!(code, RefusalCode::BadManifest);
         assert!(text.to_string().contains("the job to continue from"), "{text}");
     }
-    // Its parameters would mean something else.
+    // With different feature bounds, the predecessor's parameters would have a different meaning.
     let mut wider = old.next(&JOB.replace("max = 10.0", "max = 20.0"));
-    let JobAnswer::Refused { text, .. } = wider.answer(0) else { panic!("accepted") };
+    let JobDecision::Refused { text, .. } = wider.answer(0) else { panic!("accepted") };
     assert!(text.to_string().contains("data.features must be as in job toy"), "{text}");
 }

@@ -14,14 +14,14 @@ use crate::budget_ledger::BudgetEntry;
 use crate::fixtures::{Federation, JOB, job_without_noise, sends};
 
 /// No model improves by 8 nats, so the second evaluation stops the job, or the first if noise dominates it.
-const STOPS: &str = "\n[evaluation]\nholdout = 0.5\nbins = 4\nevery = 1\nkeep = \"best\"\n\
+const EARLY_STOPPING: &str = "\n[evaluation]\nholdout = 0.5\nbins = 4\nevery = 1\nkeep = \"best\"\n\
     [evaluation.stopping]\nmetric = \"log_loss\"\npatience = 1\nmin_improvement = 8.0\n";
 
 fn federation(job: &str) -> Federation {
     let mut table = String::from("x,y\n");
     (0..10).for_each(|i| table += &format!("{i}.5,{}\n", i % 2));
     let job = job.replace("rounds = 3", "rounds = 6");
-    Federation::with_tables(&format!("{job}{STOPS}"), vec![table; 5]).accepted()
+    Federation::with_tables(&format!("{job}{EARLY_STOPPING}"), vec![table; 5]).accepted()
 }
 
 /// The newest certified state, and its certificate.
@@ -91,13 +91,13 @@ impl Certified {
         &mut self,
         f: &mut Federation,
         facts: &EpochFacts,
-        over: impl Fn(&Self) -> bool,
+        should_stop: impl Fn(&Self) -> bool,
     ) {
-        while !over(self) && f.job.plan().next(&self.state).is_some() {
+        while !should_stop(self) && f.job.plan().next(&self.state).is_some() {
             self.round(f, facts, 0, false);
         }
-        let own = |f: &Federation, i: usize| f.engines[i].job().unwrap().state().clone();
-        assert!((0..5).all(|i| own(f, i) == self.state), "{:?}", f.notes);
+        let node_state = |f: &Federation, i: usize| f.engines[i].job().unwrap().state().clone();
+        assert!((0..5).all(|i| node_state(f, i) == self.state), "{:?}", f.notes);
     }
 
     pub(super) fn end(&self, f: &Federation) -> ToNode {
@@ -111,8 +111,8 @@ impl Certified {
 }
 
 pub(super) fn charged(f: &Federation, i: usize) -> Vec<(u32, u16, Operation)> {
-    let book = f.ledger_entries(i);
-    let entries = book.iter().map(|e| serde_json::from_value(e.body.clone()).unwrap());
+    let ledger_entries = f.ledger_entries(i);
+    let entries = ledger_entries.iter().map(|e| serde_json::from_value(e.body.clone()).unwrap());
     entries
         .filter_map(|entry| match entry {
             BudgetEntry::Charged { charge, .. } => {
@@ -133,13 +133,13 @@ pub(super) fn outcomes(f: &Federation) -> Vec<String> {
 
 /// The attack: the sums say that the job is over, and the aggregator asks for more vectors.
 #[test]
-fn an_aggregator_that_goes_on_after_the_sums_ended_the_job_gets_no_vector() {
+fn no_vector_is_sent_after_early_stopping() {
     for job in [job_without_noise(), JOB.to_owned()] {
         let mut f = federation(&job);
         let facts = f.agree(1);
         let mut certified = Certified::first(&f);
         certified.run_until(&mut f, &facts, |_| false);
-        assert!(f.job.plan().stops(&certified.state));
+        assert!(f.job.plan().stops_early(&certified.state));
         assert!(certified.state.completed <= 5 && f.job.plan().rounds == 13);
         let before: Vec<_> = (0..5).map(|i| charged(&f, i)).collect();
         certified.round(&mut f, &facts, 0, true);
@@ -157,7 +157,7 @@ fn an_aggregator_that_calls_an_unfinished_job_completed_is_contradicted() {
     let facts = f.agree(1);
     let mut certified = Certified::first(&f);
     certified.run_until(&mut f, &facts, |c| c.state.completed == 3);
-    assert!(!f.job.plan().stops(&certified.state), "one evaluation is no reason to stop");
+    assert!(!f.job.plan().stops_early(&certified.state), "one evaluation is no reason to stop");
     let end = certified.end(&f);
     f.give(0, end);
     assert!(outcomes(&f)[0].contains("not completed as the aggregator says"), "{:?}", outcomes(&f));
@@ -178,7 +178,7 @@ fn a_state_with_another_history_than_the_certified_one_is_refused() {
     let facts = f.agree(1);
     let mut certified = Certified::first(&f);
     certified.run_until(&mut f, &facts, |c| c.state.completed == 3);
-    let own = f.engines[0].job().unwrap().state().clone();
+    let node_state = f.engines[0].job().unwrap().state().clone();
     let give = |f: &mut Federation, state: &ModelState| {
         f.reports.clear();
         f.give(
@@ -194,24 +194,24 @@ fn a_state_with_another_history_than_the_certified_one_is_refused() {
         );
         f.reports.clone()
     };
-    assert_eq!(give(&mut f, &own), [], "its own state is no news");
-    let mut other = own.clone();
+    assert_eq!(give(&mut f, &node_state), [], "its own state is no news");
+    let mut other = node_state.clone();
     other.evaluations.as_mut().unwrap().sums[0][0] += 1;
-    let mut shorter = own.clone();
+    let mut shorter = node_state.clone();
     shorter.evaluations.as_mut().unwrap().sums.clear();
-    let mut none = own.clone();
+    let mut none = node_state.clone();
     none.evaluations = None;
-    let mut worse = own.clone();
+    let mut worse = node_state.clone();
     worse.evaluations.as_mut().unwrap().best = None;
     for forged in [other, shorter, none, worse] {
         assert_eq!(give(&mut f, &forged), [(0, ReportCode::StateMismatch)]);
-        assert_eq!(*f.engines[0].job().unwrap().state(), own);
+        assert_eq!(*f.engines[0].job().unwrap().state(), node_state);
     }
 }
 
 /// All evaluations are reserved in advance. Early stopping frees the unused reservation.
 #[test]
-fn a_job_that_ends_early_gives_back_what_it_did_not_use() {
+fn early_stopping_frees_the_unused_reservation() {
     let mut f = federation(JOB);
     let open = f.engines[0].ledger().account("d").unwrap().open.values().next().unwrap();
     // Six evaluations and the spare attempts that they share.
@@ -238,7 +238,7 @@ fn a_job_that_ends_early_gives_back_what_it_did_not_use() {
 /// Killed in the middle of an evaluation, after the charge: the attempt stays charged once, the next one is
 /// another attempt, and the history is what was certified.
 #[test]
-fn killed_in_the_middle_of_an_evaluation_nothing_is_charged_twice_or_forgotten() {
+fn crash_during_evaluation_charges_each_attempt_exactly_once() {
     let mut f = federation(JOB);
     let facts = f.agree(1);
     let mut certified = Certified::first(&f);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tributary_job::catalogue::{Study, StudyRequester};
-use tributary_wire::session::{FromNode, JobAnswer, RefusalCode, StudyAnswer, ToNode, Welcome};
+use tributary_wire::session::{FromNode, JobDecision, RefusalCode, StudyAnswer, ToNode, Welcome};
 use tributary_wire::{PROTOCOL_VERSION, Text};
 
 use super::consent::{Scene, charges, code, up_to_the_charge};
@@ -77,19 +77,19 @@ fn stored(scene: &Scene) -> usize {
 }
 
 #[test]
-fn a_study_is_stored_and_answered_and_once_more_when_the_answer_changes() {
+fn study_is_stored_once_and_answered_on_each_status_change() {
     let (mut scene, study) = (Scene::new(), study("Delays"));
     let (hash, text) = canonical(&study);
     for _ in 0..2 {
         assert_eq!(answer(&offer(&mut scene, &study)), (StudyAnswer::Waits, 0));
         scene.federation.engines[0].hello("again");
     }
-    let Some(StateChange::StudyOffered { study: kept, text: said, .. }) =
+    let Some(StateChange::StudyOffered { study: stored_hash, text: stored_text, .. }) =
         scene.federation.persisted[0].last()
     else {
         panic!("it is not durable")
     };
-    assert_eq!((kept, said, stored(&scene)), (&hash, &text, 1));
+    assert_eq!((stored_hash, stored_text, stored(&scene)), (&hash, &text, 1));
     assert_eq!(scene.kinds(), ["study-offered"]);
 
     offer(&mut scene, &study);
@@ -132,7 +132,7 @@ fn a_study_is_stored_and_answered_and_once_more_when_the_answer_changes() {
 }
 
 #[test]
-fn the_end_of_an_approval_is_said_to_the_second() {
+fn approval_expiry_is_reported_at_the_exact_second() {
     let (mut scene, study) = (Scene::new(), study("Delays"));
     let (hash, _) = canonical(&study);
     offer(&mut scene, &study);
@@ -147,7 +147,7 @@ fn the_end_of_an_approval_is_said_to_the_second() {
 }
 
 #[test]
-fn a_study_of_a_dataset_that_is_not_here_takes_no_room() {
+fn study_of_an_unknown_dataset_is_not_stored() {
     let mut scene = Scene::new();
     let other = Study { dataset: "e".into(), ..study("Delays") };
     for _ in 0..2 {
@@ -156,7 +156,7 @@ fn a_study_of_a_dataset_that_is_not_here_takes_no_room() {
     assert_eq!((stored(&scene), scene.kinds().len()), (0, 0));
 }
 
-/// Only then is a data steward asked.
+/// A data steward is asked only once there is a policy.
 #[test]
 fn a_study_that_waits_without_a_policy_is_answered_again_with_one() {
     let mut scene = Scene::new();
@@ -169,7 +169,7 @@ fn a_study_that_waits_without_a_policy_is_answered_again_with_one() {
 }
 
 #[test]
-fn what_the_terms_exclude_is_answered_with_their_code() {
+fn study_excluded_by_terms_gets_the_terms_answer() {
     let mut scene = Scene::new();
     let text = card("x = { about = \"a number\" }").remove("d").unwrap();
     let restricted = text.replace("\"permission\":\"GRU\"", "\"permission\":\"HMB\"");
@@ -186,7 +186,7 @@ fn what_the_terms_exclude_is_answered_with_their_code() {
 }
 
 #[test]
-fn what_is_no_study_for_this_agency_is_neither_kept_nor_answered() {
+fn invalid_study_offer_is_neither_stored_nor_answered() {
     let mut scene = Scene::new();
     let forged = match scene.federation.study_offer(&study("Delays")) {
         ToNode::StudyOffer(mut offer) => {
@@ -210,7 +210,7 @@ fn what_is_no_study_for_this_agency_is_neither_kept_nor_answered() {
 }
 
 /// Offers `studies` studies from one requester, each of which notifies the stewards.
-fn ask_often(scene: &mut Scene, by: &str, studies: usize) {
+fn offer_many_studies(scene: &mut Scene, by: &str, studies: usize) {
     for i in 0..studies {
         let asked = StudyRequester { by: by.into(), ..study("").asked };
         let study = Study { asked, ..study(&format!("number {i}")) };
@@ -221,13 +221,13 @@ fn ask_often(scene: &mut Scene, by: &str, studies: usize) {
 }
 
 #[test]
-fn studies_without_end_fill_no_disk() {
+fn pending_studies_are_limited_in_total_and_per_requester() {
     let mut scene = Scene::new();
     // One researcher cannot fill the whole queue.
-    ask_often(&mut scene, "researcher/ada", MAX_WAITING);
+    offer_many_studies(&mut scene, "researcher/ada", MAX_WAITING);
     assert_eq!(stored(&scene), MAX_WAITING / 2);
-    ask_often(&mut scene, "researcher/bob", MAX_WAITING);
-    ask_often(&mut scene, "researcher/eve", 1);
+    offer_many_studies(&mut scene, "researcher/bob", MAX_WAITING);
+    offer_many_studies(&mut scene, "researcher/eve", 1);
     assert_eq!(stored(&scene), MAX_WAITING);
     // The study is deferred, not refused.
     assert_eq!(answer(&offer(&mut scene, &study("another"))), (StudyAnswer::Waits, 0));
@@ -240,7 +240,7 @@ fn studies_without_end_fill_no_disk() {
 }
 
 #[test]
-fn studies_that_are_opened_and_closed_in_a_loop_fill_no_disk() {
+fn ended_undecided_studies_are_pruned() {
     let mut scene = Scene::new();
     let first = study("Delays");
     offer(&mut scene, &first);
@@ -264,10 +264,10 @@ fn studies_that_are_opened_and_closed_in_a_loop_fill_no_disk() {
 }
 
 #[test]
-fn where_nobody_is_asked_there_is_room_for_more_studies() {
+fn study_limit_is_higher_if_no_approval_is_required() {
     let mut scene = Scene::new();
     scene.federation.engines[0].set_policy(crate::fixtures::policy());
-    ask_often(&mut scene, "researcher/ada", MAX_WAITING + 1);
+    offer_many_studies(&mut scene, "researcher/ada", MAX_WAITING + 1);
     assert_eq!(stored(&scene), MAX_WAITING + 1);
 }
 
@@ -280,25 +280,28 @@ fn a_job_waits_for_its_study_and_runs_as_soon_as_that_is_approved() {
     assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
     approve(&mut scene, &hash, "v1");
     let sent = scene.federation.reconsider(0);
-    let [FromNode::JobReply(job), FromNode::StudyReply(told)] = sent.as_slice() else {
+    let [FromNode::JobReply(job), FromNode::StudyReply(study_reply)] = sent.as_slice() else {
         panic!("{sent:?}")
     };
-    assert_eq!((&job.answer, told.answer), (&JobAnswer::Accepted, StudyAnswer::Approved));
-    let book = scene.federation.ledger_entries(0);
-    assert_eq!(book.last().unwrap().body["study"], hash.as_str());
+    assert_eq!((&job.answer, study_reply.answer), (&JobDecision::Accepted, StudyAnswer::Approved));
+    let ledger = scene.federation.ledger_entries(0);
+    assert_eq!(ledger.last().unwrap().body["study"], hash.as_str());
     // A changed file invalidates the approval. The job pauses, and a steward is immediately notified about the study.
     *scene.federation.versions[0].lock().unwrap() = Ok("v2".into());
     let sent = scene.federation.reconsider(0);
-    let [FromNode::JobReply(job), FromNode::StudyReply(told)] = sent.as_slice() else {
+    let [FromNode::JobReply(job), FromNode::StudyReply(study_reply)] = sent.as_slice() else {
         panic!("{sent:?}")
     };
-    assert_eq!((code(&job.answer), told.answer), (RefusalCode::NotApproved, StudyAnswer::Waits));
+    assert_eq!(
+        (code(&job.answer), study_reply.answer),
+        (RefusalCode::NotApproved, StudyAnswer::Waits)
+    );
     // The study's next job is accepted without asking a steward.
     let mut next = Scene::new();
     let hash = name_in_job(&mut next, &study("Delays"));
     approve(&mut next, &hash, "v1");
     next.federation.change(|m| m.nonce = "01".into());
-    assert_eq!(next.answer(), JobAnswer::Accepted);
+    assert_eq!(next.answer(), JobDecision::Accepted);
 }
 
 #[test]
@@ -314,32 +317,32 @@ fn revoking_a_study_stops_its_running_job_before_the_next_charge() {
 }
 
 #[test]
-fn three_jobs_take_no_more_than_their_study_may() {
+fn jobs_cannot_exceed_their_studys_epsilon_limit() {
     let scene = Scene::new();
     let cost = job_cost(&scene.federation.job).unwrap().unwrap();
     let identity = scene.federation.setup(0).identity;
     // Builds a ledger with `jobs` open jobs of a study, and computes their total cost.
     let with = |study: &str, jobs: usize| {
-        let mut book = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
+        let mut ledger = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
         for job in 0..jobs {
             let job = format!("job {job}");
-            book.reserve_for("d", (&job, Some(study), None), &cost, &now().0, &identity).unwrap();
+            ledger.reserve_for("d", (&job, Some(study), None), &cost, &now().0, &identity).unwrap();
         }
-        let taken = book.committed_by_study("d", study).unwrap();
-        (book, taken)
+        let committed = ledger.committed_by_study("d", study).unwrap();
+        (ledger, committed)
     };
     let epsilon = f64::midpoint(with("any", 2).1, with("any", 3).1);
     for (before, accepted) in [(1, true), (2, false)] {
         let mut scene = Scene::new();
         let small = Study { epsilon, ..study("Delays") };
-        let (book, _) = with(&canonical(&small).0, before);
+        let (ledger, _) = with(&canonical(&small).0, before);
         let mut setup = scene.federation.setup(0);
         setup.policy = scene.policy();
-        scene.federation.engines[0] = Engine::new(setup, book);
+        scene.federation.engines[0] = Engine::new(setup, ledger);
         let hash = name_in_job(&mut scene, &small);
         approve(&mut scene, &hash, "v1");
         if accepted {
-            assert_eq!(scene.answer(), JobAnswer::Accepted)
+            assert_eq!(scene.answer(), JobDecision::Accepted)
         } else {
             assert_eq!(code(&scene.answer()), RefusalCode::UnknownStudy)
         }
@@ -347,14 +350,14 @@ fn three_jobs_take_no_more_than_their_study_may() {
 }
 
 #[test]
-fn a_question_beside_a_job_takes_from_what_their_study_may() {
+fn query_and_training_job_share_their_studys_epsilon_limit() {
     let mut scene = Scene::new();
-    let mut book = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
+    let mut ledger = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
     let identity = scene.federation.setup(0).identity;
     let mut with = |job: &str, scene: &Scene| {
         let cost = job_cost(&scene.federation.job).unwrap().unwrap();
-        book.reserve_for("d", (job, Some("any"), None), &cost, &now().0, &identity).unwrap();
-        book.committed_by_study("d", "any").unwrap()
+        ledger.reserve_for("d", (job, Some("any"), None), &cost, &now().0, &identity).unwrap();
+        ledger.committed_by_study("d", "any").unwrap()
     };
     let alone = with("trains", &scene);
     scene.federation.change(ask);
@@ -363,13 +366,13 @@ fn a_question_beside_a_job_takes_from_what_their_study_may() {
         let mut scene = Scene::new();
         let hash = name_in_job(&mut scene, &Study { epsilon, ..study("Delays") });
         approve(&mut scene, &hash, "v1");
-        assert_eq!(scene.answer(), JobAnswer::Accepted);
+        assert_eq!(scene.answer(), JobDecision::Accepted);
         scene.federation.change(|m| {
             ask(m);
             m.spec.study = Some(hash);
         });
         if fits {
-            assert_eq!(scene.answer(), JobAnswer::Accepted)
+            assert_eq!(scene.answer(), JobDecision::Accepted)
         } else {
             assert_eq!(code(&scene.answer()), RefusalCode::UnknownStudy)
         }
@@ -378,10 +381,10 @@ fn a_question_beside_a_job_takes_from_what_their_study_may() {
 
 /// No steward reviews the individual job, so it may read only the columns on the card.
 #[test]
-fn what_an_approved_study_reads_is_on_the_card() {
-    let answer = |is_question: bool, cards: BTreeMap<String, String>| {
+fn study_approval_covers_only_columns_on_the_card() {
+    let answer = |is_query: bool, cards: BTreeMap<String, String>| {
         let mut scene = Scene::new();
-        if is_question {
+        if is_query {
             scene.federation.change(ask);
         }
         let hash = name_in_job(&mut scene, &study("Delays"));
@@ -390,28 +393,27 @@ fn what_an_approved_study_reads_is_on_the_card() {
         scene.answer()
     };
     let (x, hidden) = ("x = { about = \"a number\" }", "Y = { hidden = true }");
-    for is_question in [false, true] {
-        let code = |cards| code(&answer(is_question, cards));
+    for is_query in [false, true] {
+        let code = |cards| code(&answer(is_query, cards));
         assert_eq!(code(BTreeMap::new()), RefusalCode::NotApproved);
         assert_eq!(code(card(x)), RefusalCode::NotApproved);
         // A query on a hidden column is refused as if the column were missing, regardless of approvals.
-        let wanted =
-            if is_question { RefusalCode::SchemaMismatch } else { RefusalCode::NotApproved };
+        let wanted = if is_query { RefusalCode::SchemaMismatch } else { RefusalCode::NotApproved };
         assert_eq!(code(card(&format!("{x}, {hidden}"))), wanted);
-        assert_eq!(answer(is_question, card(SHOWN)), JobAnswer::Accepted);
+        assert_eq!(answer(is_query, card(SHOWN)), JobDecision::Accepted);
     }
 }
 
 #[test]
-fn a_study_ends_with_the_access_of_whoever_asked_and_nobody_is_asked_about_it_any_more() {
+fn study_ends_permanently_when_its_requester_loses_access() {
     let mut scene = Scene::new();
-    let (approved, waits) = (study("Delays"), study("Gates"));
+    let (approved, pending) = (study("Delays"), study("Gates"));
     let hash = name_in_job(&mut scene, &approved);
-    offer(&mut scene, &waits);
-    scene.consent.studies.insert(canonical(&waits).0, waits.clone());
+    offer(&mut scene, &pending);
+    scene.consent.studies.insert(canonical(&pending).0, pending.clone());
     approve(&mut scene, &hash, "v1");
     // The end of a study is repeated in each session. An unknown study is not stored.
-    for study in [&approved, &waits, &approved, &study("Runways")] {
+    for study in [&approved, &pending, &approved, &study("Runways")] {
         assert_eq!(end(&mut scene, study), []);
     }
     let ends = scene.federation.persisted[0].iter().filter_map(|record| match record {
@@ -422,7 +424,7 @@ fn a_study_ends_with_the_access_of_whoever_asked_and_nobody_is_asked_about_it_an
     });
     let ends: Vec<_> = ends.collect();
     let [(first, revoked), (second, denied)] = &ends[..] else { panic!("{ends:?}") };
-    assert_eq!((first, second), (&hash, &canonical(&waits).0));
+    assert_eq!((first, second), (&hash, &canonical(&pending).0));
     assert!(revoked.contains("revoked by the aggregator") && revoked.ends_with("any more"));
     assert!(denied.contains("denied by the aggregator"), "{denied}");
     assert_eq!(scene.kinds()[2..], ["study-revoked", "study-denied"]);

@@ -17,12 +17,12 @@ fn uploads(federation: &Federation, i: usize) -> Vec<(u32, u16)> {
     federation.ledger_entries(i).iter().filter_map(attempts).collect()
 }
 
-fn first(job: &str) -> Federation {
+fn version_1_federation(job: &str) -> Federation {
     Federation::of_version(job, vec![TABLE.to_owned(); 5], 1)
 }
 
 #[test]
-fn without_noise_a_round_may_be_made_again_with_the_same_vector_alone() {
+fn noise_free_round_may_be_repeated_only_with_the_same_vector() {
     let mut federation = Federation::new(&job_without_noise()).accepted();
     let (facts, everybody) = (federation.agree(1), NodeSet::full(5));
     federation.attempt(0, &facts, everybody.clone());
@@ -58,9 +58,9 @@ fn without_noise_a_round_may_be_made_again_with_the_same_vector_alone() {
 }
 
 #[test]
-fn without_noise_a_part_of_the_roster_gets_no_sum() {
+fn noise_free_round_rejects_a_partial_cohort() {
     let partial = NodeSet::from_nodes(5, (0..4).map(tributary_secagg::NodeIndex));
-    let mut exact = first(&job_without_noise()).accepted();
+    let mut exact = version_1_federation(&job_without_noise()).accepted();
     let facts = exact.agree(1);
     exact.attempt(0, &facts, partial.clone());
     assert_eq!(exact.reports, [0, 1, 2, 3].map(|i| (i, ReportCode::ProtocolFault)));
@@ -74,7 +74,7 @@ fn without_noise_a_part_of_the_roster_gets_no_sum() {
 
 #[test]
 fn without_noise_a_round_of_the_first_version_is_uploaded_once_across_restarts_and_epochs() {
-    let mut federation = first(&job_without_noise()).accepted();
+    let mut federation = version_1_federation(&job_without_noise()).accepted();
     assert!(federation.engines[0].ledger().status("d").unwrap().unprotected);
     let facts = federation.agree(1);
     let everybody = NodeSet::full(5);

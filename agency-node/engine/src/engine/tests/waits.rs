@@ -1,22 +1,22 @@
 //! Tests of temporary stops: a missing policy and an unwritable disk.
 
 use tributary_secagg::{NodeSet, ServerMessage, ServerRound};
-use tributary_wire::session::{FromNode, JobAnswer, RefusalCode, Report, ReportCode};
+use tributary_wire::session::{FromNode, JobDecision, RefusalCode, Report, ReportCode};
 
 use crate::engine::Output;
 use crate::fixtures::{Federation, JOB, policy, sends};
 
 fn not_approved(sent: &[FromNode]) -> bool {
     let [FromNode::JobReply(reply)] = sent else { return false };
-    matches!(&reply.answer, JobAnswer::Refused { code: RefusalCode::NotApproved, .. })
+    matches!(&reply.answer, JobDecision::Refused { code: RefusalCode::NotApproved, .. })
 }
 
 fn accepted(sent: &[FromNode]) -> bool {
-    matches!(sent, [FromNode::JobReply(reply)] if reply.answer == JobAnswer::Accepted)
+    matches!(sent, [FromNode::JobReply(reply)] if reply.answer == JobDecision::Accepted)
 }
 
 #[test]
-fn without_a_policy_a_job_stands_still_and_goes_on_when_there_is_one_again() {
+fn job_pauses_without_a_policy_and_resumes_with_one() {
     let mut federation = Federation::new(JOB).accepted();
     let facts = federation.agree(1);
     federation.engines[0].suspend("no policy at x");
@@ -41,7 +41,7 @@ fn an_offer_without_a_policy_waits_for_one_and_is_not_refused() {
     let strict = crate::policy::Policy { datasets: Vec::new(), ..policy() };
     federation.engines[0].set_policy(strict);
     federation.engines[0].suspend("no policy at x");
-    let JobAnswer::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };
+    let JobDecision::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };
     assert_eq!((code, text.as_str()), (RefusalCode::NotApproved, ""));
     assert_eq!(federation.reconsider(0), []);
     federation.engines[0].set_policy(policy());
@@ -49,7 +49,7 @@ fn an_offer_without_a_policy_waits_for_one_and_is_not_refused() {
 }
 
 #[test]
-fn an_attempt_that_cannot_be_written_down_is_given_up_with_a_reason() {
+fn write_failure_abandons_the_attempt_with_a_disk_error() {
     let mut federation = Federation::new(JOB).accepted();
     let facts = federation.agree(1);
     assert!(federation.engines[0].handle_write_failure().is_empty(), "no attempt runs");
@@ -58,15 +58,15 @@ fn an_attempt_that_cannot_be_written_down_is_given_up_with_a_reason() {
     let start = sends(out).into_iter().find(|(node, _)| node.0 == 0).unwrap().1;
     assert!(matches!(start, ServerMessage::RoundStart(_)));
     federation.tell(0, &start);
-    let said = federation.engines[0].handle_write_failure();
-    let reports: Vec<&Report> = said
+    let outputs = federation.engines[0].handle_write_failure();
+    let reports: Vec<&Report> = outputs
         .iter()
         .filter_map(|output| match output {
             Output::Send(FromNode::Report(report)) => Some(report),
             _ => None,
         })
         .collect();
-    let [report] = reports[..] else { panic!("one report expected: {said:?}") };
+    let [report] = reports[..] else { panic!("one report expected: {outputs:?}") };
     assert_eq!((report.round, report.attempt, report.code), (0, 0, ReportCode::DiskError));
     assert!(!federation.engines[0].in_attempt());
 }

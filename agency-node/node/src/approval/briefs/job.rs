@@ -152,15 +152,16 @@ fn privacy_section(privacy: &PrivacySummary) -> Section {
 }
 
 fn budget_section(budget: &BudgetImpact) -> Section {
-    let times = [
+    let periods = [
         ("over all jobs", budget.committed, budget.would_be, budget.limit),
         ("in the last year", budget.year, budget.year_would_be, budget.year_limit),
     ];
     let row = |(time, now, after, limit): (&str, f64, f64, f64)| {
         [time.to_owned(), format!("{now:.3}"), format!("{after:.3}"), limit.to_string()]
     };
-    let beyond = times.iter().filter(|(_, _, after, limit)| after > limit);
-    let beyond = beyond.map(|(time, ..)| format!("It does not fit: {time} it exceeds the limit."));
+    let over_limit = periods.iter().filter(|(_, _, after, limit)| after > limit);
+    let over_limit =
+        over_limit.map(|(time, ..)| format!("It does not fit: {time} it exceeds the limit."));
     let share = budget.share.map(|share| {
         format!(
             "This query takes up to {:.2} % of the whole budget: less if no attempt has to be repeated.",
@@ -171,14 +172,14 @@ fn budget_section(budget: &BudgetImpact) -> Section {
         Table::new_numeric("Budget cost of the job", ["epsilon", "now", "with this job", "limit"]);
     Section::new("Budget")
         .paragraph(format!("According to the budget ledger, at delta {:e}:", budget.delta))
-        .table(table.rows(times.map(row)))
-        .warn(beyond)
+        .table(table.rows(periods.map(row)))
+        .warn(over_limit)
         .paragraph(share.unwrap_or_default())
 }
 
 fn roster_table(roster: &[RosterMember]) -> Table {
     let row = |member: &RosterMember| {
-        let known = match member.pin.as_str() {
+        let pin_status = match member.pin.as_str() {
             "own" => Text::from("this agency"),
             "pinned" => Text::from("its key is pinned"),
             "unknown" => Text::strong("its key is not pinned here"),
@@ -187,7 +188,7 @@ fn roster_table(roster: &[RosterMember]) -> Table {
                 escape_markdown(other)
             )),
         };
-        [Text::from(&member.agency), Text::from(&member.fingerprint), known]
+        [Text::from(&member.agency), Text::from(&member.fingerprint), pin_status]
     };
     let headings = ["agency", "key", "known here"];
     Table::new_text("Agencies of the job", headings).rows(roster.iter().map(row))

@@ -20,11 +20,11 @@ pub fn status_section(state: &str, why: &str, first_offered: &str, warnings: &[S
 /// Renders the approvals of a job or study and the number still needed, or the `refusal` that cancelled them.
 fn approvals_section(
     approvals: &[ApprovalSummary],
-    people: u32,
+    required_approvals: u32,
     refusal: Option<String>,
 ) -> Section {
-    let line = |given: &ApprovalSummary| {
-        let ApprovalSummary { steward, issued, expires, dataset_version, problem } = given;
+    let line = |approval: &ApprovalSummary| {
+        let ApprovalSummary { steward, issued, expires, dataset_version, problem } = approval;
         let version = match dataset_version.as_str() {
             ANY_VERSION => "every version".to_owned(),
             version => format!("version {version}"),
@@ -36,15 +36,15 @@ fn approvals_section(
             ),
         }
     };
-    let valid = approvals.iter().filter(|given| given.problem.is_none()).count();
-    let missing = match (people as usize).saturating_sub(valid) {
+    let valid = approvals.iter().filter(|approval| approval.problem.is_none()).count();
+    let missing = match (required_approvals as usize).saturating_sub(valid) {
         0 => None,
-        _ if people < 2 => None,
+        _ if required_approvals < 2 => None,
         1 => Some("one more approval is needed".to_owned()),
         missing => Some(format!("{missing} more approvals are needed")),
     };
-    let missing =
-        missing.map(|more| format!("{valid} of {people} people have approved it: {more}"));
+    let missing = missing
+        .map(|more| format!("{valid} of {required_approvals} people have approved it: {more}"));
     let undecided = approvals.is_empty().then(|| "no decision has been made yet".to_owned());
     let section = Section::new("Approvals");
     match refusal {

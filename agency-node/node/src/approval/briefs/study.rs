@@ -25,7 +25,7 @@ pub fn study_sections(brief: &StudyBrief) -> Vec<Section> {
             approvals,
         ];
     }
-    let later = "A job still needs your approval if its model's documents name this agency, if its bounds were read from a \
+    let approval_exceptions = "A job still needs your approval if its model's documents name this agency, if its bounds were read from a \
      table, or if it uses a custom network, unless your approval covers those (`--own-networks`).";
     vec![
         requester_section(brief),
@@ -41,7 +41,7 @@ pub fn study_sections(brief: &StudyBrief) -> Vec<Section> {
                  jobs need no further approval; the policy's bounds hold for all of them.",
                 study.dataset, study.until
             ))
-            .paragraph(Text::from_markdown(if brief.may_train() { later } else { "" })),
+            .paragraph(Text::from_markdown(if brief.may_train() { approval_exceptions } else { "" })),
         columns_section(brief),
         budget_section(brief),
         terms_section(brief),
@@ -93,12 +93,13 @@ fn columns_section(brief: &StudyBrief) -> Section {
         (false, true) => format!("those that the dataset's card shows: {names}"),
         (false, false) => names,
     };
-    let about = |columns: &[String], describe: &dyn Fn(String) -> String| {
+    let describe_if_any = |columns: &[String], describe: &dyn Fn(String) -> String| {
         (!columns.is_empty()).then(|| describe(columns.join(", ")))
     };
-    let hidden =
-        about(hidden, &|names| format!("your card hides {names}, which the study does not change"));
-    let others = about(not_on_card, &|names| {
+    let hidden = describe_if_any(hidden, &|names| {
+        format!("your card hides {names}, which the study does not change")
+    });
+    let others = describe_if_any(not_on_card, &|names| {
         format!("your card does not have {names}: approving the study makes them readable")
     });
     Section::new("Which columns its jobs read")
@@ -113,11 +114,11 @@ fn budget_section(brief: &StudyBrief) -> Section {
         lines.push(("spent by them so far", format!("{:.3}", budget.taken)));
         lines.push(("left for all jobs", format!("{:.3} of {}", budget.left, budget.limit)));
     }
-    let none = brief.budget.is_none().then_some("The dataset has no budget here.");
+    let absence_note = brief.budget.is_none().then_some("The dataset has no budget here.");
     Section::new("Budget")
         .paragraph("In epsilon, according to the budget ledger:")
         .facts(lines)
-        .warn(none)
+        .warn(absence_note)
 }
 
 /// How the study fits each code of its dataset's terms.
@@ -130,13 +131,13 @@ pub fn terms_section(brief: &StudyBrief) -> Section {
         };
         [Text::from(code), Text::from(words), fits]
     };
-    let none = match (&brief.terms_problem, &brief.terms[..]) {
+    let absence_note = match (&brief.terms_problem, &brief.terms[..]) {
         (None, []) => "There are none, since the dataset has no card.",
         _ => "",
     };
     let table = Table::new_text("How the study fits the terms", ["code", "meaning", "this study"]);
     Section::new("Terms of the dataset")
-        .paragraph(none)
+        .paragraph(absence_note)
         .warn(&brief.terms_problem)
         .table(table.rows(brief.terms.iter().map(row)))
 }

@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 use tributary_daemon::detached;
 use tributary_job::Manifest;
 use tributary_job::catalogue::Study;
-use tributary_wire::session::{FromNode, JobAnswer, RefusalCode, RefusalDetail, StudyAnswer};
+use tributary_wire::session::{FromNode, JobDecision, RefusalCode, RefusalDetail, StudyAnswer};
 
 use self::retries::{HookAction, RetrySchedule};
 use self::run::{PendingJob, run};
@@ -34,9 +34,9 @@ const DATABASE_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Returns the hex hashes of the jobs and studies in these outputs, each with whether it needs a steward's approval. A
 /// new policy or card can remove that need, by authorising a request or excluding a study.
 pub fn approval_needs(outputs: &[Output]) -> Vec<(String, bool)> {
-    let is_for_steward = |answer: &JobAnswer| match answer {
+    let is_for_steward = |answer: &JobDecision| match answer {
         // No decision is possible while the dataset is unreadable or the model is missing.
-        JobAnswer::Refused { code: RefusalCode::NotApproved, detail, .. } => {
+        JobDecision::Refused { code: RefusalCode::NotApproved, detail, .. } => {
             !detail.is_some_and(RefusalDetail::replaces_code)
         }
         _ => false,
@@ -53,7 +53,7 @@ pub fn approval_needs(outputs: &[Output]) -> Vec<(String, bool)> {
         Output::Persist(StateChange::Requested { job, .. }) if waits(job) => {
             Some((job.clone(), true))
         }
-        Output::Send(FromNode::JobReply(reply)) if reply.answer == JobAnswer::Accepted => {
+        Output::Send(FromNode::JobReply(reply)) if reply.answer == JobDecision::Accepted => {
             Some((hex::encode(reply.job), false))
         }
         Output::Send(FromNode::StudyReply(reply)) => {
@@ -67,7 +67,7 @@ pub fn approval_needs(outputs: &[Output]) -> Vec<(String, bool)> {
 /// Handle of the task that runs the program for each unnotified request. Dropping it stops the task.
 #[derive(Debug, Default)]
 pub struct Hook {
-    calls: Option<(Arc<Notify>, JoinHandle<()>)>,
+    worker: Option<(Arc<Notify>, JoinHandle<()>)>,
 }
 
 impl Hook {
@@ -76,18 +76,18 @@ impl Hook {
     pub fn new(command: &[String], storage: &Storage) -> Self {
         let Some((program, arguments)) = command.split_first() else { return Self::default() };
         let wake = Arc::new(Notify::new());
-        let calls = HookWorker {
+        let worker = HookWorker {
             program: program.clone(),
             arguments: arguments.to_vec(),
             storage: storage.clone(),
             retries: RetrySchedule::default(),
         };
-        Self { calls: Some((wake.clone(), tokio::spawn(calls.run_loop(wake)))) }
+        Self { worker: Some((wake.clone(), tokio::spawn(worker.run_loop(wake)))) }
     }
 
     /// Wakes the task because there is a new request. Does not block.
     pub fn notify(&self) {
-        if let Some((wake, _)) = &self.calls {
+        if let Some((wake, _)) = &self.worker {
             wake.notify_one();
         }
     }
@@ -95,8 +95,8 @@ impl Hook {
 
 impl Drop for Hook {
     fn drop(&mut self) {
-        if let Some((_, calls)) = &self.calls {
-            calls.abort();
+        if let Some((_, worker)) = &self.worker {
+            worker.abort();
         }
     }
 }

@@ -26,7 +26,7 @@ pub(super) struct RetrySchedule(BTreeMap<String, Failures>);
 #[derive(Debug, Default)]
 struct Failures {
     times: usize,
-    /// When the next one is due; `None` if there is none.
+    /// The time of the next retry, or `None` if retries have ended.
     due: Option<Instant>,
 }
 

@@ -8,9 +8,9 @@ use tributary_daemon::detached;
 /// A job or a study that waits for a data steward.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct PendingJob {
-    /// Its hash, hex.
+    /// The hash of the job or study, in hex.
     pub(super) job: String,
-    /// Its name.
+    /// The job's name, or `study-` followed by a prefix of the study's hash.
     pub(super) name: String,
     /// The dataset that it asks for.
     pub(super) dataset: String,

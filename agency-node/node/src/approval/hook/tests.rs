@@ -14,12 +14,12 @@ fn job(name: &str) -> PendingJob {
 }
 
 #[test]
-fn only_what_waits_for_a_steward_is_asked() {
-    let asked_for = Federation::new(JOB).job;
-    let hash = asked_for.hash();
+fn only_jobs_awaiting_approval_need_a_steward() {
+    let offered = Federation::new(JOB).job;
+    let hash = offered.hash();
     let outputs = |code, detail| {
-        let (job, manifest) = (hash.to_string(), asked_for.text().to_owned());
-        let answer = JobAnswer::Refused { code, detail, text: Text::clipped("any wording") };
+        let (job, manifest) = (hash.to_string(), offered.text().to_owned());
+        let answer = JobDecision::Refused { code, detail, text: Text::clipped("any wording") };
         vec![
             Output::Persist(StateChange::Requested { job, manifest, at: String::new() }),
             Output::Send(FromNode::JobReply(JobReply { job: hash.0, answer, source: None })),
@@ -28,15 +28,15 @@ fn only_what_waits_for_a_steward_is_asked() {
     let waits = outputs(RefusalCode::NotApproved, None);
     assert_eq!(approval_needs(&waits), [(hash.to_string(), true)]);
     assert_eq!(approval_needs(&outputs(RefusalCode::OutsideHours, None)), []);
-    let is_gone = outputs(RefusalCode::NotApproved, Some(RefusalDetail::DatasetUnreadable));
-    assert_eq!(approval_needs(&is_gone), [], "nobody can decide anything");
-    let reply = JobReply { job: hash.0, answer: JobAnswer::Accepted, source: None };
-    let goes_on = [Output::Send(FromNode::JobReply(reply))];
-    assert_eq!(approval_needs(&goes_on), [(hash.to_string(), false)]);
+    let unreadable = outputs(RefusalCode::NotApproved, Some(RefusalDetail::DatasetUnreadable));
+    assert_eq!(approval_needs(&unreadable), [], "nobody can decide anything");
+    let reply = JobReply { job: hash.0, answer: JobDecision::Accepted, source: None };
+    let accepted = [Output::Send(FromNode::JobReply(reply))];
+    assert_eq!(approval_needs(&accepted), [(hash.to_string(), false)]);
 }
 
 #[test]
-fn a_study_that_waits_is_asked_about_too() {
+fn pending_study_needs_a_steward() {
     let outputs = |answer| {
         let reply = StudyReply { study: [7; 32], answer, until: 0, message: Default::default() };
         vec![Output::Send(FromNode::StudyReply(reply))]
@@ -53,13 +53,13 @@ fn the_job_is_in_the_environment_and_nothing_is_expanded() {
     let script = "printf '%s %s %s %s' \"$TRIBUTARY_JOB\" \"$TRIBUTARY_JOB_NAME\" \"$TRIBUTARY_DATASET\" \"$1\" > \"$0\"";
     let arguments = ["-c", script, out.to_str().unwrap(), "$(id) *"].map(str::to_owned);
     run("/bin/sh", &arguments, &job("a $(id) `id`; b"), TIMEOUT).unwrap();
-    let said = std::fs::read_to_string(&out).unwrap();
-    assert_eq!(said, "4fe1 a $(id) `id`; b d $(id) *");
+    let output = std::fs::read_to_string(&out).unwrap();
+    assert_eq!(output, "4fe1 a $(id) `id`; b d $(id) *");
 }
 
 #[cfg(unix)]
 #[test]
-fn a_program_that_fails_or_hangs_is_named_and_harms_nothing() {
+fn failing_hanging_or_missing_program_returns_an_error() {
     let fails = run("/bin/sh", &["-c".into(), "exit 3".into()], &job("j"), TIMEOUT);
     assert!(fails.unwrap_err().contains("exit status: 3"));
     let hangs = run("/bin/sleep", &["60".into()], &job("j"), Duration::from_millis(100));
@@ -74,26 +74,26 @@ fn a_program_that_fails_or_hangs_is_named_and_harms_nothing() {
 async fn a_call_that_has_outlived_its_hook_ends_before_the_next_begins() {
     let dir = tempfile::tempdir().unwrap();
     let storage = Storage::open(dir.path()).await.unwrap();
-    let called = dir.path().join("called");
+    let call_log = dir.path().join("called");
     let script = "echo begins >> \"$0\"; sleep 0.2; echo ends >> \"$0\"";
     let calls = || HookWorker {
         program: "/bin/sh".into(),
-        arguments: ["-c", script, called.to_str().unwrap()].map(str::to_owned).into(),
+        arguments: ["-c", script, call_log.to_str().unwrap()].map(str::to_owned).into(),
         storage: storage.clone(),
         retries: RetrySchedule::default(),
     };
     let first = calls();
     let first = tokio::spawn(async move { first.run(job("first")).await });
-    while !called.exists() {
+    while !call_log.exists() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     first.abort();
     calls().run(job("second")).await.unwrap();
-    assert_eq!(std::fs::read_to_string(&called).unwrap(), "begins\nends\nbegins\nends\n");
+    assert_eq!(std::fs::read_to_string(&call_log).unwrap(), "begins\nends\nbegins\nends\n");
 }
 
 #[tokio::test]
-async fn a_database_that_cannot_answer_is_asked_again_soon_and_no_failure_is_forgotten() {
+async fn database_error_is_retried_and_keeps_the_retry_schedule() {
     let dir = tempfile::tempdir().unwrap();
     let storage = Storage::open(dir.path()).await.unwrap();
     let (program, arguments, retries) = (String::new(), Vec::new(), RetrySchedule::default());
@@ -107,7 +107,7 @@ async fn a_database_that_cannot_answer_is_asked_again_soon_and_no_failure_is_for
 
 /// A title may contain any characters, so it is not passed in the variable for a job's name.
 #[tokio::test]
-async fn a_study_is_told_by_its_hash_and_its_title_apart() {
+async fn study_name_is_its_hash_and_the_title_is_separate() {
     let dir = tempfile::tempdir().unwrap();
     let storage = Storage::open(dir.path()).await.unwrap();
     let study = crate::fixtures::studies::study("a title; $(id)");
@@ -131,7 +131,7 @@ async fn a_study_is_told_by_its_hash_and_its_title_apart() {
 
 #[cfg(unix)]
 #[tokio::test]
-async fn a_job_is_told_until_a_call_has_ended_well_and_then_never_again() {
+async fn hook_is_retried_until_it_succeeds_once() {
     let dir = tempfile::tempdir().unwrap();
     let storage = Storage::open(dir.path()).await.unwrap();
     let offered = Federation::new(JOB).job;
@@ -140,15 +140,15 @@ async fn a_job_is_told_until_a_call_has_ended_well_and_then_never_again() {
     storage.persist(&requested).await.unwrap();
     // Without a program nothing happens.
     Hook::new(&[], &storage).notify();
-    let called = dir.path().join("called");
+    let call_log = dir.path().join("called");
     let script = |end: &str| {
         let line = format!("echo \"$TRIBUTARY_JOB_NAME\" >> \"$0\"; {end}");
-        ["/bin/sh", "-c", &line, called.to_str().unwrap()].map(str::to_owned)
+        ["/bin/sh", "-c", &line, call_log.to_str().unwrap()].map(str::to_owned)
     };
     let calls = |lines: usize| {
-        let called = called.clone();
+        let call_log = call_log.clone();
         async move {
-            while std::fs::read_to_string(&called).unwrap_or_default().lines().count() < lines {
+            while std::fs::read_to_string(&call_log).unwrap_or_default().lines().count() < lines {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         }
@@ -169,5 +169,5 @@ async fn a_job_is_told_until_a_call_has_ended_well_and_then_never_again() {
     drop(hook);
     let _third = Hook::new(&script("exit 0"), &storage);
     tokio::time::sleep(Duration::from_millis(200)).await;
-    assert_eq!(std::fs::read_to_string(&called).unwrap(), "toy\ntoy\n");
+    assert_eq!(std::fs::read_to_string(&call_log).unwrap(), "toy\ntoy\n");
 }

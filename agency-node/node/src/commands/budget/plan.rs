@@ -95,8 +95,8 @@ impl PlanArgs {
         let request = self.request()?;
         let storage = self.dir.open()?.storage().await?;
         let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
-        let wanted = |name: &String| self.dataset.as_ref().is_none_or(|only| only == name);
-        let accounts = ledger.accounts().iter().filter(|(name, _)| wanted(name));
+        let is_selected = |name: &String| self.dataset.as_ref().is_none_or(|only| only == name);
+        let accounts = ledger.accounts().iter().filter(|(name, _)| is_selected(name));
         let forecasts: Vec<_> =
             accounts.map(|(name, account)| request.forecast(name, account)).collect();
         if forecasts.is_empty() {
@@ -190,7 +190,7 @@ impl Request {
 /// Returns the maximum number of main attempts with which a job fits.
 fn max_affordable_rounds(cost: &JobCost, fits: impl Fn(&JobCost) -> bool) -> u32 {
     let Some(main) = cost.main_operation() else { return 0 };
-    let with = |attempts: u32| {
+    let fits_attempts = |attempts: u32| {
         let mut other = cost.clone();
         if let Some(planned) = other.releases.get_mut(&main) {
             planned.count = attempts;
@@ -199,10 +199,10 @@ fn max_affordable_rounds(cost: &JobCost, fits: impl Fn(&JobCost) -> bool) -> u32
     };
     let planned = cost.releases.get(&main).map_or(1, |planned| planned.count);
     let mut bound = planned.max(1);
-    while bound < u32::MAX && with(bound) {
+    while bound < u32::MAX && fits_attempts(bound) {
         bound = bound.saturating_mul(2);
     }
-    largest_fitting(bound, with)
+    largest_fitting(bound, fits_attempts)
 }
 
 impl fmt::Display for Forecast {
@@ -255,7 +255,7 @@ mod tests {
 
     const AT: &str = "2025-01-01T00:00:00Z";
 
-    fn book(identity: &Identity) -> BudgetLedger {
+    fn new_ledger(identity: &Identity) -> BudgetLedger {
         let mut ledger = BudgetLedger::replay(&[]).unwrap();
         let limit = BudgetLimit::new(4.0, 1e-6).unwrap();
         ledger.register("flights", limit, AT, identity).unwrap();
@@ -283,9 +283,9 @@ mod tests {
     }
 
     #[test]
-    fn the_forecast_is_what_the_book_does() {
+    fn forecast_matches_the_ledger() {
         let identity = Identity::generate().unwrap();
-        let mut ledger = book(&identity);
+        let mut ledger = new_ledger(&identity);
         let forecast = |ledger: &BudgetLedger, attempts| {
             request(attempts).forecast("flights", &ledger.accounts()["flights"])
         };
@@ -308,23 +308,23 @@ mod tests {
 
     /// Each attempt of a query uses the share of the budget that the researcher was shown.
     #[test]
-    fn a_question_is_forecast_like_any_job() {
+    fn query_is_forecast_like_any_job() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("question.toml");
         std::fs::write(&path, crate::fixtures::questions::QUESTION).unwrap();
         let request = Request::from_job_file(&path).unwrap();
-        let ledger = book(&Identity::generate().unwrap());
+        let ledger = new_ledger(&Identity::generate().unwrap());
         let account = &ledger.accounts()["flights"];
         let planned = &request.cost.releases[&request.cost.main_operation().unwrap()];
         let release = Release::derive(planned.parameters.as_ref().unwrap()).unwrap();
-        let told = account.limit.terms().share_of(&release).unwrap();
+        let displayed_share = account.limit.terms().share_of(&release).unwrap();
         let forecast = request.forecast("flights", account);
-        assert!((forecast.share / told / f64::from(planned.count) - 1.0).abs() < 1e-6);
-        assert_eq!(forecast.largest_rounds, (1.0 / told) as u32);
+        assert!((forecast.share / displayed_share / f64::from(planned.count) - 1.0).abs() < 1e-6);
+        assert_eq!(forecast.largest_rounds, (1.0 / displayed_share) as u32);
     }
 
     #[test]
-    fn a_job_without_noise_has_no_cost() {
+    fn malformed_job_file_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("job.toml");
         std::fs::write(&path, "name = 1").unwrap();

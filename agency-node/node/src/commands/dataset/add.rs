@@ -22,7 +22,7 @@ use crate::state::storage::{DatasetRow, Source};
 
 /// The default epsilon limit of a dataset.
 pub(crate) const DEFAULT_EPSILON: f64 = 4.0;
-/// The delta of that budget.
+/// The default delta of a dataset's budget.
 pub(crate) const DEFAULT_DELTA: f64 = 1e-6;
 
 // The options of `dataset add`.
@@ -128,9 +128,9 @@ impl AddArgs {
             Some(declared) => declared,
             None => default_declared_records(&dir, name.as_str(), rows).await?,
         };
-        let named =
+        let count_warning =
             self.declared_records.and_then(|n| declared_count_warning(name.as_str(), n, rows));
-        if let Some(remark) = named {
+        if let Some(remark) = count_warning {
             eprintln!("warning: {remark}");
         }
         let name = name.as_str();
@@ -171,7 +171,7 @@ pub(super) async fn register_dataset(
     let content = content.with_context(|| format!("reading {}", path.display()))?;
     let compared = storage.datasets().await?;
     let mut copies = duplicates::duplicates_of(path, &content, &compared);
-    let _book = ledger_handover::lock_ledger(dir.path(), "dataset add").await?;
+    let _ledger_lock = ledger_handover::lock_ledger(dir.path(), "dataset add").await?;
     if let Some(row) = storage.withdrawn().await?.get(name) {
         bail!(
             "{name} has been withdrawn since {}, and no job can use it again: choose another name",
@@ -241,13 +241,13 @@ pub(super) async fn register_dataset(
     context::record_event(&storage, &event).await?;
     let account = ledger.account_name(name).unwrap_or(name);
     let status = ledger.status(name).context("the dataset has no budget")?;
-    let whose = if account == name {
+    let budget_label = if account == name {
         "budget".to_owned()
     } else {
         format!("shares the budget of {account}:")
     };
     println!(
-        "{name}: {} records declared to others; {whose} epsilon {} at delta {:e} per {}, over all jobs",
+        "{name}: {} records declared to others; {budget_label} epsilon {} at delta {:e} per {}, over all jobs",
         row.declared_records, status.limit, status.delta, status.unit
     );
     Ok(true)
@@ -258,8 +258,8 @@ fn has_terms(ledger: &BudgetLedger, name: &str, terms: &BudgetSource) -> bool {
     match terms {
         // Ignore the Renyi order, which stays the same when a limit is lowered.
         BudgetSource::Own(limit) => {
-            let promise = |l: &BudgetLimit| (l.epsilon, l.delta, l.unit);
-            ledger.accounts().get(name).is_some_and(|d| promise(&d.limit) == promise(limit))
+            let guarantee = |l: &BudgetLimit| (l.epsilon, l.delta, l.unit);
+            ledger.accounts().get(name).is_some_and(|d| guarantee(&d.limit) == guarantee(limit))
         }
         BudgetSource::SharedWith(other) => {
             ledger.shared().contains_key(name)
@@ -349,7 +349,7 @@ mod tests {
     use crate::budget_ledger::ProtectedUnit;
 
     #[test]
-    fn a_declared_count_that_does_not_fit_the_table_is_remarked_on() {
+    fn declared_count_far_from_the_row_count_gives_a_warning() {
         assert_eq!(
             [(47_000, 46_849), (1000, 100), (200, 200)]
                 .map(|(n, rows)| declared_count_warning("d", n, rows)),
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delta_that_cannot_hold_the_other_terms_is_named() {
+    fn too_small_delta_or_epsilon_is_rejected() {
         let error = budget_limit(2.0, 1e-10).unwrap_err().to_string();
         assert!(error.contains("at least 1e-9"), "{error}");
         assert!(budget_limit(0.001, 1e-6).unwrap_err().to_string().contains("nothing to spend"));
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_file_has_one_name_and_its_terms_are_for_good() {
+    async fn file_is_registered_once_and_its_terms_are_permanent() {
         let (root, dir) = crate::fixtures::enrolled_data_dir();
         let table = root.path().join("t.csv");
         std::fs::write(&table, "x,y\n1,0\n").unwrap();
@@ -411,15 +411,21 @@ mod tests {
             .to_string();
         assert!(refused.contains("is a copy of a file"), "{refused}");
         assert!(refused.contains("--shares-budget-with a"), "{refused}");
-        let of = |name: &str| BudgetSource::SharedWith(name.into());
+        let shared_with = |name: &str| BudgetSource::SharedWith(name.into());
         assert!(
-            register_dataset(&dir, "b", &copy, &Source::default(), 10, &of("none")).await.is_err()
+            register_dataset(&dir, "b", &copy, &Source::default(), 10, &shared_with("none"))
+                .await
+                .is_err()
         );
         for _ in 0..2 {
-            register_dataset(&dir, "b", &copy, &Source::default(), 10, &of("a")).await.unwrap();
+            register_dataset(&dir, "b", &copy, &Source::default(), 10, &shared_with("a"))
+                .await
+                .unwrap();
         }
         // Sharing with a dataset that itself shares an account resolves to that account.
-        register_dataset(&dir, "c", &copy, &Source::default(), 10, &of("b")).await.unwrap();
+        register_dataset(&dir, "c", &copy, &Source::default(), 10, &shared_with("b"))
+            .await
+            .unwrap();
         let storage = dir.storage().await.unwrap();
         let ledger = BudgetLedger::replay(&storage.ledger_entries().await.unwrap()).unwrap();
         assert_eq!((ledger.account_name("b"), ledger.account_name("c")), (Some("a"), Some("a")));

@@ -10,7 +10,7 @@ use tributary_job::JobSpec;
 use tributary_job::catalogue::DatasetCard;
 use tributary_process::{eprintln_hint, println_hint};
 
-use super::part::inherit;
+use super::part::inherit_table_location;
 use crate::budget_ledger::ProtectedUnit;
 use crate::commands::support::context;
 use crate::commands::support::context::find_dataset;
@@ -46,19 +46,20 @@ pub(super) fn check_dataset(
     if spec.dataset != name {
         bail!("job {} asks for dataset {}, not {name}", spec.name, spec.dataset);
     }
-    let wrong = || format!("{}, read as job {} describes it", row.path, spec.name);
+    let error_context = || format!("{}, read as job {} describes it", row.path, spec.name);
     if let Some(file) = check.mapping {
-        row.source.mapping = inherit(Some(read_mapping(file)?), row.source.mapping.as_deref())?;
+        row.source.mapping =
+            inherit_table_location(Some(read_mapping(file)?), row.source.mapping.as_deref())?;
         // Complete the mapping as `dataset map` would.
         super::format_detection::detect_format(check.unit, Path::new(&row.path), &mut row.source)
-            .with_context(wrong)?;
+            .with_context(error_context)?;
     }
-    let records = row.records().map_err(anyhow::Error::msg).with_context(wrong)?;
+    let records = row.records().map_err(anyhow::Error::msg).with_context(error_context)?;
     for warning in format_changes::warnings(name, &records, Extent::Full) {
         println_hint!("warning: {warning}");
     }
     if let Some(query) = &spec.query {
-        let report = records.report_for_query(query).with_context(wrong)?;
+        let report = records.report_for_query(query).with_context(error_context)?;
         report.remarks().iter().for_each(|remark| println!("warning: {remark}"));
         println!("{name} has the columns that query {} reads", spec.name);
         return Ok(());
@@ -68,7 +69,7 @@ pub(super) fn check_dataset(
     }
     let start = Instant::now();
     if spec.data.text.is_some() {
-        let data = records.load_strict(&spec.data, &check.assets).with_context(wrong)?;
+        let data = records.load_strict(&spec.data, &check.assets).with_context(error_context)?;
         println!("{name} fits job {}: {} windows of text", spec.name, data.len());
         for (at, groups) in spec.data.groups.iter().enumerate() {
             let is_other = |row: &u32| data.groups(*row).get(at) == Some(&(groups.count() as u8));
@@ -78,17 +79,18 @@ pub(super) fn check_dataset(
         println!("{}", describe_usage(start.elapsed().as_secs_f64()));
         return Ok(());
     }
-    let report = records.report(&spec.data).with_context(wrong)?.with_job_targets(&spec);
+    let report = records.report(&spec.data).with_context(error_context)?.with_job_targets(&spec);
     println!("{name} ({}), read as job {} describes it", records.description(), spec.name);
     println!("This report is about your records: it is for you alone and was sent nowhere.\n");
     print!("{}", report.display(check.codes));
     println!("{}", describe_usage(start.elapsed().as_secs_f64()));
     if spec.privacy.mode.is_private() {
-        let warnings = super::extremes::bound_warnings(&spec.data, &records).with_context(wrong)?;
+        let warnings =
+            super::extremes::bound_warnings(&spec.data, &records).with_context(error_context)?;
         warnings.iter().for_each(|warning| eprintln_hint!("warning: {warning}"));
     }
     let used = report.used;
-    report.verdict().with_context(wrong)?;
+    report.verdict().with_context(error_context)?;
     println!("\n{name} fits job {}: {used} rows", spec.name);
     Ok(())
 }
@@ -111,14 +113,16 @@ pub(super) async fn replace_mapping(
 /// Detects the format of a registered dataset again, below the mapping that its owner wrote.
 pub(super) async fn redetect(dir: &DataDir, name: &str) -> anyhow::Result<()> {
     let before = find_dataset(&dir.storage().await?.datasets().await?, name)?.clone();
-    let (_, own) = super::format_detection::owner_settings(&before.source);
-    let stored = store_mapping(dir, &before, (!own.is_empty()).then(|| own.to_owned())).await;
+    let (_, owner_mapping) = super::format_detection::owner_settings(&before.source);
+    let stored =
+        store_mapping(dir, &before, (!owner_mapping.is_empty()).then(|| owner_mapping.to_owned()))
+            .await;
     let needs_settings = |error: &anyhow::Error| {
         matches!(error.downcast_ref(), Some(RegistrationError::NeedsSettings { .. }))
     };
     if stored.as_ref().is_err_and(needs_settings) {
-        if !own.trim().is_empty() {
-            println!("the mapping of {name} is:\n{own}");
+        if !owner_mapping.trim().is_empty() {
+            println!("the mapping of {name} is:\n{owner_mapping}");
         }
         println_hint!(
             "with the lines below, run `agency-node dataset map {name} --mapping FILE`, without --redetect"
@@ -134,25 +138,28 @@ async fn store_mapping(
 ) -> anyhow::Result<()> {
     let (storage, name) = (dir.storage().await?, before.name.as_str());
     let mut row = before.clone();
-    row.source.mapping = inherit(mapping, before.source.mapping.as_deref())?;
-    let stays = || format!("the mapping of {name} stays as it was");
+    row.source.mapping = inherit_table_location(mapping, before.source.mapping.as_deref())?;
+    let unchanged_context = || format!("the mapping of {name} stays as it was");
     let unit = super::format_detection::protected_unit(dir, name).await?;
     let counted =
         super::format_detection::detect_format(unit, Path::new(&row.path), &mut row.source);
-    let counted = counted.with_context(stays)?;
+    let counted = counted.with_context(unchanged_context)?;
     let records = row.records().map_err(anyhow::Error::msg)?;
-    let rows = records.check_with_row_count(counted, row.declared_records).with_context(stays)?;
+    let rows = records
+        .check_with_row_count(counted, row.declared_records)
+        .with_context(unchanged_context)?;
     if row.source != before.source {
         let content = duplicates::content_hash(Path::new(&row.path));
-        let content = content.with_context(|| row.path.clone()).with_context(stays)?;
-        let _book = crate::state::ledger_handover::lock_ledger(dir.path(), "dataset map").await?;
+        let content = content.with_context(|| row.path.clone()).with_context(unchanged_context)?;
+        let _ledger_lock =
+            crate::state::ledger_handover::lock_ledger(dir.path(), "dataset map").await?;
         if *find_dataset(&storage.datasets().await?, name)? != *before {
             anyhow::bail!("another process has just changed {name}; nothing was changed");
         }
         let (salt, at) = (storage.salt().await?, context::now(&storage).await?.0);
-        let read_by =
+        let version_with =
             |source| version::from_content_hash(&content, &version::source_salt(source, &salt));
-        let (unmapped, is) = (read_by(&before.source), read_by(&row.source));
+        let (unmapped, is) = (version_with(&before.source), version_with(&row.source));
         let lines = storage.audit_lines_with(&[audit::DATASET_EVENT_MARKER]).await?;
         let known = audit::dataset_versions(&lines)?.remove(name);
         // Otherwise a replaced file would be recorded as only a new mapping.
@@ -221,12 +228,12 @@ mod tests {
     }
 
     #[test]
-    fn a_check_says_line_and_column_of_what_the_daemon_would_leave_out() {
+    fn check_reports_line_and_column_of_unusable_cells() {
         let dir = tempfile::tempdir().unwrap();
         let (table, job) = (dir.path().join("t.csv"), dir.path().join("job.toml"));
         std::fs::write(&job, crate::fixtures::JOB).unwrap();
         let rows = registered(&table, Source::default());
-        let of = |name| CheckOptions {
+        let options_for = |name| CheckOptions {
             name,
             job: &job,
             mapping: None,
@@ -236,7 +243,7 @@ mod tests {
         };
         let verdict = |text: &str| {
             std::fs::write(&table, text).unwrap();
-            check_dataset(&rows, &of("d")).map_err(|e| format!("{e:#}"))
+            check_dataset(&rows, &options_for("d")).map_err(|e| format!("{e:#}"))
         };
         verdict("x,y\n1,0\n2,1\n").unwrap();
         for (text, words) in [
@@ -248,7 +255,7 @@ mod tests {
             let error = verdict(text).unwrap_err();
             assert!(words.iter().all(|w| error.contains(w)), "{error}");
         }
-        assert!(check_dataset(&rows, &of("e")).is_err());
+        assert!(check_dataset(&rows, &options_for("e")).is_err());
     }
 
     #[test]
@@ -262,7 +269,7 @@ mod tests {
         std::fs::write(path("m.toml"), mapping).unwrap();
         let rows = registered(&path("t.csv"), Source::default());
         let (job, file) = (path("job.toml"), path("m.toml"));
-        let with = |mapping| CheckOptions {
+        let options_with = |mapping| CheckOptions {
             name: "d",
             job: &job,
             mapping,
@@ -270,15 +277,15 @@ mod tests {
             codes: true,
             assets: Assets::none(),
         };
-        assert!(check_dataset(&rows, &with(None)).is_err());
-        check_dataset(&rows, &with(Some(&file))).unwrap();
+        assert!(check_dataset(&rows, &options_with(None)).is_err());
+        check_dataset(&rows, &options_with(Some(&file))).unwrap();
         std::fs::write(path("m.toml"), mapping.replace("wert", "wirt")).unwrap();
-        let error = format!("{:#}", check_dataset(&rows, &with(Some(&file))).unwrap_err());
+        let error = format!("{:#}", check_dataset(&rows, &options_with(Some(&file))).unwrap_err());
         assert!(error.contains("columns.x") && error.contains("did you mean \"wert\"?"), "{error}");
         // The mapping does not declare the number format, so it is detected as it would be when storing the mapping.
         std::fs::write(path("m.toml"), mapping).unwrap();
         std::fs::write(path("t.csv"), "wert;krank\n2,5;ja\n1,0;nein\n").unwrap();
-        check_dataset(&rows, &with(Some(&file))).unwrap();
+        check_dataset(&rows, &options_with(Some(&file))).unwrap();
     }
 
     #[tokio::test]
@@ -316,7 +323,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_changed_export_is_reported_until_the_named_command_accepts_it() {
+    async fn changed_file_format_is_reported_until_redetect() {
         let (root, dir) = crate::fixtures::enrolled_data_dir();
         let (table, file) = (root.path().join("t.csv"), root.path().join("m.toml"));
         std::fs::write(&table, "wert;y\n1.5;0\n").unwrap();
@@ -345,7 +352,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_that_was_swapped_does_not_pass_for_a_new_mapping() {
+    async fn replaced_file_is_audited_separately_from_a_new_mapping() {
         let (root, dir) = crate::fixtures::enrolled_data_dir();
         let (table, file) = (root.path().join("t.csv"), root.path().join("m.toml"));
         std::fs::write(&table, "wert,y\n1,0\n").unwrap();

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_number_is_corrected_once_no_job_was_made_with_the_old_one() {
+    async fn declared_count_changes_only_without_unfinished_jobs() {
         let (_root, dir, job) = waiting().await;
         let storage = dir.storage().await.unwrap();
         let refused = async |words: &str| {
@@ -127,8 +127,9 @@ mod tests {
         declare(&dir, "d", 4).await.unwrap();
         assert_eq!(declared(&dir).await, 4);
         let lines = storage.audit_lines().await.unwrap();
-        let told = lines.iter().filter(|line| line.contains("4 declared records instead of 10"));
-        assert_eq!(told.count(), 1, "once");
+        let matching_events =
+            lines.iter().filter(|line| line.contains("4 declared records instead of 10"));
+        assert_eq!(matching_events.count(), 1, "once");
 
         declare(&dir, "d", 10).await.unwrap();
         let manifest = storage.requests().await.unwrap().remove(0).manifest;
@@ -145,7 +146,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_card_says_the_new_number() {
+    async fn declare_republishes_the_card_with_the_new_count() {
         let (root, dir) = crate::fixtures::enrolled_data_dir();
         let table = root.path().join("t.csv");
         std::fs::write(&table, "x,y\n1,0\n").unwrap();

@@ -54,7 +54,7 @@ mod tests {
     use crate::state::storage::{DatasetRow, Source};
 
     #[test]
-    fn a_bound_that_is_the_largest_value_is_named_and_zero_is_not() {
+    fn nonzero_bound_equal_to_an_extreme_gives_a_warning() {
         let folder = tempfile::tempdir().unwrap();
         let table = folder.path().join("t.csv");
         let data = JobSpec::from_toml(crate::fixtures::JOB).unwrap().data;

@@ -8,7 +8,7 @@ use tributary_data::records::Registration;
 use tributary_data::source::column_key;
 use tributary_data::source::survey::{Ambiguity, Findings};
 
-use super::card::key;
+use super::card::toml_key;
 use crate::budget_ledger::{BudgetLedger, ProtectedUnit};
 use crate::data_dir::DataDir;
 use crate::datasets::records::{Kind, Records};
@@ -57,7 +57,7 @@ pub(super) fn detect_format(
     {
         println!("the table is read from {name}");
     }
-    let separator = findings.form.and_then(|form| form.delimiter);
+    let separator = findings.dialect.and_then(|form| form.delimiter);
     match separator.map(char::from) {
         None | Some(',') => {}
         Some('\t') => println!("the cells are separated by tabs"),
@@ -66,7 +66,7 @@ pub(super) fn detect_format(
     for Ambiguity { column, problem, .. } in &findings.ambiguous {
         println!(
             "{column}: {problem}, under [written.{}] of a mapping, if a job needs this column",
-            key(column)
+            toml_key(column)
         );
     }
     findings.outliers.iter().for_each(|(column, remark)| println!("{column}: {remark}"));
@@ -86,15 +86,15 @@ pub(super) fn detect_format(
         if unit == ProtectedUnit::Person && !is_declared {
             anyhow::bail!(
                 "{problem}. If they are not, add this line to the mapping:\n\n[written.{}]",
-                key(column)
+                toml_key(column)
             );
         }
         println!("{problem}");
     }
     encoding_warning(&findings).iter().for_each(|problem| println!("{problem}"));
-    let whole = format!("{mapping}{DETECTED_MARKER}{found}");
+    let full_mapping = format!("{mapping}{DETECTED_MARKER}{found}");
     // Only a CSV file has a separator.
-    if let Some(name) = separator.and_then(|_| unseparated_header(path, kind, &whole)) {
+    if let Some(name) = separator.and_then(|_| unseparated_header(path, kind, &full_mapping)) {
         println!(
             "the table has only one column, {name:?}. If something other than a comma, semicolon, tab or bar \
              separates its cells, name it: delimiter = \" \" under [file] of the mapping. Fixed-width text needs \
@@ -106,19 +106,19 @@ pub(super) fn detect_format(
         return Ok(findings.rows);
     }
     // An inline table such as `written = { ... }` takes no further sections.
-    if Mapping::parse(&whole).is_err() {
+    if Mapping::parse(&full_mapping).is_err() {
         anyhow::bail!(
             "the detected format cannot be added to the mapping. Write `written` and `found` as sections, such as \
              [written.NAME], or add these settings yourself:\n{found}"
         );
     }
-    if !findings.written.is_empty() {
+    if !findings.column_formats.is_empty() {
         println!(
             "some columns have unusual formats; the mapping reads them with these settings:\n{}",
             findings.written_toml()
         );
     }
-    source.mapping = Some(whole);
+    source.mapping = Some(full_mapping);
     Ok(findings.rows)
 }
 
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_that_may_fail_over_a_cell_is_named() {
+    fn database_query_with_a_cast_gives_a_warning() {
         assert!(
             cast_warning("SELECT age::int FROM t").is_some()
                 && cast_warning("CAST(age AS int)").is_some()
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_cannot_be_read_is_named_with_the_remedy() {
+    fn non_utf8_warning_gives_the_remedy() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("t.csv");
         let explicit = |table: &[u8], mapping: &str| {
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_rule_says_about_its_column_counts() {
+    fn column_rule_overrides_the_detected_format() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("t.csv");
         std::fs::write(
@@ -240,17 +240,18 @@ mod tests {
             let contents = records.unwrap().column_contents(&["value".to_owned()]);
             contents.unwrap()[0].range.map(|(least, _)| least)
         };
-        let of = |from: &str, rest: &str| format!("[columns.value]\nfrom = \"{from}\"\n{rest}");
-        assert_eq!(range(&of("amount", "")), Some(999.0), "thousands, as kg is written");
-        assert_eq!(range(&of("amount", "decimal = \".\"")), Some(1.234));
-        assert_eq!(range(&of("Amount", "decimal = \",\"")), Some(999.0));
-        // Dates that were found are those of the rule, too.
+        let rule_toml =
+            |from: &str, rest: &str| format!("[columns.value]\nfrom = \"{from}\"\n{rest}");
+        assert_eq!(range(&rule_toml("amount", "")), Some(999.0), "thousands, as kg is written");
+        assert_eq!(range(&rule_toml("amount", "decimal = \".\"")), Some(1.234));
+        assert_eq!(range(&rule_toml("Amount", "decimal = \",\"")), Some(999.0));
+        // A rule's date format also works on a column whose date format was detected.
         let year = "[columns.value]\nfrom = \"born\"\ndate = \"M/D/YYYY\"\nvalues = { \"1960-06-15\" = \"7\" }";
         assert_eq!(range(year), Some(7.0));
     }
 
     #[test]
-    fn codes_for_missing_cells_say_nothing_about_numbers() {
+    fn number_format_detection_ignores_missing_value_codes() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("t.csv");
         std::fs::write(&path, format!("x;y\n1.234,5;1\n2,5;1\n{}", "entfällt;2\n".repeat(6)))
@@ -267,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_file_says_of_itself_is_kept_with_its_mapping() {
+    fn detected_format_is_stored_with_the_mapping() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("t.csv");
         let table = "Weights;;\n;;\nx;y;z\n1.234,5;6/15/1960;a\n2,5;3/4/2020;b\n7;6/16/1960;c\n";
@@ -291,13 +292,16 @@ mod tests {
         let days = ["31/01/2024", "30/01/2024", "1/2/2024"];
         std::fs::write(&lines, days.map(|day| format!("{{\"born\": \"{day}\"}}\n")).concat())
             .unwrap();
-        let mut of_lines = Source::default();
-        assert_eq!(detect_format(ProtectedUnit::Record, &lines, &mut of_lines).unwrap(), Some(3));
-        let mapping = Mapping::parse(of_lines.mapping.as_deref().unwrap()).unwrap();
+        let mut jsonl_source = Source::default();
+        assert_eq!(
+            detect_format(ProtectedUnit::Record, &lines, &mut jsonl_source).unwrap(),
+            Some(3)
+        );
+        let mapping = Mapping::parse(jsonl_source.mapping.as_deref().unwrap()).unwrap();
         assert_eq!(mapping.column_formats()["born"].date.as_deref(), Some("D/M/YYYY"));
         // A detected format is stored and does not change afterwards.
-        let kept = source.clone();
+        let source_before = source.clone();
         detect_format(ProtectedUnit::Record, &path, &mut source).unwrap();
-        assert_eq!(source, kept);
+        assert_eq!(source, source_before);
     }
 }

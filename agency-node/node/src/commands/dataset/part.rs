@@ -30,7 +30,10 @@ impl PartArgs {
 
 /// A new mapping, with the sheet, member and layout of the stored one unless it has its own or names a format. Without them
 /// the file would be read as another table.
-pub(super) fn inherit(new: Option<String>, stored: Option<&str>) -> anyhow::Result<Option<String>> {
+pub(super) fn inherit_table_location(
+    new: Option<String>,
+    stored: Option<&str>,
+) -> anyhow::Result<Option<String>> {
     let parsed = Mapping::parse(new.as_deref().unwrap_or_default())?;
     let stored = stored.and_then(|text| Mapping::parse(text).ok()).unwrap_or_default();
     let mut keys = stored.part().to_table();
@@ -61,7 +64,7 @@ mod tests {
     #[test]
     fn a_new_mapping_keeps_the_sheet_and_layout_unless_it_says_otherwise() {
         let part = |new: &str, stored: &str| {
-            let text = inherit(Some(new.to_owned()), Some(stored)).unwrap().unwrap();
+            let text = inherit_table_location(Some(new.to_owned()), Some(stored)).unwrap().unwrap();
             Mapping::parse(&text).unwrap().part().clone()
         };
         let stored = "[file]\nsheet = \"2024\"\nlines_above = 2\n";

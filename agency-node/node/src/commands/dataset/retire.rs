@@ -45,7 +45,7 @@ mod tests {
     use crate::state::storage::{DatasetRow, Source};
 
     #[tokio::test]
-    async fn a_dataset_is_retired_and_taken_back_and_the_record_says_so() {
+    async fn retire_and_undo_are_idempotent_and_audited() {
         let (_root, dir) = crate::fixtures::enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         let (name, path) = ("d".to_owned(), "/x.csv".to_owned());

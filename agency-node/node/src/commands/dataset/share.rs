@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn two_budgets_become_one_and_the_record_says_so() {
+    async fn merging_budgets_is_idempotent_and_audited() {
         let (root, dir) = enrolled_data_dir();
         for name in ["a", "b"] {
             register(&dir, root.path(), name, 2.0).await;
@@ -72,30 +72,30 @@ mod tests {
         }
         assert_eq!(stored(&dir).await.account_name("b"), Some("a"));
         let lines = dir.storage().await.unwrap().audit_lines().await.unwrap();
-        let told = lines.iter().filter(|line| line.contains("b shares the budget of a"));
-        assert_eq!(told.count(), 1, "once");
+        let matching_events = lines.iter().filter(|line| line.contains("b shares the budget of a"));
+        assert_eq!(matching_events.count(), 1, "once");
     }
 
     #[tokio::test]
-    async fn budgets_that_leave_nothing_together_are_joined_on_purpose_alone() {
+    async fn merge_that_exhausts_the_budget_needs_leave_nothing() {
         let (root, dir) = enrolled_data_dir();
         register(&dir, root.path(), "a", 2.0).await;
         register(&dir, root.path(), "b", 2.0).await;
-        let (mut book, identity) = (stored(&dir).await, dir.identity().unwrap());
+        let (mut budget_ledger, identity) = (stored(&dir).await, dir.identity().unwrap());
         // Each takes more than half of a budget.
-        let (at, one) = (timestamp(), cost(&[(Operation::Training, 2.6, 1)]));
+        let (at, job_cost) = (timestamp(), cost(&[(Operation::Training, 2.6, 1)]));
         let curve = tributary_dp::subsampled_gaussian(1.0, 2.6).unwrap();
         let mut entries = Vec::new();
         for (name, job) in [("a", "one"), ("b", "two")] {
-            entries.extend(book.reserve(name, job, &one, &at, &identity).unwrap());
+            entries.extend(budget_ledger.reserve(name, job, &job_cost, &at, &identity).unwrap());
             let charge = charge(job, 0);
-            entries.push(book.charge(name, charge, Some(&curve), &at, &identity).unwrap());
+            entries.push(budget_ledger.charge(name, charge, Some(&curve), &at, &identity).unwrap());
         }
-        entries.extend(book.close("two", &at, &identity).unwrap());
+        entries.extend(budget_ledger.close("two", &at, &identity).unwrap());
         dir.storage().await.unwrap().append_all(&entries).await.unwrap();
         let running = share_budget(&dir, ("b", "a"), true).await.unwrap_err().to_string();
         assert!(running.contains("job one is in progress on the budget of a"), "{running}");
-        let closed = book.close("one", &at, &identity).unwrap().unwrap();
+        let closed = budget_ledger.close("one", &at, &identity).unwrap().unwrap();
         dir.storage().await.unwrap().append_all(&[closed]).await.unwrap();
         let refused = share_budget(&dir, ("b", "a"), false).await.unwrap_err().to_string();
         assert!(refused.contains("--leave-nothing"), "{refused}");

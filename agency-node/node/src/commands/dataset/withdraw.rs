@@ -101,15 +101,15 @@ mod tests {
     use crate::state::storage::Source;
 
     #[tokio::test]
-    async fn a_dataset_is_withdrawn_once_and_for_good() {
+    async fn withdrawal_is_signed_idempotent_and_permanent() {
         let (root, dir) = enrolled_data_dir();
         let table = root.path().join("t.csv");
         std::fs::write(&table, "x,y\n1,0\n").unwrap();
         let register = async |name: &str, terms: BudgetSource| {
             register_dataset(&dir, name, &table, &Source::default(), 10, &terms).await
         };
-        let own = || BudgetSource::Own(budget_limit(2.0, 1e-6).unwrap());
-        register("d", own()).await.unwrap();
+        let own_budget = || BudgetSource::Own(budget_limit(2.0, 1e-6).unwrap());
+        register("d", own_budget()).await.unwrap();
         let storage = dir.storage().await.unwrap();
         let before = storage.ledger_entries().await.unwrap();
         for (name, reason, words) in
@@ -129,11 +129,11 @@ mod tests {
         let key = dir.identity().unwrap().verifying_key();
         key.verify(&digest.0, &row.withdrawal.signature).unwrap();
         let lines = storage.audit_lines().await.unwrap();
-        let told = lines.iter().filter(|line| line.contains("dataset-withdrawn"));
-        assert_eq!(told.count(), 1, "once");
+        let matching_events = lines.iter().filter(|line| line.contains("dataset-withdrawn"));
+        assert_eq!(matching_events.count(), 1, "once");
         assert_eq!(storage.ledger_entries().await.unwrap(), before, "the budget stays");
 
-        let again = register("d", own()).await.unwrap_err().to_string();
+        let again = register("d", own_budget()).await.unwrap_err().to_string();
         assert!(again.contains("choose another name"), "{again}");
         for undo in [true, false] {
             let refused = retire::retire(&dir, "d", undo).await.unwrap_err().to_string();
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_name_confirms() {
+    fn confirmation_needs_the_exact_dataset_name() {
         confirm("d", &mut "d\n".as_bytes()).unwrap();
         for typed in ["y\n", "D\n", "\n", ""] {
             let refused = confirm("d", &mut typed.as_bytes()).unwrap_err().to_string();

@@ -11,7 +11,7 @@ use tributary_secagg::Identity;
 use crate::config::{Config, ENROLMENT_KEYS};
 use crate::data_dir::DataDir;
 
-/// A file with the other settings.
+/// The settings file that `enrol --settings` names.
 pub(crate) struct GivenSettings {
     path: PathBuf,
     text: String,

@@ -82,8 +82,9 @@ impl Enrol {
             let config = given.check(&self.aggregator)?;
             self.proxy = config.proxy;
             let within = |path| self.data_dir.join(path);
-            let own = config.tls.map(|own| (within(own.certificate), within(own.key)));
-            (self.own_certificate, self.own_key) = own.unzip();
+            let own_tls =
+                config.tls.map(|own_tls| (within(own_tls.certificate), within(own_tls.key)));
+            (self.own_certificate, self.own_key) = own_tls.unzip();
         }
         let token = Invitation::token_in(&read_secret(&self.token_file, "token")?)?;
         let path = self.data_dir.clone();
@@ -116,14 +117,14 @@ impl Enrol {
         let dir = DataDir::create(&self.data_dir)?;
         check_owner(&dir, &token.member().to_string(), self.formerly.as_deref()).await?;
         // Reuse the signing key of a failed attempt, which no party has accepted yet.
-        let identity = if dir.signing_key().exists() {
+        let identity = if dir.signing_key_file().exists() {
             dir.identity()?
         } else {
             let identity = Identity::generate()?;
             dir.save_identity(&identity)?;
             identity
         };
-        let own = match (self.own_certificate, self.own_key) {
+        let own_tls = match (self.own_certificate, self.own_key) {
             (Some(certificate), Some(key)) => Some(OwnTls {
                 certificate: std::path::absolute(certificate)?,
                 key: std::path::absolute(key)?,
@@ -132,11 +133,12 @@ impl Enrol {
         };
         let (proxy, to) = (self.proxy.as_deref(), &self.aggregator);
         let request = pending::request(&dir, token)?;
-        let enrolment = redeem_token((to, proxy), token, own.as_ref(), &identity, request).await?;
+        let enrolment =
+            redeem_token((to, proxy), token, own_tls.as_ref(), &identity, request).await?;
         let pinned = VerifyingKey(enrolment.aggregator_signing_key);
         let (agency, key) = (enrolment.member.to_string(), pinned.to_string());
         let defaults: Config = Config::enrolled([&self.aggregator, &agency, &key]).try_into()?;
-        let config = Config { proxy: self.proxy, tls: own, ..defaults };
+        let config = Config { proxy: self.proxy, tls: own_tls, ..defaults };
         dir.save_credentials(&config, &enrolment.credentials)?;
         let storage = dir.storage().await?;
         let event = Event::Enrolled {
@@ -201,7 +203,7 @@ async fn check_owner(dir: &DataDir, agency: &str, formerly: Option<&str>) -> any
 pub(super) async fn redeem_token(
     (aggregator, proxy): (&str, Option<&str>),
     token: &EnrolmentToken,
-    own: Option<&OwnTls>,
+    own_tls: Option<&OwnTls>,
     identity: &Identity,
     request: CertificateRequest,
 ) -> anyhow::Result<Enrolment> {
@@ -211,16 +213,16 @@ pub(super) async fn redeem_token(
     let (key, version) = (identity.verifying_key().0, env!("CARGO_PKG_VERSION"));
     let proxy = Proxy::choose(proxy, aggregator, |v| std::env::var(v).ok())?;
     let options = ClientOptions { proxy, ..ClientOptions::default() };
-    let enrolment = match own {
+    let enrolment = match own_tls {
         None => {
             enrol_with_request(aggregator, token, request, Some(key), version, &options).await?
         }
-        Some(own) => {
-            let own = OwnCertificate {
-                chain_pem: tributary_files::read_text(&own.certificate)?,
-                key_pem: tributary_files::read_secret(&own.key)?,
+        Some(own_tls) => {
+            let own_tls = OwnCertificate {
+                chain_pem: tributary_files::read_text(&own_tls.certificate)?,
+                key_pem: tributary_files::read_secret(&own_tls.key)?,
             };
-            enrol_with_own_certificate(aggregator, token, own, key, version, &options).await?
+            enrol_with_own_certificate(aggregator, token, own_tls, key, version, &options).await?
         }
     };
     Ok(enrolment)
@@ -233,7 +235,7 @@ mod tests {
     use crate::state::storage::DatasetRow;
 
     #[tokio::test]
-    async fn a_copy_enrols_under_no_other_name() {
+    async fn enrolling_a_ledger_under_another_name_needs_formerly() {
         let (_root, dir) = crate::fixtures::enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         let event = Event::Enrolled {
@@ -247,9 +249,9 @@ mod tests {
         let check = |agency, formerly| check_owner(&dir, agency, formerly);
         check("va", None).await.unwrap();
         let limit = BudgetLimit::new(8.0, 1e-5).unwrap();
-        let mut book = BudgetLedger::replay(&[]).unwrap();
+        let mut ledger = BudgetLedger::replay(&[]).unwrap();
         let at = "2026-01-01T00:00:00Z";
-        let entry = book.register("d", limit, at, &dir.identity().unwrap()).unwrap();
+        let entry = ledger.register("d", limit, at, &dir.identity().unwrap()).unwrap();
         let row = DatasetRow {
             name: "d".into(),
             path: "t.csv".into(),

@@ -13,12 +13,12 @@ use crate::data_dir::DataDir;
 /// The file's content. It holds a private key.
 #[derive(Serialize, Deserialize)]
 struct StoredRequest {
-    /// Hex. Another token needs another key, because the aggregator certifies a key only once.
+    /// The token's hash, in hex. Another token needs another key, because the aggregator certifies a key only once.
     token_hash: String,
     key_pem: String,
-    /// Hex.
+    /// The certificate request, as DER in hex.
     request_der: String,
-    /// Hex.
+    /// The public key, as DER in hex.
     public_key_der: String,
 }
 

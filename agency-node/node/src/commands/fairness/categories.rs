@@ -70,9 +70,9 @@ impl Column {
             let bands = GroupSpec { column: name, values: Vec::new(), edges: edges(&numbers) };
             let mut names = bands.names();
             names.push("no number".to_owned());
-            let of_record =
+            let record_bands =
                 numbers.iter().map(|number| bands.group_for_number(*number).into()).collect();
-            return ColumnCategories { name: bands.column, names, by_record: of_record };
+            return ColumnCategories { name: bands.column, names, by_record: record_bands };
         }
         let mut names = vec![String::new(); texts.len()];
         for (text, code) in texts {
@@ -93,8 +93,8 @@ impl ColumnCategories {
     }
 
     /// Returns the column name followed by the category's name.
-    pub(super) fn label(&self, kind: u32) -> String {
-        let name = self.names.get(kind as usize).map_or("", String::as_str);
+    pub(super) fn label(&self, category: u32) -> String {
+        let name = self.names.get(category as usize).map_or("", String::as_str);
         format!("{} {name}", self.name)
     }
 }
@@ -120,7 +120,7 @@ fn edges(numbers: &[f64]) -> Vec<f64> {
 mod tests {
     use super::*;
 
-    fn of_cells(cells: impl IntoIterator<Item = String>) -> ColumnCategories {
+    fn categorise(cells: impl IntoIterator<Item = String>) -> ColumnCategories {
         let (mut column, mut row) = (Column::new("c"), Row::default());
         for cell in cells {
             row.start(1, 1);
@@ -131,11 +131,12 @@ mod tests {
     }
 
     #[test]
-    fn few_texts_are_kinds_of_their_own_and_show_no_more_than_themselves() {
-        let kinds = of_cells(["a", "", "2017", "a", "\u{1b}[2J"].map(str::to_owned));
-        let words: Vec<String> = (0..5).map(|record| kinds.label(kinds.category(record))).collect();
+    fn distinct_texts_become_sanitised_categories_up_to_the_limit() {
+        let categories = categorise(["a", "", "2017", "a", "\u{1b}[2J"].map(str::to_owned));
+        let words: Vec<String> =
+            (0..5).map(|record| categories.label(categories.category(record))).collect();
         assert_eq!(words, ["c a", "c missing", "c 2017", "c a", "c  [2J"]);
-        let many = of_cells((0..1100).map(|i| format!("code {i}")));
+        let many = categorise((0..1100).map(|i| format!("code {i}")));
         assert_eq!(many.label(many.category(999)), "c code 999");
         assert_eq!(many.label(many.category(1050)), "c any other");
     }
@@ -144,15 +145,15 @@ mod tests {
     fn many_numbers_are_in_bands_of_about_equal_size() {
         let mut cells: Vec<String> = (0..600).map(|i| (i * i).to_string()).collect();
         cells.push("soon".into());
-        let kinds = of_cells(cells);
+        let categories = categorise(cells);
         let mut sizes = std::collections::BTreeMap::new();
-        (0..601).for_each(|record| *sizes.entry(kinds.category(record)).or_insert(0) += 1);
+        (0..601).for_each(|record| *sizes.entry(categories.category(record)).or_insert(0) += 1);
         assert!(
             sizes.len() == BANDS + 1 && sizes.values().all(|n| *n == 1 || (80..=120).contains(n))
         );
-        assert_eq!(kinds.label(kinds.category(0)), "c < 10000");
-        assert_eq!(kinds.label(kinds.category(150)), "c 10000 to 40000");
-        assert_eq!(kinds.label(kinds.category(600)), "c no number");
+        assert_eq!(categories.label(categories.category(0)), "c < 10000");
+        assert_eq!(categories.label(categories.category(150)), "c 10000 to 40000");
+        assert_eq!(categories.label(categories.category(600)), "c no number");
         assert_eq!(edges(&[-0.123, -0.123, 5.0]), [-0.12, 5.0]);
         assert_eq!(edges(&[f64::NAN]), [0.0]);
     }

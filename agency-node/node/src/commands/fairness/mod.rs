@@ -87,18 +87,19 @@ async fn build_report(
     let change = estimate.agencies.iter().find(|part| part.agency == agency);
     let change = change.and_then(|part| part.change);
     let scores = score_records(&job, &state, &data).map_err(anyhow::Error::msg)?;
-    let parts = record_effects((&job, &state), &scores, change.is_some())?;
+    let effects = record_effects((&job, &state), &scores, change.is_some())?;
     let kinds: Vec<ColumnCategories> = columns.into_iter().map(Column::finish).collect();
-    let then = lineage::last_dataset_version(&storage, &row.job).await?;
-    let now = VersionTracker::for_dataset(registered, &storage.salt().await?).current();
+    let trained_version = lineage::last_dataset_version(&storage, &row.job).await?;
+    let current_version = VersionTracker::for_dataset(registered, &storage.salt().await?).current();
     Ok(Report {
         job: row.job,
         name: spec.name.clone(),
         change,
         records: scores.len() as u64,
-        has_changed: then.is_some_and(|then| now != Ok(then)),
-        kinds: CategoryEffect::aggregate(&kinds, &parts),
-        singles: RecordEffect::top(top, &kinds, &parts, &lines),
+        has_changed: trained_version
+            .is_some_and(|trained_version| current_version != Ok(trained_version)),
+        kinds: CategoryEffect::aggregate(&kinds, &effects),
+        singles: RecordEffect::top(top, &kinds, &effects, &lines),
         columns: by.to_vec(),
         gap: estimate.into(),
     })
@@ -148,16 +149,18 @@ fn record_effects(
     is_included: bool,
 ) -> anyhow::Result<Vec<(u32, f64)>> {
     let mean = job.mean_score(state).context("no agency's records stand out from the noise")?;
-    let (mean, mut all) = mean;
+    let (mean, mut total_weight) = mean;
     let planned = job.plan().releases().find(|planned| planned.operation.is_by_agency());
     let rate = planned.map_or(1.0, |planned| planned.sampling_rate());
-    let own = rate * scores.iter().map(|scored| scored.share).sum::<f64>();
+    let own_weight = rate * scores.iter().map(|scored| scored.weight).sum::<f64>();
     if !is_included {
-        all += own;
+        total_weight += own_weight;
     }
-    let left = 1.0 - own / all;
-    ensure!(left > 0.0, "there are no records of other agencies to compare with");
-    let part = |scored: &RecordInfluence| (scored.row, scored.share * (scored.score - mean) / left);
+    let others_fraction = 1.0 - own_weight / total_weight;
+    ensure!(others_fraction > 0.0, "there are no records of other agencies to compare with");
+    let part = |scored: &RecordInfluence| {
+        (scored.row, scored.weight * (scored.score - mean) / others_fraction)
+    };
     Ok(scores.iter().map(part).collect())
 }
 

@@ -81,22 +81,22 @@ impl From<Attribution> for Gap {
 
 impl CategoryEffect {
     /// Sums the records' effects by category.
-    pub(super) fn aggregate(columns: &[ColumnCategories], parts: &[(u32, f64)]) -> Vec<Self> {
-        let mut found: BTreeMap<Vec<u32>, (u64, f64)> = BTreeMap::new();
-        for (record, part) in parts {
+    pub(super) fn aggregate(columns: &[ColumnCategories], effects: &[(u32, f64)]) -> Vec<Self> {
+        let mut by_category: BTreeMap<Vec<u32>, (u64, f64)> = BTreeMap::new();
+        for (record, effect) in effects {
             let kind = columns.iter().map(|column| column.category(*record)).collect();
-            let (records, change) = found.entry(kind).or_default();
+            let (records, change) = by_category.entry(kind).or_default();
             *records += 1;
-            *change += part;
+            *change += effect;
         }
-        let moved: f64 = found.values().map(|(_, change)| change.abs()).sum();
+        let total_absolute_change: f64 = by_category.values().map(|(_, change)| change.abs()).sum();
         let kind = |(kind, (records, change)): (Vec<u32>, (u64, f64))| Self {
             is: columns.iter().zip(kind).map(|(column, kind)| column.label(kind)).collect(),
             records,
             change,
-            share: if moved > 0.0 { change / moved } else { 0.0 },
+            share: if total_absolute_change > 0.0 { change / total_absolute_change } else { 0.0 },
         };
-        let mut kinds: Vec<Self> = found.into_iter().map(kind).collect();
+        let mut kinds: Vec<Self> = by_category.into_iter().map(kind).collect();
         kinds.sort_by(|one, other| one.change.total_cmp(&other.change));
         kinds
     }
@@ -107,18 +107,18 @@ impl RecordEffect {
     pub(super) fn top(
         count: usize,
         columns: &[ColumnCategories],
-        parts: &[(u32, f64)],
+        effects: &[(u32, f64)],
         lines: &[u64],
     ) -> Vec<Self> {
-        let mut parts: Vec<&(u32, f64)> =
-            if count == 0 { Vec::new() } else { parts.iter().collect() };
-        parts.sort_by(|one, other| one.1.total_cmp(&other.1));
+        let mut effects: Vec<&(u32, f64)> =
+            if count == 0 { Vec::new() } else { effects.iter().collect() };
+        effects.sort_by(|one, other| one.1.total_cmp(&other.1));
         let single = |(record, change): &(u32, f64)| Self {
             line: lines.get(*record as usize).copied().unwrap_or_default(),
             is: columns.iter().map(|column| column.label(column.category(*record))).collect(),
             change: *change,
         };
-        parts.into_iter().take(count).map(single).collect()
+        effects.into_iter().take(count).map(single).collect()
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a steward sees of its records, and why there may be nothing to see.
+//! Tests of the steward's fairness report, and of the errors when a job has no attribution.
 
 use super::*;
 use crate::engine::StateChange;
@@ -7,7 +7,7 @@ use crate::fixtures::{Federation, JOB, enrolled_data_dir};
 use crate::state::storage::{DatasetRow, Durable as _, Storage};
 
 /// Stores a job with its latest certified state and returns its hash.
-async fn keep(storage: &Storage, job: &Job, state: &ModelState) -> String {
+async fn store_job(storage: &Storage, job: &Job, state: &ModelState) -> String {
     let (hash, manifest) = (job.hash().to_string(), job.text().to_owned());
     let accepted = StateChange::Accepted { entry: None, job: hash.clone(), manifest };
     let (state, certificate) = (state.encode(), vec![1]);
@@ -43,15 +43,16 @@ fn columns(names: &[&str]) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn kinds_of_records_add_up_to_what_the_federation_sees() {
+async fn category_effects_sum_to_the_published_effect() {
     let (_root, dir, storage) = node(Table::Apart).await;
     let tables = [Table::Apart, Table::Apart, Table::Turned, Table::Apart, Table::Apart];
     let federation = federation(&job("attribution = true\n"), tables);
-    let hash = keep(&storage, &federation.job, states(&federation).last().unwrap()).await;
+    let hash = store_job(&storage, &federation.job, states(&federation).last().unwrap()).await;
     let report = build_report(&dir, &hash, &columns(&["sex", "y"]), 3).await.unwrap();
-    let (sum, said) = (report.kinds.iter().map(|kind| kind.change).sum::<f64>(), report.change);
-    let said = said.unwrap().value;
-    assert!(said < 0.0 && (sum / said - 1.0).abs() < 0.01, "{sum} {said}");
+    let (sum, published) =
+        (report.kinds.iter().map(|kind| kind.change).sum::<f64>(), report.change);
+    let published = published.unwrap().value;
+    assert!(published < 0.0 && (sum / published - 1.0).abs() < 0.01, "{sum} {published}");
     // Positively labelled men and negatively labelled women cause the model's gap.
     let is: Vec<String> = report.kinds.iter().map(|kind| kind.is.join(", ")).collect();
     let mut first = [&*is[0], &*is[1]];
@@ -76,21 +77,21 @@ async fn records_by(dir: &DataDir, job: &str, column: &str) -> anyhow::Result<Re
 }
 
 #[tokio::test]
-async fn a_job_that_says_nothing_about_its_agencies_says_why() {
+async fn missing_attribution_error_gives_the_cause() {
     let (_root, dir, storage) = node(Table::Alike).await;
     let plain = Federation::new(JOB).job;
-    let short = federation(&job(""), [Table::Alike; 5]);
-    let whole = federation(&job("attribution = true\n"), [Table::Alike; 5]);
-    let (of_short, of_whole) = (states(&short), states(&whole));
+    let unattributed = federation(&job(""), [Table::Alike; 5]);
+    let attributed = federation(&job("attribution = true\n"), [Table::Alike; 5]);
+    let (unattributed_states, attributed_states) = (states(&unattributed), states(&attributed));
     let other = federation(&job("attribution = true\nthreshold = 0.4\n"), [Table::Alike; 5]);
-    for (job, state, says) in [
+    for (job, state, expected_text) in [
         (&plain, &plain.initial_state(), "compares no groups of people"),
-        (&short.job, of_short.last().unwrap(), "does not attribute gaps"),
-        (&whole.job, of_whole.last().unwrap(), "has passed"),
-        (&other.job, &of_whole[4], "4 of 15 rounds"),
+        (&unattributed.job, unattributed_states.last().unwrap(), "does not attribute gaps"),
+        (&attributed.job, attributed_states.last().unwrap(), "has passed"),
+        (&other.job, &attributed_states[4], "4 of 15 rounds"),
     ] {
-        let hash = keep(&storage, job, state).await;
+        let hash = store_job(&storage, job, state).await;
         let error = records_by(&dir, &hash, "sex").await.unwrap_err().to_string();
-        assert!(error.contains(says), "{error}");
+        assert!(error.contains(expected_text), "{error}");
     }
 }

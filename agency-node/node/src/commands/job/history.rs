@@ -47,7 +47,7 @@ pub(crate) async fn checkpoints(dir: &DataDir, evidence: Option<&Path>) -> anyho
 
 /// Checks a job log against the stored checkpoints, and returns its number of entries.
 fn check_job_log(
-    record: &Path,
+    job_log: &Path,
     key: &VerifyingKey,
     job: &str,
     stored: &[StoredCheckpoint],
@@ -56,10 +56,10 @@ fn check_job_log(
         !stored.is_empty(),
         "no checkpoint of job {job} was kept here: this node was not in it, or saw no certified round"
     );
-    let file = File::open(record).with_context(|| format!("reading {}", record.display()))?;
+    let file = File::open(job_log).with_context(|| format!("reading {}", job_log.display()))?;
     let mut hashes = Vec::new();
     verify_lines(BufReader::new(file), &key.0, |entry| hashes.push(entry.hash.clone()))
-        .with_context(|| format!("{}", record.display()))?;
+        .with_context(|| format!("{}", job_log.display()))?;
     for stored in stored {
         let at = usize::try_from(stored.length).ok().and_then(|length| length.checked_sub(1));
         let found = at.and_then(|at| hashes.get(at));
@@ -70,13 +70,13 @@ fn check_job_log(
                 "the job log was rewritten: the aggregator signed that entry {} is {signed}, in {} it is {hash}. \
                  Keep both: together they prove it",
                 stored.length - 1,
-                record.display()
+                job_log.display()
             ),
             None => bail!(
                 "the job log was truncated: the aggregator signed {} entries ending in {signed}, {} has {}. Ask for \
                  the whole job log; if there is none, keep both",
                 stored.length,
-                record.display(),
+                job_log.display(),
                 hashes.len()
             ),
         }
@@ -90,7 +90,7 @@ mod tests {
     use tributary_ledger::{Chain, Entry};
     use tributary_secagg::Identity;
 
-    fn record(dir: &Path, identity: &Identity, rounds: u32, word: &str) -> Vec<Entry> {
+    fn write_job_log(dir: &Path, identity: &Identity, rounds: u32, word: &str) -> Vec<Entry> {
         let mut chain = Chain::new();
         let body = |i| serde_json::json!({ "round": i, "word": word });
         let entries: Vec<Entry> = (0..rounds)
@@ -102,12 +102,12 @@ mod tests {
     }
 
     #[test]
-    fn a_rewritten_or_cut_record_is_seen() {
+    fn rewritten_or_truncated_job_log_is_detected() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("rounds.jsonl");
         let identity = Identity::from_seed(&[9; 32]).unwrap();
         let key = identity.verifying_key();
-        let entries = record(dir.path(), &identity, 6, "a");
+        let entries = write_job_log(dir.path(), &identity, 6, "a");
         let stored: Vec<StoredCheckpoint> = [2, 5]
             .map(|at: usize| StoredCheckpoint {
                 length: at as u64 + 1,
@@ -117,10 +117,10 @@ mod tests {
             })
             .to_vec();
         assert_eq!(check_job_log(&path, &key, "j", &stored).unwrap(), 6);
-        record(dir.path(), &identity, 5, "a");
+        write_job_log(dir.path(), &identity, 5, "a");
         let cut = check_job_log(&path, &key, "j", &stored).unwrap_err().to_string();
         assert!(cut.contains("truncated") && cut.contains("6 entries"), "{cut}");
-        record(dir.path(), &identity, 8, "b");
+        write_job_log(dir.path(), &identity, 8, "b");
         let other = check_job_log(&path, &key, "j", &stored).unwrap_err().to_string();
         assert!(other.contains("rewritten") && other.contains("entry 2"), "{other}");
         let foreign = Identity::from_seed(&[8; 32]).unwrap().verifying_key();

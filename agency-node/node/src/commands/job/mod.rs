@@ -94,31 +94,35 @@ fn show_job(job: &StoredJob, ledger: &BudgetLedger) {
 }
 
 /// Selects the named job. Without a name it selects all jobs, unless there are several training jobs.
-fn select_jobs(mut jobs: Vec<StoredJob>, named: Option<&str>) -> anyhow::Result<Vec<StoredJob>> {
+fn select_jobs(
+    mut jobs: Vec<StoredJob>,
+    name_or_prefix: Option<&str>,
+) -> anyhow::Result<Vec<StoredJob>> {
     let line = |job: &StoredJob| format!("\n  {}  {}", hex::encode(job.hash()), describe_job(job));
     let all: String = jobs.iter().map(line).collect();
-    let Some(named) = named else {
+    let Some(name_or_prefix) = name_or_prefix else {
         let training = jobs.iter().filter(|job| !job.is_query()).count();
         ensure!(training <= 1, "several jobs are in progress; name the one to abandon:{all}");
         return Ok(jobs);
     };
     jobs.retain(|job| {
         let manifest = tributary_job::Manifest::from_canonical(&job.manifest);
-        manifest.is_ok_and(|manifest| manifest.spec.name == named)
-            || (named.len() >= MIN_HASH_PREFIX && hex::encode(job.hash()).starts_with(named))
+        manifest.is_ok_and(|manifest| manifest.spec.name == name_or_prefix)
+            || (name_or_prefix.len() >= MIN_HASH_PREFIX
+                && hex::encode(job.hash()).starts_with(name_or_prefix))
     });
     ensure!(
         jobs.len() == 1,
-        "{named:?} names {} of the jobs in progress, and nothing was abandoned; give at least {MIN_HASH_PREFIX} digits of a \
+        "{name_or_prefix:?} names {} of the jobs in progress, and nothing was abandoned; give at least {MIN_HASH_PREFIX} digits of a \
          hash{all}",
         jobs.len()
     );
     Ok(jobs)
 }
 
-async fn abandon(dir: &DataDir, named: Option<&str>) -> anyhow::Result<()> {
+async fn abandon(dir: &DataDir, name_or_prefix: Option<&str>) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
-    let jobs = select_jobs(storage.open_jobs().await?, named)?;
+    let jobs = select_jobs(storage.open_jobs().await?, name_or_prefix)?;
     if jobs.is_empty() {
         println!("no job is in progress; nothing to abandon");
     }
@@ -154,7 +158,7 @@ mod tests {
     use tributary_job::Operation;
 
     #[tokio::test]
-    async fn an_abandoned_job_is_closed_in_the_book_and_never_opened_again() {
+    async fn abandoning_closes_the_job_and_frees_its_reservation() {
         let (_root, dir) = crate::fixtures::enrolled_data_dir();
         let (storage, identity) = (dir.storage().await.unwrap(), dir.identity().unwrap());
         let at = "2026-01-01T00:00:00Z";
@@ -189,7 +193,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn of_several_jobs_the_one_that_is_named_is_abandoned() {
+    async fn abandon_needs_an_unambiguous_name_among_several_jobs() {
         let (_root, dir) = crate::fixtures::enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         let (mut federation, mut hashes) = (Federation::new(JOB), Vec::new());

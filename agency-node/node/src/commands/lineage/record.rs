@@ -14,7 +14,7 @@ use crate::state::audit::{Event, event};
 /// A job, as this agency took part in it.
 #[derive(Debug, Serialize)]
 pub(super) struct RecordedJob {
-    /// Its hash, hex.
+    /// The job's hash, in hex.
     pub(super) job: String,
     pub(super) name: String,
     pub(super) dataset: String,

@@ -68,7 +68,7 @@ async fn record(storage: &Storage, from: u32, events: Vec<Event>) {
 }
 
 #[tokio::test]
-async fn each_version_behind_a_job_is_named_with_what_it_was_charged() {
+async fn lineage_lists_each_dataset_version_with_its_charges() {
     let (root, dir) = enrolled_data_dir();
     let path = root.path().join("t.csv");
     std::fs::write(&path, "wert,y\n1,0\n").unwrap();
@@ -84,7 +84,7 @@ async fn each_version_behind_a_job_is_named_with_what_it_was_charged() {
     storage.add_dataset(&row, None).await.unwrap();
     let now = VersionTracker::for_dataset(&row, &storage.salt().await.unwrap()).current().unwrap();
     let (dataset, was, is) = ("d".to_owned(), "old".to_owned(), now.clone());
-    let story = vec![
+    let events = vec![
         accepted("1f2e0000", "other"),
         accepted(HASH, "old"),
         release(0, 0),
@@ -96,7 +96,7 @@ async fn each_version_behind_a_job_is_named_with_what_it_was_charged() {
         resumed(&now, "two"),
         release(2, 0),
     ];
-    record(&storage, 0, story).await;
+    record(&storage, 0, events).await;
 
     let found = report(&dir, "1f2e3d").await.unwrap();
     let [first, second] = &found.job.parts[..] else { panic!("{:?}", found.job.parts) };
@@ -140,7 +140,7 @@ async fn each_version_behind_a_job_is_named_with_what_it_was_charged() {
 }
 
 #[tokio::test]
-async fn a_beginning_that_names_no_job_or_two_is_refused() {
+async fn unknown_or_ambiguous_hash_prefix_is_refused() {
     let (_root, dir) = enrolled_data_dir();
     let storage = dir.storage().await.unwrap();
     record(&storage, 0, vec![accepted("1f2e0000", "v"), accepted(HASH, "v")]).await;

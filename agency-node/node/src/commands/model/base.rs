@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use tributary_data::Assets;
-use tributary_hub_client::{Client, TOKENIZER, WEIGHTS, cached_file, copy, is_model_name};
+use tributary_hub_client::{Client, TOKENIZER, WEIGHTS, cached_file, copy_verified, is_model_name};
 use tributary_job::Job;
 use tributary_job::family::pretrained::PublicFile;
 use tributary_job::family::{Encoder, Graph};
@@ -66,8 +66,8 @@ pub(crate) fn missing_model_note(context: &CommandContext, job: &Job) -> Option<
         return None;
     }
     let licence = base.licence.map_or(String::new(), |licence| format!(", licence {licence}"));
-    let own = missing.iter().filter(|file| file.name != TOKENIZER);
-    let bytes = own.fold(0u64, |sum, file| sum.saturating_add(file.bytes));
+    let model_files = missing.iter().filter(|file| file.name != TOKENIZER);
+    let bytes = model_files.fold(0u64, |sum, file| sum.saturating_add(file.bytes));
     let commit = base.revision.map_or(String::new(), |commit| format!(", commit {commit}"));
     Some(format!(
         "it needs the pretrained model {} ({} MB{licence}{commit}), which is not here: `agency-node model fetch {}`",
@@ -118,13 +118,13 @@ fn fetch_file(
     to: &Path,
 ) -> anyhow::Result<()> {
     let (bytes, sha256) = (file.bytes, file.sha256.as_str());
-    let here: Option<PathBuf> = match from {
+    let local_path: Option<PathBuf> = match from {
         Some(folder) => Some(folder.join(&file.name)),
         None => base.revision.and_then(|commit| cached_file(base.name, commit, &file.name)),
     };
-    if let Some(path) = here {
+    if let Some(path) = local_path {
         let source = File::open(&path).with_context(|| format!("{}", path.display()))?;
-        let copied = copy(source, to, (bytes, Some(sha256)));
+        let copied = copy_verified(source, to, (bytes, Some(sha256)));
         match copied {
             Err(problem) if from.is_some() => bail!("{} {problem}", path.display()),
             // The cached file may be corrupt.
@@ -139,7 +139,7 @@ fn fetch_file(
         );
     };
     let client = Client::from_env()?;
-    let known = Some((bytes, sha256));
+    let expected = Some((bytes, sha256));
     Ok(client
-        .fetch((base.name, revision, &file.name), to, known, &mut |text| println!("{text}"))?)
+        .fetch((base.name, revision, &file.name), to, expected, &mut |text| println!("{text}"))?)
 }

@@ -93,24 +93,28 @@ async fn export(dir: &DataDir, job: &str, out: &Path) -> anyhow::Result<()> {
     let storage = dir.storage_unchecked().await?;
     let (row, model) = load(&storage, job).await?;
     let bytes = model.encode(&dir.config()?.agency).map_err(anyhow::Error::msg)?;
-    let (spec, own) = (model.job.spec(), model.job.plan().personal_names());
-    let what = if own.is_empty() { "what is shared" } else { "with this agency's own tensors" };
+    let (spec, personal_tensors) = (model.job.spec(), model.job.plan().personal_names());
+    let contents = if personal_tensors.is_empty() {
+        "what is shared"
+    } else {
+        "with this agency's own tensors"
+    };
     // Write the audit event before the file, so that every export is recorded.
-    let outcome = format!("the model of job {}, {what}", row.job);
+    let outcome = format!("the model of job {}, {contents}", row.job);
     context::audit_command(&storage, "model export", &outcome).await?;
     tributary_files::save(out, &bytes, true)
         .with_context(|| format!("writing {}", out.display()))?;
     write_config(out, &spec.model, &spec.data)?;
     println!(
-        "{}: the model of {} after {} certified rounds, {what}",
+        "{}: the model of {} after {} certified rounds, {contents}",
         out.display(),
         spec.name,
         model.state.completed
     );
-    if !own.is_empty() {
+    if !personal_tensors.is_empty() {
         println!(
             "{} never left this agency and contain no noise: do not pass the file on",
-            own.join(", ")
+            personal_tensors.join(", ")
         );
     }
     if let Some(words) = fairness_warning(&model.job, &model.state) {
@@ -155,31 +159,31 @@ async fn forget(dir: &DataDir, job: &str) -> anyhow::Result<()> {
 /// Loads this agency's model of the job with this name or hash prefix.
 pub(super) async fn load(
     storage: &Storage,
-    wanted: &str,
+    name_or_prefix: &str,
 ) -> anyhow::Result<(ModelRow, AgencyModel)> {
-    let row = find(storage, wanted).await?;
+    let row = find(storage, name_or_prefix).await?;
     let stored = storage.model(&row.job).await?;
     let stored = stored.with_context(|| format!("job {} is no longer stored here", row.job))?;
     Ok((row, AgencyModel::from_stored(&stored).map_err(anyhow::Error::msg)?))
 }
 
 /// Finds the unique job with this name or hash prefix.
-async fn find(storage: &Storage, wanted: &str) -> anyhow::Result<ModelRow> {
+async fn find(storage: &Storage, name_or_prefix: &str) -> anyhow::Result<ModelRow> {
     let mut rows = storage.models().await?;
     // A query has a certified state but no model.
     let is_query = |manifest: Manifest| manifest.spec.is_query();
     rows.retain(|row| !Manifest::from_canonical(&row.manifest).is_ok_and(is_query));
     let matches = |row: &&ModelRow| {
-        let begins = wanted.len() >= MIN_HASH_PREFIX && row.job.starts_with(wanted);
-        begins || name(row) == wanted
+        let begins = name_or_prefix.len() >= MIN_HASH_PREFIX && row.job.starts_with(name_or_prefix);
+        begins || name(row) == name_or_prefix
     };
     let found: Vec<&ModelRow> = rows.iter().filter(matches).collect();
     match found.as_slice() {
         [row] => Ok((*row).clone()),
         [] if rows.is_empty() => bail!("no job has a certified round here yet"),
-        [] => bail!("no model of {wanted} is here; there are{}", format_list(&rows)),
+        [] => bail!("no model of {name_or_prefix} is here; there are{}", format_list(&rows)),
         several => bail!(
-            "several jobs are called {wanted}; give the beginning of a hash{}",
+            "several jobs are called {name_or_prefix}; give the beginning of a hash{}",
             format_list(several.iter().copied())
         ),
     }
@@ -208,24 +212,24 @@ mod tests {
     use crate::state::storage::Durable as _;
 
     #[test]
-    fn a_model_that_did_not_pass_is_not_taken_for_one_that_did() {
-        let says = |table| {
+    fn export_warns_unless_the_fairness_gate_passed() {
+        let warnings_for = |table| {
             let federation = federation(&job(""), [table; 5]);
             let states = states(&federation);
-            let of =
+            let warning_at =
                 |state: &ModelState| fairness_warning(&federation.job, state).unwrap_or_default();
-            [of(&states[1]), of(states.last().unwrap())]
+            [warning_at(&states[1]), warning_at(states.last().unwrap())]
         };
-        let ([early, alike], [_, apart]) = (says(Table::Alike), says(Table::Apart));
-        assert!(early.contains("has not been checked") && alike.is_empty(), "{early} {alike}");
-        assert!(apart.contains("did not pass its job's fairness gate"), "{apart}");
+        let ([early, fair], [_, unfair]) = (warnings_for(Table::Alike), warnings_for(Table::Apart));
+        assert!(early.contains("has not been checked") && fair.is_empty(), "{early} {fair}");
+        assert!(unfair.contains("did not pass its job's fairness gate"), "{unfair}");
         let plain = Federation::new(JOB).job;
         assert_eq!(fairness_warning(&plain, &plain.initial_state()), None);
     }
 
     /// The exported file contains all tensors and is readable only by the operator.
     #[tokio::test]
-    async fn the_operator_takes_the_whole_model_when_the_job_is_over() {
+    async fn export_includes_personalised_tensors_until_they_are_deleted() {
         let job = certified::job()
             .replace("scaffold = true\n", "")
             .replace("rounds = 3", "rounds = 3\npersonal = [\"layers.0.bias\"]");
@@ -233,7 +237,7 @@ mod tests {
         let mut attempt = open(&mut federation, &facts, None);
         certify(&mut federation, &mut attempt);
         let stored = stored_jobs(&federation.persisted[0]).remove(0);
-        let whole = AgencyModel::from_stored(&stored).unwrap().parameters;
+        let all_parameters = AgencyModel::from_stored(&stored).unwrap().parameters;
         let (entry, outcome) = (None, "stopped".to_owned());
         let job = federation.job.hash().to_string();
         federation.persisted[0].push(StateChange::Ended {
@@ -259,7 +263,7 @@ mod tests {
         };
         run("export").await.unwrap();
         let (description, parameters) = read_with_description(&path).unwrap();
-        assert_eq!(parameters, whole);
+        assert_eq!(parameters, all_parameters);
         assert_eq!(description.agency.as_deref(), Some("a"));
         assert_eq!(description.personal, ["layers.0.bias"]);
         assert_eq!(description.job, Some(federation.job.hash().to_string()));

@@ -104,17 +104,18 @@ fn compare(
     options: &Options,
 ) -> anyhow::Result<()> {
     let mut reference = Trainers { processes: Some(NonZeroUsize::MIN), ..trainers.clone() };
-    let own = trainers.program.compute;
+    let configured = trainers.program.compute;
     let compute = &mut reference.program.compute;
     (compute.device, compute.precision, compute.threads) =
         (Device::Cpu, Precision::Full, NonZeroUsize::MIN);
     let on_cpu = Policy { machine: reference.machine(), ..policy.clone() };
     let needed = resources::memory_mib(job, 0, &on_cpu);
-    let is_same = !has_cuda(own.device) && own.precision == Precision::Full;
+    let is_reference_config =
+        !has_cuda(configured.device) && configured.precision == Precision::Full;
     if options.no_compare {
         return Ok(());
     }
-    if needed > policy.max_memory_mib && !is_same {
+    if needed > policy.max_memory_mib && !is_reference_config {
         println!(
             "\nNot compared with the CPU: that needs {needed} MiB of main memory, and the policy's max_memory_mib is {}.",
             policy.max_memory_mib
@@ -128,7 +129,7 @@ fn compare(
     println!(
         "\nA record's gradient differs by {relative:.1e} (relative L2 norm) from that of one CPU thread in full precision."
     );
-    let tolerance = match own.precision {
+    let tolerance = match configured.precision {
         Precision::Full => TOLERANCES[0],
         Precision::Mixed => TOLERANCES[1],
         Precision::FourBit => TOLERANCES[2],
@@ -188,9 +189,9 @@ fn time_gradients(
     // Adapters start at zero, where half of their gradient would be zero too.
     let initial = job.plan().full_layout().initial_parameters(1);
     let parameters: Vec<f32> =
-        (0..).zip(initial).map(|(i, v)| v + 0.002 * (spread(i) - 0.5)).collect();
+        (0..).zip(initial).map(|(i, v)| v + 0.002 * (quasi_random(i) - 0.5)).collect();
     let mut sum = |rows: std::ops::Range<usize>| {
-        let values: Vec<f32> = rows.clone().flat_map(|row| made_up_row(data, row)).collect();
+        let values: Vec<f32> = rows.clone().flat_map(|row| synthetic_row(data, row)).collect();
         let labels: Vec<f32> = rows.map(|row| (row % 2) as f32).collect();
         let batch = Batch::new(Rows::new(&values, data.input_width())?, &labels)?;
         trainer.clipped_gradient_sum(&parameters, &batch, 1.0)
@@ -212,22 +213,22 @@ fn time_gradients(
     })
 }
 
-/// A row that fills the model's input: features in `[0, 1)`, or tokens. The first half of a row with a prompt, and the second
-/// half of a pair of texts, are marked as only read.
-fn made_up_row(data: &DataSpec, row: usize) -> Vec<f32> {
+/// A row that fills the model's input: features in `[0, 1)`, or tokens. The first half of a row with a prompt, and the
+/// second half of a pair of texts, are marked as input-only tokens.
+fn synthetic_row(data: &DataSpec, row: usize) -> Vec<f32> {
     let width = data.input_width();
-    let value = |place: usize| {
-        let value = spread((row * width + place) as u64);
+    let value = |position: usize| {
+        let value = quasi_random((row * width + position) as u64);
         let Some(text) = &data.text else { return value };
         let token = (value * text.tokenizer.vocabulary() as f32) as u32;
         let token = token.min(text.tokenizer.vocabulary() - 1);
-        let is_read = if place < width / 2 {
+        let is_input_only = if position < width / 2 {
             text.has_answers() || text.conversation.is_some()
         } else {
             text.pair.is_some()
         };
-        match is_read {
-            _ if text.pair.is_some() && place >= 2 * (width / 2) => tributary_data::PADDING,
+        match is_input_only {
+            _ if text.pair.is_some() && position >= 2 * (width / 2) => tributary_data::PADDING,
             true => tributary_data::input_only_token(token),
             false => token as f32,
         }
@@ -236,7 +237,7 @@ fn made_up_row(data: &DataSpec, row: usize) -> Vec<f32> {
 }
 
 /// Evenly spread values in `[0, 1)`: multiples of the golden ratio.
-fn spread(index: u64) -> f32 {
+fn quasi_random(index: u64) -> f32 {
     (index.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40) as f32 / 16_777_216.0
 }
 

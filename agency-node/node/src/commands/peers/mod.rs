@@ -90,9 +90,9 @@ impl Peers {
             Self::Import { dir, file } => {
                 let text = read_text(&file)?;
                 let context = CommandContext::open(&dir).await?;
-                let named = || format!("{}, nothing was changed", file.display());
-                let pairs = parse(&text, &context.config.agency).with_context(named)?;
-                pin(&context, &pairs, BY_OPERATOR).await.with_context(named)
+                let error_context = || format!("{}, nothing was changed", file.display());
+                let pairs = parse(&text, &context.config.agency).with_context(error_context)?;
+                pin(&context, &pairs, BY_OPERATOR).await.with_context(error_context)
             }
             Self::Remove { dir, agency } => {
                 remove(&CommandContext::open(&dir).await?, &agency).await
@@ -102,7 +102,7 @@ impl Peers {
 }
 
 /// Parses agency names and fingerprints, skipping this agency's own.
-fn parse(text: &str, own: &str) -> anyhow::Result<Vec<(String, String)>> {
+fn parse(text: &str, own_agency: &str) -> anyhow::Result<Vec<(String, String)>> {
     let mut pairs = Vec::new();
     for (i, line) in text.lines().enumerate() {
         let line = line.trim();
@@ -116,7 +116,7 @@ fn parse(text: &str, own: &str) -> anyhow::Result<Vec<(String, String)>> {
         };
         let fingerprint =
             parse_fingerprint(fingerprint).map_err(|e| anyhow::anyhow!("line {}: {e}", i + 1))?;
-        if agency != own {
+        if agency != own_agency {
             pairs.push((agency.to_owned(), fingerprint));
         }
     }
@@ -127,7 +127,7 @@ fn parse(text: &str, own: &str) -> anyhow::Result<Vec<(String, String)>> {
 async fn pin(
     context: &CommandContext,
     pairs: &[(String, String)],
-    how: &str,
+    origin: &str,
 ) -> anyhow::Result<()> {
     let mut known = context.consent.peers.clone();
     for (agency, fingerprint) in pairs {
@@ -151,7 +151,7 @@ async fn pin(
         let row = PeerRow {
             agency: agency.clone(),
             fingerprint: fingerprint.clone(),
-            origin: how.to_owned(),
+            origin: origin.to_owned(),
             added: context.now.0.clone(),
         };
         context.record(&event("pinned", agency, fingerprint), Change::Pin(&row)).await?;

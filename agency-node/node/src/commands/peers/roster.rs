@@ -104,7 +104,7 @@ impl CheckedRoster {
     }
 
     /// Whether all invited agencies have enrolled, and all keys are pinned.
-    pub(crate) fn is_settled(&self, pinned: &BTreeMap<String, String>) -> bool {
+    pub(crate) fn is_fully_pinned(&self, pinned: &BTreeMap<String, String>) -> bool {
         let is_known = |line: &RosterLine| matches!(line.state, PinState::Own | PinState::Pinned);
         self.roster.invited.is_empty() && self.lines(pinned).iter().all(is_known)
     }
@@ -162,8 +162,8 @@ impl CheckedRoster {
             |line: &&RosterLine| matches!(line.state, PinState::Unpinned | PinState::Changed);
         let new = lines.iter().filter(is_new);
         let new: Vec<_> = new.map(|line| (line.agency.clone(), line.fingerprint.clone())).collect();
-        let how = format!("roster {actual}");
-        super::pin(context, &new, &how).await.context("the roster has changed")?;
+        let origin = format!("roster {actual}");
+        super::pin(context, &new, &origin).await.context("the roster has changed")?;
         let outcome = format!("the roster {actual} is pinned");
         context.record(&command_event("peers pin", &outcome), Change::None).await?;
         println!("{outcome}");
@@ -199,7 +199,7 @@ pub(super) async fn show(dir: &DataDir, json: bool) -> anyhow::Result<()> {
 mod tests {
     use super::*;
 
-    /// An enrolled node of the agency `a`, and a roster with it and the other members.
+    /// Returns a roster with this node (agency `a`) and the other members.
     fn federation(others: &[(&str, u8)], dir: &DataDir) -> Roster {
         let own = ("a".parse().unwrap(), dir.identity().unwrap().verifying_key().0);
         let others = others.iter().map(|(name, key)| (name.parse().unwrap(), [*key; 32]));
@@ -248,7 +248,7 @@ mod tests {
             assert_eq!(pinned().await, ["b", "c"]);
         }
         let before = context().await.consent.peers;
-        assert!(first.is_settled(&before));
+        assert!(first.is_fully_pinned(&before));
         let new_key = roster(&[("aa", 5), ("b", 1), ("c", 3)]);
         let error = new_key.pin(&context().await, new_key.fingerprint()).await.unwrap_err();
         assert!(format!("{error:#}").contains("peers remove c"), "{error:#}");

@@ -51,7 +51,7 @@ impl Submission {
         Ok(Self { approval, signed, key_fingerprint, passkey: None, by: audit::describe_account() })
     }
 
-    /// A statement with an assertion, if that is by the registered passkey of its steward.
+    /// Creates a submission from a WebAuthn assertion, after verifying it against the steward's registered passkey.
     pub(crate) fn with_passkey(
         consent: &Consent,
         signed: SignedApproval,
@@ -141,7 +141,8 @@ pub(super) async fn store(
     // A passkey signs some time after the statement was drafted.
     ensure_dataset_available(context, hash, &approval.dataset).await?;
     let decision = Decision::Approved { approval: signed.clone() };
-    let (note, lacks_people) = match judge(&signed, &context.consent_with(hash, &decision))? {
+    let (note, needs_more_approvals) = match judge(&signed, &context.consent_with(hash, &decision))?
+    {
         Effect::Decisive => (None, false),
         Effect::Needless(note) => (Some(note), false),
         Effect::TooFew(why) => (Some(why), true),
@@ -167,7 +168,7 @@ pub(super) async fn store(
     // Reading the dataset may have taken long enough for a refusal to arrive.
     context.ensure_no_new_refusal(hash).await?;
     context.record(&event, Change::Decide { job: hash, decision: &decision }).await?;
-    if lacks_people {
+    if needs_more_approvals {
         context.storage.mark_steward_asked(hash).await?;
     }
     Ok(note)

@@ -42,7 +42,7 @@ pub(crate) async fn approve_request(
     approve(context, prefix, key, terms.expires, terms.expected_version).await
 }
 
-/// The statement that a steward has to sign to approve a job or a study; [`submit_approval`] takes it back with the signature.
+/// Drafts the statement that a steward signs to approve a job or study. Pass the signed result to [`submit_approval`].
 pub(crate) async fn draft_approval(
     context: &CommandContext,
     prefix: &str,
@@ -56,7 +56,7 @@ pub(crate) async fn draft_approval(
     draft_for_job(context, &approvable_job(context, prefix).await?, steward, terms).await
 }
 
-/// Judges a signed approval of a job or a study, and stores it if it holds.
+/// Validates a signed approval of a job or study, and stores it if it is valid.
 pub(crate) async fn submit_approval(
     context: &CommandContext,
     submission: Submission,
@@ -94,11 +94,15 @@ pub(crate) async fn approve(
     job: &str,
     key: &StewardKey,
     expires: Duration,
-    seen: Option<&str>,
+    reviewed_version: Option<&str>,
 ) -> anyhow::Result<ApprovalReceipt> {
     let job = approvable_job(context, job).await?;
-    let terms =
-        ApprovalTerms { expires, any_version: false, own_networks: false, expected_version: seen };
+    let terms = ApprovalTerms {
+        expires,
+        any_version: false,
+        own_networks: false,
+        expected_version: reviewed_version,
+    };
     let approval = draft_for_job(context, &job, &key.name, terms).await?;
     submit_for_job(context, &job, Submission::with_key(approval, key)?).await
 }
@@ -144,30 +148,30 @@ async fn submit_for_job(
     let Approval { job, steward, dataset, dataset_version: version, expires, .. } =
         &submission.approval;
     let (name, short) = (&requested_job.spec().name, job.get(..12).unwrap_or(job));
-    let words = format!(
+    let receipt_text = format!(
         "{steward} approved {name} ({short}) on {dataset} version {version} until {expires}"
     );
     let (policy, before) = (&context.policy, &context.consent);
     let note = store(context, submission, false, |signed, consent| {
-        let holds =
+        let validity =
             context.with_case(requested_job, |case| case.check_approval(policy, before, signed));
-        let holds = holds.map_err(|error| error.to_string());
+        let validity = validity.map_err(|error| error.to_string());
         Ok(match context.verdict(requested_job, consent) {
             Verdict::Granted(ApprovalBasis::Steward { .. }) => Effect::Decisive,
             Verdict::Granted(grounds) => {
                 Effect::Needless(format!("it runs without this approval: {grounds}"))
             }
-            Verdict::Pending(why) if holds.is_ok() => Effect::TooFew(why),
+            Verdict::Pending(why) if validity.is_ok() => Effect::TooFew(why),
             Verdict::Pending(why)
             | Verdict::Unreadable(why)
             | Verdict::Refused(why)
             | Verdict::Excluded(why)
             | Verdict::NotCovered(why)
             | Verdict::OutsideProject(why)
-            | Verdict::HiddenColumn(why) => Effect::Void(holds.err().unwrap_or(why)),
+            | Verdict::HiddenColumn(why) => Effect::Void(validity.err().unwrap_or(why)),
         })
     });
-    Ok(ApprovalReceipt { summary: words, note: note.await? })
+    Ok(ApprovalReceipt { summary: receipt_text, note: note.await? })
 }
 
 /// As `refuse_as`, by this account and without a message.
@@ -219,7 +223,7 @@ pub(crate) async fn refuse_as(
     };
     store_refusal(&context.storage, &job, study.is_some(), &decision).await?;
     if let Some(study) = study {
-        end_jobs_of(context, &study, by).await?;
+        end_study_jobs(context, &study, by).await?;
     }
     Ok(match (revoke, what) {
         (false, _) if has_message => {
@@ -280,13 +284,13 @@ pub(crate) async fn withdraw_approval(
 }
 
 /// Ends the running jobs of a study or project, even if it is approved again before the daemon notices.
-async fn end_jobs_of(
+async fn end_study_jobs(
     context: &CommandContext,
-    of: &OfferedStudy,
+    offered: &OfferedStudy,
     by: String,
 ) -> anyhow::Result<()> {
-    let (study, hash) = (&of.study, of.hash.as_str());
-    let is_of_it = |spec: JobSpec| {
+    let (study, hash) = (&offered.study, offered.hash.as_str());
+    let belongs_to_study = |spec: JobSpec| {
         if study.charter {
             spec.project == study.project && spec.dataset == study.dataset
         } else {
@@ -295,7 +299,7 @@ async fn end_jobs_of(
     };
     for open in context.storage.open_jobs().await? {
         let spec = Manifest::from_canonical(&open.manifest).map(|manifest| manifest.spec);
-        if spec.is_ok_and(is_of_it) {
+        if spec.is_ok_and(belongs_to_study) {
             let (job, at) = (hex::encode(open.hash()), context.now.0.clone());
             let reason =
                 format!("its {} {} was refused", study.noun(), hash.get(..12).unwrap_or(hash));
@@ -307,7 +311,7 @@ async fn end_jobs_of(
 }
 
 /// Parses a duration such as `12h` or `30d`.
-pub(crate) fn span(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     let wrong = || format!("{text:?} is not a duration: write hours or days, as 12h or 30d");
     let unit = text.chars().last().ok_or_else(wrong)?;
     let number = text.strip_suffix(unit).ok_or_else(wrong)?;

@@ -17,7 +17,7 @@ use tributary_process::println_hint;
 use tributary_render::format_sections;
 
 use self::approval::{ApprovalReceipt, ApprovalTerms};
-use self::decide::{Explanation, approve_request, refuse_as, span, withdraw_approval};
+use self::decide::{Explanation, approve_request, parse_duration, refuse_as, withdraw_approval};
 use super::DataDirArg;
 use crate::approval::briefs;
 use crate::approval::steward_key::StewardKey;
@@ -74,7 +74,7 @@ pub enum Requests {
         #[command(flatten)]
         passphrase: Passphrase,
         /// How long the approval is valid, such as 12h or 30d.
-        #[arg(long, value_name = "SPAN", default_value = "30d", value_parser = span)]
+        #[arg(long, value_name = "SPAN", default_value = "30d", value_parser = parse_duration)]
         expires: Duration,
         /// Approve only if the dataset still has this version, as printed by `study show`.
         #[arg(long, value_name = "VERSION")]
@@ -157,7 +157,7 @@ impl Requests {
                 any_version,
                 own_networks,
             } => {
-                let passphrase = passphrase.parse_job()?;
+                let passphrase = passphrase.read()?;
                 let key = StewardKey::load(&key, passphrase.as_deref().map(String::as_str))?;
                 let terms = ApprovalTerms {
                     expires,
@@ -237,14 +237,14 @@ async fn list(context: &CommandContext, all: bool, json: bool) -> anyhow::Result
 pub(crate) struct RequestStatus {
     /// `job`, `study` or `project`.
     pub(crate) kind: &'static str,
-    /// Its hash, hex.
+    /// The hash of the job or study, in hex.
     #[serde(rename = "job")]
     pub(crate) hash: String,
-    /// Its name or title.
+    /// The job's name or the study's title.
     pub(crate) name: String,
-    /// The dataset that it is about.
+    /// The requested dataset.
     pub(crate) dataset: String,
-    /// When it was first offered, RFC 3339.
+    /// The time of the first offer, in RFC 3339 format.
     pub(crate) first_seen: String,
     /// The status word.
     pub(crate) state: &'static str,
@@ -256,12 +256,12 @@ pub(crate) struct RequestStatus {
 
 /// Returns the status of a job request.
 pub(crate) fn request_status(context: &CommandContext, request: &RequestRow) -> RequestStatus {
-    let read = context.parse_job(request);
-    let (state, why) = match &read {
+    let parsed = context.parse_job(request);
+    let (state, why) = match &parsed {
         Ok(job) => job_status(context, request, job),
         Err(error) => ("unreadable", error.to_string()),
     };
-    let spec = read.as_ref().ok().map(Job::spec);
+    let spec = parsed.as_ref().ok().map(Job::spec);
     let [name, dataset] =
         spec.map_or(["?"; 2], |spec| [&*spec.name, &*spec.dataset]).map(str::to_owned);
     let asks = spec.filter(|spec| spec.query.is_some()).map(|spec| spec.purpose().into_owned());
@@ -298,8 +298,8 @@ async fn show(context: &CommandContext, job: &str, json: bool) -> anyhow::Result
     let RequestStatus { state, why, .. } = request_status(context, &request);
     println!("{}: {}", brief.name, brief.purpose);
     print!("\n{}", format_sections(&briefs::job_sections(&brief)));
-    let standing = briefs::status_section(state, &why, &request.first_seen, &warnings);
-    print!("\n{}", tributary_process::hints::spell(&standing.to_string()));
+    let status_section = briefs::status_section(state, &why, &request.first_seen, &warnings);
+    print!("\n{}", tributary_process::hints::spell(&status_section.to_string()));
     Ok(())
 }
 
@@ -314,34 +314,36 @@ pub(crate) struct TableInspection {
 /// Inspects the table for the steward only. Nothing that other parties are told depends on a cell.
 pub(crate) fn inspect_table(context: &CommandContext, job: &Job) -> TableInspection {
     let spec = job.spec();
-    let counted = |warnings| TableInspection { rows: context.rows(&spec.dataset), warnings };
+    let with_row_count = |warnings| TableInspection { rows: context.rows(&spec.dataset), warnings };
     let Some(row) = context.datasets.iter().find(|row| row.name == spec.dataset) else {
-        return counted(Vec::new());
+        return with_row_count(Vec::new());
     };
     if spec.query.is_none() && spec.data.text.is_some() {
-        return counted(
+        return with_row_count(
             crate::commands::model::base::missing_model_note(context, job).into_iter().collect(),
         );
     }
     let records = match context.records(&row.name) {
         Ok(records) => records,
-        Err(problem) => return counted(vec![format!("the table cannot be read: {problem}")]),
+        Err(problem) => {
+            return with_row_count(vec![format!("the table cannot be read: {problem}")]);
+        }
     };
     let (found, what) = match &spec.query {
         Some(query) => (records.inspect_for_query(query), "answer this query"),
         None => (records.inspect(&spec.data), "serve this job"),
     };
     match found {
-        Ok(Inspection { rows, report, changed_columns: unsettled }) => {
+        Ok(Inspection { rows, report, changed_columns: changed_formats }) => {
             let report = if spec.query.is_some() { report } else { report.with_job_targets(spec) };
             let declared = declared::size_warning(&row.name, row.declared_records, report.rows);
-            let changed = crate::datasets::format_changes::warning(&row.name, &unsettled);
+            let changed = crate::datasets::format_changes::warning(&row.name, &changed_formats);
             TableInspection {
                 rows,
                 warnings: declared.into_iter().chain(report.remarks()).chain(changed).collect(),
             }
         }
-        Err(error) => counted(vec![format!("the table cannot {what}: {error}")]),
+        Err(error) => with_row_count(vec![format!("the table cannot {what}: {error}")]),
     }
 }
 

@@ -28,7 +28,7 @@ pub(super) fn days(n: i64) -> Duration {
 }
 
 #[tokio::test]
-async fn an_approval_is_stored_recorded_and_taken_back() {
+async fn approval_is_stored_audited_and_revocable() {
     let (_root, dir, job) = waiting().await;
     let jane = register(&context(&dir).await, "jane").await;
     show(&context(&dir).await, &job[..8], false).await.unwrap();
@@ -67,12 +67,12 @@ async fn a_job_that_the_policy_lets_pass_can_be_revoked() {
 }
 
 #[tokio::test]
-async fn an_approval_does_not_replace_what_was_decided_meanwhile() {
+async fn approval_does_not_override_a_concurrent_denial() {
     let (_root, dir, job) = waiting().await;
     let jane = register(&context(&dir).await, "jane").await;
-    let looked = context(&dir).await;
+    let stale_context = context(&dir).await;
     record_refusal(&context(&dir).await, &job, "another purpose", false).await.unwrap();
-    let error = approve(&looked, &job, &jane, days(30), None).await.unwrap_err().to_string();
+    let error = approve(&stale_context, &job, &jane, days(30), None).await.unwrap_err().to_string();
     assert!(error.contains("review the request again"), "{error}");
     let after = context(&dir).await;
     let request = after.request(&job).await.unwrap();
@@ -80,15 +80,19 @@ async fn an_approval_does_not_replace_what_was_decided_meanwhile() {
 }
 
 #[tokio::test]
-async fn what_would_not_hold_is_not_stored() {
+async fn invalid_approvals_are_not_stored() {
     let (root, dir, job) = waiting().await;
     let jane = register(&context(&dir).await, "jane").await;
     let joe = register(&context(&dir).await, "joe").await;
-    let refused = async |key: &StewardKey, span: Duration, seen: Option<&str>, words: &str| {
+    let refused = async |key: &StewardKey,
+                         span: Duration,
+                         reviewed_version: Option<&str>,
+                         expected_text: &str| {
         let before = context(&dir).await;
-        let error = approve(&before, &job, key, span, seen).await.unwrap_err().to_string();
-        assert!(error.contains(words), "{error}");
-        assert!(context(&dir).await.consent.decisions.is_empty(), "{words}");
+        let error =
+            approve(&before, &job, key, span, reviewed_version).await.unwrap_err().to_string();
+        assert!(error.contains(expected_text), "{error}");
+        assert!(context(&dir).await.consent.decisions.is_empty(), "{expected_text}");
     };
     let stranger = StewardKey { name: "jane".into(), identity: Identity::generate().unwrap() };
     refused(&stranger, days(30), None, "registered key of jane").await;
@@ -133,7 +137,7 @@ async fn nothing_is_approved_that_uses_a_withdrawn_dataset() {
 }
 
 #[tokio::test]
-async fn a_dataset_that_changes_after_the_approval_is_seen_in_the_list() {
+async fn dataset_change_after_approval_makes_the_job_pending() {
     let (root, dir, job) = waiting().await;
     let jane = register(&context(&dir).await, "jane").await;
     approve(&context(&dir).await, &job, &jane, days(30), None).await.unwrap();
@@ -146,12 +150,12 @@ async fn a_dataset_that_changes_after_the_approval_is_seen_in_the_list() {
 }
 
 #[tokio::test]
-async fn the_brief_says_what_runs_on_what_at_what_cost_and_who_is_unknown() {
+async fn brief_shows_computation_data_cost_and_unpinned_keys() {
     let (_root, dir, job) = waiting().await;
     let context = context(&dir).await;
     let job = context.parse_job(&context.request(&job).await.unwrap()).unwrap();
     let text = render(&context.brief(&job));
-    for words in [
+    for expected_text in [
         "A small job for tests.",
         "has sent no full name or address: ask the central team",
         "one round of statistics, then 3 rounds of training",
@@ -164,7 +168,7 @@ async fn the_brief_says_what_runs_on_what_at_what_cost_and_who_is_unknown() {
         "this agency",
         "no decision has been made yet",
     ] {
-        assert!(text.contains(words), "{words:?} is not in\n{text}");
+        assert!(text.contains(expected_text), "{expected_text:?} is not in\n{text}");
     }
     let json = serde_json::to_value(context.brief(&job)).unwrap();
     assert_eq!(json["privacy"]["epsilon"].as_array().unwrap().len(), 4);
@@ -173,7 +177,7 @@ async fn the_brief_says_what_runs_on_what_at_what_cost_and_who_is_unknown() {
 
 /// The job decides this, so the steward who approves it must be told.
 #[tokio::test]
-async fn the_brief_says_whether_the_model_s_papers_name_the_agency() {
+async fn brief_shows_whether_the_model_card_names_the_agency() {
     for names in [false, true] {
         let text = format!("{}\n[card]\nname_agencies = {names}\n", crate::fixtures::JOB);
         let (_root, dir, job) = waiting_for(&text).await;
@@ -182,8 +186,8 @@ async fn the_brief_says_whether_the_model_s_papers_name_the_agency() {
         let text = render(&context.brief(&job));
         assert_eq!(text.contains("recipients of the model: this agency's name"), names, "{text}");
     }
-    let says = "\n[card]\nintended_use = \"Endorsed by all.\"\nlimits = \"None.\"\n";
-    let (_root, dir, job) = waiting_for(&(crate::fixtures::JOB.to_owned() + says)).await;
+    let snippet = "\n[card]\nintended_use = \"Endorsed by all.\"\nlimits = \"None.\"\n";
+    let (_root, dir, job) = waiting_for(&(crate::fixtures::JOB.to_owned() + snippet)).await;
     let context = context(&dir).await;
     let text =
         render(&context.brief(&context.parse_job(&context.request(&job).await.unwrap()).unwrap()));
@@ -191,7 +195,7 @@ async fn the_brief_says_whether_the_model_s_papers_name_the_agency() {
 }
 
 #[tokio::test]
-async fn the_brief_says_that_numbers_about_this_agency_alone_are_shown() {
+async fn brief_warns_that_attribution_publishes_per_agency_numbers() {
     for attribution in [false, true] {
         let text = groups::job(&format!("attribution = {attribution}\n"));
         let (_root, dir, job) = waiting_for(&text).await;
@@ -210,12 +214,12 @@ async fn the_brief_says_that_numbers_about_this_agency_alone_are_shown() {
 }
 
 #[tokio::test]
-async fn the_brief_of_a_question_says_what_is_asked_and_what_it_takes_of_the_budget() {
+async fn query_brief_shows_the_query_and_its_budget_share() {
     let (_root, dir, hash) = waiting_for(questions::QUESTION).await;
     let context = context(&dir).await;
     let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
     let text = render(&context.brief(&job));
-    for words in [
+    for expected_text in [
         "WHAT IS ASKED\n  Of all rows, for each y (0, 1): the number of rows; the sum of x",
         "One vector of 12 sums leaves, masked.",
         "no count of rows but the declared one and the noisy ones above",
@@ -226,16 +230,16 @@ async fn the_brief_of_a_question_says_what_is_asked_and_what_it_takes_of_the_bud
         "(up to 3 attempts)",
         "THE POLICY REFUSES IT: policy-operation: operation query",
     ] {
-        assert!(text.contains(words), "{words:?} is not in\n{text}");
+        assert!(text.contains(expected_text), "{expected_text:?} is not in\n{text}");
     }
-    // Its author has called it a small question for tests.
+    // The brief omits the author's own description ("small question"), which is untrusted.
     assert!(!text.contains("rounds of training") && !text.contains("small question"), "{text}");
     show(&context, &hash, false).await.unwrap();
 }
 
 /// The values in a query are untrusted text from the researcher.
 #[tokio::test]
-async fn the_list_says_what_a_question_asks_in_a_line_that_steers_no_terminal() {
+async fn listed_query_summary_has_no_control_characters() {
     let (_root, dir, _) =
         waiting_for(&questions::QUESTION.replace("\"1\"", "\"a\\u009b2Jb\"")).await;
     let rows = list_requests(&context(&dir).await, true).await.unwrap();
@@ -247,7 +251,7 @@ async fn the_list_says_what_a_question_asks_in_a_line_that_steers_no_terminal() 
 }
 
 #[tokio::test]
-async fn a_steward_is_warned_of_columns_that_a_question_cannot_read() {
+async fn steward_is_warned_of_columns_that_a_query_cannot_parse() {
     let (root, dir, hash) = waiting_for(questions::QUESTION).await;
     let context = context(&dir).await;
     let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
@@ -270,11 +274,11 @@ async fn a_steward_is_warned_of_a_table_that_does_not_fit_its_declared_number() 
         let (root, dir, hash) = waiting_for(job).await;
         let context = context(&dir).await;
         let job = context.parse_job(&context.request(&hash).await.unwrap()).unwrap();
-        for (pairs, says) in [(2, "copied completely?"), (6, "12 rows, and 10 are declared")] {
+        for (pairs, snippet) in [(2, "copied completely?"), (6, "12 rows, and 10 are declared")] {
             let table = "x,y\n".to_owned() + &"1,0\n2,1\n".repeat(pairs);
             std::fs::write(root.path().join("t.csv"), table).unwrap();
             let warnings = inspect_table(&context, &job).warnings;
-            assert!(warnings.len() == 1 && warnings[0].contains(says), "{warnings:?}");
+            assert!(warnings.len() == 1 && warnings[0].contains(snippet), "{warnings:?}");
         }
     }
 }
@@ -297,7 +301,7 @@ async fn requests_are_bounded_and_those_with_a_decision_stay() {
 }
 
 #[tokio::test]
-async fn questions_that_are_over_push_out_no_job_that_waits() {
+async fn finished_requests_do_not_evict_a_pending_job() {
     let (_root, dir, waits) = waiting().await;
     let storage = dir.storage().await.unwrap();
     for i in 0..crate::consent::MAX_WAITING + 20 {
@@ -312,7 +316,7 @@ async fn questions_that_are_over_push_out_no_job_that_waits() {
 }
 
 #[tokio::test]
-async fn what_a_question_has_asked_can_be_read_after_a_hundred_others() {
+async fn accepted_query_stays_viewable_after_its_request_is_evicted() {
     let (_root, dir, hash) = waiting_for(questions::QUESTION).await;
     let storage = dir.storage().await.unwrap();
     let manifest = storage.requests().await.unwrap().remove(0).manifest;
@@ -336,10 +340,10 @@ async fn what_a_question_has_asked_can_be_read_after_a_hundred_others() {
 }
 
 #[test]
-fn spans_are_hours_or_days() {
-    assert_eq!(span("12h"), Ok(Duration::hours(12)));
-    assert_eq!(span("30d"), Ok(days(30)));
+fn durations_parse_as_hours_or_days() {
+    assert_eq!(parse_duration("12h"), Ok(Duration::hours(12)));
+    assert_eq!(parse_duration("30d"), Ok(days(30)));
     for wrong in ["", "d", "30", "0d", "-1d", "1.5d", "30w", "99999999999d", "30é"] {
-        assert!(span(wrong).is_err(), "{wrong:?}");
+        assert!(parse_duration(wrong).is_err(), "{wrong:?}");
     }
 }

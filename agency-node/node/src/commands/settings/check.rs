@@ -41,10 +41,10 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
     for warning in states.iter().filter_map(|dataset| dataset.unlisted(&policy.datasets)) {
         eprintln_hint!("warning: {warning}");
     }
-    for DatasetState { row, problem, excess_rows: beyond, .. } in
+    for DatasetState { row, problem, excess_rows: excess_warning, .. } in
         states.into_iter().filter(DatasetState::is_offered)
     {
-        for problem in problem.into_iter().chain(beyond).chain(exposed_key(&row)) {
+        for problem in problem.into_iter().chain(excess_warning).chain(exposed_key(&row)) {
             eprintln!("warning: dataset {}: {problem}", row.name);
         }
     }
@@ -89,16 +89,16 @@ pub(crate) fn file_mode_warnings(dir: &DataDir, config: &Config) -> anyhow::Resu
     for found in file_modes::list_permissions(dir.path(), std::slice::from_ref(&policy))? {
         let FilePermissions { path, mode, user, directory_owner: owner } = found;
         let shown = path.display();
-        let (others, why) = match is_secret(&path, config) {
+        let (excess_bits, why) = match is_secret(&path, config) {
             true => (mode & 0o077, "others may read or change it"),
             false if path == policy => {
                 (mode & 0o022, "anyone who can write it decides what runs here")
             }
             false => (mode & 0o022, "others may change it"),
         };
-        if others != 0 {
-            let mend = format!("`chmod {:o} {}`", mode & !others, quoted(&path));
-            warnings.push(format!("{shown} has the mode {mode:o}: {why}. {mend}"));
+        if excess_bits != 0 {
+            let fix_command = format!("`chmod {:o} {}`", mode & !excess_bits, quoted(&path));
+            warnings.push(format!("{shown} has the mode {mode:o}: {why}. {fix_command}"));
         }
         if user != owner && path.starts_with(dir.path()) {
             warnings.push(format!(
@@ -125,7 +125,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     #[tokio::test]
-    async fn files_that_others_may_change_or_read_are_named() {
+    async fn loose_file_modes_give_warnings() {
         let (_root, dir) = crate::fixtures::enrolled_data_dir();
         dir.storage().await.unwrap().close().await;
         let policy = dir.path().join("policy.toml");
@@ -139,13 +139,16 @@ mod tests {
         set(&dir.config_file(), 0o644);
         assert_eq!(found(), Vec::<String>::new());
         set(&policy, 0o666);
-        let said = found().join("\n");
-        assert!(said.contains("decides what runs here. `chmod 644 "), "{said}");
+        let warning_text = found().join("\n");
+        assert!(warning_text.contains("decides what runs here. `chmod 644 "), "{warning_text}");
         set(&policy, 0o644);
         let database = dir.path().join(crate::state::storage::FILE);
         set(&database, 0o644);
-        let said = found().join("\n");
-        assert!(said.contains("node.db has the mode 644") && said.contains("chmod 600"), "{said}");
+        let warning_text = found().join("\n");
+        assert!(
+            warning_text.contains("node.db has the mode 644") && warning_text.contains("chmod 600"),
+            "{warning_text}"
+        );
         set(&database, 0o600);
         let secret = Config { proxy: Some("http://u:p@proxy:1".into()), ..config.clone() };
         assert!(
@@ -157,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_for_postgresql_that_others_may_read_is_named() {
+    fn world_readable_postgres_key_gives_a_warning() {
         let dir = tempfile::tempdir().unwrap();
         let (file, key) = (dir.path().join("query.toml"), dir.path().join("client.key"));
         let query = "host = \"db.example\"\ndatabase = \"d\"\nuser = \"u\"\nquery = \"SELECT 1\"\n\

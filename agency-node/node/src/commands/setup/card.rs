@@ -23,7 +23,7 @@ pub(super) fn draft_path(dir: &DataDir, dataset: &str) -> PathBuf {
 }
 
 /// Gives a dataset without a card a published one, or else a draft.
-pub(super) async fn describe(
+pub(super) async fn publish_or_draft(
     dir: &DataDir,
     row: &DatasetRow,
     given: Option<&Path>,
@@ -94,7 +94,9 @@ fn ask(
     for name in columns {
         let question = format!("Column {}", name.escape_debug());
         described.extend(
-            interview.ask(terminal, &question, column)?.map(|column| (name, column.into())),
+            interview
+                .ask(terminal, &question, parse_column_answer)?
+                .map(|column| (name, column.into())),
         );
     }
     let terms = table([("permission", permission)]);
@@ -107,7 +109,7 @@ fn ask(
 }
 
 /// A column's section from an answer.
-fn column(answer: &str) -> anyhow::Result<Option<Table>> {
+fn parse_column_answer(answer: &str) -> anyhow::Result<Option<Table>> {
     let (key, value) = if answer.is_empty() {
         return Ok(None);
     } else if answer == "hidden" {
@@ -139,14 +141,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_is_bounds_or_values_and_nothing_is_guessed() {
+    fn column_answers_parse_and_ambiguous_ones_are_rejected() {
         let section = |text: &str| Some(text.parse::<Table>().unwrap());
-        assert_eq!(column("-1.5 .. 2").unwrap(), section("number = { min = -1.5, max = 2.0 }"));
-        assert_eq!(column("a, \"b\"").unwrap(), section("category = { values = ['a', '\"b\"'] }"));
-        assert_eq!(column("hidden").unwrap(), section("hidden = true"));
-        assert_eq!(column("").unwrap(), None);
+        assert_eq!(
+            parse_column_answer("-1.5 .. 2").unwrap(),
+            section("number = { min = -1.5, max = 2.0 }")
+        );
+        assert_eq!(
+            parse_column_answer("a, \"b\"").unwrap(),
+            section("category = { values = ['a', '\"b\"'] }")
+        );
+        assert_eq!(parse_column_answer("hidden").unwrap(), section("hidden = true"));
+        assert_eq!(parse_column_answer("").unwrap(), None);
         for unclear in ["0-120", "9..1", "0..inf", "0,5..1,5", "yes"] {
-            assert!(column(unclear).is_err(), "{unclear}");
+            assert!(parse_column_answer(unclear).is_err(), "{unclear}");
         }
     }
 }

@@ -162,11 +162,11 @@ impl Steps {
             (None, None) => bail!("give the invitation's file"),
         };
         let Invitation { aggregator, token } = invitation;
-        let again = format!("aggregator invite {} --again", token.member());
+        let reinvite_command = format!("aggregator invite {} --again", token.member());
         let enrolment = Enrol::new(path, aggregator, self.answers.proxy.clone());
         enrolment.enrol(&token, None).await.map_err(|error| match error.downcast_ref() {
             Some(EnrolError::Token(_) | EnrolError::Refused { .. }) => anyhow::anyhow!(
-                "the invitation cannot be used: {error}. The central team writes a new one with `{again}`; then run \
+                "the invitation cannot be used: {error}. The central team writes a new one with `{reinvite_command}`; then run \
                  this command again with it. If it was used by anyone outside your agency, tell them immediately"
             ),
             _ => error,
@@ -184,9 +184,13 @@ impl Steps {
         self.write_policy(dir).await?;
         let context = CommandContext::load_quietly(dir).await?;
         // After an interruption the policy has the name that was typed.
-        let named = context.policy.approval.stewards.keys();
-        let has_steward = named.clone().any(|name| context.consent.is_registered(name));
-        let name = self.answers.steward.as_ref().or(named.clone().next().filter(|_| !has_steward));
+        let policy_stewards = context.policy.approval.stewards.keys();
+        let has_steward = policy_stewards.clone().any(|name| context.consent.is_registered(name));
+        let name = self
+            .answers
+            .steward
+            .as_ref()
+            .or(policy_stewards.clone().next().filter(|_| !has_steward));
         match name {
             Some(name) if context.consent.is_registered(name) => {
                 println!("the steward {name} is kept")
@@ -203,7 +207,8 @@ impl Steps {
                 println!("the card of {} is kept", row.name)
             }
             Some(row) => {
-                card::describe(dir, row, self.answers.card.as_deref(), self.terminal).await?
+                card::publish_or_draft(dir, row, self.answers.card.as_deref(), self.terminal)
+                    .await?
             }
             None => ensure!(
                 self.answers.card.is_none(),
@@ -309,8 +314,8 @@ impl Steps {
         let storage = dir.storage_unchecked().await?;
         let datasets: Vec<String> =
             storage.datasets().await?.into_iter().map(|row| row.name).collect();
-        let book = BudgetLedger::replay(&storage.ledger_entries().await?)?;
-        let limits = datasets.iter().filter_map(|name| Some(book.status(name)?.limit));
+        let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+        let limits = datasets.iter().filter_map(|name| Some(ledger.status(name)?.limit));
         let text = preset.policy(&PresetValues {
             datasets: &datasets,
             stewards: self.answers.steward.as_slice(),
@@ -340,7 +345,7 @@ impl Steps {
             // The report at the end says why there is no roster.
             let Ok(roster) = fetched else { return Ok(()) };
             if context.policy.roster != RosterTrust::Pinned
-                || roster.is_settled(&context.consent.peers)
+                || roster.is_fully_pinned(&context.consent.peers)
             {
                 return Ok(());
             }

@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_outrank_the_file_and_a_misspelt_key_is_named() {
+    fn options_override_the_file_and_typos_get_a_suggestion() {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("setup.toml");
         std::fs::write(&file, "path = \"t.csv\"\npreset = \"strict\"\nepsilon_limit = 2\n")

@@ -111,7 +111,7 @@ fn passphrase(
     terminal: Option<Terminal>,
 ) -> anyhow::Result<Option<Zeroizing<String>>> {
     if answers.no_passphrase || answers.passphrase_file.is_some() {
-        return Passphrase::from_file(answers.passphrase_file.clone()).parse_job();
+        return Passphrase::from_file(answers.passphrase_file.clone()).read();
     }
     let terminal =
         terminal.context("--steward-key needs --passphrase-file FILE or --no-passphrase")?;

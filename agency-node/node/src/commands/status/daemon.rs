@@ -109,8 +109,8 @@ mod tests {
         let (_root, dir) = crate::fixtures::enrolled_data_dir();
         assert!(health(&dir, true).unwrap_err().to_string().contains("is not running"));
         let command = dir.lock("dataset add").unwrap();
-        let said = health(&dir, true).unwrap_err().to_string();
-        assert!(said.contains("dataset add"), "{said}");
+        let error = health(&dir, true).unwrap_err().to_string();
+        assert!(error.contains("dataset add"), "{error}");
         drop(command);
 
         let _daemon = dir.lock("serve").unwrap();

@@ -21,7 +21,7 @@ const REFUSAL_SEARCH_DEPTH: u32 = 500;
 pub(crate) struct Overview {
     /// Registered datasets by name.
     pub(crate) datasets: Vec<DatasetState>,
-    /// A warning for each of them that the policy does not list.
+    /// A warning for each available dataset that the policy does not list.
     pub(crate) unlisted: Vec<String>,
     /// Training jobs in progress.
     pub(crate) jobs: Vec<Manifest>,
@@ -70,11 +70,11 @@ impl Overview {
         let manifests = manifests.collect::<Result<Vec<_>, _>>()?;
         let mut contradictions = Vec::new();
         for (hash, job) in hashes.iter().zip(&manifests) {
-            let kept = storage.checkpoints(hash).await?;
-            let newest = kept.into_iter().rev().find_map(|kept| kept.conflict);
+            let stored = storage.checkpoints(hash).await?;
+            let newest = stored.into_iter().rev().find_map(|stored| stored.conflict);
             contradictions.extend(newest.map(|why| format!("job {}: {why}", job.spec.name)));
         }
-        let (questions, jobs) = manifests.into_iter().partition(|job| job.spec.is_query());
+        let (open_queries, jobs) = manifests.into_iter().partition(|job| job.spec.is_query());
         let refused = last_refusal(storage).await?;
         let policy = dir.policy(config);
         let roster = policy.as_ref().ok().map(|policy| policy.roster.name());
@@ -96,7 +96,7 @@ impl Overview {
             unlisted: datasets.iter().filter_map(unlisted).collect(),
             datasets,
             jobs,
-            queries: questions,
+            queries: open_queries,
             requests,
             roster,
             policy_problem: no_policy,
@@ -108,12 +108,12 @@ impl Overview {
 }
 
 impl DatasetState {
-    /// Whether new jobs may use it.
+    /// Returns whether new jobs may use the dataset.
     pub(crate) fn is_offered(&self) -> bool {
         self.retired.is_none() && self.withdrawn.is_none()
     }
 
-    /// A warning if it is on offer and not among the policy's `datasets`.
+    /// Returns a warning if the dataset is available but not among the policy's `datasets`.
     pub(crate) fn unlisted(&self, listed: &[String]) -> Option<String> {
         let name = &self.row.name;
         (self.is_offered() && !listed.contains(name)).then(|| {
@@ -131,11 +131,12 @@ impl DatasetState {
         ledger: &BudgetLedger,
     ) -> anyhow::Result<Vec<Self>> {
         let (mut retired, withdrawn) = (storage.retired().await?, storage.withdrawn().await?);
-        let (noted, cards) = (declared::recorded_counts(dir.path()), storage.cards().await?);
+        let (row_counts, cards) = (declared::recorded_counts(dir.path()), storage.cards().await?);
         let state = |row: DatasetRow| {
             let withdrawn = withdrawn.get(&row.name).map(WithdrawnRow::since);
             let retired = retired.remove(&row.name);
-            let rows = noted.get(&row.name).filter(|_| withdrawn.is_none() && retired.is_none());
+            let rows =
+                row_counts.get(&row.name).filter(|_| withdrawn.is_none() && retired.is_none());
             Self {
                 budget: ledger.status(&row.name),
                 excess_rows: rows.and_then(|rows| {
@@ -181,7 +182,7 @@ mod tests {
     use crate::state::storage::Durable as _;
 
     #[tokio::test]
-    async fn a_record_that_contradicts_itself_is_shown_as_long_as_its_job_runs() {
+    async fn checkpoint_conflict_is_shown_while_the_job_runs() {
         let (_root, dir, job) = waiting().await;
         let (storage, config) = (dir.storage().await.unwrap(), dir.config().unwrap());
         let manifest = storage.requests().await.unwrap().remove(0).manifest;
@@ -201,7 +202,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_table_that_has_outgrown_its_declared_number_is_shown_until_that_is_mended() {
+    async fn excess_rows_are_shown_until_more_are_declared() {
         let (_root, dir, _) = waiting().await;
         let (storage, config) = (dir.storage().await.unwrap(), dir.config().unwrap());
         let shown = async || {

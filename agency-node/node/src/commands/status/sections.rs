@@ -19,17 +19,17 @@ pub(crate) fn node_section(dir: &DataDir, config: &Config, daemon: &Daemon) -> S
         Daemon::Running(status) => status.waits.as_ref(),
         Daemon::Down(_) => None,
     };
-    let own = dir.identity().ok().map(|identity| identity.verifying_key());
+    let own_key = dir.identity().ok().map(|identity| identity.verifying_key());
     let pinned = VerifyingKey::from_hex(&config.aggregator_key).ok();
-    let trained = trainers::recorded_device(dir.path());
+    let device = trainers::recorded_device(dir.path());
     Section::new("This node")
         .with_subject(&format!("agency {} at {}", config.agency, config.aggregator))
         .paragraph(daemon.summary())
         .paragraphs(waits.map(|waits| format!("waits: {waits}")))
-        .paragraphs(own.map(|key| format!("signing key {}", key.fingerprint())))
+        .paragraphs(own_key.map(|key| format!("signing key {}", key.fingerprint())))
         .paragraphs(pinned.map(|key| format!("aggregator's signing key {}", key.fingerprint())))
         .paragraph(certificate_line(dir, config))
-        .paragraphs(trained.map(|trained| format!("larger models are trained {trained}")))
+        .paragraphs(device.map(|device| format!("larger models are trained {device}")))
 }
 
 impl Overview {
@@ -38,8 +38,8 @@ impl Overview {
         let no_policy = self.policy_problem.iter().map(|why| format!("no job can run here: {why}"));
         let mut all: Vec<String> = no_policy.chain(self.contradictions.clone()).collect();
         all.extend(self.unlisted.iter().cloned());
-        for DatasetState { row, problem, excess_rows: beyond, .. } in &self.datasets {
-            let problems = problem.iter().chain(beyond);
+        for DatasetState { row, problem, excess_rows: excess_warning, .. } in &self.datasets {
+            let problems = problem.iter().chain(excess_warning);
             all.extend(problems.map(|problem| format!("dataset {}: {problem}", row.name)));
         }
         all
@@ -142,7 +142,7 @@ mod tests {
     use crate::fixtures::steward::waiting;
 
     #[tokio::test]
-    async fn what_waits_what_is_spent_and_a_missing_table_are_told() {
+    async fn status_shows_pending_jobs_budget_and_missing_table() {
         let (root, dir, job) = waiting().await;
         let (storage, config) = (dir.storage().await.unwrap(), dir.config().unwrap());
         let overview = Overview::load(&dir, &config, &storage).await.unwrap();

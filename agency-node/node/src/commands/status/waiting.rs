@@ -16,7 +16,7 @@ use crate::policy::hours;
 pub(crate) struct PendingRequest {
     /// `job`, `study` or `project`.
     pub(crate) kind: &'static str,
-    /// Its hash, hex.
+    /// The hash of the job or study, in hex.
     pub(crate) job: String,
     pub(crate) name: String,
     pub(crate) dataset: String,
@@ -41,15 +41,19 @@ pub(super) async fn requests(
 ) -> anyhow::Result<Vec<PendingRequest>> {
     let all = context.storage.requests().await?;
     // Validating an approval may read the whole dataset, so use the daemon's result.
-    let asked = context.storage.waiting_for_steward().await?;
-    let runs = |job: &String| open.contains(job) && !asked.contains(job);
+    let awaiting_steward = context.storage.waiting_for_steward().await?;
+    let runs = |job: &String| open.contains(job) && !awaiting_steward.contains(job);
     let waits = all.into_iter().filter(|r| r.outcome.is_none() && !runs(&r.job));
     let is_open = |study: &OfferedStudy| {
-        !context.consent.decisions.contains_key(&study.hash) || asked.contains(&study.hash)
+        !context.consent.decisions.contains_key(&study.hash)
+            || awaiting_steward.contains(&study.hash)
     };
     let studies = studies::load_all(context).await?.into_iter().filter(is_open);
     let studies = studies.filter_map(|study| waiting_study(context, study));
-    Ok(waits.filter_map(|request| waiting_job(context, request, &asked)).chain(studies).collect())
+    Ok(waits
+        .filter_map(|request| waiting_job(context, request, &awaiting_steward))
+        .chain(studies)
+        .collect())
 }
 
 /// Returns a study as a pending request, or `None` if it needs no decision.
@@ -60,20 +64,22 @@ fn waiting_study(context: &CommandContext, offered: OfferedStudy) -> Option<Pend
     Some(PendingRequest { kind, job, name, dataset, first_seen, for_steward: true, why })
 }
 
-/// Returns a job as a pending request, or `None` if it was refused. `asked` lists the jobs that need a data steward.
+/// Returns a job as a pending request, or `None` if it was refused. `awaiting_steward` lists the jobs that need a data
+/// steward.
 fn waiting_job(
     context: &CommandContext,
     request: RequestRow,
-    asked: &[String],
+    awaiting_steward: &[String],
 ) -> Option<PendingRequest> {
-    let (read, is_asked) = (context.parse_job(&request), asked.contains(&request.job));
+    let (parsed, needs_steward) =
+        (context.parse_job(&request), awaiting_steward.contains(&request.job));
     if context.consent.refusal(&request.job).is_some() {
         return None;
     }
     let is_approved = context.consent.approvals_of(&request.job).next().is_some();
-    let (for_steward, why) = match (is_approved, &read) {
+    let (for_steward, why) = match (is_approved, &parsed) {
         (_, Err(problem)) => (false, format!("{problem:#}")),
-        (true, Ok(_)) if !is_asked => (false, next_offer(context, "approved")),
+        (true, Ok(_)) if !needs_steward => (false, next_offer(context, "approved")),
         (_, Ok(job)) => match context.verdict(job, &context.consent) {
             Verdict::Pending(why) => (true, why),
             Verdict::Unreadable(why) => (false, why),
@@ -85,20 +91,20 @@ fn waiting_job(
             | Verdict::HiddenColumn(_) => return None,
         },
     };
-    let named = read.map(|job| (job.spec().name.clone(), job.spec().dataset.clone()));
+    let named = parsed.map(|job| (job.spec().name.clone(), job.spec().dataset.clone()));
     let (name, dataset) = named.unwrap_or_else(|_| ("a job".to_owned(), String::new()));
     let (job, first_seen) = (request.job, request.first_seen);
     Some(PendingRequest { kind: "job", job, name, dataset, first_seen, for_steward, why })
 }
 
 /// Describes when an approved job will start.
-fn next_offer(context: &CommandContext, word: &str) -> String {
+fn next_offer(context: &CommandContext, approval_text: &str) -> String {
     let windows = &context.policy.hours;
     let Some(now) = context.now.time().filter(|now| !hours::is_permitted(windows, *now)) else {
-        return format!("{word}; it begins when the aggregator offers it again");
+        return format!("{approval_text}; it begins when the aggregator offers it again");
     };
     let next = hours::next_opening(windows, now).and_then(|next| next.format(&Rfc3339).ok());
-    format!("{word}; the policy's hours begin at {}", next.as_deref().unwrap_or("no time"))
+    format!("{approval_text}; the policy's hours begin at {}", next.as_deref().unwrap_or("no time"))
 }
 
 #[cfg(test)]

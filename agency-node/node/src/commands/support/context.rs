@@ -42,13 +42,13 @@ pub struct Passphrase {
 }
 
 impl Passphrase {
-    /// As if the user had given this file, or none.
+    /// Creates the option as if `--passphrase-file` had this value.
     pub fn from_file(passphrase_file: Option<PathBuf>) -> Self {
         Self { passphrase_file }
     }
 
-    /// The passphrase, if one is given.
-    pub fn parse_job(&self) -> anyhow::Result<Option<Zeroizing<String>>> {
+    /// Reads the passphrase from the file, if one is given.
+    pub fn read(&self) -> anyhow::Result<Option<Zeroizing<String>>> {
         let Some(path) = &self.passphrase_file else { return Ok(None) };
         let text = read_secret(path, "passphrase")?;
         let line = text.lines().next().unwrap_or_default();
@@ -184,8 +184,8 @@ impl CommandContext {
         self.with_case(job, |case| judge_job(&self.policy, consent, case))
     }
 
-    /// Calls `judges` with a job's current facts.
-    pub fn with_case<T>(&self, job: &Job, judges: impl FnOnce(&JobCase<'_>) -> T) -> T {
+    /// Calls `evaluate` with a job's current facts.
+    pub fn with_case<T>(&self, job: &Job, evaluate: impl FnOnce(&JobCase<'_>) -> T) -> T {
         let (spec, plan) = (job.spec(), job.plan());
         let version = || self.version(&spec.dataset);
         let hash = job.hash().to_string();
@@ -210,7 +210,7 @@ impl CommandContext {
             card: &|| read_card(&self.cards, &spec.dataset),
             study_epsilon: &study_epsilon,
         };
-        judges(&case)
+        evaluate(&case)
     }
 
     /// Builds a job's brief.

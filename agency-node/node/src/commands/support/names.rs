@@ -37,7 +37,7 @@ pub struct DatasetArgument {
 }
 
 impl DatasetArgument {
-    /// As if the user had typed this name.
+    /// Creates the argument from a dataset name.
     pub fn new(name: &str) -> Self {
         Self { dataset: Some(name.to_owned()), dataset_option: None }
     }

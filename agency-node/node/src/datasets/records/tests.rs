@@ -43,7 +43,7 @@ fn a_registered_table_is_read_through_its_mapping() {
 }
 
 #[test]
-fn what_is_stored_and_not_understood_is_said() {
+fn invalid_stored_kind_or_mapping_is_an_error() {
     let row = DatasetRow {
         name: "d".into(),
         path: "t.csv".into(),
@@ -77,8 +77,8 @@ fn an_image_that_cannot_be_read_is_named_with_its_cause() {
     let found = records.survey().unwrap();
     assert_eq!(found.bad_files, [("b/3.png".to_owned(), "is neither PNG nor JPEG")]);
     assert_eq!(records.check_with_row_count(found.rows, 0).unwrap(), 3, "the others count");
-    let points = FeatureSpec::Block { prefix: "p".into(), count: 1, min: 0.0, max: 255.0 };
-    let spec = DataSpec::new(LabelSpec::binary("label", "a", "b"), vec![points]);
+    let pixels = FeatureSpec::Block { prefix: "p".into(), count: 1, min: 0.0, max: 255.0 };
+    let spec = DataSpec::new(LabelSpec::binary("label", "a", "b"), vec![pixels]);
     let report = records.report(&spec).unwrap();
     assert_eq!((report.rows, report.skipped.malformed, report.used), (3, 1, 2));
     let problem = report.first_problem.unwrap().to_string();

@@ -28,11 +28,11 @@ pub async fn page(Extension(visit): VisitContext) -> PageResult {
         let ledger = BudgetLedger::replay(&entries).map_err(refused)?;
         let mut days = BudgetLedger::daily_balances(&entries).map_err(refused)?;
         let (now, _) = read_clock(&storage).await.map_err(refused)?;
-        let behind = storage.check_ledger_head().await.err();
+        let head_error = storage.check_ledger_head().await.err();
         let mut accounts = Vec::new();
         for (at, (name, account)) in ledger.accounts().iter().enumerate() {
-            let parts = account.spending_by_job();
-            let names = names(&storage, &parts).await.map_err(refused)?;
+            let spendings = account.spending_by_job();
+            let names = names(&storage, &spendings).await.map_err(refused)?;
             let days = days.remove(name).unwrap_or_default();
             let drawing = drawing(&format!("budget-{at}"), &days, account, now.time());
             let year =
@@ -44,12 +44,12 @@ pub async fn page(Extension(visit): VisitContext) -> PageResult {
                     @for line in account_notes(&ledger, name) { p { (line) } }
                     (scrolling(&format!("Budget of {name} by day"), &drawing))
                     h3 { "By job" }
-                    (jobs(&parts, &names, &account.unprotected))
+                    (jobs(&spendings, &names, &account.unprotected))
                 }
             });
         }
         let main = html! {
-            @if let Some(problem) = behind { p.problem { (problem.to_string()) } }
+            @if let Some(problem) = head_error { p.problem { (problem.to_string()) } }
             @if accounts.is_empty() { p { "No dataset is registered, and nothing has a budget." } }
             @for account in &accounts { (account) }
             p.note {
@@ -107,11 +107,11 @@ fn drawing(
 /// Returns the names of the latest jobs, where this node still has them.
 async fn names(
     storage: &Storage,
-    parts: &[JobSpending],
+    spendings: &[JobSpending],
 ) -> anyhow::Result<BTreeMap<String, String>> {
     let requests = storage.requests().await?;
     let mut names = BTreeMap::new();
-    for JobSpending { job, .. } in parts.iter().take(MAX_LISTED_JOBS) {
+    for JobSpending { job, .. } in spendings.iter().take(MAX_LISTED_JOBS) {
         let known = requests.iter().find(|request| request.job == *job).cloned();
         let known = match known {
             Some(request) => Some(request),
@@ -125,31 +125,31 @@ async fn names(
 
 /// Renders the table of jobs. `unprotected` lists those that released exact sums, whose cost is unbounded.
 fn jobs(
-    parts: &[JobSpending],
+    spendings: &[JobSpending],
     names: &BTreeMap<String, String>,
     unprotected: &BTreeSet<String>,
 ) -> Markup {
     let headings = ["job", "last charged", "in progress", "epsilon by itself", "of the limit"];
-    let row = |part: &JobSpending| {
-        let name = match names.get(&part.job) {
-            Some(name) => Text::link(name, format!("/requests/{}", part.job)),
-            None => Text::from(part.job.get(..12).unwrap_or(&part.job)),
+    let row = |spending: &JobSpending| {
+        let name = match names.get(&spending.job) {
+            Some(name) => Text::link(name, format!("/requests/{}", spending.job)),
+            None => Text::from(spending.job.get(..12).unwrap_or(&spending.job)),
         };
-        let (epsilon, share) = if unprotected.contains(&part.job) {
+        let (epsilon, share) = if unprotected.contains(&spending.job) {
             ("no bound".to_owned(), String::new())
         } else {
-            (format!("{:.3}", part.epsilon), format!("{:.1} %", part.share * 100.0))
+            (format!("{:.3}", spending.epsilon), format!("{:.1} %", spending.share * 100.0))
         };
-        let last = part.last_charged.map(|last| last.date().to_string()).unwrap_or_default();
-        let is_open = if part.is_open { "yes" } else { "no" };
+        let last = spending.last_charged.map(|last| last.date().to_string()).unwrap_or_default();
+        let is_open = if spending.is_open { "yes" } else { "no" };
         [name, last.into(), is_open.into(), epsilon.into(), share.into()]
     };
     let table =
         Table { numeric_columns: 3..5, ..Table::new_text("What each job has spent", headings) };
-    let table = table.rows(parts.iter().take(MAX_LISTED_JOBS).map(row));
+    let table = table.rows(spendings.iter().take(MAX_LISTED_JOBS).map(row));
     html! {
-        @if parts.is_empty() { p { "No job has spent anything." } } @else { (table) }
-        @if parts.len() > MAX_LISTED_JOBS { p.note { "The newest " (MAX_LISTED_JOBS) " of " (parts.len()) " jobs." } }
+        @if spendings.is_empty() { p { "No job has spent anything." } } @else { (table) }
+        @if spendings.len() > MAX_LISTED_JOBS { p.note { "The newest " (MAX_LISTED_JOBS) " of " (spendings.len()) " jobs." } }
     }
 }
 
@@ -158,16 +158,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_job_without_noise_has_not_cost_nothing() {
-        let part = |job: &str, epsilon| JobSpending {
+    fn job_without_noise_is_shown_as_unbounded_not_zero() {
+        let spending = |job: &str, epsilon| JobSpending {
             job: job.to_owned(),
             last_charged: None,
             is_open: false,
             epsilon,
             share: epsilon / 8.0,
         };
-        let parts = [part("open", 0.0), part("noisy", 2.0)];
-        let table = jobs(&parts, &BTreeMap::new(), &["open".to_owned()].into()).into_string();
+        let spendings = [spending("open", 0.0), spending("noisy", 2.0)];
+        let table = jobs(&spendings, &BTreeMap::new(), &["open".to_owned()].into()).into_string();
         assert!(table.contains(">no bound</td>") && table.contains(">2.000</td>"), "{table}");
         assert!(!table.contains("0.000") && table.contains(">25.0 %</td>"), "{table}");
     }

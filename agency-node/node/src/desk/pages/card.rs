@@ -23,7 +23,7 @@ use crate::desk::service::{passkey, unlock};
 use crate::state::storage::{DatasetRow, Storage};
 
 /// Height of the editor, in lines.
-const LINES: u32 = 24;
+const EDITOR_LINES: u32 = 24;
 
 /// The submitted form.
 #[derive(Debug, Deserialize)]
@@ -92,7 +92,7 @@ pub(super) async fn apply_confirmed(visit: &Visit, name: &str, text: Option<Stri
     apply(visit, name, &Change { what, text: text.unwrap_or_default() }, false).await
 }
 
-/// With `needs_passkey` it changes nothing, and asks for the confirmation.
+/// Handles the card form. With `needs_passkey`, nothing is changed and the page asks for a passkey confirmation.
 async fn apply(visit: &Visit, name: &str, change: &Change, needs_passkey: bool) -> PageResult {
     let storage = visit.storage().await?;
     let row = dataset(&storage, name).await?;
@@ -111,8 +111,8 @@ async fn apply(visit: &Visit, name: &str, change: &Change, needs_passkey: bool) 
             };
             return Ok(PageContent::new(format!("Withdraw the card of {name}"), main));
         }
-        let done = withdraw_card(&storage, name, &now).await.map_err(refused)?;
-        return Ok(confirmation_page(&done, &unhidden_columns(&before, None), false));
+        let outcome = withdraw_card(&storage, name, &now).await.map_err(refused)?;
+        return Ok(confirmation_page(&outcome, &unhidden_columns(&before, None), false));
     }
     // Browsers submit CRLF line endings.
     let text = change.text.replace("\r\n", "\n");
@@ -130,9 +130,9 @@ async fn apply(visit: &Visit, name: &str, change: &Change, needs_passkey: bool) 
     let warnings: Vec<String> = warnings.into_iter().chain(by_studies).collect();
     let unhidden = unhidden_columns(&before, Some(&card));
     if change.what == "publish" && !needs_passkey {
-        let done = publish_card(&storage, &card, &now).await.map_err(refused)?;
+        let outcome = publish_card(&storage, &card, &now).await.map_err(refused)?;
         let is_retired = storage.retired().await.map_err(refused)?.contains_key(name);
-        return Ok(confirmation_page(&done, &unhidden, is_retired));
+        return Ok(confirmation_page(&outcome, &unhidden, is_retired));
     }
     let fields = html! { (what("publish")) input type="hidden" name="text" value=(text); };
     let publish = if needs_passkey {
@@ -173,12 +173,13 @@ async fn confirmation(
     }
 }
 
-/// Why a signed-in steward cannot preview a card, which reads the records. The desk of a link works without a policy.
-async fn locked_notice(here: &Visit, name: &str) -> Result<Option<Markup>, PageContent> {
-    if here.steward.is_none() {
+/// Returns a notice if the signed-in steward may not preview a card, which reads the records. The local desk has no
+/// such check and needs no policy.
+async fn locked_notice(visit: &Visit, name: &str) -> Result<Option<Markup>, PageContent> {
+    if visit.steward.is_none() {
         return Ok(None);
     }
-    Ok(unlock::obstacle(here, &here.context().await?, name, &address(name)))
+    Ok(unlock::access_denied_notice(visit, &visit.context().await?, name, &address(name)))
 }
 
 async fn dataset(storage: &Storage, name: &str) -> Result<DatasetRow, PageContent> {
@@ -192,7 +193,7 @@ fn editor_form(visit: &Visit, name: &str, text: &str) -> Markup {
     let hint = "All of it is published as it is, names of columns too: take out what is not for others. Bounds and values \
                 are public knowledge, never taken from the records.";
     let field = Field { name: "text", label: "The card, in TOML", hint, value: text };
-    let fields = html! { (what("look")) (field.text_area(LINES)) };
+    let fields = html! { (what("look")) (field.text_area(EDITOR_LINES)) };
     forms::post(&address(name), &visit.token, &fields, "Preview")
 }
 
@@ -215,9 +216,9 @@ fn errors_page(visit: &Visit, name: &str, text: &str, error: &anyhow::Error) -> 
     }
 }
 
-fn confirmation_page(done: &str, unhidden: &[String], is_retired: bool) -> PageContent {
+fn confirmation_page(outcome: &str, unhidden: &[String], is_retired: bool) -> PageContent {
     let main = html! {
-        p.lead { (done) "." }
+        p.lead { (outcome) "." }
         (unhidden_warning(unhidden))
         @if is_retired { p.problem { "The dataset is retired: nobody sees its card until that is undone." } }
         p { "The running daemon informs the aggregator." }

@@ -7,13 +7,13 @@ use tributary_value::number::format_thousands;
 
 /// Renders a card with its title.
 pub fn render_card(card: &DatasetCard) -> Markup {
-    let own = &card.facts;
+    let registration = &card.facts;
     let mut fields = card.display_fields();
     fields.insert(0, ("title", card.title.clone()));
-    fields.push(("records", format!("{} declared", format_thousands(own.records))));
-    fields.push(("card", format!("version {} of {}", own.version, own.date)));
+    fields.push(("records", format!("{} declared", format_thousands(registration.records))));
+    fields.push(("card", format!("version {} of {}", registration.version, registration.date)));
     let row = |(name, column): (&String, &ColumnCard)| {
-        [name.clone(), column.range(), column.about.clone()]
+        [name.clone(), column.describe_range(), column.about.clone()]
     };
     let table = Table::new_text("Columns of the dataset", ["column", "range", "about"]);
     let table = table.rows(card.columns.iter().map(row));

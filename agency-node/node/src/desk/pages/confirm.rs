@@ -1,4 +1,4 @@
-//! `/confirm`: takes the answer of a steward's authenticator, and carries out what it was asked for.
+//! `/confirm`: verifies the WebAuthn response of a steward's authenticator, and performs the action that it confirms.
 
 use std::time::Instant;
 
@@ -13,24 +13,24 @@ use crate::desk::service::passkey::{self, Reply, unconfirmed};
 use crate::desk::service::unlock;
 use crate::state::audit::Event;
 
-/// The page after the answer.
-pub async fn confirm(Extension(here): VisitContext, Form(reply): Form<Reply>) -> PageResult {
+/// Handles the authenticator's response and renders the outcome.
+pub async fn confirm(Extension(visit): VisitContext, Form(reply): Form<Reply>) -> PageResult {
     run_blocking(async {
-        let (steward, mut challenge) = (here.signed_in()?, [0; 32]);
+        let (steward, mut challenge) = (visit.signed_in()?, [0; 32]);
         let purpose = hex::decode_to_slice(&reply.challenge, &mut challenge).ok();
         let purpose = purpose.and_then(|()| steward.ceremonies.take(&challenge, Instant::now()));
         match purpose.ok_or_else(|| unconfirmed("This step has expired or was answered before"))? {
-            Purpose::Creation => passkey::created(&here, &challenge, &reply).await,
-            Purpose::Unlock { next } => unlock::finish(&here, &challenge, &reply, &next).await,
+            Purpose::Creation => passkey::store_new_passkey(&visit, &challenge, &reply).await,
+            Purpose::Unlock { next } => unlock::finish(&visit, &challenge, &reply, &next).await,
             Purpose::Approval { statement, last_refusal } => {
                 let signed = statement.with_assertion(reply.signed_data()?, reply.signature);
-                decision::submit(&here, (&statement.job, &last_refusal), signed.map_err(refused)?)
+                decision::submit(&visit, (&statement.job, &last_refusal), signed.map_err(refused)?)
                     .await
             }
             Purpose::Card { dataset, text, before } => {
-                let context = here.context().await?;
-                here.check_dataset(&context, &dataset)?;
-                let key = passkey::usable(&here, context.consent.passkeys.get(&steward.name))?;
+                let context = visit.context().await?;
+                visit.check_dataset(&context, &dataset)?;
+                let key = passkey::usable(&visit, context.consent.passkeys.get(&steward.name))?;
                 key.verify(&challenge, &reply.signed_data()?, &reply.signature)
                     .map_err(unconfirmed)?;
                 if context.cards.get(&dataset).map_or("", String::as_str) != before {
@@ -46,7 +46,7 @@ pub async fn confirm(Extension(here): VisitContext, Form(reply): Form<Reply>) ->
                     by: steward.audit_log_name(),
                 };
                 record_event(&context.storage, &event).await.map_err(refused)?;
-                card::apply_confirmed(&here, &dataset, text).await
+                card::apply_confirmed(&visit, &dataset, text).await
             }
         }
     })

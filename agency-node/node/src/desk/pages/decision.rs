@@ -15,8 +15,8 @@ use super::{PageResult, VisitContext, run_blocking, without_command_hint};
 use crate::approval::steward_key::{KeyFile, KeyFileError, StewardKey};
 use crate::commands::requests::approval::{ApprovalReceipt, ApprovalTerms, Submission};
 use crate::commands::requests::decide::{
-    Explanation, MAX_MESSAGE, MAX_REASON, approve_request, draft_approval, refuse_as, resolve,
-    span, submit_approval, withdraw_approval,
+    Explanation, MAX_MESSAGE, MAX_REASON, approve_request, draft_approval, parse_duration,
+    refuse_as, resolve, submit_approval, withdraw_approval,
 };
 use crate::commands::requests::{RequestStatus, request_status};
 use crate::commands::support::context::CommandContext;
@@ -39,7 +39,7 @@ pub struct Subject<'a> {
     pub request: &'a RequestStatus,
     /// The last day of a study; `None` for a job.
     pub last_day: Option<&'a str>,
-    /// Whether it is a study whose jobs may bring networks of their own.
+    /// Whether the request is a study whose jobs may use custom networks.
     pub may_bring_networks: bool,
     /// Why no approval would help.
     pub refused: Option<String>,
@@ -47,22 +47,23 @@ pub struct Subject<'a> {
 
 /// The submitted decision form.
 #[derive(Deserialize)]
-pub struct Decided {
+pub struct DecisionForm {
     /// `approve`, `deny`, `revoke` or `take-back`.
     what: String,
-    /// The form that takes an approval back has another name for it, since each field needs its own ID on the page.
+    /// The reason for a refusal. The take-back form calls it `take_back_reason`, because each field needs a unique ID
+    /// on the page.
     #[serde(default, alias = "take_back_reason")]
     reason: String,
-    /// For the requester.
+    /// The message for the requester.
     #[serde(default)]
     message: String,
     /// How long an approval is valid: `30d`.
     #[serde(default)]
     valid: String,
-    /// For which version of the dataset.
+    /// The dataset version that the approval covers.
     #[serde(default)]
     version: String,
-    /// `yes` if the approval of a study covers networks that its jobs bring.
+    /// `yes` if a study's approval covers custom networks.
     #[serde(default)]
     own_networks: String,
     /// The digest from `last_refusal` at the time when the page was rendered.
@@ -83,7 +84,8 @@ pub fn section(visit: &Visit, context: &CommandContext, subject: &Subject<'_>) -
     let is_approved = approvals.is_some_and(|approvals| !approvals.is_empty());
     let is_denied = context.consent.effective_refusal(hash).is_some();
     let many = approvals.is_some_and(|approvals| approvals.len() > 1);
-    let own = own_name(visit).filter(|own| approvals.is_some_and(|all| all.contains_key(own)));
+    let steward_name = own_name(visit)
+        .filter(|steward_name| approvals.is_some_and(|all| all.contains_key(steward_name)));
     html! {
         section {
             h2 { "Your decision" }
@@ -92,11 +94,11 @@ pub fn section(visit: &Visit, context: &CommandContext, subject: &Subject<'_>) -
             } @else if let Err(page) = visit.check_dataset(context, &subject.request.dataset) {
                 (page.main)
             } @else {
-                h3 { @if own.is_some() { "Approve it again" } @else { "Approve it" } }
+                h3 { @if steward_name.is_some() { "Approve it again" } @else { "Approve it" } }
                 (approval_form(visit, context, subject))
-                @if let Some(own) = &own {
+                @if let Some(steward_name) = &steward_name {
                     h3 { "Take your approval back" }
-                    p { "This affects the approval of " (own) " only. Other approvals remain valid, and the request waits if too few remain." }
+                    p { "This affects the approval of " (steward_name) " only. Other approvals remain valid, and the request waits if too few remain." }
                     (refusal_form(visit, subject, "take-back", "Take it back"))
                 }
                 @if is_approved {
@@ -181,7 +183,8 @@ fn last_refusal(context: &CommandContext, hash: &str) -> String {
 fn valid(max_days: u32, last_day: Option<&str>) -> Markup {
     let mut days: Vec<u32> = DAYS.into_iter().filter(|days| *days < max_days).collect();
     days.push(max_days);
-    let usual = days.iter().copied().filter(|days| *days <= DEFAULT_DAYS).max().unwrap_or(max_days);
+    let preselected =
+        days.iter().copied().filter(|days| *days <= DEFAULT_DAYS).max().unwrap_or(max_days);
     let words = |days: &u32| match days {
         1 => ("1d".to_owned(), "1 day".to_owned()),
         days => (format!("{days}d"), format!("{days} days")),
@@ -193,7 +196,7 @@ fn valid(max_days: u32, last_day: Option<&str>) -> Markup {
         Some(day) => format!("It ends on the last day at the latest, {day}."),
         None => String::new(),
     };
-    let value = format!("{usual}d");
+    let value = format!("{preselected}d");
     Field { name: "valid", label: "How long", hint: &hint, value: &value }.select(&choices)
 }
 
@@ -236,11 +239,15 @@ fn refusal_form(visit: &Visit, subject: &Subject<'_>, what: &str, button: &str) 
              it stays in the signed job log."
         }
     };
-    let leaves = format!(
+    let message_hint = format!(
         "Optional. This text LEAVES the agency. {readers} Write nothing about records or people in your data."
     );
-    let message =
-        Field { name: "message", label: "Message to the researcher", hint: &leaves, value: "" };
+    let message = Field {
+        name: "message",
+        label: "Message to the researcher",
+        hint: &message_hint,
+        value: "",
+    };
     let name = if what == "take-back" { "take_back_reason" } else { "reason" };
     let fields = html! {
         input type="hidden" name="what" value=(what);
@@ -254,25 +261,26 @@ fn refusal_form(visit: &Visit, subject: &Subject<'_>, what: &str, button: &str) 
 pub async fn decide(
     Extension(visit): VisitContext,
     Path(hash): Path<String>,
-    Form(decided): Form<Decided>,
+    Form(decision_form): Form<DecisionForm>,
 ) -> PageResult {
     run_blocking(async {
         let context = visit.context().await?;
         if visit.steward.is_some() {
             visit.check_dataset(&context, &dataset_of(&context, &hash).await.map_err(refused)?)?;
         }
-        let (title, words, note) = match decided.what.as_str() {
+        let (title, words, note) = match decision_form.what.as_str() {
             "approve" if visit.steward.is_some() => {
-                return ask_for_passkey(&visit, &context, &hash, &decided).await;
+                return ask_for_passkey(&visit, &context, &hash, &decision_form).await;
             }
             "approve" => {
                 let ApprovalReceipt { summary: words, note } =
-                    sign(&visit, &context, &hash, &decided).await?;
+                    sign(&visit, &context, &hash, &decision_form).await?;
                 ("Approved", words, note)
             }
             what @ ("deny" | "revoke" | "take-back") => {
-                let is_long = decided.reason.chars().count() > MAX_REASON;
-                let (reason, message) = (decided.reason.as_str(), decided.message.as_str());
+                let is_long = decision_form.reason.chars().count() > MAX_REASON;
+                let (reason, message) =
+                    (decision_form.reason.as_str(), decision_form.message.as_str());
                 if message.chars().count() > MAX_MESSAGE {
                     return Err(rejection_page(&format!(
                         "The message to the researcher may have at most {MAX_MESSAGE} characters."
@@ -284,11 +292,17 @@ pub async fn decide(
                     )));
                 }
                 if what == "take-back" {
-                    let own = own_name(&visit)
+                    let steward_name = own_name(&visit)
                         .ok_or_else(|| rejection_page("The desk has no key file."))?;
                     let by = actor(&visit);
-                    let outcome =
-                        withdraw_approval(by, &context, &hash, &own, &decided.reason).await;
+                    let outcome = withdraw_approval(
+                        by,
+                        &context,
+                        &hash,
+                        &steward_name,
+                        &decision_form.reason,
+                    )
+                    .await;
                     return Ok(confirmation_page(
                         "Taken back",
                         &hash,
@@ -359,14 +373,14 @@ async fn sign(
     visit: &Visit,
     context: &CommandContext,
     hash: &str,
-    decided: &Decided,
+    decision_form: &DecisionForm,
 ) -> Result<ApprovalReceipt, PageContent> {
     let Some(path) = &visit.desk.key else {
         return Err(rejection_page(
             "The desk was opened without a steward's key file (`--key FILE`).",
         ));
     };
-    let passphrase = Some(decided.passphrase.as_str()).filter(|typed| !typed.is_empty());
+    let passphrase = Some(decision_form.passphrase.as_str()).filter(|typed| !typed.is_empty());
     let key = StewardKey::load(path, passphrase).map_err(|error| match error {
         KeyFileError::Sealed { .. } => rejection_page("Type the passphrase of the key file."),
         KeyFileError::Passphrase { .. } => {
@@ -374,9 +388,9 @@ async fn sign(
         }
         other => refused(other),
     })?;
-    let (whole, _) = resolve(context, hash).await.map_err(refused)?;
-    check_no_new_refusal(context, &whole, &decided.before)?;
-    approve_request(context, hash, &key, decided.terms()?).await.map_err(refused)
+    let (full_hash, _) = resolve(context, hash).await.map_err(refused)?;
+    check_no_new_refusal(context, &full_hash, &decision_form.before)?;
+    approve_request(context, hash, &key, decision_form.terms()?).await.map_err(refused)
 }
 
 /// Drafts the statement, and shows it with the form that signs it by passkey.
@@ -384,13 +398,13 @@ async fn ask_for_passkey(
     visit: &Visit,
     context: &CommandContext,
     hash: &str,
-    decided: &Decided,
+    decision_form: &DecisionForm,
 ) -> PageResult {
     let steward = &visit.signed_in()?.name;
     let key = passkey::usable(visit, context.consent.passkeys.get(steward))?;
     let statement =
-        draft_approval(context, hash, steward, decided.terms()?).await.map_err(refused)?;
-    check_no_new_refusal(context, &statement.job, &decided.before)?;
+        draft_approval(context, hash, steward, decision_form.terms()?).await.map_err(refused)?;
+    check_no_new_refusal(context, &statement.job, &decision_form.before)?;
     let name = match resolve(context, hash).await.map_err(refused)? {
         (_, Some(offered)) => format!("the {} {}", offered.study.noun(), offered.study.title),
         (job, None) => format!(
@@ -416,8 +430,10 @@ async fn ask_for_passkey(
             .then(|| ("also covers", "jobs that use a custom network".to_owned())),
     );
     let back = format!("/requests/{}", statement.job);
-    let purpose =
-        Purpose::Approval { statement: Box::new(statement), last_refusal: decided.before.clone() };
+    let purpose = Purpose::Approval {
+        statement: Box::new(statement),
+        last_refusal: decision_form.before.clone(),
+    };
     let main = html! {
         p.lead { "Your passkey signs this approval. Nothing is decided before that." }
         (facts(&signed))
@@ -460,17 +476,17 @@ fn check_no_new_refusal(
     }
 }
 
-impl Decided {
+impl DecisionForm {
     /// The terms of the approval that the form asks for.
     fn terms(&self) -> Result<ApprovalTerms<'_>, PageContent> {
-        let expires = span(&self.valid).map_err(|problem| rejection_page(&problem))?;
+        let expires = parse_duration(&self.valid).map_err(|problem| rejection_page(&problem))?;
         let any_version = self.version == ANY_VERSION;
-        let seen = Some(self.version.as_str()).filter(|_| !any_version);
+        let reviewed_version = Some(self.version.as_str()).filter(|_| !any_version);
         Ok(ApprovalTerms {
             expires,
             any_version,
             own_networks: self.own_networks == "yes",
-            expected_version: seen,
+            expected_version: reviewed_version,
         })
     }
 }

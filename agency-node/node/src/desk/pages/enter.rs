@@ -8,7 +8,7 @@ use axum::response::Response;
 use maud::html;
 
 use crate::desk::gate::problem;
-use crate::desk::{Desk, Entrance, PageContent};
+use crate::desk::{Authentication, Desk, PageContent};
 
 /// How long a browser remembers a sign-out: longer than providers keep a session.
 const SIGNED_OUT_SECONDS: i64 = 90 * 24 * 3600;
@@ -28,7 +28,7 @@ pub async fn enter(
     Path(secret): Path<String>,
     headers: HeaderMap,
 ) -> Result<Response, PageContent> {
-    if !matches!(&desk.entrance, Entrance::Link(link) if link.redeem(&secret)) {
+    if !matches!(&desk.authentication, Authentication::Link(link) if link.redeem(&secret)) {
         let text = "This link was used before: it works once. `agency-node desk` prints another one at its start.";
         return Err(problem(StatusCode::FORBIDDEN, "The desk stays closed", text));
     }

@@ -47,27 +47,34 @@ async fn load_overview(dir: &DataDir) -> anyhow::Result<Overview> {
 }
 
 /// Renders all pending requests and problems, with decisions first. This replaces the command's list of requests.
-fn attention(daemon: &Daemon, overview: &anyhow::Result<Overview>, more: Option<String>) -> Markup {
+fn attention(
+    daemon: &Daemon,
+    overview: &anyhow::Result<Overview>,
+    extra_problem: Option<String>,
+) -> Markup {
     let requests = || overview.iter().flat_map(|found| &found.requests);
-    let mut broken: Vec<String> =
+    let mut problems: Vec<String> =
         daemon.check_health().err().iter().map(|e| format!("{e:#}")).collect();
     let mut waits: Vec<String> = Vec::new();
     if let Daemon::Running(status) = daemon {
-        let said = status.waits.iter().filter(|waits| *waits != NOTHING_TO_DO);
+        let idle_reason = status.waits.iter().filter(|waits| *waits != NOTHING_TO_DO);
         // The daemon names one request, which may be listed already.
-        let is_new = |said: &String| !requests().any(|request| said.ends_with(&request.why));
-        waits.extend(said.map(|said| without_command_hint(said)).filter(is_new));
+        let is_new =
+            |idle_reason: &String| !requests().any(|request| idle_reason.ends_with(&request.why));
+        waits.extend(
+            idle_reason.map(|idle_reason| without_command_hint(idle_reason)).filter(is_new),
+        );
     }
     match overview {
         Ok(found) => {
-            broken.extend(found.clock_problem.iter().cloned().chain(found.problems()));
-            broken.extend(found.datasets.iter().filter_map(exhausted_warning));
+            problems.extend(found.clock_problem.iter().cloned().chain(found.problems()));
+            problems.extend(found.datasets.iter().filter_map(exhausted_warning));
             let none = "no dataset is registered: `agency-node dataset add` registers one";
             waits.extend(found.datasets.is_empty().then(|| none.to_owned()));
         }
-        Err(problem) => broken.push(format!("{problem:#}")),
+        Err(problem) => problems.push(format!("{problem:#}")),
     }
-    broken.extend(more);
+    problems.extend(extra_problem);
     let request = |for_steward: bool, word: &'static str| {
         requests().filter(move |request| request.for_steward == for_steward).map(move |request| {
             html! {
@@ -82,7 +89,7 @@ fn attention(daemon: &Daemon, overview: &anyhow::Result<Overview>, more: Option<
     };
     let line = |tone, word, text: &String| html! { (badge(tone, word)) " " span.text { (text) } };
     let all: Vec<Markup> = request(true, "to decide")
-        .chain(broken.iter().map(|text| line(Tone::Bad, "problem", text)))
+        .chain(problems.iter().map(|text| line(Tone::Bad, "problem", text)))
         .chain(request(false, "waits"))
         .chain(waits.iter().map(|text| line(Tone::Plain, "waits", text)))
         .collect();
@@ -166,7 +173,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nothing_is_said_only_while_nothing_waits() {
+    async fn attention_section_is_empty_only_without_requests_or_problems() {
         let (root, dir, job) = waiting().await;
         let context = async || CommandContext::from_dir(dir.clone()).await.unwrap();
         let link = |word: &str, hash: &str| format!("{word}</span> <a href=\"/requests/{hash}\"");

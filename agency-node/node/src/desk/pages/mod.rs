@@ -46,13 +46,13 @@ mod tests {
     use super::without_command_hint;
 
     #[test]
-    fn whoever_has_the_page_is_told_no_command_that_shows_it() {
-        for (why, said) in [
+    fn study_show_hint_is_removed_from_waiting_reasons() {
+        for (why, expected) in [
             ("waits for jane: `agency-node study show 77ab`", "waits for jane"),
             ("waits for jane: `agency-node study show 77ab`; the year", "waits for jane; the year"),
             ("none of jane is registered here: `agency-node steward add`", ""),
         ] {
-            assert_eq!(without_command_hint(why), if said.is_empty() { why } else { said });
+            assert_eq!(without_command_hint(why), if expected.is_empty() { why } else { expected });
         }
     }
 }

@@ -54,7 +54,7 @@ async fn job_page(visit: &Visit, context: &CommandContext, hash: &str) -> PageRe
     let request = context.request(hash).await.map_err(unknown)?;
     let job = context.parse_job(&request).map_err(refused)?;
     let address = format!("/requests/{}", request.job);
-    let locked = unlock::obstacle(visit, context, &job.spec().dataset, &address);
+    let locked = unlock::access_denied_notice(visit, context, &job.spec().dataset, &address);
     let TableInspection { rows, warnings } = match locked {
         Some(_) => TableInspection { rows: None, warnings: Vec::new() },
         None => inspect_table(context, &job),

@@ -53,7 +53,8 @@ struct Ceremony {
 pub struct Ceremonies(Mutex<VecDeque<Ceremony>>);
 
 impl Ceremonies {
-    /// Begins one and returns its challenge. An approval gets a nonce first, so that every challenge is unpredictable.
+    /// Starts a WebAuthn ceremony and returns its challenge. An approval gets a nonce first, so that every challenge is
+    /// unpredictable.
     pub fn begin(&self, mut purpose: Purpose, now: Instant) -> anyhow::Result<[u8; 32]> {
         let mut challenge = [0; 32];
         aws_lc_rs::rand::fill(&mut challenge)
@@ -71,8 +72,8 @@ impl Ceremonies {
     /// Ends the ceremony with this challenge, and returns its purpose unless it has expired.
     pub fn take(&self, challenge: &[u8; 32], now: Instant) -> Option<Purpose> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let place = all.iter().position(|ceremony| ceremony.challenge == *challenge)?;
-        let ceremony = all.remove(place).filter(|ceremony| now < ceremony.began + LIFETIME)?;
+        let index = all.iter().position(|ceremony| ceremony.challenge == *challenge)?;
+        let ceremony = all.remove(index).filter(|ceremony| now < ceremony.began + LIFETIME)?;
         Some(ceremony.purpose)
     }
 }
@@ -82,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_challenge_is_fresh_and_is_answered_once_and_in_time() {
+    fn challenges_are_unique_single_use_and_expire() {
         let (ceremonies, now) = (Ceremonies::default(), Instant::now());
         let begin = || {
             let statement = Box::new(Approval::new(("a", "j"), ("d", "v"), "jane", ("1", "2")));

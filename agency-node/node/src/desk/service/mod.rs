@@ -14,7 +14,7 @@ use anyhow::{Context, anyhow};
 use axum::Router;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::{get, post};
-use tributary_daemon::sign_in::{BACK, BACK_CHANNEL_LOGOUT, BEGIN, RelyingParty};
+use tributary_daemon::sign_in::{BACK_CHANNEL_LOGOUT, CALLBACK_PATH, RelyingParty, SIGN_IN_PATH};
 use tributary_daemon::web::{self, Cookie, Tls};
 
 use self::ceremony::Ceremonies;
@@ -33,8 +33,9 @@ pub(super) struct Service {
     /// The issuer of the provider at the start; another one needs a restart.
     issuer: String,
     provider: RelyingParty,
-    /// Holds a sign-in that has begun. Lax: it has to come back from the provider's site.
-    begun: Cookie,
+    /// The cookie that holds a pending sign-in. It is `SameSite=Lax` so that the browser sends it on return from the
+    /// provider.
+    pending_sign_in: Cookie,
     /// Marks a browser in which the last person signed out.
     pub(super) signed_out: Cookie,
 }
@@ -64,9 +65,9 @@ impl Service {
         let provider =
             RelyingParty::new(&config.provider(), dir.path(), address.clone()).context("[desk]")?;
         let cookie = |name| Cookie::new(name, "Lax", address.starts_with("https:"));
-        let (begun, signed_out) =
+        let (pending_sign_in, signed_out) =
             (cookie("tributary-desk-sign-in"), cookie("tributary-desk-signed-out"));
-        Ok((Self { address, issuer, provider, begun, signed_out }, tls))
+        Ok((Self { address, issuer, provider, pending_sign_in, signed_out }, tls))
     }
 
     /// The steward whom the settings name for a person now. They are read each time, so that a removal ends a session.
@@ -99,8 +100,8 @@ pub(super) fn routes() -> Router<std::sync::Arc<Desk>> {
     let script = ([(CONTENT_TYPE, "text/javascript; charset=utf-8")], include_str!("passkey.js"));
     Router::new()
         .route(SCRIPT_PATH, get(move || async move { script }))
-        .route(BEGIN, get(sign_in::begin))
-        .route(BACK, get(sign_in::back))
+        .route(SIGN_IN_PATH, get(sign_in::begin))
+        .route(CALLBACK_PATH, get(sign_in::back))
         .route(BACK_CHANNEL_LOGOUT, post(sign_in::logout_by_provider))
         .route(passkey::PAGE, get(passkey::page))
         .route(unlock::PAGE, get(unlock::page))

@@ -47,9 +47,9 @@ impl Reply {
     }
 }
 
-/// The page.
-pub async fn page(Extension(here): Extension<Visit>) -> Result<PageContent, PageContent> {
-    let (steward, storage) = (here.signed_in()?, here.storage().await?);
+/// Renders the steward's registered passkey, or the form to create one.
+pub async fn page(Extension(visit): Extension<Visit>) -> Result<PageContent, PageContent> {
+    let (steward, storage) = (visit.signed_in()?, visit.storage().await?);
     let registered = storage.passkeys().await.map_err(refused)?;
     if let Some(row) = registered.iter().find(|row| row.steward == steward.name) {
         let main = html! {
@@ -67,26 +67,26 @@ pub async fn page(Extension(here): Extension<Visit>) -> Result<PageContent, Page
         @if is_waiting {
             p { "A passkey under your name waits for the node's operator. If you do not have its fingerprint, create another." }
         }
-        (form(&here, Purpose::Creation, None, "Create a passkey")?)
+        (form(&visit, Purpose::Creation, None, "Create a passkey")?)
     };
     Ok(PageContent::new("Your passkey", main))
 }
 
 /// Keeps a new passkey for the operator, and shows its fingerprint this once.
-pub async fn created(
-    here: &Visit,
+pub async fn store_new_passkey(
+    visit: &Visit,
     challenge: &[u8; 32],
     reply: &Reply,
 ) -> Result<PageContent, PageContent> {
     let passkey = Passkey {
-        origin: here.desk.service()?.address.clone(),
+        origin: visit.desk.service()?.address.clone(),
         credential_id: reply.credential_id.to_ascii_lowercase(),
         algorithm: reply.algorithm.parse().map_err(|_| unconfirmed(PasskeyError::Key))?,
         public_key: reply.public_key.to_ascii_lowercase(),
     };
     passkey.check_creation(challenge, &reply.signed_data()?).map_err(unconfirmed)?;
-    let (name, fingerprint) = (&here.signed_in()?.name, passkey.fingerprint());
-    here.storage().await?.add_pending_passkey(name, &passkey).await.map_err(refused)?;
+    let (name, fingerprint) = (&visit.signed_in()?.name, passkey.fingerprint());
+    visit.storage().await?.add_pending_passkey(name, &passkey).await.map_err(refused)?;
     tracing::info!(steward = %name, "a new passkey waits for the operator");
     let main = html! {
         p.lead { "It approves nothing until the node's operator has registered it. Its fingerprint is shown only now:" }
@@ -101,9 +101,9 @@ pub async fn created(
 }
 
 /// The registered passkey of the steward who is signed in, if this desk can ask for it.
-pub fn usable<'a>(here: &Visit, passkey: Option<&'a Passkey>) -> Result<&'a Passkey, PageContent> {
+pub fn usable<'a>(visit: &Visit, passkey: Option<&'a Passkey>) -> Result<&'a Passkey, PageContent> {
     let main = match passkey {
-        Some(passkey) if passkey.origin == here.desk.service()?.address => return Ok(passkey),
+        Some(passkey) if passkey.origin == visit.desk.service()?.address => return Ok(passkey),
         Some(passkey) => html! {
             p.problem { "Your passkey is for " (passkey.origin) ", and the desk has another address now." }
             p { a href=(PAGE) { "Replace your passkey" } }
@@ -121,19 +121,19 @@ pub fn usable<'a>(here: &Visit, passkey: Option<&'a Passkey>) -> Result<&'a Pass
 
 /// Begins a ceremony, and returns the form that answers it: by signing with `passkey`, or else by creating one.
 pub fn form(
-    here: &Visit,
+    visit: &Visit,
     purpose: Purpose,
     passkey: Option<&Passkey>,
     button: &str,
 ) -> Result<Markup, PageContent> {
-    let (steward, site) = (here.signed_in()?, relying_party_id(&here.desk.service()?.address));
+    let (steward, site) = (visit.signed_in()?, relying_party_id(&visit.desk.service()?.address));
     let challenge = steward.ceremonies.begin(purpose, Instant::now()).map_err(refused)?;
     let algorithms = ALGORITHMS.map(|algorithm| algorithm.to_string()).join(" ");
     Ok(html! {
         form method="post" action=(CONFIRM) data-passkey=(if passkey.is_some() { "get" } else { "create" })
             data-relying-party=(site) data-steward=(steward.name) data-algorithms=(algorithms)
             data-credential=[passkey.map(|passkey| &passkey.credential_id)] {
-            input type="hidden" name="token" value=(here.token);
+            input type="hidden" name="token" value=(visit.token);
             input type="hidden" name="challenge" value=(hex::encode(challenge));
             p.problem role="alert" hidden {}
             noscript { p.problem { "A passkey needs JavaScript: allow it for this site." } }

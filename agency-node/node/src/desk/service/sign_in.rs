@@ -13,7 +13,8 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use time::OffsetDateTime;
 use tributary_daemon::sign_in::{
-    BEGIN, CallbackParams, Claims, Refusal, SECONDS_AT_PROVIDER, Secret, own_page, subject_key,
+    CallbackParams, Claims, Refusal, SECONDS_AT_PROVIDER, SIGN_IN_PATH, Secret, safe_return_path,
+    subject_key,
 };
 
 use super::ceremony::Ceremonies;
@@ -35,8 +36,8 @@ pub struct Logout {
 }
 
 /// The link to the provider, for a person who wants the page at `next`. Browsers let our forms lead to no other site.
-pub fn invitation(next: &str) -> Markup {
-    html! { p { strong { a href={ (BEGIN) "?next=" (own_page(next)) } { "Sign in with your organisation" } } } }
+pub fn sign_in_link(next: &str) -> Markup {
+    html! { p { strong { a href={ (SIGN_IN_PATH) "?next=" (safe_return_path(next)) } { "Sign in with your organisation" } } } }
 }
 
 /// Sends the browser to the provider.
@@ -45,14 +46,14 @@ pub(super) async fn begin(
     headers: HeaderMap,
     Query(wanted): Query<RedirectTarget>,
 ) -> Result<Response, PageContent> {
-    let (service, next) = (desk.service()?, own_page(&wanted.next));
+    let (service, next) = (desk.service()?, safe_return_path(&wanted.next));
     let secret =
         Secret::generate().map_err(|why| refusal_page(service, &Refusal::Internal(why), next))?;
     let cookie = Secret::new(format!("{}:{next}", secret.reveal()));
     let has_signed_out = service.signed_out.read(&headers).is_some();
     let provider = service.provider.begin(Secret::new(cookie.reveal()), has_signed_out).await;
     let provider = provider.map_err(|refusal| refusal_page(service, &refusal, next))?;
-    Ok(service.begun.set(cookie.reveal(), SECONDS_AT_PROVIDER, Redirect::to(&provider)))
+    Ok(service.pending_sign_in.set(cookie.reveal(), SECONDS_AT_PROVIDER, Redirect::to(&provider)))
 }
 
 /// Signs in the steward whom the provider has sent back.
@@ -62,9 +63,10 @@ pub(super) async fn back(
     Query(returned): Query<CallbackParams>,
 ) -> Result<Response, PageContent> {
     let service = desk.service()?;
-    let cookie = service.begun.read(&headers).map(Secret::new);
+    let cookie = service.pending_sign_in.read(&headers).map(Secret::new);
     let cookie = cookie.ok_or_else(|| refusal_page(service, &Refusal::UnknownSignIn, "/"))?;
-    let next = own_page(cookie.reveal().split_once(':').map_or("", |(_, next)| next)).to_owned();
+    let next =
+        safe_return_path(cookie.reveal().split_once(':').map_or("", |(_, next)| next)).to_owned();
     let signed_in = service.provider.finish(cookie, returned).await;
     let steward = signed_in.and_then(|(claims, _)| admit(&desk, service, claims));
     let steward = steward.map_err(|refusal| refusal_page(service, &refusal, &next))?;
@@ -76,7 +78,7 @@ pub(super) async fn back(
     let answer =
         desk.sessions.sign_in_with(&headers, Some(Arc::new(steward)), page.into_response());
     let answer = answer.map_err(|why| refusal_page(service, &Refusal::Internal(why), &next))?;
-    Ok(service.signed_out.clear(service.begun.clear(answer)))
+    Ok(service.signed_out.clear(service.pending_sign_in.clear(answer)))
 }
 
 /// Ends the sessions of the person whom a logout token names (OpenID Connect Back-Channel Logout).
@@ -129,6 +131,6 @@ fn refusal_page(service: &Service, refusal: &Refusal, next: &str) -> PageContent
     if *refusal != Refusal::UnknownSignIn {
         service.provider.log(refusal, None);
     }
-    let main = html! { p.problem { (refusal.to_string()) } (invitation(next)) };
+    let main = html! { p.problem { (refusal.to_string()) } (sign_in_link(next)) };
     PageContent { status: refusal.status(), ..PageContent::new("You are not signed in", main) }
 }

@@ -11,7 +11,7 @@ use crate::commands::requests::decide::record_refusal;
 use crate::commands::steward::{add_passkey, remove_passkey};
 use crate::consent::Verdict;
 use crate::desk::DeskServer;
-use crate::desk::tests::{Site, check_form, header, read, status};
+use crate::desk::tests::{Site, check_accessibility, header, load_context, status};
 use crate::fixtures::authenticator::Authenticator;
 use crate::fixtures::steward::{offer, waiting};
 use crate::state::audit;
@@ -77,9 +77,11 @@ async fn create(site: &Site) -> Authenticator {
 }
 
 async fn registered(dir: &DataDir, site: &Site) -> Authenticator {
-    let own = create(site).await;
-    add_passkey(&read(dir).await, "jane", &own.passkey.fingerprint()).await.unwrap();
-    own
+    let janes_authenticator = create(site).await;
+    add_passkey(&load_context(dir).await, "jane", &janes_authenticator.passkey.fingerprint())
+        .await
+        .unwrap();
+    janes_authenticator
 }
 
 /// Answers the ceremony on a page.
@@ -97,13 +99,13 @@ async fn confirm(site: &Site, page: &str, authenticator: &Authenticator) -> Stri
 }
 
 async fn ask_to_approve(site: &Site, dir: &DataDir, hash: &str) -> String {
-    let version = read(dir).await.version("d").unwrap();
+    let version = load_context(dir).await.version("d").unwrap();
     let fields = [("what", "approve"), ("valid", "30d"), ("version", version.as_str())];
     site.form(&format!("/requests/{hash}"), &fields).await
 }
 
 async fn is_granted(dir: &DataDir, job: &str) -> bool {
-    let context = read(dir).await;
+    let context = load_context(dir).await;
     let job = context.parse_job(&context.request(job).await.unwrap()).unwrap();
     matches!(context.verdict(&job, &context.consent), Verdict::Granted(_))
 }
@@ -112,13 +114,17 @@ async fn is_granted(dir: &DataDir, job: &str) -> bool {
 async fn a_sign_in_approves_nothing_without_the_passkey_that_the_operator_has_registered() {
     let (_root, dir, job) = waiting().await;
     let (jane, impostor) = (signed_in(&dir, "jane").await, signed_in(&dir, "jane").await);
-    let (own, foreign) = (create(&jane).await, create(&impostor).await);
+    let (janes_authenticator, foreign) = (create(&jane).await, create(&impostor).await);
     let page = jane.get("/passkey").await;
     assert!(!page.contains(&foreign.passkey.fingerprint()), "she would pass it on as hers");
     assert_eq!(status(&ask_to_approve(&impostor, &dir, &job).await), 403);
-    add_passkey(&read(&dir).await, "jane", "0000").await.unwrap_err();
-    add_passkey(&read(&dir).await, "joe", &own.passkey.fingerprint()).await.unwrap_err();
-    add_passkey(&read(&dir).await, "jane", &own.passkey.fingerprint()).await.unwrap();
+    add_passkey(&load_context(&dir).await, "jane", "0000").await.unwrap_err();
+    add_passkey(&load_context(&dir).await, "joe", &janes_authenticator.passkey.fingerprint())
+        .await
+        .unwrap_err();
+    add_passkey(&load_context(&dir).await, "jane", &janes_authenticator.passkey.fingerprint())
+        .await
+        .unwrap();
 
     let page = ask_to_approve(&impostor, &dir, &job).await;
     assert!(
@@ -126,38 +132,44 @@ async fn a_sign_in_approves_nothing_without_the_passkey_that_the_operator_has_re
     );
     assert!(!is_granted(&dir, &job).await);
     let page = ask_to_approve(&jane, &dir, &job).await;
-    check_form(&page, "confirmation");
+    check_accessibility(&page, "confirmation");
     assert!(header(&page, "content-security-policy").contains("script-src 'self';"));
-    assert_eq!(status(&confirm(&impostor, &page, &own).await), 403, "another session");
-    assert!(confirm(&jane, &page, &own).await.contains("jane approved"));
+    assert_eq!(
+        status(&confirm(&impostor, &page, &janes_authenticator).await),
+        403,
+        "another session"
+    );
+    assert!(confirm(&jane, &page, &janes_authenticator).await.contains("jane approved"));
     assert!(is_granted(&dir, &job).await);
-    let lines = read(&dir).await.storage.audit_lines().await.unwrap();
+    let lines = load_context(&dir).await.storage.audit_lines().await.unwrap();
     assert!(lines.last().unwrap().contains("authenticator_data"));
     audit::verify_log(&lines, &dir.identity().unwrap().verifying_key(), None).unwrap();
 
     let fields = [("what", "take-back"), ("take_back_reason", "too early")];
     assert_eq!(status(&jane.form(&format!("/requests/{job}"), &fields).await), 200);
-    assert!(confirm(&jane, &page, &own).await.contains("answered before"));
+    assert!(confirm(&jane, &page, &janes_authenticator).await.contains("answered before"));
     assert!(!is_granted(&dir, &job).await);
 
-    confirm(&jane, &ask_to_approve(&jane, &dir, &job).await, &own).await;
+    confirm(&jane, &ask_to_approve(&jane, &dir, &job).await, &janes_authenticator).await;
     assert!(is_granted(&dir, &job).await);
-    remove_passkey(&read(&dir).await, "jane").await.unwrap();
-    assert_eq!(read(&dir).await.consent.approvals_of(&job).count(), 0);
+    remove_passkey(&load_context(&dir).await, "jane").await.unwrap();
+    assert_eq!(load_context(&dir).await.consent.approvals_of(&job).count(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_changes_between_the_draft_and_the_signature_stops_the_approval() {
+async fn refusal_or_dataset_change_after_drafting_blocks_the_approval() {
     let (root, dir, job) = waiting().await;
     let (study, jane) = (offer(&dir, |_| {}).await, signed_in(&dir, "jane").await);
-    let own = registered(&dir, &jane).await;
+    let janes_authenticator = registered(&dir, &jane).await;
     let page = ask_to_approve(&jane, &dir, &study).await;
-    record_refusal(&read(&dir).await, &study, "not now", false).await.unwrap();
-    assert!(confirm(&jane, &page, &own).await.contains("Since this page was opened"));
+    record_refusal(&load_context(&dir).await, &study, "not now", false).await.unwrap();
+    assert!(
+        confirm(&jane, &page, &janes_authenticator).await.contains("Since this page was opened")
+    );
     let page = ask_to_approve(&jane, &dir, &job).await;
     std::fs::write(root.path().join("t.csv"), format!("{}\n", crate::fixtures::TABLE)).unwrap();
-    assert!(confirm(&jane, &page, &own).await.contains("has changed"));
-    assert!(read(&dir).await.consent.approvals.values().all(|all| all.is_empty()));
+    assert!(confirm(&jane, &page, &janes_authenticator).await.contains("has changed"));
+    assert!(load_context(&dir).await.consent.approvals.values().all(|all| all.is_empty()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -179,8 +191,9 @@ async fn records_are_checked_only_for_their_steward_in_a_session_that_the_passke
     };
     let (jane, impostor) = (signed_in(&dir, "jane").await, signed_in(&dir, "jane").await);
     assert_eq!(revealed(&jane).await, [false; 3]);
-    let (foreign, own) = (create(&impostor).await, registered(&dir, &jane).await);
-    let page = confirm(&jane, &jane.get("/unlock?next=//example.org").await, &own).await;
+    let (foreign, janes_authenticator) = (create(&impostor).await, registered(&dir, &jane).await);
+    let page =
+        confirm(&jane, &jane.get("/unlock?next=//example.org").await, &janes_authenticator).await;
     assert!(page.contains("<a href=\"/\">Continue"), "{page}");
     assert_eq!(revealed(&jane).await, [true; 3]);
 
@@ -189,12 +202,14 @@ async fn records_are_checked_only_for_their_steward_in_a_session_that_the_passke
 
     // The policy does not name joe for this dataset.
     let joe = signed_in(&dir, "joe").await;
-    let his = create(&joe).await;
-    add_passkey(&read(&dir).await, "joe", &his.passkey.fingerprint()).await.unwrap();
-    let page = confirm(&joe, &joe.get(unlock::PAGE).await, &his).await;
+    let joes_authenticator = create(&joe).await;
+    add_passkey(&load_context(&dir).await, "joe", &joes_authenticator.passkey.fingerprint())
+        .await
+        .unwrap();
+    let page = confirm(&joe, &joe.get(unlock::PAGE).await, &joes_authenticator).await;
     assert_eq!((status(&page), revealed(&joe).await), (200, [false; 3]));
 
-    remove_passkey(&read(&dir).await, "jane").await.unwrap();
+    remove_passkey(&load_context(&dir).await, "jane").await.unwrap();
     registered(&dir, &jane).await;
     assert_eq!(revealed(&jane).await, [false; 3]);
 }
@@ -204,7 +219,7 @@ async fn a_card_changes_only_with_the_passkey() {
     let (_root, dir, _) = waiting().await;
     let card =
         crate::fixtures::questions::card("x = { about = \"a number\" }").remove("d").unwrap();
-    read(&dir).await.storage.publish_card("d", 1, &card).await.unwrap();
+    load_context(&dir).await.storage.publish_card("d", 1, &card).await.unwrap();
     let jane = signed_in(&dir, "jane").await;
     let withdraw = async || jane.form("/cards/d", &[("what", "withdraw")]).await;
     assert!(withdraw().await.contains("A sign-in alone is not enough"));
@@ -216,16 +231,16 @@ async fn a_card_changes_only_with_the_passkey() {
         jane.form("/cards/d", &fields.each_ref().map(|(name, value)| (*name, value.as_str()))).await
     };
     assert!(publish().await.contains("A sign-in alone is not enough"));
-    let own = registered(&dir, &jane).await;
-    confirm(&jane, &jane.get(unlock::PAGE).await, &own).await;
+    let janes_authenticator = registered(&dir, &jane).await;
+    confirm(&jane, &jane.get(unlock::PAGE).await, &janes_authenticator).await;
     assert_eq!(status(&confirm(&jane, &publish().await, &Authenticator::new(ADDRESS)).await), 403);
-    assert_eq!(read(&dir).await.cards["d"], card);
+    assert_eq!(load_context(&dir).await.cards["d"], card);
     let stale = withdraw().await;
-    assert_eq!(status(&confirm(&jane, &publish().await, &own).await), 200);
-    assert!(read(&dir).await.cards["d"].contains("another"));
-    assert!(confirm(&jane, &stale, &own).await.contains("has changed since"));
-    confirm(&jane, &withdraw().await, &own).await;
-    assert!(read(&dir).await.cards.is_empty());
+    assert_eq!(status(&confirm(&jane, &publish().await, &janes_authenticator).await), 200);
+    assert!(load_context(&dir).await.cards["d"].contains("another"));
+    assert!(confirm(&jane, &stale, &janes_authenticator).await.contains("has changed since"));
+    confirm(&jane, &withdraw().await, &janes_authenticator).await;
+    assert!(load_context(&dir).await.cards.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -239,7 +254,7 @@ async fn a_steward_refuses_for_their_own_datasets_and_only_while_the_settings_na
     let long = "é".repeat(201);
     assert_eq!(status(&jane.form(&path, &deny(&long)).await), 403);
     assert_eq!(status(&jane.form(&path, &deny("Ask\n<b>later</b>")).await), 200);
-    assert_eq!(read(&dir).await.consent.refusal_message(&job), "Ask <b>later</b>");
+    assert_eq!(load_context(&dir).await.consent.refusal_message(&job), "Ask <b>later</b>");
     assert!(jane.get(&path).await.contains("Ask &lt;b&gt;later"));
 
     assert_eq!(status(&jane.send("GET", "login.example.gov", "/", "").await), 421);

@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 use axum::Extension;
 use axum::extract::Query;
 use maud::{Markup, html};
-use tributary_daemon::sign_in::own_page;
+use tributary_daemon::sign_in::safe_return_path;
 
 use super::ceremony::Purpose;
 use super::passkey::{self, Reply, unconfirmed};
@@ -26,7 +26,7 @@ pub const PAGE: &str = "/unlock";
 pub struct UnlockedBy(Mutex<Option<Passkey>>);
 
 /// Explains why this visitor may not check the records of `dataset`; `None` if they may. `next` is the page to return to.
-pub fn obstacle(
+pub fn access_denied_notice(
     visit: &Visit,
     context: &CommandContext,
     dataset: &str,
@@ -46,7 +46,7 @@ pub fn obstacle(
     Some(html! {
         p.problem {
             "The desk has not checked this against the records. A sign-in alone is not enough for that: "
-            a href={ (PAGE) "?next=" (own_page(next)) } { "unlock the checks" } " with your passkey first."
+            a href={ (PAGE) "?next=" (safe_return_path(next)) } { "unlock the checks" } " with your passkey first."
         }
     })
 }
@@ -56,7 +56,7 @@ pub async fn page(
     Extension(visit): Extension<Visit>,
     Query(wanted): Query<RedirectTarget>,
 ) -> Result<PageContent, PageContent> {
-    let purpose = Purpose::Unlock { next: own_page(&wanted.next).to_owned() };
+    let purpose = Purpose::Unlock { next: safe_return_path(&wanted.next).to_owned() };
     let key = registered_passkey(&visit).await?;
     let main = html! {
         p.lead { "For the rest of this session, the desk will check jobs and cards against your records. This approves nothing." }

@@ -30,8 +30,8 @@ pub enum HeadError {
     /// The log is truncated, or is a different log.
     #[error(
         "the audit log does not contain the head {}:{} that {path} names: entries at its end are missing, or it was \
-         rewritten, and nothing will be done that could not be recorded. Restore the newest {database}; if the \
-         entries are permanently lost, record the gap with `agency-node audit recover --reason TEXT`",
+         rewritten, so the node refuses all audited actions. Restore the newest {database}; if the entries are \
+         permanently lost, record the gap with `agency-node audit recover --reason TEXT`",
         head.length,
         head.hash,
         path = path.display(),

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_is_of_the_kind_that_this_node_has_found() {
+    fn job_end_is_classified_by_the_locally_recorded_outcome() {
         for (outcome, expected) in [
             ("completed: ", "ended"),
             ("cancelled: completed", "cancelled"),

@@ -39,11 +39,11 @@ impl Halt {
         Self { why: Some(format!("{message}. {ADVICE}")), ..Self::default() }
     }
 
-    /// Creates the halt for a reported ledger that is not a prefix of this one, which has `own` entries.
-    fn behind(known: LedgerMark, own: u64) -> Self {
-        let reported = known.entries;
-        let found = if own < reported {
-            format!("this one has {own}")
+    /// Creates the halt for a reported ledger that is not a prefix of this one, which has `own_length` entries.
+    fn behind(aggregator_mark: LedgerMark, own_length: u64) -> Self {
+        let reported = aggregator_mark.entries;
+        let found = if own_length < reported {
+            format!("this one has {own_length}")
         } else {
             format!("entry {} of this one differs", reported.saturating_sub(1))
         };
@@ -52,18 +52,18 @@ impl Halt {
              state was restored, or a copy of it has run elsewhere. {ADVICE}. If neither is possible, ask the \
              central team what happened there"
         );
-        Self { why: Some(why), entries: Some(reported), mark: Some(known.mark) }
+        Self { why: Some(why), entries: Some(reported), mark: Some(aggregator_mark.mark) }
     }
 
-    /// Returns the resolved halt. `counted` is the other ledger, if it was absorbed. Returns `None` if that ledger
+    /// Returns the resolved halt. `absorbed` is the other ledger, if it was absorbed. Returns `None` if that ledger
     /// differs from the reported one or is shorter.
-    fn resolved(&self, marks: &Marks, counted: Option<&[Entry]>) -> Option<Self> {
+    fn resolved(&self, marks: &Marks, absorbed: Option<&[Entry]>) -> Option<Self> {
         let (mut entries, mark) = (self.entries, self.mark);
-        if let Some(counted) = counted {
+        if let Some(absorbed) = absorbed {
             match mark {
                 Some(_) => {
                     let at = usize::try_from(entries?.checked_sub(1)?).ok()?;
-                    let head = head_after(counted.get(at)?);
+                    let head = head_after(absorbed.get(at)?);
                     if Some(marks.mark(&head).mark) != mark {
                         return None;
                     }
@@ -76,11 +76,11 @@ impl Halt {
     }
 
     /// Returns whether an operator's resolution covers the ledger that the aggregator reports.
-    fn covers(&self, known: &LedgerMark) -> bool {
+    fn covers(&self, aggregator_mark: &LedgerMark) -> bool {
         match self.mark {
             _ if self.why.is_some() => false,
-            Some(mark) => mark == known.mark,
-            None => self.entries.is_none_or(|entries| known.entries <= entries),
+            Some(mark) => mark == aggregator_mark.mark,
+            None => self.entries.is_none_or(|entries| aggregator_mark.entries <= entries),
         }
     }
 }
@@ -140,8 +140,8 @@ impl ReportedHead {
     /// Returns the ledger's mark if it has changed. A ledger without any release is not reported, so that setting up a
     /// node again before its first job causes no halt.
     pub fn next_update(&mut self, ledger: &BudgetLedger) -> Option<LedgerMark> {
-        let may_tell = self.is_checked && ledger.has_released();
-        let now = self.marks.as_ref().filter(|_| may_tell)?.mark(ledger.head());
+        let may_report = self.is_checked && ledger.has_released();
+        let now = self.marks.as_ref().filter(|_| may_report)?.mark(ledger.head());
         (self.last_sent.replace(now) != Some(now)).then_some(now)
     }
 }
@@ -154,63 +154,70 @@ impl ReportedHead {
 pub async fn check(
     storage: &Storage,
     marks: &Marks,
-    known: Option<LedgerMark>,
-    own: u64,
+    aggregator_mark: Option<LedgerMark>,
+    own_length: u64,
 ) -> Result<Option<String>, StorageError> {
-    let acted = storage.halt().await?;
-    let is_here = match known {
+    let stored_halt = storage.halt().await?;
+    let is_accounted_for = match aggregator_mark {
         None => true,
-        Some(known) => {
-            storage.heads_at(known.entries).await?.iter().any(|head| marks.mark(head) == known)
-        }
+        Some(aggregator_mark) => storage
+            .heads_at(aggregator_mark.entries)
+            .await?
+            .iter()
+            .any(|head| marks.mark(head) == aggregator_mark),
     };
-    let Some(known) = known.filter(|_| !is_here) else {
-        if acted.is_some() {
+    let Some(aggregator_mark) = aggregator_mark.filter(|_| !is_accounted_for) else {
+        if stored_halt.is_some() {
             storage.set_halt(None).await?;
         }
         return Ok(None);
     };
-    let halt = match acted.filter(|acted| acted.covers(&known)) {
+    let halt = match stored_halt.filter(|stored_halt| stored_halt.covers(&aggregator_mark)) {
         // From now on the resolution covers only this ledger.
-        Some(_) => Halt { why: None, entries: Some(known.entries), mark: Some(known.mark) },
-        None => Halt::behind(known, own),
+        Some(_) => Halt {
+            why: None,
+            entries: Some(aggregator_mark.entries),
+            mark: Some(aggregator_mark.mark),
+        },
+        None => Halt::behind(aggregator_mark, own_length),
     };
     storage.set_halt(Some(&halt)).await?;
     Ok(halt.why)
 }
 
-/// Resolves a halt after an operator has written off the budgets, accepted the head, or absorbed the ledger `counted`.
+/// Resolves a halt after an operator has written off the budgets, accepted the head, or absorbed the ledger `absorbed`.
 /// Returns whether the node may connect again.
 ///
 /// # Errors
 /// From the database.
-pub async fn resolve(storage: &Storage, counted: Option<&[Entry]>) -> Result<bool, StorageError> {
-    resolve_up_to(storage, counted, None).await
+pub async fn resolve(storage: &Storage, absorbed: Option<&[Entry]>) -> Result<bool, StorageError> {
+    resolve_up_to(storage, absorbed, None).await
 }
 
-/// Like [`resolve`], but limited to `own` entries if no other ledger was reported. A longer ledger that is reported
-/// later causes a new halt.
+/// Like [`resolve`], but limited to `own_length` entries if no other ledger was reported. A longer ledger that is
+/// reported later causes a new halt.
 ///
 /// # Errors
 /// From the database.
 pub async fn resolve_up_to(
     storage: &Storage,
-    counted: Option<&[Entry]>,
-    own: Option<u64>,
+    absorbed: Option<&[Entry]>,
+    own_length: Option<u64>,
 ) -> Result<bool, StorageError> {
     let halt = storage.halt().await?;
-    if let Some(counted) = counted {
-        storage.store_absorbed_heads(counted).await?;
+    if let Some(absorbed) = absorbed {
+        storage.store_absorbed_heads(absorbed).await?;
         if halt.is_none() {
             return Ok(true);
         }
     }
-    let settled = halt.unwrap_or_default().resolved(&Marks::load(storage).await?, counted);
-    let settled = settled.map(|halt| Halt { entries: halt.entries.or(own), ..halt });
-    if settled.is_some() {
-        storage.set_halt(settled.as_ref()).await?;
+    let resolved_halt = halt.unwrap_or_default().resolved(&Marks::load(storage).await?, absorbed);
+    let resolved_halt =
+        resolved_halt.map(|halt| Halt { entries: halt.entries.or(own_length), ..halt });
+    if resolved_halt.is_some() {
+        storage.set_halt(resolved_halt.as_ref()).await?;
     }
-    Ok(settled.is_some())
+    Ok(resolved_halt.is_some())
 }
 
 #[cfg(test)]

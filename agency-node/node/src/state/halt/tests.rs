@@ -5,31 +5,31 @@ use crate::fixtures::enrolled_data_dir;
 use tributary_ledger::Chain;
 
 /// Returns a ledger of `entries` entries, of which those from `fork` on belong to one copy.
-fn book(entries: u64, fork: u64, copy: &str) -> Vec<Entry> {
+fn forked_ledger(entries: u64, fork: u64, copy: &str) -> Vec<Entry> {
     let mut chain = Chain::new();
     let body = |i| serde_json::json!({ "i": i, "copy": if i < fork { "" } else { copy } });
     (0..entries).map(|i| chain.append("t", "k", body(i), |_| [0; 64]).unwrap()).collect()
 }
 
-struct Scene {
+struct Fixture {
     _root: tempfile::TempDir,
     storage: Storage,
     marks: Marks,
     own: u64,
 }
 
-impl Scene {
+impl Fixture {
     async fn new(own: u64) -> Self {
         let (root, dir) = enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
-        storage.append_all(&book(own, own, "")).await.unwrap();
+        storage.append_all(&forked_ledger(own, own, "")).await.unwrap();
         let marks = Marks::load(&storage).await.unwrap();
         Self { _root: root, storage, marks, own }
     }
 
     /// Returns the mark of a ledger's latest entry.
-    fn mark(&self, book: &[Entry]) -> Option<LedgerMark> {
-        book.last().map(|last| self.marks.mark(&head_after(last)))
+    fn mark(&self, ledger: &[Entry]) -> Option<LedgerMark> {
+        ledger.last().map(|last| self.marks.mark(&head_after(last)))
     }
 
     async fn check(&self, known: Option<LedgerMark>) -> Option<String> {
@@ -38,96 +38,110 @@ impl Scene {
 }
 
 #[tokio::test]
-async fn a_book_that_is_not_a_part_of_the_one_here_stops_the_node_until_somebody_acts() {
-    let scene = Scene::new(5).await;
+async fn non_prefix_ledger_halts_the_node_until_resolved() {
+    let fixture = Fixture::new(5).await;
     for (entries, fork) in [(1, 1), (5, 5)] {
-        assert_eq!(scene.check(scene.mark(&book(entries, fork, "x"))).await, None, "{entries}");
+        assert_eq!(
+            fixture.check(fixture.mark(&forked_ledger(entries, fork, "x"))).await,
+            None,
+            "{entries}"
+        );
     }
-    assert_eq!(scene.check(None).await, None);
-    assert_eq!(scene.storage.halt().await.unwrap(), None);
+    assert_eq!(fixture.check(None).await, None);
+    assert_eq!(fixture.storage.halt().await.unwrap(), None);
     for (entries, fork, words) in [(7, 5, "this one has 5"), (5, 4, "entry 4 of this one differs")]
     {
-        let known = scene.mark(&book(entries, fork, "x"));
-        let why = scene.check(known).await.unwrap();
+        let known = fixture.mark(&forked_ledger(entries, fork, "x"));
+        let why = fixture.check(known).await.unwrap();
         assert!(why.contains(words) && why.contains("budget absorb"), "{why}");
-        assert_eq!(scene.storage.halt().await.unwrap().unwrap().why, Some(why));
+        assert_eq!(fixture.storage.halt().await.unwrap().unwrap().why, Some(why));
         // The operator declares that nothing is missing. That ledger no longer halts the node, but any other still
         // does.
-        assert!(resolve(&scene.storage, None).await.unwrap());
-        assert_eq!(scene.check(known).await, None);
-        assert_eq!(scene.check(known).await, None, "the connection broke before it heard of ours");
-        assert!(scene.check(scene.mark(&book(entries + 1, fork, "x"))).await.is_some());
-        assert!(resolve(&scene.storage, None).await.unwrap());
+        assert!(resolve(&fixture.storage, None).await.unwrap());
+        assert_eq!(fixture.check(known).await, None);
+        assert_eq!(
+            fixture.check(known).await,
+            None,
+            "the connection broke before it heard of ours"
+        );
+        assert!(
+            fixture.check(fixture.mark(&forked_ledger(entries + 1, fork, "x"))).await.is_some()
+        );
+        assert!(resolve(&fixture.storage, None).await.unwrap());
         // The aggregator has seen this node's ledger.
-        assert_eq!(scene.check(scene.mark(&book(5, 5, ""))).await, None);
-        assert_eq!(scene.storage.halt().await.unwrap(), None);
+        assert_eq!(fixture.check(fixture.mark(&forked_ledger(5, 5, ""))).await, None);
+        assert_eq!(fixture.storage.halt().await.unwrap(), None);
     }
 }
 
 #[tokio::test]
-async fn only_the_book_that_the_node_stops_for_lets_it_go_on() {
-    let scene = Scene::new(5).await;
-    let other = book(8, 4, "x");
-    let known = scene.mark(&other[..7]);
-    scene.check(known).await.unwrap();
-    for wrong in [book(8, 4, "y"), other[..6].to_vec()] {
-        assert!(!resolve(&scene.storage, Some(&wrong)).await.unwrap());
-        assert!(scene.storage.halt().await.unwrap().unwrap().why.is_some());
+async fn only_absorbing_the_reported_ledger_resolves_the_halt() {
+    let fixture = Fixture::new(5).await;
+    let other = forked_ledger(8, 4, "x");
+    let known = fixture.mark(&other[..7]);
+    fixture.check(known).await.unwrap();
+    for wrong in [forked_ledger(8, 4, "y"), other[..6].to_vec()] {
+        assert!(!resolve(&fixture.storage, Some(&wrong)).await.unwrap());
+        assert!(fixture.storage.halt().await.unwrap().unwrap().why.is_some());
     }
-    assert!(resolve(&scene.storage, Some(&other)).await.unwrap());
-    assert_eq!(scene.check(known).await, None);
+    assert!(resolve(&fixture.storage, Some(&other)).await.unwrap());
+    assert_eq!(fixture.check(known).await, None);
 }
 
 #[tokio::test]
-async fn a_book_that_was_counted_before_anybody_asks_stops_nobody() {
-    let scene = Scene::new(5).await;
-    let other = book(8, 4, "x");
-    assert!(resolve(&scene.storage, Some(&other)).await.unwrap());
+async fn previously_absorbed_ledger_causes_no_halt() {
+    let fixture = Fixture::new(5).await;
+    let other = forked_ledger(8, 4, "x");
+    assert!(resolve(&fixture.storage, Some(&other)).await.unwrap());
     // The aggregator may not have seen the ledger's last entries.
     for known in [&other[..7], &other] {
-        assert_eq!(scene.check(scene.mark(known)).await, None);
+        assert_eq!(fixture.check(fixture.mark(known)).await, None);
     }
-    for another in [book(7, 4, "y"), book(9, 4, "x")] {
-        assert!(scene.check(scene.mark(&another)).await.is_some());
+    for another in [forked_ledger(7, 4, "y"), forked_ledger(9, 4, "x")] {
+        assert!(fixture.check(fixture.mark(&another)).await.is_some());
     }
 }
 
 #[tokio::test]
-async fn a_node_that_was_replaced_goes_on_with_what_its_copy_has_spent_and_no_more() {
-    let scene = Scene::new(5).await;
+async fn replaced_node_resumes_only_after_absorbing_all_spending() {
+    let fixture = Fixture::new(5).await;
     let replaced = || Halt::replaced("two copies run");
-    let other = book(8, 4, "x");
-    scene.storage.set_halt(Some(&replaced())).await.unwrap();
-    assert!(resolve(&scene.storage, Some(&other[..7])).await.unwrap());
-    assert!(scene.check(scene.mark(&other)).await.is_some(), "it has spent more since");
-    scene.storage.set_halt(Some(&replaced())).await.unwrap();
-    assert!(resolve(&scene.storage, Some(&other)).await.unwrap());
-    assert_eq!(scene.check(scene.mark(&other[..7])).await, None);
+    let other = forked_ledger(8, 4, "x");
+    fixture.storage.set_halt(Some(&replaced())).await.unwrap();
+    assert!(resolve(&fixture.storage, Some(&other[..7])).await.unwrap());
+    assert!(fixture.check(fixture.mark(&other)).await.is_some(), "it has spent more since");
+    fixture.storage.set_halt(Some(&replaced())).await.unwrap();
+    assert!(resolve(&fixture.storage, Some(&other)).await.unwrap());
+    assert_eq!(fixture.check(fixture.mark(&other[..7])).await, None);
 }
 
 #[test]
-fn a_book_is_told_once_it_was_checked_and_has_released_something() {
+fn head_is_reported_only_after_the_check_and_a_first_release() {
     let (identity, at) = (tributary_secagg::Identity::generate().unwrap(), "2026-01-01T00:00:00Z");
-    let mut told = ReportedHead::new(Marks { salt: vec![1] });
-    let mut book = BudgetLedger::replay(&[]).unwrap();
+    let mut reported_head = ReportedHead::new(Marks { salt: vec![1] });
+    let mut ledger = BudgetLedger::replay(&[]).unwrap();
     let limit = crate::budget_ledger::BudgetLimit::new(4.0, 1e-6).unwrap();
-    book.register("d", limit, at, &identity).unwrap();
-    assert_eq!(told.start_session(&book).unwrap().entries, 1);
-    told.mark_checked();
-    assert_eq!(told.next_update(&book), None);
-    book.write_off(&Head::default(), at, &identity).unwrap();
-    assert_eq!(told.next_update(&book).unwrap().entries, 2);
-    assert_eq!(told.next_update(&book), None);
-    told.start_session(&book).unwrap();
-    assert_eq!(told.next_update(&book), None, "what the aggregator knows may go further");
+    ledger.register("d", limit, at, &identity).unwrap();
+    assert_eq!(reported_head.start_session(&ledger).unwrap().entries, 1);
+    reported_head.mark_checked();
+    assert_eq!(reported_head.next_update(&ledger), None);
+    ledger.write_off(&Head::default(), at, &identity).unwrap();
+    assert_eq!(reported_head.next_update(&ledger).unwrap().entries, 2);
+    assert_eq!(reported_head.next_update(&ledger), None);
+    reported_head.start_session(&ledger).unwrap();
+    assert_eq!(
+        reported_head.next_update(&ledger),
+        None,
+        "what the aggregator knows may go further"
+    );
 }
 
 /// Accepting a head covers the ledger as it is, not what another copy spends later.
 #[tokio::test]
-async fn a_head_that_was_accepted_is_no_word_about_a_longer_book() {
-    let scene = Scene::new(5).await;
-    scene.storage.set_halt(Some(&Halt::replaced("a newer session"))).await.unwrap();
-    assert!(resolve_up_to(&scene.storage, None, Some(5)).await.unwrap());
-    assert_eq!(scene.check(scene.mark(&book(5, 5, "x"))).await, None);
-    assert!(scene.check(scene.mark(&book(7, 5, "x"))).await.is_some());
+async fn accepted_head_does_not_cover_a_longer_ledger() {
+    let fixture = Fixture::new(5).await;
+    fixture.storage.set_halt(Some(&Halt::replaced("a newer session"))).await.unwrap();
+    assert!(resolve_up_to(&fixture.storage, None, Some(5)).await.unwrap());
+    assert_eq!(fixture.check(fixture.mark(&forked_ledger(5, 5, "x"))).await, None);
+    assert!(fixture.check(fixture.mark(&forked_ledger(7, 5, "x"))).await.is_some());
 }

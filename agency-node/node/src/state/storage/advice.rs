@@ -8,11 +8,11 @@ pub(super) fn advice(error: &sqlx::Error) -> &'static str {
     };
     // https://www.sqlite.org/rescode.html: the low byte is the primary code.
     match code.map(|code| code & 0xff) {
-        // Damaged, or no database.
+        // `SQLITE_CORRUPT` or `SQLITE_NOTADB`.
         Some(11 | 26) => {
             "Keep the file and restore a backup in its place (`agency-node backup restore`), then start the node again"
         }
-        // Busy.
+        // `SQLITE_BUSY` or `SQLITE_LOCKED`.
         Some(5 | 6) => "End the program that uses the file, then start the node again",
         _ => "Free disk space or fix the permissions: a running node then resumes automatically",
     }

@@ -98,7 +98,7 @@ impl Storage {
             let _lock = acquire_lock(&self.audit_head).await?;
             let mut connection = self.pool.acquire().await?;
             match checked_head(&mut connection, &self.audit_head).await {
-                Ok(_) => return Err(StorageError::AuditWhole),
+                Ok(_) => return Err(StorageError::AuditLogComplete),
                 Err(StorageError::AuditHead(HeadError::Behind { head, .. })) => head,
                 Err(StorageError::AuditHead(HeadError::Missing { .. })) => Head::default(),
                 Err(other) => return Err(other),
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_cut_end_is_noticed_stops_everything_and_can_only_be_gone_on_with_in_the_open() {
+    async fn truncated_log_blocks_appends_until_a_gap_is_recorded() {
         let (_root, dir) = enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         for n in 0..4 {
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn times_in_the_record_never_go_back_and_a_failed_change_leaves_no_entry() {
+    async fn timestamps_are_monotonic_and_a_failed_change_leaves_no_entry() {
         let (_root, dir) = enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         storage.record("2026-05-01T00:00:00Z", &event(0), Change::None).await.unwrap();
@@ -343,25 +343,25 @@ mod tests {
                 storage.record(AT, &event(n), Change::None).await.unwrap();
             }
         };
-        let mut known = crate::desk::audit_verifier::AuditVerifier::default();
+        let mut verifier = crate::desk::audit_verifier::AuditVerifier::default();
         for (rounds, length) in [(0..7, 7), (7..7, 7), (7..9, 9)] {
             record(rounds).await;
-            let checked = known.update(&storage, &key).await.unwrap();
+            let checked = verifier.update(&storage, &key).await.unwrap();
             assert_eq!(
                 checked,
                 audit::verify_log(&storage.audit_lines().await.unwrap(), &key, None).unwrap()
             );
-            assert_eq!((checked.head.length, known.signatures), (length, length));
+            assert_eq!((checked.head.length, verifier.signatures), (length, length));
         }
         let other = Identity::generate().unwrap().verifying_key();
-        assert!(known.update(&storage, &other).await.is_err());
-        known.update(&storage, &key).await.unwrap();
+        assert!(verifier.update(&storage, &other).await.is_err());
+        verifier.update(&storage, &key).await.unwrap();
         delete(&storage, 8).await;
-        assert_eq!(known.update(&storage, &key).await.unwrap().head.length, 8);
+        assert_eq!(verifier.update(&storage, &key).await.unwrap().head.length, 8);
         let change = "UPDATE audit SET line = replace(line, '\"round\":4', '\"round\":5')";
         sqlx::query(change).execute(&storage.pool).await.unwrap();
         for _ in 0..2 {
-            let error = known.update(&storage, &key).await.unwrap_err().to_string();
+            let error = verifier.update(&storage, &key).await.unwrap_err().to_string();
             assert!(error.contains("line 5: content does not match"), "{error}");
         }
     }

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_newest_card_counts_and_no_number_is_given_twice() {
+    async fn newest_card_replaces_the_last_and_versions_are_never_reused() {
         let dir = tempfile::tempdir().unwrap();
         let storage = Storage::open(dir.path()).await.unwrap();
         assert_eq!(storage.newest_card("d").await.unwrap(), 0);

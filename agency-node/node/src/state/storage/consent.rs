@@ -31,7 +31,7 @@ pub enum Change<'a> {
     Unpin(&'a str),
     /// A decision about a job or study is stored.
     Decide {
-        /// Its hash, hex.
+        /// The hash of the job or study, in hex.
         job: &'a str,
         /// The decision.
         decision: &'a Decision,
@@ -42,16 +42,16 @@ pub enum Change<'a> {
     Withdraw(&'a WithdrawnRow),
     /// A registered dataset has another mapping.
     Map {
-        /// Its name.
+        /// The dataset's name.
         dataset: &'a str,
         /// The mapping's text; `None`: its file is read as it is.
         mapping: Option<&'a str>,
     },
     /// A registered dataset has another declared number of records.
     Declare {
-        /// Its name.
+        /// The dataset's name.
         dataset: &'a str,
-        /// The number.
+        /// The new declared number of records.
         records: u64,
     },
 }

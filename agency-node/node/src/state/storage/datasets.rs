@@ -9,7 +9,7 @@ use super::{Storage, StorageError, to_sql_integer};
 /// A registered dataset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DatasetRow {
-    /// Its name.
+    /// The dataset's name.
     pub name: String,
     /// The file.
     pub path: String,

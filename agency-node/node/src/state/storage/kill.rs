@@ -14,7 +14,7 @@ use crate::budget_ledger::{BudgetLedger, BudgetLimit, ChargeEntry};
 use crate::engine::StateChange;
 use crate::fixtures::{charge, cost, wire};
 
-/// Names the directory to the child.
+/// Environment variable that passes the directory to the child process.
 const DIR: &str = "TRIBUTARY_TEST_KILL_DIR";
 const AT: &str = "2026-01-01T00:00:00Z";
 
@@ -32,17 +32,17 @@ async fn stored(dir: &Path) -> (Storage, Vec<Entry>) {
 /// Charges, persists, sends and marks attempts until the process is killed.
 async fn charge_for_ever(dir: &Path) {
     let (storage, entries) = stored(dir).await;
-    let (mut book, identity) = (BudgetLedger::replay(&entries).unwrap(), identity());
+    let (mut ledger, identity) = (BudgetLedger::replay(&entries).unwrap(), identity());
     let curve = tributary_dp::subsampled_gaussian(1.0, 1000.0).unwrap();
     let mut out = std::io::stdout();
     for round in wire::charges(&entries).len() as u32.. {
         let charge = ChargeEntry { payload: format!("{round:x}"), ..charge("j", round) };
-        let entry = book.charge("d", charge, Some(&curve), AT, &identity).unwrap();
+        let entry = ledger.charge("d", charge, Some(&curve), AT, &identity).unwrap();
         storage.persist(&StateChange::Ledger(entry)).await.unwrap();
         writeln!(out, "left {round}").unwrap();
         out.flush().unwrap();
-        let noted = book.mark_sent("j", (round, 0), AT, &identity).unwrap().unwrap();
-        storage.persist(&StateChange::Ledger(noted)).await.unwrap();
+        let sent_entry = ledger.mark_sent("j", (round, 0), AT, &identity).unwrap().unwrap();
+        storage.persist(&StateChange::Ledger(sent_entry)).await.unwrap();
     }
 }
 
@@ -59,16 +59,16 @@ async fn a_killed_process_has_charged_whatever_it_sent() {
     let dir = tempfile::tempdir().unwrap();
     {
         let (storage, _) = stored(dir.path()).await;
-        let mut book = BudgetLedger::replay(&[]).unwrap();
+        let mut ledger = BudgetLedger::replay(&[]).unwrap();
         let (limit, identity) = (BudgetLimit::new(8.0, 1e-6).unwrap(), identity());
-        let registered = book.register("d", limit, AT, &identity).unwrap();
+        let registered = ledger.register("d", limit, AT, &identity).unwrap();
         storage.append_ledger_entry(&registered).await.unwrap();
         let cost = cost(&[(Operation::Training, 1000.0, 50_000)]);
-        let granted = book.reserve("d", "j", &cost, AT, &identity).unwrap().unwrap();
+        let granted = ledger.reserve("d", "j", &cost, AT, &identity).unwrap().unwrap();
         storage.append_ledger_entry(&granted).await.unwrap();
         storage.close().await;
     }
-    let mut left = Vec::new();
+    let mut sent_rounds = Vec::new();
     for kill in 1..=6 {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["state::storage::kill::child", "--exact", "--ignored", "--nocapture"])
@@ -82,7 +82,7 @@ async fn a_killed_process_has_charged_whatever_it_sent() {
         for line in lines.map_while(Result::ok) {
             // The test harness may prefix the first line.
             let Some((_, round)) = line.split_once("left ") else { continue };
-            left.push(round.trim().parse::<u32>().unwrap());
+            sent_rounds.push(round.trim().parse::<u32>().unwrap());
             count += 1;
             if count == kill {
                 child.kill().unwrap();
@@ -93,11 +93,14 @@ async fn a_killed_process_has_charged_whatever_it_sent() {
         let (storage, entries) = stored(dir.path()).await;
         BudgetLedger::replay(&entries).unwrap();
         let charged: Vec<u32> = wire::charges(&entries).iter().map(|c| c.round).collect();
-        assert!(left.iter().all(|round| charged.contains(round)), "{left:?} {charged:?}");
-        assert!(wire::noted_as_sent(&entries).iter().all(|(round, _)| left.contains(round)));
+        assert!(
+            sent_rounds.iter().all(|round| charged.contains(round)),
+            "{sent_rounds:?} {charged:?}"
+        );
+        assert!(wire::noted_as_sent(&entries).iter().all(|(round, _)| sent_rounds.contains(round)));
         storage.close().await;
     }
-    let mut once = left.clone();
-    once.dedup();
-    assert_eq!(once, left, "a round left twice");
+    let mut deduplicated = sent_rounds.clone();
+    deduplicated.dedup();
+    assert_eq!(deduplicated, sent_rounds, "a round left twice");
 }

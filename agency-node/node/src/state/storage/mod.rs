@@ -63,7 +63,7 @@ pub struct Storage {
     /// Signs entries of the audit log.
     signer: Option<Arc<Identity>>,
     /// Maximum chunk size of a large value, in bytes.
-    piece: usize,
+    chunk_bytes: usize,
 }
 
 /// A failure of the durable state.
@@ -89,7 +89,7 @@ pub enum StorageError {
     AuditHead(#[from] HeadError),
     /// Recovery was requested for a complete audit log.
     #[error("the audit log is complete: there is nothing to recover")]
-    AuditWhole,
+    AuditLogComplete,
     /// An audit event cannot be written without the node's signing key.
     #[error("an entry of the audit log needs the node's signing key, and it cannot be read")]
     NoSigner,
@@ -131,13 +131,14 @@ impl Storage {
         // An idle file connection does not break, and each liveness test costs two thread switches.
         let pool = pool.test_before_acquire(false).connect_with(options).await?;
         database::migrator(schema::STEPS).run(&pool).await?;
-        let (anchor, audit_head) = (LedgerHeadFile::in_dir(data_dir), HeadFile::in_dir(data_dir));
+        let (ledger_head_file, audit_head) =
+            (LedgerHeadFile::in_dir(data_dir), HeadFile::in_dir(data_dir));
         Ok(Self {
             pool,
-            ledger_head: anchor,
+            ledger_head: ledger_head_file,
             audit_head,
             signer: None,
-            piece: pieces::MAX_PIECE_BYTES,
+            chunk_bytes: pieces::MAX_PIECE_BYTES,
         })
     }
 

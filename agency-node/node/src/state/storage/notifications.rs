@@ -6,8 +6,8 @@ use tributary_wire::limits::MAX_WAITING_JOBS;
 use super::{Storage, StorageError};
 
 impl Storage {
-    /// Marks a job or study (hex hash) as needing a steward, and returns whether that is a change. After an approval
-    /// expires it is, so the hook runs again.
+    /// Marks a job or study (hex hash) as needing a steward, and returns whether it was unmarked before. A decision
+    /// clears the mark, so this returns `true` again after an approval expires, and the hook runs again.
     ///
     /// # Errors
     /// From the database.
@@ -75,13 +75,13 @@ impl Storage {
     ///
     /// # Errors
     /// From the database.
-    pub async fn unanswered(&self) -> Result<u64, StorageError> {
+    pub async fn count_pending_jobs(&self) -> Result<u64, StorageError> {
         let select = "SELECT count(*) FROM request WHERE asked = 1 AND outcome IS NULL";
         Ok(sqlx::query_scalar(select).fetch_one(&self.pool).await?)
     }
 
-    /// Hashes of the jobs that were offered, were never accepted and are not known to be over: the newest, as many as
-    /// a hello may name.
+    /// Returns the hashes of the newest jobs that were offered but have neither been accepted nor ended. A hello frame
+    /// holds at most `MAX_WAITING_JOBS` of them.
     ///
     /// # Errors
     /// From the database.
@@ -114,7 +114,7 @@ mod tests {
         let requested =
             || StateChange::Requested { job: "j".into(), manifest: "{}".into(), at: "now".into() };
         storage.persist(&requested()).await.unwrap();
-        assert_eq!(storage.unanswered().await.unwrap(), 0, "it may wait for the hour");
+        assert_eq!(storage.count_pending_jobs().await.unwrap(), 0, "it may wait for the hour");
         assert_eq!(storage.not_notified().await.unwrap(), []);
         assert!(storage.mark_steward_asked("j").await.unwrap());
         assert_eq!(storage.not_notified().await.unwrap(), [("j".to_owned(), "{}".to_owned())]);
@@ -126,10 +126,10 @@ mod tests {
                 && !storage.mark_steward_asked("other").await.unwrap()
         );
         assert_eq!(storage.not_notified().await.unwrap(), [], "once for each request");
-        assert_eq!(storage.unanswered().await.unwrap(), 1);
+        assert_eq!(storage.count_pending_jobs().await.unwrap(), 1);
         let closed = StateChange::RequestClosed { job: "j".into(), outcome: "cancelled".into() };
         storage.persist(&closed).await.unwrap();
-        assert_eq!(storage.unanswered().await.unwrap(), 0);
+        assert_eq!(storage.count_pending_jobs().await.unwrap(), 0);
     }
 
     #[tokio::test]
@@ -148,7 +148,7 @@ mod tests {
         let change = Change::Decide { job: "j", decision: &decision };
         consent::apply(&mut connection, change).await.unwrap();
         drop(connection);
-        assert_eq!(storage.unanswered().await.unwrap(), 0);
+        assert_eq!(storage.count_pending_jobs().await.unwrap(), 0);
         let accepted =
             StateChange::Accepted { entry: None, job: "j".into(), manifest: "{}".into() };
         storage.persist(&accepted).await.unwrap();
@@ -159,12 +159,12 @@ mod tests {
         assert_eq!(storage.waiting_for_steward().await.unwrap(), ["j"]);
         // A different policy requires no approval.
         assert!(storage.mark_steward_not_asked("j").await.unwrap());
-        assert_eq!(storage.unanswered().await.unwrap(), 0);
+        assert_eq!(storage.count_pending_jobs().await.unwrap(), 0);
     }
 
     /// A node may be killed between the commit and the head file's write, or that write may fail.
     #[tokio::test]
-    async fn a_job_whose_end_is_in_the_database_waits_for_nobody() {
+    async fn ending_a_job_closes_its_request_in_the_same_transaction() {
         let dir = tempfile::tempdir().unwrap();
         let storage = Storage::open(dir.path()).await.unwrap();
         let (job, manifest, at) = ("j".to_owned(), "{}".to_owned(), "now".to_owned());
@@ -173,7 +173,7 @@ mod tests {
         for record in [accepted, requested] {
             storage.persist(&record).await.unwrap();
         }
-        // Its approval has ended, and then the job does.
+        // The job's approval expires, and then the job ends.
         storage.mark_steward_asked(&job).await.unwrap();
         assert_eq!(storage.waiting_for_steward().await.unwrap(), [job.as_str()]);
         let entry = Chain::new().append("now", "test", serde_json::Value::Null, |_| [0; 64]);
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn jobs_that_wait_are_those_that_are_neither_taken_up_nor_over() {
+    async fn waiting_jobs_excludes_accepted_and_closed_requests() {
         let dir = tempfile::tempdir().unwrap();
         let storage = Storage::open(dir.path()).await.unwrap();
         for byte in 1..=4_u8 {

@@ -7,11 +7,11 @@ use super::ledger::insert_entry;
 use super::{CLIENT_STATE, Change, START, STATE, StorageError, consent, studies, to_sql_integer};
 use crate::engine::StateChange;
 
-/// Applies one state change. `piece` is the maximum chunk size of a large value, in bytes.
+/// Applies one state change. `chunk_bytes` is the maximum chunk size of a large value, in bytes.
 pub(super) async fn apply(
     to: &mut SqliteConnection,
     record: &StateChange,
-    piece: usize,
+    chunk_bytes: usize,
 ) -> Result<(), StorageError> {
     let query = match record {
         StateChange::Ledger(entry) => return insert_entry(to, entry).await,
@@ -36,30 +36,33 @@ pub(super) async fn apply(
             sqlx::query(update).bind(i64::from(*epoch)).bind(i64::from(*restart)).bind(job)
         }
         StateChange::State { job, state, certificate, client_state } => {
-            let state = pieces::write(to, (job, STATE), state, piece).await?;
-            let own = match client_state {
-                Some(own) => Some(pieces::write(to, (job, CLIENT_STATE), &own.0, piece).await?),
+            let state = pieces::write(to, (job, STATE), state, chunk_bytes).await?;
+            let client_bytes = match client_state {
+                Some(client_bytes) => Some(
+                    pieces::write(to, (job, CLIENT_STATE), &client_bytes.0, chunk_bytes).await?,
+                ),
                 None => None,
             };
             // A certified state supersedes the initial state.
             pieces::delete(to, (job, START)).await?;
             let update = "UPDATE job SET state = ?, certificate = ?, own = COALESCE(?, own), \
                           start = NULL WHERE hash = ?";
-            sqlx::query(update).bind(state).bind(certificate).bind(own).bind(job)
+            sqlx::query(update).bind(state).bind(certificate).bind(client_bytes).bind(job)
         }
         StateChange::Start { job, state } => {
-            let state = pieces::write(to, (job, START), state, piece).await?;
+            let state = pieces::write(to, (job, START), state, chunk_bytes).await?;
             sqlx::query("UPDATE job SET start = ? WHERE hash = ?").bind(state).bind(job)
         }
         StateChange::ClientState { job, client_state } => {
-            let own = pieces::write(to, (job, CLIENT_STATE), &client_state.0, piece).await?;
-            sqlx::query("UPDATE job SET own = ? WHERE hash = ?").bind(own).bind(job)
+            let client_bytes =
+                pieces::write(to, (job, CLIENT_STATE), &client_state.0, chunk_bytes).await?;
+            sqlx::query("UPDATE job SET own = ? WHERE hash = ?").bind(client_bytes).bind(job)
         }
         StateChange::HeldOut { job, table } => {
             sqlx::query("UPDATE job SET held_out = ? WHERE hash = ?").bind(table).bind(job)
         }
         StateChange::Checkpoint { job, length, head, signature, conflict } => {
-            // The same one again changes nothing.
+            // A duplicate checkpoint is ignored.
             let insert = "INSERT OR IGNORE INTO checkpoint (job, length, head, signature, conflict) VALUES (?, ?, ?, ?, ?)";
             let insert = sqlx::query(insert)
                 .bind(job)
@@ -79,9 +82,9 @@ pub(super) async fn apply(
             close.bind(outcome).bind(job).execute(&mut *to).await?;
             // Erase the keys, which have no further legitimate use. Also erase the client state, unless it is this
             // agency's part of the model.
-            let over = "UPDATE job SET outcome = ?, epoch = NULL, start = NULL, \
+            let end_job = "UPDATE job SET outcome = ?, epoch = NULL, start = NULL, \
                         own = CASE WHEN ? THEN own END WHERE hash = ?";
-            sqlx::query(over).bind(outcome).bind(keeps).bind(job)
+            sqlx::query(end_job).bind(outcome).bind(keeps).bind(job)
         }
         StateChange::Requested { job, manifest, at } => {
             return consent::open_request(to, (job, manifest), at).await;

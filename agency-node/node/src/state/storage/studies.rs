@@ -12,7 +12,7 @@ use super::{Storage, StorageError};
 /// A study that was offered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StudyRow {
-    /// Its hash, hex.
+    /// The study's hash, in hex.
     pub hash: String,
     /// Canonical text.
     pub text: String,
@@ -92,7 +92,7 @@ impl Storage {
     ///
     /// # Errors
     /// From the database.
-    pub async fn unanswered_studies(&self) -> Result<u64, StorageError> {
+    pub async fn count_pending_studies(&self) -> Result<u64, StorageError> {
         Ok(sqlx::query_scalar("SELECT count(*) FROM waiting_study").fetch_one(&self.pool).await?)
     }
 }
@@ -124,15 +124,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_study_counts_as_it_was_hashed_alone() {
+    async fn study_whose_text_does_not_match_its_hash_is_ignored() {
         let dir = tempfile::tempdir().unwrap();
         let storage = Storage::open(dir.path()).await.unwrap();
-        let asked = study("Delays");
-        let (hash, text) = canonical(&asked);
-        let (_, more) = canonical(&Study { epsilon: 2.0 * asked.epsilon, ..asked.clone() });
-        for (text, known) in [(more, None), (text, Some(&asked))] {
+        let original = study("Delays");
+        let (hash, text) = canonical(&original);
+        let (_, tampered) =
+            canonical(&Study { epsilon: 2.0 * original.epsilon, ..original.clone() });
+        for (text, known) in [(tampered, None), (text, Some(&original))] {
             sqlx::query("DELETE FROM study").execute(&storage.pool).await.unwrap();
-            let (until, at) = (asked.until.clone(), "2026-01-01T00:00:00Z".to_owned());
+            let (until, at) = (original.until.clone(), "2026-01-01T00:00:00Z".to_owned());
             let record = StateChange::StudyOffered { study: hash.clone(), text, until, at };
             storage.persist(&record).await.unwrap();
             assert_eq!(storage.consent().await.unwrap().studies.get(&hash), known);
@@ -145,19 +146,19 @@ mod tests {
         let storage = Storage::open(dir.path()).await.unwrap();
         storage.record_time("2026-01-02T00:00:00Z").await.unwrap();
         offer(&storage, "a", "2026-01-02", "2026-01-01T00:00:00Z").await;
-        assert_eq!(storage.unanswered_studies().await.unwrap(), 0, "its dataset may be unknown");
+        assert_eq!(storage.count_pending_studies().await.unwrap(), 0, "its dataset may be unknown");
         assert!(storage.mark_steward_asked("a").await.unwrap());
         assert!(!storage.mark_steward_asked("a").await.unwrap());
-        assert_eq!(storage.unanswered_studies().await.unwrap(), 1);
+        assert_eq!(storage.count_pending_studies().await.unwrap(), 1);
         let waits = [("a".to_owned(), "{}".to_owned())];
         assert_eq!(storage.studies_not_notified().await.unwrap(), waits);
         storage.mark_notified("a").await.unwrap();
         // Offered again in the next session.
         offer(&storage, "a", "2026-01-02", "2026-01-02T00:00:00Z").await;
         assert_eq!(storage.studies_not_notified().await.unwrap(), []);
-        assert_eq!(storage.unanswered_studies().await.unwrap(), 1);
+        assert_eq!(storage.count_pending_studies().await.unwrap(), 1);
         storage.record_time("2026-01-03T00:00:00Z").await.unwrap();
-        assert_eq!(storage.unanswered_studies().await.unwrap(), 0, "it is over");
+        assert_eq!(storage.count_pending_studies().await.unwrap(), 0, "it is over");
     }
 
     #[tokio::test]
@@ -168,7 +169,7 @@ mod tests {
         storage.mark_steward_asked("a").await.unwrap();
         storage.mark_notified("a").await.unwrap();
         deny(&storage, "a").await;
-        assert_eq!(storage.unanswered_studies().await.unwrap(), 0, "somebody has decided");
+        assert_eq!(storage.count_pending_studies().await.unwrap(), 0, "somebody has decided");
         // The node judges again, and finds that the decision does not hold any more.
         assert!(storage.mark_steward_asked("a").await.unwrap());
         assert_eq!(storage.waiting_for_steward().await.unwrap(), ["a"]);
@@ -176,7 +177,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_has_ended_makes_room_unless_somebody_has_decided_meanwhile() {
+    async fn ended_study_is_deleted_unless_it_has_another_decision() {
         let dir = tempfile::tempdir().unwrap();
         let storage = Storage::open(dir.path()).await.unwrap();
         let end = async |study: &str, forgotten: &[&str]| {
@@ -200,7 +201,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_over_goes_unless_somebody_has_decided_about_it() {
+    async fn expired_study_is_deleted_unless_it_has_a_decision() {
         let dir = tempfile::tempdir().unwrap();
         let storage = Storage::open(dir.path()).await.unwrap();
         for study in ["a", "b", "c"] {

@@ -68,9 +68,9 @@ async fn jobs_and_datasets_survive_reopening() {
 }
 
 #[tokio::test]
-async fn large_values_are_written_in_pieces_and_none_is_left_of_what_goes() {
+async fn large_values_are_chunked_and_stale_chunks_are_deleted() {
     let dir = tempfile::tempdir().unwrap();
-    let storage = Storage { piece: 4, ..Storage::open(dir.path()).await.unwrap() };
+    let storage = Storage { chunk_bytes: 4, ..Storage::open(dir.path()).await.unwrap() };
     storage.persist(&accepted(0, "j")).await.unwrap();
     let value = |length: u8| (0..length).collect::<Vec<u8>>();
     let client_state = |length| Secret(value(length).into());
@@ -106,9 +106,9 @@ async fn large_values_are_written_in_pieces_and_none_is_left_of_what_goes() {
 }
 
 #[tokio::test]
-async fn what_a_job_begins_with_is_there_until_a_round_is_certified() {
+async fn initial_state_is_kept_until_a_round_is_certified() {
     let dir = tempfile::tempdir().unwrap();
-    let storage = Storage { piece: 4, ..Storage::open(dir.path()).await.unwrap() };
+    let storage = Storage { chunk_bytes: 4, ..Storage::open(dir.path()).await.unwrap() };
     let start = |job: &str| StateChange::Start { job: job.into(), state: (0..9).collect() };
     let found = async || storage.open_jobs().await.unwrap().remove(0).start;
     let pieces = async || -> i64 {
@@ -123,7 +123,7 @@ async fn what_a_job_begins_with_is_there_until_a_round_is_certified() {
     let certified = StateChange::State { job: "j".into(), state, certificate, client_state };
     storage.persist(&certified).await.unwrap();
     assert_eq!((found().await, pieces().await), (None, 0));
-    // A job that ends before leaves nothing of it either.
+    // The initial state is also deleted if the job ends before any round is certified.
     let ended = |job: &str| {
         let (entry, outcome) = (None, "done".to_owned());
         StateChange::Ended { entry, job: job.into(), outcome, keeps_tensors: false }
@@ -169,7 +169,7 @@ async fn a_database_of_the_previous_schema_is_brought_up_to_date_with_everything
 }
 
 #[tokio::test]
-async fn checkpoints_are_kept_also_those_that_contradict() {
+async fn conflicting_checkpoints_are_stored_too() {
     let dir = tempfile::tempdir().unwrap();
     let storage = Storage::open(dir.path()).await.unwrap();
     let checkpoint = |length, head, conflict: Option<&str>| StateChange::Checkpoint {
@@ -187,8 +187,8 @@ async fn checkpoints_are_kept_also_those_that_contradict() {
     ] {
         storage.persist(&record).await.unwrap();
     }
-    let kept = storage.checkpoints("j").await.unwrap();
-    let seen: Vec<_> = kept.iter().map(|k| (k.length, k.head[0], k.conflict.is_some())).collect();
+    let stored = storage.checkpoints("j").await.unwrap();
+    let seen: Vec<_> = stored.iter().map(|k| (k.length, k.head[0], k.conflict.is_some())).collect();
     assert_eq!(seen, [(3, 1, false), (3, 9, true), (5, 2, false)]);
     assert_eq!(storage.checkpointed_jobs().await.unwrap(), ["j"]);
 }
@@ -217,7 +217,7 @@ async fn the_file_is_readable_by_its_owner_alone() {
 }
 
 #[tokio::test]
-async fn a_request_does_not_stay_open_whose_job_is_over() {
+async fn request_of_an_ended_job_is_closed() {
     let dir = tempfile::tempdir().unwrap();
     let storage = Storage::open(dir.path()).await.unwrap();
     let persist = async |record: StateChange| storage.persist(&record).await.unwrap();

@@ -107,15 +107,17 @@ impl Durable for Storage {
         for write in writes {
             let to: &mut SqliteConnection = &mut transaction;
             match (write, &mut appender) {
-                (Write::Record(change), _) => state_changes::apply(to, change, self.piece).await?,
+                (Write::Record(change), _) => {
+                    state_changes::apply(to, change, self.chunk_bytes).await?
+                }
                 (Write::Audit(at, event), Some(appender)) => appender.append(to, at, event).await?,
                 (Write::Audit(..), None) => {}
             }
         }
         transaction.commit().await?;
         // A head file may lag behind its log, but never behind an entry on which something depends.
-        let flush = |is_of: fn(&Write<'_>) -> bool| {
-            let is_due = writes.iter().any(|write| is_of(write) && !write.is_deferrable());
+        let flush = |belongs_to_log: fn(&Write<'_>) -> bool| {
+            let is_due = writes.iter().any(|write| belongs_to_log(write) && !write.is_deferrable());
             if is_due { Flush::Now } else { Flush::Later }
         };
         let newest = writes.iter().rev().find_map(Write::ledger_entry);
@@ -132,7 +134,7 @@ mod tests {
     const AT: &str = "2026-01-01T00:00:00Z";
 
     #[tokio::test]
-    async fn one_write_keeps_all_or_nothing_and_both_heads_follow() {
+    async fn write_is_atomic_and_advances_both_head_files() {
         let (_root, dir) = enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
         let mut chain = tributary_ledger::Chain::new();
@@ -141,19 +143,22 @@ mod tests {
         });
         let event =
             Event::RoundCertified { job: "ab".into(), round: 0, attempt: 0, survivors: Vec::new() };
-        let note = Write::Audit(AT, &event);
+        let audit_write = Write::Audit(AT, &event);
         let lengths = async || {
-            let (book, audit) =
+            let (ledger, audit) =
                 (storage.ledger_entries().await.unwrap(), storage.audit_lines().await.unwrap());
             let heads = (storage.ledger_head().read().unwrap(), storage.audit_head.read().unwrap());
             let key = dir.identity().unwrap().verifying_key();
             crate::state::audit::verify_log(&audit, &key, heads.1.as_ref()).unwrap();
-            (book.len(), heads.0.unwrap().length, audit.len(), heads.1.unwrap().length)
+            (ledger.len(), heads.0.unwrap().length, audit.len(), heads.1.unwrap().length)
         };
-        storage.write(&[Write::Record(&first), note, Write::Record(&second), note]).await.unwrap();
+        storage
+            .write(&[Write::Record(&first), audit_write, Write::Record(&second), audit_write])
+            .await
+            .unwrap();
         assert_eq!(lengths().await, (2, 2, 2, 2));
         // The last entry is already in the ledger.
-        let twice = [note, Write::Record(&third), Write::Record(&second)];
+        let twice = [audit_write, Write::Record(&third), Write::Record(&second)];
         assert!(storage.write(&twice).await.is_err());
         assert_eq!(lengths().await, (2, 2, 2, 2));
         storage.write(&twice[..2]).await.unwrap();

@@ -14,7 +14,7 @@ use super::{GraphTrainer, clipped, distance, graph, norm};
 const WIDTH: usize = 7;
 
 /// A linear layer from `WIDTH` values to three, `leaky_relu`, and a head of two logits.
-fn whole() -> Graph {
+fn fully_trainable() -> Graph {
     let steps = json!([
         { "op": "linear", "x": 0, "weight": "body" },
         { "op": "map", "x": 1, "f": "leaky_relu", "with": [0.3] },
@@ -41,7 +41,7 @@ fn tuned(folder: &tempfile::TempDir, is_frozen: bool) -> (Graph, Assets) {
     let path = folder.path().join("model.safetensors");
     std::fs::write(&path, safetensors::serialize([("layer.weight", view)], None).unwrap()).unwrap();
     let sha256 = tributary_data::assets::file_sha256(&path).unwrap();
-    let mut network = whole();
+    let mut network = fully_trainable();
     let file = json!({ "name": "model.safetensors", "bytes": 0, "sha256": sha256 });
     let mut base = json!({ "name": "a/model", "file": file });
     if is_frozen {
@@ -62,27 +62,27 @@ fn rows() -> Vec<f32> {
 fn gradients_are_those_of_the_same_network_with_all_its_weights() {
     let ((body, head), inputs) = (weights(), rows());
     let labels = [0.0, 1.0, 1.0];
-    let mut one = GraphTrainer::new(&whole(), WIDTH, 2, &Assets::none()).unwrap();
+    let mut reference = GraphTrainer::new(&fully_trainable(), WIDTH, 2, &Assets::none()).unwrap();
     let all = [&body[..], &head].concat();
-    let (wanted, _) = clipped(&mut one, &all, &inputs, &labels, 1e3);
+    let (expected, _) = clipped(&mut reference, &all, &inputs, &labels, 1e3);
     let folder = tempfile::tempdir().unwrap();
     let (network, assets) = tuned(&folder, true);
     let mut frozen = GraphTrainer::new(&network, WIDTH, 2, &assets).unwrap();
     // The second pass uses the cache.
     for _ in 0..2 {
         let (found, _) = clipped(&mut frozen, &head, &inputs, &labels, 1e3);
-        assert!(distance(&found, &wanted[3 * WIDTH..]) < 1e-6 * norm(&wanted));
+        assert!(distance(&found, &expected[3 * WIDTH..]) < 1e-6 * norm(&expected));
     }
     let (network, assets) = tuned(&folder, false);
-    let mut begun = GraphTrainer::new(&network, WIDTH, 2, &assets).unwrap();
+    let mut fine_tuned = GraphTrainer::new(&network, WIDTH, 2, &assets).unwrap();
     let start = [&vec![0.0; 3 * WIDTH][..], &head].concat();
-    let (found, _) = clipped(&mut begun, &start, &inputs, &labels, 1e3);
-    assert!(distance(&found, &wanted) < 1e-6 * norm(&wanted));
+    let (found, _) = clipped(&mut fine_tuned, &start, &inputs, &labels, 1e3);
+    assert!(distance(&found, &expected) < 1e-6 * norm(&expected));
     let rows = Rows::new(&inputs, WIDTH).unwrap();
-    let told = one.predict(&all, rows).unwrap();
-    for (mut trainer, parameters) in [(frozen, head), (begun, start)] {
+    let expected_predictions = reference.predict(&all, rows).unwrap();
+    for (mut trainer, parameters) in [(frozen, head), (fine_tuned, start)] {
         let found = trainer.predict(&parameters, rows).unwrap();
-        assert!(told.iter().zip(&found).all(|(a, b)| (a - b).abs() < 1e-6));
+        assert!(expected_predictions.iter().zip(&found).all(|(a, b)| (a - b).abs() < 1e-6));
     }
 }
 
@@ -98,7 +98,7 @@ fn the_cache_of_frozen_steps_grows_only_while_writes_are_allowed() {
 }
 
 #[test]
-fn both_ways_conform() {
+fn frozen_and_fine_tuned_bases_pass_conformance() {
     let folder = tempfile::tempdir().unwrap();
     for is_frozen in [true, false] {
         let (network, assets) = tuned(&folder, is_frozen);
@@ -110,7 +110,7 @@ fn both_ways_conform() {
 }
 
 #[test]
-fn a_base_that_is_missing_or_another_is_named() {
+fn missing_base_file_or_tensor_is_reported() {
     let folder = tempfile::tempdir().unwrap();
     let (network, assets) = tuned(&folder, true);
     let refused = |network: &Graph, assets: &Assets| {

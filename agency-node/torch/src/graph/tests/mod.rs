@@ -13,7 +13,7 @@ use tributary_training::{Batch, Rows, Trainer};
 
 use super::GraphTrainer;
 
-/// A network of these steps; tensors begin evenly spread.
+/// Builds a network from these steps, with uniformly initialised tensors.
 fn graph(inputs: &Value, steps: &Value, tensors: &[(&str, &[u32])]) -> Graph {
     let tensors = tensors.iter().map(
         |(name, shape)| json!({ "name": name, "shape": shape, "initial": { "uniform": 0.5 } }),
@@ -50,42 +50,44 @@ fn distance(a: &[f64], b: &[f64]) -> f64 {
 }
 
 #[test]
-fn what_does_not_fit_is_refused() {
+fn mismatched_input_output_or_tensor_shapes_are_refused() {
     let steps = json!([{ "op": "linear", "x": 0, "weight": "w" }]);
     let model = graph(&json!([{ "shape": [1, 3] }]), &steps, &[("w", &[2, 3])]);
     assert!(GraphTrainer::new(&model, 3, 2, &Assets::none()).is_ok());
-    for (inputs, outputs, says) in
+    for (inputs, outputs, expected_text) in
         [(4, 2, "takes 3"), (3, 1, "has 2 outputs, but the data need 1"), (3, 3, "has 2 outputs")]
     {
         let error =
             GraphTrainer::new(&model, inputs, outputs, &Assets::none()).unwrap_err().to_string();
-        assert!(error.contains(says), "{error}");
+        assert!(error.contains(expected_text), "{error}");
     }
     let wrong = graph(&json!([{ "shape": [1, 3] }]), &steps, &[("w", &[2, 4])]);
     assert!(GraphTrainer::new(&wrong, 3, 2, &Assets::none()).is_err());
 }
 
 #[test]
-fn numbers_are_learned_from_the_rows_themselves() {
+fn regression_targets_come_from_the_row_not_the_label() {
     let steps = json!([{ "op": "linear", "x": 0, "weight": "w" }]);
     let model = graph(&json!([{ "shape": [1, 2] }]), &steps, &[("w", &[1, 2])]);
     let model = Graph { target: Some(Target::Features), ..model };
-    for (inputs, says) in [(2, "has 1 outputs, but the data need 0"), (4, "the data need 2")] {
+    for (inputs, expected_text) in
+        [(2, "has 1 outputs, but the data need 0"), (4, "the data need 2")]
+    {
         let error = GraphTrainer::new(&model, inputs, 0, &Assets::none()).unwrap_err().to_string();
-        assert!(error.contains(says), "{error}");
+        assert!(error.contains(expected_text), "{error}");
     }
     let mut trainer = GraphTrainer::new(&model, 3, 0, &Assets::none()).unwrap();
     assert_eq!((trainer.outputs(), trainer.window_tokens()), (0, 1));
     // The prediction is 0 and the target (the third value) is 3. The gradient is twice the error times each input,
     // regardless of the label.
     let (parameters, row) = ([0.5, -1.0], [2.0, 1.0, 3.0]);
-    let wanted = vec![-12.0, -6.0];
+    let expected = vec![-12.0, -6.0];
     for label in [0.0, 1.0] {
         let found = clipped(&mut trainer, &parameters, &row, &[label], 1e3);
-        assert_eq!(found, (wanted.clone(), 0));
+        assert_eq!(found, (expected.clone(), 0));
     }
     let rows = [row, [2.0, 1.0, f32::NAN]].concat();
-    assert_eq!(clipped(&mut trainer, &parameters, &rows, &[0.0; 2], 1e3), (wanted, 1));
+    assert_eq!(clipped(&mut trainer, &parameters, &rows, &[0.0; 2], 1e3), (expected, 1));
     let rows = Rows::new(&rows, 3).unwrap();
     let losses = trainer.window_losses(&parameters, rows).unwrap();
     assert_eq!((losses[0].nats, losses[0].tokens, losses[0].correct), (9.0, 1, 0));
@@ -94,7 +96,7 @@ fn numbers_are_learned_from_the_rows_themselves() {
 
 /// An out-of-range token would abort the whole microbatch, and so reveal its presence.
 #[test]
-fn a_row_number_that_no_table_has_adds_exact_zeros() {
+fn invalid_embedding_index_contributes_exact_zeros() {
     let steps = json!([
         { "op": "embedding", "x": 0, "weight": "e" },
         { "op": "reduce", "x": 1, "f": "mean", "dims": [1] },
@@ -111,12 +113,12 @@ fn a_row_number_that_no_table_has_adds_exact_zeros() {
         let model = graph(&json!([input]), &steps, &[("e", &[5, 2])]);
         let mut trainer = GraphTrainer::new(&model, 3, 2, &Assets::none()).unwrap();
         let parameters: Vec<f32> = (0..10).map(|i| (i as f32 * 0.7).sin()).collect();
-        let (wanted, _) = clipped(&mut trainer, &parameters, &good, &[1.0], 0.1);
-        assert!(norm(&wanted) > 0.0);
+        let (expected, _) = clipped(&mut trainer, &parameters, &good, &[1.0], 0.1);
+        assert!(norm(&expected) > 0.0);
         for number in bad {
             let rows = [good, [good[0], number, good[1]]].concat();
             let found = clipped(&mut trainer, &parameters, &rows, &[1.0, 0.0], 0.1);
-            assert_eq!(found, (wanted.clone(), 1), "{number}");
+            assert_eq!(found, (expected.clone(), 1), "{number}");
             let predicted = trainer.predict(&parameters, Rows::new(&rows, 3).unwrap()).unwrap();
             assert!(predicted[..2].iter().all(|p| p.is_finite()));
             assert!(predicted[2..].iter().all(|p| p.is_nan()), "nothing is said about it");

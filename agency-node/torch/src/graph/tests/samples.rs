@@ -74,36 +74,36 @@ fn there_is_a_sample_for_every_step() {
 }
 
 #[test]
-fn answers_and_gradients_are_pytorchs() {
+fn outputs_and_gradients_match_pytorch() {
     for sample in samples() {
         let (name, parameters) = (&sample.name, &sample.parameters);
         let mut trainer = sample.trainer();
         let width = sample.rows[0].len();
         let all = sample.rows.concat();
         let found = sample.predictions(&mut trainer, Rows::new(&all, width).unwrap());
-        let wanted = sample.answers.concat();
-        assert!(distance(&found, &wanted) < 2e-5, "{name}: {found:?} {wanted:?}");
-        let close = |found: &[f64], wanted: &[f64], what: &str| {
-            let error = distance(found, wanted);
-            assert!(error < 5e-5 * norm(wanted) + 1e-6, "{name}, {what}: off by {error}");
+        let expected = sample.answers.concat();
+        assert!(distance(&found, &expected) < 2e-5, "{name}: {found:?} {expected:?}");
+        let close = |found: &[f64], expected: &[f64], what: &str| {
+            let error = distance(found, expected);
+            assert!(error < 5e-5 * norm(expected) + 1e-6, "{name}, {what}: off by {error}");
         };
         let rows = sample.rows.iter().zip(&sample.labels).zip(&sample.gradients);
-        for ((row, label), wanted) in rows {
+        for ((row, label), expected) in rows {
             let label = [*label];
             let batch = Batch::new(Rows::new(row, width).unwrap(), &label).unwrap();
-            close(&trainer.gradient_sum(parameters, &batch).unwrap(), wanted, "an ordinary pass");
-            close(&clipped(&mut trainer, parameters, row, &label, 1e9).0, wanted, "a record");
+            close(&trainer.gradient_sum(parameters, &batch).unwrap(), expected, "an ordinary pass");
+            close(&clipped(&mut trainer, parameters, row, &label, 1e9).0, expected, "a record");
         }
-        // Some are clipped, and some are not.
+        // Choose a clip norm that clips some gradients but not all.
         let mut norms: Vec<f64> = sample.gradients.iter().map(|gradient| norm(gradient)).collect();
         norms.sort_by(f64::total_cmp);
         let clip = norms[1].max(1e-3);
-        let mut wanted = vec![0.0; parameters.len()];
+        let mut expected = vec![0.0; parameters.len()];
         for gradient in &sample.gradients {
             let factor = (clip / norm(gradient)).min(1.0);
-            wanted.iter_mut().zip(gradient).for_each(|(sum, v)| *sum += factor * v);
+            expected.iter_mut().zip(gradient).for_each(|(sum, v)| *sum += factor * v);
         }
-        close(&clipped(&mut trainer, parameters, &all, &sample.labels, clip).0, &wanted, "a sum");
+        close(&clipped(&mut trainer, parameters, &all, &sample.labels, clip).0, &expected, "a sum");
     }
 }
 

@@ -47,31 +47,31 @@ fn with_mixed_uses() -> Graph {
 }
 
 /// Two layers without biases, so that zero inputs give zero outputs.
-fn regression_network(target: Target, reads: u32, learns: u32) -> Graph {
+fn regression_network(target: Target, input_width: u32, output_width: u32) -> Graph {
     let steps = json!([
         { "op": "linear", "x": 0, "weight": "a" },
         { "op": "map", "x": 1, "f": "relu" },
         { "op": "linear", "x": 2, "weight": "b" },
     ]);
-    let tensors: [(&str, &[u32]); 2] = [("a", &[6, reads]), ("b", &[learns, 6])];
-    let network = graph(&json!([{ "shape": [1, reads] }]), &steps, &tensors);
+    let tensors: [(&str, &[u32]); 2] = [("a", &[6, input_width]), ("b", &[output_width, 6])];
+    let network = graph(&json!([{ "shape": [1, input_width] }]), &steps, &tensors);
     Graph { target: Some(target), ..network }
 }
 
 #[test]
-fn conforms() {
-    let with_times = Graph { intervals: vec![0.5, 1.0, 4.0], ..network(3) };
+fn passes_the_conformance_suite() {
+    let survival_network = Graph { intervals: vec![0.5, 1.0, 4.0], ..network(3) };
     let step = json!([{ "op": "linear", "x": 0, "weight": "w", "bias": "b" }]);
     let small = graph(&json!([{ "shape": [1, 5] }]), &step, &[("w", &[1, 5]), ("b", &[1])]);
-    let (copy, regression) =
+    let (autoencoder, regression) =
         (regression_network(Target::Inputs, 5, 5), regression_network(Target::Features, 3, 2));
     let models = [
         (small, 1),
         (network(1), 1),
         (with_mixed_uses(), 3),
         (network(3), 3),
-        (with_times, 1),
-        (copy, 0),
+        (survival_network, 1),
+        (autoencoder, 0),
         (regression, 0),
     ]
     .map(|(model, outputs)| (ModelSpec::Graph(model), 5, outputs));
@@ -84,7 +84,7 @@ fn conforms() {
 }
 
 #[test]
-fn the_way_follows_from_the_job_alone() {
+fn gradient_strategy_depends_only_on_the_job() {
     assert!(
         !gradient_strategy::needs_separate_passes(&network(1))
             && gradient_strategy::needs_separate_passes(&with_mixed_uses())
@@ -101,7 +101,7 @@ fn the_way_follows_from_the_job_alone() {
 }
 
 #[test]
-fn records_that_pass_one_by_one_add_what_each_adds_alone() {
+fn separate_passes_sum_the_individually_clipped_gradients() {
     let model = with_mixed_uses();
     let mut trainer = GraphTrainer::new(&model, 5, 3, &Assets::none()).unwrap();
     let parameters: Vec<f32> = (0..48).map(|i| (i as f32 * 0.8).cos() / 2.0).collect();

@@ -7,7 +7,7 @@ use tch::Tensor;
 
 use super::table::Table;
 use super::{UnitGradients, copy_units};
-use crate::private::PrivateError;
+use crate::private::PerSampleError;
 use crate::private::kernels::{
     COLUMNS, ROWS, Tile, add_weighted, outer_sums, pack, squared_norm, tiles,
 };
@@ -21,7 +21,7 @@ pub(super) struct Matrix {
     terms: usize,
     rows: usize,
     columns: usize,
-    held: Vec<Tile>,
+    unit_tiles: Vec<Tile>,
     buffers: [Vec<f32>; 2],
     lefts: Vec<[f32; ROWS]>,
     rights: Vec<[f32; COLUMNS]>,
@@ -32,9 +32,9 @@ impl Matrix {
     pub(super) fn new(left: Tensor, right: Tensor, table: Option<Table>) -> Self {
         let [terms, rows] = [1, 2].map(|at| left.size()[at] as usize);
         let columns = right.size()[2] as usize;
-        let (held, lefts, rights) = (Vec::new(), Vec::new(), Vec::new());
+        let (unit_tiles, lefts, rights) = (Vec::new(), Vec::new(), Vec::new());
         let buffers = [Vec::new(), Vec::new()];
-        Self { left, right, table, terms, rows, columns, held, buffers, lefts, rights }
+        Self { left, right, table, terms, rows, columns, unit_tiles, buffers, lefts, rights }
     }
 
     fn tiles(&self) -> usize {
@@ -47,44 +47,44 @@ impl UnitGradients for Matrix {
         self.tiles() * ROWS * COLUMNS
     }
 
-    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PrivateError> {
+    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PerSampleError> {
         let size = self.tiles();
         let [left, right] = &mut self.buffers;
         copy_units(&self.left, &units, left)?;
         copy_units(&self.right, &units, right)?;
-        self.held.clear();
-        self.held.reserve(units.len() * size);
+        self.unit_tiles.clear();
+        self.unit_tiles.reserve(units.len() * size);
         let sides = left
             .chunks_exact(self.terms * self.rows)
             .zip(right.chunks_exact(self.terms * self.columns));
         for (left, right) in sides {
             pack(left, self.rows, &mut self.lefts, |_, v| v);
             pack(right, self.columns, &mut self.rights, |_, v| v);
-            outer_sums(&self.lefts, &self.rights, self.terms, &mut self.held);
+            outer_sums(&self.lefts, &self.rights, self.terms, &mut self.unit_tiles);
         }
         if let Some(table) = &mut self.table {
-            let (held, below) = (&mut self.held, self.rows.div_ceil(ROWS));
+            let (unit_tiles, tile_rows) = (&mut self.unit_tiles, self.rows.div_ceil(ROWS));
             table.for_each(&units, |unit, row, value| {
-                for (across, part) in value.chunks(COLUMNS).enumerate() {
-                    let tile = &mut held[unit * size + across * below + row / ROWS];
+                for (tile_column, part) in value.chunks(COLUMNS).enumerate() {
+                    let tile = &mut unit_tiles[unit * size + tile_column * tile_rows + row / ROWS];
                     tile[row % ROWS].iter_mut().zip(part).for_each(|(sum, v)| *sum += v);
                 }
             })?;
         }
-        for (squared, held) in squared.iter_mut().zip(self.held.chunks_exact(size)) {
-            *squared += squared_norm(held.as_flattened().as_flattened());
+        for (squared, unit_tiles) in squared.iter_mut().zip(self.unit_tiles.chunks_exact(size)) {
+            *squared += squared_norm(unit_tiles.as_flattened().as_flattened());
         }
         Ok(())
     }
 
     fn add(&mut self, weights: &[Option<f64>], sum: &mut [f64]) {
         let size = self.tiles();
-        for (weight, held) in weights.iter().zip(self.held.chunks_exact_mut(size)) {
+        for (weight, unit_tiles) in weights.iter().zip(self.unit_tiles.chunks_exact_mut(size)) {
             if weight.is_none() {
-                held.fill(Tile::default());
+                unit_tiles.fill(Tile::default());
             }
         }
         let weights: Vec<f64> = weights.iter().map(|weight| weight.unwrap_or(0.0)).collect();
-        add_weighted(&self.held, &weights, sum, self.columns);
+        add_weighted(&self.unit_tiles, &weights, sum, self.columns);
     }
 }

@@ -13,7 +13,7 @@ use std::ops::Range;
 
 use tch::Tensor;
 
-use super::PrivateError;
+use super::PerSampleError;
 use super::ops::GradientForm;
 use matrix::Matrix;
 use product::Product;
@@ -27,7 +27,7 @@ pub(crate) trait UnitGradients {
 
     /// Computes the gradients of `units`, replacing the previous ones, and adds to `squared` an upper
     /// bound of their squared L2 norms up to roundings in f64. Not finite where any value is not.
-    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PrivateError>;
+    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PerSampleError>;
 
     /// Adds those gradients times their weights to `sum`, the parameter's part of the flat vector. A
     /// unit without a weight adds nothing, whatever it holds.
@@ -35,7 +35,7 @@ pub(crate) trait UnitGradients {
 }
 
 /// Merges the gradient forms of one parameter. There must be at least one.
-pub(crate) fn merge(forms: Vec<GradientForm>) -> Result<Box<dyn UnitGradients>, PrivateError> {
+pub(crate) fn merge(forms: Vec<GradientForm>) -> Result<Box<dyn UnitGradients>, PerSampleError> {
     let (mut lefts, mut rights) = (Vec::new(), Vec::new());
     let (mut indices, mut values) = (Vec::new(), Vec::new());
     let mut vectors = Vec::new();
@@ -67,12 +67,12 @@ pub(crate) fn merge(forms: Vec<GradientForm>) -> Result<Box<dyn UnitGradients>, 
         }
         (Some((left, right)), table, None) => Ok(Box::new(Matrix::new(left, right, table))),
         (None, Some(table), None) => Ok(Box::new(table)),
-        _ => Err(PrivateError::Network("a parameter is used in incompatible ways".into())),
+        _ => Err(PerSampleError::Network("a parameter is used in incompatible ways".into())),
     }
 }
 
 /// Concatenates the terms of several uses along the position dimension.
-fn concatenate(parts: Vec<Tensor>) -> Result<Tensor, PrivateError> {
+fn concatenate(parts: Vec<Tensor>) -> Result<Tensor, PerSampleError> {
     match <[Tensor; 1]>::try_from(parts) {
         Ok([one]) => Ok(one),
         Err(parts) => Ok(Tensor::f_cat(&parts, 1)?),
@@ -84,7 +84,7 @@ fn copy_units(
     values: &Tensor,
     units: &Range<usize>,
     out: &mut Vec<f32>,
-) -> Result<(), PrivateError> {
+) -> Result<(), PerSampleError> {
     let part = values.f_narrow(0, units.start as i64, units.len() as i64)?;
     let length = part.numel();
     out.resize(length, 0.0);

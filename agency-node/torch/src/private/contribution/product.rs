@@ -8,7 +8,7 @@ use std::ops::Range;
 use tch::Tensor;
 
 use super::{UnitGradients, copy_units};
-use crate::private::PrivateError;
+use crate::private::PerSampleError;
 use crate::private::kernels::{add_outer_sums, pack, squared_norm};
 
 /// The outer product `left_u right_u^T` for every unit u.
@@ -22,7 +22,7 @@ pub(super) struct Product {
 
 impl Product {
     /// Left `[U, 1, d]`, right `[U, 1, p]`, f32.
-    pub(super) fn new(left: &Tensor, right: &Tensor) -> Result<Self, PrivateError> {
+    pub(super) fn new(left: &Tensor, right: &Tensor) -> Result<Self, PerSampleError> {
         let [rows, columns] = [left, right].map(|side| side.size()[2] as usize);
         let units = 0..left.size()[0] as usize;
         let mut new = Self { left: Vec::new(), right: Vec::new(), rows, columns, units: 0..0 };
@@ -46,7 +46,7 @@ impl UnitGradients for Product {
         0
     }
 
-    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PrivateError> {
+    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PerSampleError> {
         self.units = units;
         let (left, right) = self.sides();
         let rows = left.chunks_exact(self.rows).zip(right.chunks_exact(self.columns));

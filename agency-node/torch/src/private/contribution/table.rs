@@ -5,14 +5,14 @@ use std::ops::Range;
 use tch::{Kind, Tensor};
 
 use super::{UnitGradients, copy_units};
-use crate::private::PrivateError;
+use crate::private::PerSampleError;
 use crate::private::kernels::{add_row, squared_norm};
 
 /// `sum_t e_(index_t) value_t^T`, for every unit.
 pub(super) struct Table {
-    /// `[U, T]`.
+    /// The looked-up indices, `[U, T]` for U units and T positions.
     indices: Vec<i64>,
-    /// `[U, T, width]`, f32.
+    /// The output gradients, `[U, T, width]` in f32.
     values: Tensor,
     terms: usize,
     width: usize,
@@ -24,7 +24,7 @@ pub(super) struct Table {
 
 impl Table {
     /// Indices `[U, T]` and values `[U, T, width]`, f32.
-    pub(super) fn new(indices: &Tensor, values: Tensor) -> Result<Self, PrivateError> {
+    pub(super) fn new(indices: &Tensor, values: Tensor) -> Result<Self, PerSampleError> {
         let (terms, width) = (values.size()[1] as usize, values.size()[2] as usize);
         let indices = indices.f_to_kind(Kind::Int64)?;
         let mut list = vec![0i64; indices.numel()];
@@ -39,7 +39,7 @@ impl Table {
         &mut self,
         units: &Range<usize>,
         mut visit: impl FnMut(usize, usize, &[f32]),
-    ) -> Result<(), PrivateError> {
+    ) -> Result<(), PerSampleError> {
         copy_units(&self.values, units, &mut self.buffer)?;
         let indices = self.indices.iter().skip(units.start * self.terms);
         let values = self.buffer.chunks_exact(self.width.max(1));
@@ -55,7 +55,7 @@ impl UnitGradients for Table {
         self.terms * self.width
     }
 
-    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PrivateError> {
+    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PerSampleError> {
         copy_units(&self.values, &units, &mut self.buffer)?;
         self.places.clear();
         self.held.clear();

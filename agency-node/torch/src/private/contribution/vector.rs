@@ -5,7 +5,7 @@ use std::ops::Range;
 use tch::Tensor;
 
 use super::{UnitGradients, copy_units};
-use crate::private::PrivateError;
+use crate::private::PerSampleError;
 use crate::private::kernels::add_rows;
 
 /// Number of values read at once, chosen to fit the CPU cache.
@@ -21,7 +21,7 @@ pub(super) struct Vector {
 
 impl Vector {
     /// Values `[U, T, n]`, f32.
-    pub(super) fn new(values: &Tensor) -> Result<Self, PrivateError> {
+    pub(super) fn new(values: &Tensor) -> Result<Self, PerSampleError> {
         let [units, terms, width] = [0, 1, 2].map(|at| values.size()[at] as usize);
         let (mut sums, mut buffer) = (vec![0.0; units * width], Vec::new());
         let step = (CHUNK_VALUES / (terms * width).max(1)).max(1);
@@ -45,7 +45,7 @@ impl UnitGradients for Vector {
         0
     }
 
-    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PrivateError> {
+    fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PerSampleError> {
         self.units = units;
         for (squared, row) in squared.iter_mut().zip(self.rows()) {
             *squared += row.iter().map(|v| v * v).sum::<f64>();

@@ -3,7 +3,7 @@
 use tch::{Device, Kind, Tensor};
 
 use super::Linear;
-use crate::private::{Parameters, PrivateError, Tape};
+use crate::private::{Parameters, PerSampleError, Tape};
 
 /// Shape of an attention layer.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -38,7 +38,7 @@ pub struct Attention {
 #[derive(Debug)]
 pub struct Rotary {
     cos: Tensor,
-    /// Negative in the first half.
+    /// The sine table, negated in its first half.
     sin: Tensor,
 }
 
@@ -52,10 +52,10 @@ impl Rotary {
         width: i64,
         base: f64,
         (kind, device): (Kind, Device),
-    ) -> Result<Self, PrivateError> {
+    ) -> Result<Self, PerSampleError> {
         if width % 2 != 0 {
             let message = format!("rotary positions need heads of even width, not {width}");
-            return Err(PrivateError::Network(message));
+            return Err(PerSampleError::Network(message));
         }
         let options = (Kind::Double, Device::Cpu);
         let steps = Tensor::f_arange(width / 2, options)?.f_mul_scalar(2.0 / width as f64)?;
@@ -71,11 +71,11 @@ impl Rotary {
         positions: i64,
         frequencies: &Tensor,
         (kind, device): (Kind, Device),
-    ) -> Result<Self, PrivateError> {
+    ) -> Result<Self, PerSampleError> {
         let options = (Kind::Double, Device::Cpu);
         let angles = Tensor::f_arange(positions, options)?.f_outer(frequencies)?;
         let (cos, sin) = (angles.f_cos()?, angles.f_sin()?);
-        let make_table = |halves: [&Tensor; 2]| -> Result<Tensor, PrivateError> {
+        let make_table = |halves: [&Tensor; 2]| -> Result<Tensor, PerSampleError> {
             Ok(Tensor::f_cat(&halves, 1)?.f_to_kind(kind)?.f_to(device)?)
         };
         Ok(Self { cos: make_table([&cos, &cos])?, sin: make_table([&sin.f_neg()?, &sin])? })
@@ -85,7 +85,7 @@ impl Rotary {
     ///
     /// # Errors
     /// `first` is out of range, or a failure of libtorch.
-    pub fn starting_at(self, first: i64) -> Result<Self, PrivateError> {
+    pub fn starting_at(self, first: i64) -> Result<Self, PerSampleError> {
         let rest = |angles: &Tensor| {
             let length = angles.size().first().copied().unwrap_or(0);
             angles.f_narrow(0, first, length - first)
@@ -97,10 +97,10 @@ impl Rotary {
     ///
     /// # Errors
     /// Shapes that do not fit, or a failure of libtorch.
-    pub fn rotate(&self, values: &Tensor) -> Result<Tensor, PrivateError> {
+    pub fn rotate(&self, values: &Tensor) -> Result<Tensor, PerSampleError> {
         let halves = values.f_chunk(2, -1)?;
         let [first, second] = &halves[..] else {
-            return Err(PrivateError::Network("a head without two halves".into()));
+            return Err(PerSampleError::Network("a head without two halves".into()));
         };
         let swapped = Tensor::f_cat(&[second, first], -1)?;
         Ok(values.f_mul(&self.cos)?.f_addcmul(&swapped, &self.sin)?)
@@ -117,12 +117,17 @@ impl Attention {
         parameters: &mut Parameters,
         name: &str,
         options: AttentionOptions,
-    ) -> Result<Self, PrivateError> {
+    ) -> Result<Self, PerSampleError> {
         let AttentionOptions { width, bias, .. } = options;
-        let mut map =
+        let mut projection =
             |part: &str| Linear::new(parameters, &format!("{name}.{part}"), width, width, bias);
         Self::from_projections(
-            [map("q_proj")?, map("k_proj")?, map("v_proj")?, map("o_proj")?],
+            [
+                projection("q_proj")?,
+                projection("k_proj")?,
+                projection("v_proj")?,
+                projection("o_proj")?,
+            ],
             options,
         )
     }
@@ -134,10 +139,10 @@ impl Attention {
     pub fn from_projections(
         [query, key, value, output]: [Linear; 4],
         options: AttentionOptions,
-    ) -> Result<Self, PrivateError> {
+    ) -> Result<Self, PerSampleError> {
         let AttentionOptions { width, heads, .. } = options;
         if heads < 1 || width % heads != 0 {
-            return Err(PrivateError::Network(format!("{heads} heads over a width of {width}")));
+            return Err(PerSampleError::Network(format!("{heads} heads over a width of {width}")));
         }
         Ok(Self { query, key, value, output, options })
     }
@@ -152,15 +157,15 @@ impl Attention {
         tape: &mut Tape<'_>,
         input: &Tensor,
         mask: Option<&Tensor>,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let AttentionOptions { width, heads, causal, rotary_base, .. } = self.options;
         if causal && mask.is_some() {
             let message = "causal attention takes no mask: pad at the end of the sequence";
-            return Err(PrivateError::Network(message.into()));
+            return Err(PerSampleError::Network(message.into()));
         }
         let &[rows, positions, _] = &input.size()[..] else {
             let message = format!("attention was given the shape {:?}", input.size());
-            return Err(PrivateError::Network(message));
+            return Err(PerSampleError::Network(message));
         };
         let split = |values: Tensor| {
             values.f_view([rows, positions, heads, width / heads])?.f_transpose(1, 2)

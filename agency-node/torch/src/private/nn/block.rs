@@ -4,7 +4,7 @@
 use tch::Tensor;
 
 use super::{Attention, AttentionOptions, Linear, Norm};
-use crate::private::{Parameters, PrivateError, Tape};
+use crate::private::{Parameters, PerSampleError, Tape};
 
 /// Shape of a block.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -29,9 +29,9 @@ pub struct Block {
     pub attention: Attention,
     /// Gate of the feed-forward part, if it has one.
     pub gate: Option<Linear>,
-    /// First map of the feed-forward part.
+    /// First linear layer of the feed-forward part.
     pub up: Linear,
-    /// Second map of the feed-forward part.
+    /// Second linear layer of the feed-forward part.
     pub down: Linear,
     norms: [Norm; 2],
 }
@@ -45,7 +45,7 @@ impl Block {
         parameters: &mut Parameters,
         name: &str,
         options: BlockOptions,
-    ) -> Result<Self, PrivateError> {
+    ) -> Result<Self, PerSampleError> {
         let BlockOptions { attention, hidden, gated, rms, eps } = options;
         let width = attention.width;
         let norm = |parameters: &mut Parameters, part: &str| {
@@ -79,7 +79,7 @@ impl Block {
         tape: &mut Tape<'_>,
         input: &Tensor,
         mask: Option<&Tensor>,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let [first, second] = &self.norms;
         let normed = first.forward(tape, input)?;
         let value = input.f_add(&self.attention.forward(tape, &normed, mask)?)?;

@@ -2,14 +2,14 @@
 
 use tch::Tensor;
 
-use crate::private::{Init, ParameterId, Parameters, PrivateError, Tape};
+use crate::private::{Init, ParameterId, Parameters, PerSampleError, Tape};
 
 /// `y = x W^T + b`, plus `scale * (x A^T) B^T` with an adapter (Hu et al. 2022, "LoRA").
 #[derive(Debug, Clone)]
 pub struct Linear {
-    /// `[out, in]`.
+    /// The weight matrix, `[out, in]`.
     pub weight: ParameterId,
-    /// `[out]`.
+    /// The bias, `[out]`.
     pub bias: Option<ParameterId>,
     /// The adapter.
     pub lora: Option<Lora>,
@@ -18,9 +18,9 @@ pub struct Linear {
 /// A low-rank adapter.
 #[derive(Debug, Clone)]
 pub struct Lora {
-    /// `[rank, in]`.
+    /// The down-projection, `[rank, in]`.
     pub a: ParameterId,
-    /// `[out, rank]`, zero at first.
+    /// The up-projection, `[out, rank]`, initialised to zero.
     pub b: ParameterId,
     /// `alpha / rank`.
     pub scale: f64,
@@ -37,7 +37,7 @@ impl Linear {
         inputs: i64,
         outputs: i64,
         bias: bool,
-    ) -> Result<Self, PrivateError> {
+    ) -> Result<Self, PerSampleError> {
         let init = Init::Uniform(1.0 / (inputs.max(1) as f64).sqrt());
         let weight = parameters.add(&format!("{name}.weight"), &[outputs, inputs], init)?;
         let bias = if bias {
@@ -58,10 +58,10 @@ impl Linear {
         name: &str,
         rank: i64,
         alpha: f64,
-    ) -> Result<(), PrivateError> {
+    ) -> Result<(), PerSampleError> {
         let size = parameters.value(self.weight)?.size();
         let &[outputs, inputs] = &size[..] else {
-            return Err(PrivateError::Network(format!("{name} has the shape {size:?}")));
+            return Err(PerSampleError::Network(format!("{name} has the shape {size:?}")));
         };
         let init = Init::Uniform(1.0 / (inputs as f64).sqrt());
         let a = parameters.add(&format!("{name}.lora_A.weight"), &[rank, inputs], init)?;
@@ -76,7 +76,7 @@ impl Linear {
     ///
     /// # Errors
     /// Shapes that do not fit, or a failure of libtorch.
-    pub fn forward(&self, tape: &mut Tape<'_>, input: &Tensor) -> Result<Tensor, PrivateError> {
+    pub fn forward(&self, tape: &mut Tape<'_>, input: &Tensor) -> Result<Tensor, PerSampleError> {
         let output = tape.linear(input, self.weight, self.bias)?;
         let Some(Lora { a, b, scale }) = self.lora else { return Ok(output) };
         let inner = tape.linear(input, a, None)?;

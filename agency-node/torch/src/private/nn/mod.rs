@@ -15,7 +15,7 @@ pub use norm::Norm;
 
 use tch::{Kind, Tensor};
 
-use super::PrivateError;
+use super::PerSampleError;
 
 /// A multiple of the SIMD block size of libtorch's elementwise functions on every processor. A tensor's remaining
 /// values take a different code path, which may round differently.
@@ -26,7 +26,7 @@ pub(crate) const SIMD_BLOCK: i64 = 64;
 ///
 /// # Errors
 /// Shapes that do not fit, or a failure of libtorch.
-pub fn cross_entropy(logits: &Tensor, targets: &Tensor) -> Result<Tensor, PrivateError> {
+pub fn cross_entropy(logits: &Tensor, targets: &Tensor) -> Result<Tensor, PerSampleError> {
     let size = logits.size();
     let classes = size.last().copied().unwrap_or(0);
     let none = None::<Tensor>;
@@ -51,7 +51,7 @@ pub fn cross_entropy(logits: &Tensor, targets: &Tensor) -> Result<Tensor, Privat
 ///
 /// # Errors
 /// Shapes that do not fit, or a failure of libtorch.
-pub fn label_loss(logits: &Tensor, labels: &Tensor) -> Result<Tensor, PrivateError> {
+pub fn label_loss(logits: &Tensor, labels: &Tensor) -> Result<Tensor, PerSampleError> {
     if logits.size().last().is_some_and(|outputs| *outputs > 1) {
         return cross_entropy(logits, labels);
     }
@@ -60,7 +60,7 @@ pub fn label_loss(logits: &Tensor, labels: &Tensor) -> Result<Tensor, PrivateErr
     let missing = (SIMD_BLOCK - rows % SIMD_BLOCK) % SIMD_BLOCK;
     let filled = |values: &Tensor| values.f_constant_pad_nd([0, missing]);
     let (logit, labels) = (filled(&logits.f_squeeze_dim(1)?)?, filled(labels)?);
-    let counts = labels.f_ge(0)?.f_to_kind(logit.kind())?;
+    let is_labelled = labels.f_ge(0)?.f_to_kind(logit.kind())?;
     let label = labels.f_clamp_min(0)?.f_to_kind(logit.kind())?;
     let none = None::<Tensor>;
     let loss = logit.f_binary_cross_entropy_with_logits(
@@ -69,5 +69,5 @@ pub fn label_loss(logits: &Tensor, labels: &Tensor) -> Result<Tensor, PrivateErr
         none.as_ref(),
         tch::Reduction::None,
     )?;
-    Ok(loss.f_mul(&counts)?.f_narrow(0, 0, rows)?)
+    Ok(loss.f_mul(&is_labelled)?.f_narrow(0, 0, rows)?)
 }

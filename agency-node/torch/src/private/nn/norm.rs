@@ -2,7 +2,7 @@
 
 use tch::Tensor;
 
-use crate::private::{Init, ParameterId, Parameters, PrivateError, Tape};
+use crate::private::{Init, ParameterId, Parameters, PerSampleError, Tape};
 
 /// Layer or root-mean-square normalisation.
 #[derive(Debug, Clone)]
@@ -35,7 +35,7 @@ impl Norm {
         name: &str,
         width: i64,
         eps: f64,
-    ) -> Result<Self, PrivateError> {
+    ) -> Result<Self, PerSampleError> {
         let weight = parameters.add(&format!("{name}.weight"), &[width], Init::Ones)?;
         let bias = parameters.add(&format!("{name}.bias"), &[width], Init::Zeros)?;
         Ok(Self::Layer { weight, bias, eps })
@@ -50,7 +50,7 @@ impl Norm {
         name: &str,
         width: i64,
         eps: f64,
-    ) -> Result<Self, PrivateError> {
+    ) -> Result<Self, PerSampleError> {
         let weight = parameters.add(&format!("{name}.weight"), &[width], Init::Ones)?;
         Ok(Self::Rms { weight, eps })
     }
@@ -59,7 +59,7 @@ impl Norm {
     ///
     /// # Errors
     /// Shapes that do not fit, or a failure of libtorch.
-    pub fn forward(&self, tape: &mut Tape<'_>, input: &Tensor) -> Result<Tensor, PrivateError> {
+    pub fn forward(&self, tape: &mut Tape<'_>, input: &Tensor) -> Result<Tensor, PerSampleError> {
         match *self {
             Self::Layer { weight, bias, eps } => tape.layer_norm(input, weight, Some(bias), eps),
             Self::Rms { weight, eps } => tape.rms_norm(input, weight, eps),

@@ -6,7 +6,7 @@
 
 use tch::Tensor;
 
-use crate::private::PrivateError;
+use crate::private::PerSampleError;
 
 /// Stride and zero padding of a convolution, the same in both directions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub(crate) fn forward(
     weight: &Tensor,
     bias: Option<&Tensor>,
     geometry: Geometry,
-) -> Result<Tensor, PrivateError> {
+) -> Result<Tensor, PerSampleError> {
     let Geometry { stride, padding } = geometry;
     Ok(input.f_conv2d(weight, bias, [stride; 2], [padding; 2], [1, 1], 1)?)
 }
@@ -33,7 +33,7 @@ pub(crate) fn unfold(
     input: &Tensor,
     kernel: &[i64],
     geometry: Geometry,
-) -> Result<Tensor, PrivateError> {
+) -> Result<Tensor, PerSampleError> {
     let Geometry { stride, padding } = geometry;
     let input = match padding {
         0 => input.shallow_clone(),
@@ -52,7 +52,7 @@ pub(crate) fn output_size(
     input: &Tensor,
     kernel: &[i64],
     geometry: Geometry,
-) -> Result<[i64; 2], PrivateError> {
+) -> Result<[i64; 2], PerSampleError> {
     let (&[_, _, height, width], &[_, _, h, w]) = (&input.size()[..], kernel) else {
         return Err(shape_error(input.size(), kernel));
     };
@@ -65,12 +65,12 @@ pub(crate) fn forward_unfolded(
     unfolded: &Tensor,
     weight: &Tensor,
     bias: Option<&Tensor>,
-) -> Result<Tensor, PrivateError> {
+) -> Result<Tensor, PerSampleError> {
     Ok(unfolded.f_linear(&weight.f_flatten(1, -1)?, bias)?)
 }
 
 /// `[B, L, out]` as `[B, out, H, W]`, channels last in memory.
-pub(crate) fn as_image(output: &Tensor, size: &[i64; 2]) -> Result<Tensor, PrivateError> {
+pub(crate) fn as_image(output: &Tensor, size: &[i64; 2]) -> Result<Tensor, PerSampleError> {
     let &[rows, _, channels] = &output.size()[..] else {
         return Err(shape_error(output.size(), size));
     };
@@ -78,14 +78,14 @@ pub(crate) fn as_image(output: &Tensor, size: &[i64; 2]) -> Result<Tensor, Priva
 }
 
 /// `[B, out, H, W]` as `[B, L, out]`: no copy where channels are last in memory.
-pub(crate) fn as_positions(gradient: &Tensor) -> Result<Tensor, PrivateError> {
+pub(crate) fn as_positions(gradient: &Tensor) -> Result<Tensor, PerSampleError> {
     let &[rows, channels, ..] = &gradient.size()[..] else {
         return Err(shape_error(gradient.size(), &[]));
     };
     Ok(gradient.f_permute([0, 2, 3, 1])?.f_reshape([rows, -1, channels])?)
 }
 
-fn shape_error(input: Vec<i64>, kernel: &[i64]) -> PrivateError {
+fn shape_error(input: Vec<i64>, kernel: &[i64]) -> PerSampleError {
     let message = format!("a convolution by {kernel:?} was given the shape {input:?}");
-    PrivateError::Network(message)
+    PerSampleError::Network(message)
 }

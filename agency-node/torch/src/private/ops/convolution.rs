@@ -7,7 +7,7 @@
 use tch::Tensor;
 
 use super::GradientForm;
-use crate::private::PrivateError;
+use crate::private::PerSampleError;
 
 /// How a convolution moves over its input; one number for each dimension.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub(crate) fn forward(
     weight: &Tensor,
     bias: Option<&Tensor>,
     convolution: &Convolution,
-) -> Result<Tensor, PrivateError> {
+) -> Result<Tensor, PerSampleError> {
     let Convolution { stride, padding, dilation, groups, transposed } = convolution;
     let none = vec![0; stride.len()];
     let output_padding = transposed.as_ref().unwrap_or(&none);
@@ -55,7 +55,7 @@ pub(crate) fn forms(
     kernel: &[i64],
     convolution: &Convolution,
     (weight, bias): (bool, bool),
-) -> Result<(Option<GradientForm>, Option<GradientForm>), PrivateError> {
+) -> Result<(Option<GradientForm>, Option<GradientForm>), PerSampleError> {
     let rows = input.size().first().copied().unwrap_or(0);
     let bias =
         if bias { Some(GradientForm::Vector { values: positions(gradient)? }) } else { None };
@@ -79,7 +79,7 @@ pub(crate) fn forms(
 }
 
 /// `[B, n, channels, ..]` as `[B, n * L, channels]`.
-fn positions(values: &Tensor) -> Result<Tensor, PrivateError> {
+fn positions(values: &Tensor) -> Result<Tensor, PerSampleError> {
     let &[rows, _, channels, ..] = &values.size()[..] else {
         return Err(shape_error(values));
     };
@@ -92,7 +92,7 @@ fn windows(
     one: &Tensor,
     kernel: &[i64],
     convolution: &Convolution,
-) -> Result<Tensor, PrivateError> {
+) -> Result<Tensor, PerSampleError> {
     let (size, counts) = (other.size(), one.size());
     let (&[rows, _, channels, ..], Some(sides)) = (&size[..], kernel.get(2..)) else {
         return Err(shape_error(other));
@@ -120,6 +120,6 @@ fn windows(
     Ok(windows.f_permute(order.collect::<Vec<_>>())?.f_reshape([rows, -1, width])?)
 }
 
-fn shape_error(values: &Tensor) -> PrivateError {
-    PrivateError::Network(format!("a convolution was given the shape {:?}", values.size()))
+fn shape_error(values: &Tensor) -> PerSampleError {
+    PerSampleError::Network(format!("a convolution was given the shape {:?}", values.size()))
 }

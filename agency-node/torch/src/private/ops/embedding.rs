@@ -5,14 +5,14 @@
 use tch::Tensor;
 
 use super::{GradientForm, positions};
-use crate::private::PrivateError;
+use crate::private::PerSampleError;
 
 /// Indices `[B, ...]`, weight `[V, width]`.
-pub(crate) fn forward(indices: &Tensor, weight: &Tensor) -> Result<Tensor, PrivateError> {
+pub(crate) fn forward(indices: &Tensor, weight: &Tensor) -> Result<Tensor, PerSampleError> {
     Ok(Tensor::f_embedding(weight, indices, -1, false, false)?)
 }
 
-pub(crate) fn form(indices: &Tensor, gradient: &Tensor) -> Result<GradientForm, PrivateError> {
+pub(crate) fn form(indices: &Tensor, gradient: &Tensor) -> Result<GradientForm, PerSampleError> {
     let values = positions(gradient)?;
     let indices = indices.f_reshape([values.size()[0], values.size()[1]])?;
     Ok(GradientForm::Table { indices, values })

@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use tch::{Device, Kind, Tensor};
 
 use super::{GradientForm, positions};
-use crate::private::PrivateError;
+use crate::private::PerSampleError;
 
 /// Input `[B, ..., in]`, weight `[out, in]`; the product is computed in the data type `products`, and the output has
 /// the input's type.
@@ -17,7 +17,7 @@ pub(crate) fn forward(
     weight: &Tensor,
     bias: Option<&Tensor>,
     products: Kind,
-) -> Result<Tensor, PrivateError> {
+) -> Result<Tensor, PerSampleError> {
     if products == input.kind() {
         let uses_onednn = *ONEDNN_IS_FASTER && weight.numel() >= MIN_ONEDNN_WEIGHTS;
         let images = if uses_onednn { as_images(input, weight)? } else { None };
@@ -26,8 +26,8 @@ pub(crate) fn forward(
             None => Ok(input.f_linear(weight, bias)?),
         };
     }
-    let (short, weight) = (input.f_to_kind(products)?, weight.f_to_kind(products)?);
-    let output = short.f_linear(&weight, None::<&Tensor>)?.f_to_kind(input.kind())?;
+    let (low_precision, weight) = (input.f_to_kind(products)?, weight.f_to_kind(products)?);
+    let output = low_precision.f_linear(&weight, None::<&Tensor>)?.f_to_kind(input.kind())?;
     Ok(match bias {
         Some(bias) => output.f_add(bias)?,
         None => output,
@@ -42,7 +42,7 @@ const ONEDNN_BATCH: i64 = 16;
 
 /// Reshapes rows into images, so that a 1x1 convolution computes the matrix product. On AMD processors, oneDNN's
 /// convolution uses 512-bit instructions and MKL's product does not. On Intel processors, MKL is faster.
-fn as_images(input: &Tensor, weight: &Tensor) -> Result<Option<Tensor>, PrivateError> {
+fn as_images(input: &Tensor, weight: &Tensor) -> Result<Option<Tensor>, PerSampleError> {
     let (size, kind) = (input.size(), input.kind());
     let width = size.last().copied().unwrap_or(0).max(1);
     let points = input.numel() as i64 / width;
@@ -59,7 +59,7 @@ fn convolved(
     input: &Tensor,
     weight: &Tensor,
     bias: Option<&Tensor>,
-) -> Result<Tensor, PrivateError> {
+) -> Result<Tensor, PerSampleError> {
     let mut size = input.size();
     if let (Some(last), Some(outputs)) = (size.last_mut(), weight.size().first()) {
         *last = *outputs;
@@ -83,7 +83,7 @@ pub(crate) fn forms(
     input: &Tensor,
     gradient: &Tensor,
     (weight, bias): (bool, bool),
-) -> Result<(Option<GradientForm>, Option<GradientForm>), PrivateError> {
+) -> Result<(Option<GradientForm>, Option<GradientForm>), PerSampleError> {
     let (left, right) = (positions(gradient)?, positions(input)?);
     let bias = bias.then(|| GradientForm::Vector { values: left.shallow_clone() });
     Ok((weight.then_some(GradientForm::Outer { left, right }), bias))
@@ -95,12 +95,12 @@ mod tests {
 
     /// On any machine, both paths give the same outputs and gradients.
     #[test]
-    fn a_convolution_of_points_is_a_linear_map() {
+    fn pointwise_convolution_equals_the_linear_layer() {
         let values = |size: &[i64], salt: f64| {
             let count = size.iter().product::<i64>();
             ((Tensor::arange(count, (Kind::Float, Device::Cpu)) + salt) * 0.7).sin().view(size)
         };
-        let of = |size: &[i64], bias: bool| {
+        let compare_paths = |size: &[i64], bias: bool| {
             let [input, weight] = [values(size, 0.0), values(&[24, 12], 3.0)]
                 .map(|tensor| tensor.set_requires_grad(true));
             let bias = bias.then(|| values(&[24], 5.0));
@@ -121,8 +121,10 @@ mod tests {
             }
             Some(())
         };
-        assert!(of(&[4, 8, 12], true).is_some() && of(&[16, 12], false).is_some());
+        assert!(
+            compare_paths(&[4, 8, 12], true).is_some() && compare_paths(&[16, 12], false).is_some()
+        );
         // An input that cannot be split into that many images.
-        assert!(of(&[5, 3, 12], true).is_none());
+        assert!(compare_paths(&[5, 3, 12], true).is_none());
     }
 }

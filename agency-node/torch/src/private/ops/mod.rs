@@ -11,7 +11,7 @@ pub(crate) mod linear;
 
 use tch::Tensor;
 
-use super::PrivateError;
+use super::PerSampleError;
 use super::tape::RecordedOp;
 
 /// The kind of a recorded operation.
@@ -50,7 +50,7 @@ pub(crate) enum GradientForm {
 pub(crate) fn forms(
     record: &RecordedOp,
     gradient: &Tensor,
-) -> Result<(Option<GradientForm>, Option<GradientForm>), PrivateError> {
+) -> Result<(Option<GradientForm>, Option<GradientForm>), PerSampleError> {
     let wants = (record.weight.is_some(), record.bias.is_some());
     let input = &record.input;
     match &record.op {
@@ -76,12 +76,12 @@ pub(crate) fn forms(
 }
 
 /// `[B, ..., n]` as `[B, T, n]`; T is 1 if there is nothing between.
-pub(crate) fn positions(values: &Tensor) -> Result<Tensor, PrivateError> {
+pub(crate) fn positions(values: &Tensor) -> Result<Tensor, PerSampleError> {
     let size = values.size();
     match size[..] {
         [_, _, _] => Ok(values.shallow_clone()),
         [rows, width] => Ok(values.f_view([rows, 1, width])?),
         [rows, .., width] => Ok(values.f_reshape([rows, -1, width])?),
-        _ => Err(PrivateError::Network(format!("a recorded value has the shape {size:?}"))),
+        _ => Err(PerSampleError::Network(format!("a recorded value has the shape {size:?}"))),
     }
 }

@@ -5,13 +5,13 @@ use tributary_job::family::pretrained::{DecoderKind, DecoderNetwork};
 
 use super::kv_cache::BlockCache;
 use crate::private::nn::{Linear, Norm, Rotary};
-use crate::private::{Parameters, PrivateError, Tape};
+use crate::private::{Parameters, PerSampleError, Tape};
 
 /// A block: `x + attention(norm(x))`, then `x + feed_forward(norm(x))`.
 #[derive(Debug)]
 pub(super) struct Block {
     norms: [Norm; 2],
-    /// Query, key and value: one map for all, or one for each.
+    /// The query, key and value projections: one fused layer, or three separate ones.
     attention: Vec<Linear>,
     /// Normalisations of queries and keys, head by head.
     head_norms: Option<[Norm; 2]>,
@@ -26,7 +26,7 @@ pub(super) fn norm(
     name: &str,
     network: &DecoderNetwork,
     width: i64,
-) -> Result<Norm, PrivateError> {
+) -> Result<Norm, PerSampleError> {
     match network.kind {
         DecoderKind::Gpt2 => Norm::layer(parameters, name, width, network.epsilon),
         DecoderKind::Llama => Norm::rms(parameters, name, width, network.epsilon),
@@ -38,7 +38,7 @@ impl Block {
         parameters: &mut Parameters,
         name: &str,
         network: &DecoderNetwork,
-    ) -> Result<Self, PrivateError> {
+    ) -> Result<Self, PerSampleError> {
         let [width, hidden, heads, kv_heads, head_width] = [
             network.width,
             network.hidden,
@@ -49,29 +49,29 @@ impl Block {
         .map(i64::from);
         let (queries, keys) = (heads * head_width, kv_heads * head_width);
         let named = |part: &str| format!("{name}.{part}");
-        let mut map = |part: &str, inputs, outputs, bias| {
+        let mut linear = |part: &str, inputs, outputs, bias| {
             Linear::new(parameters, &named(part), inputs, outputs, bias)
         };
         let (bias, inner) = (network.query_bias, network.hidden_bias);
         let (attention, output, gate, up, down, norms) = match network.kind {
             DecoderKind::Gpt2 => (
-                vec![map("attn.c_attn", width, 3 * width, bias)?],
-                map("attn.c_proj", width, width, network.output_bias)?,
+                vec![linear("attn.c_attn", width, 3 * width, bias)?],
+                linear("attn.c_proj", width, width, network.output_bias)?,
                 None,
-                map("mlp.c_fc", width, hidden, inner)?,
-                map("mlp.c_proj", hidden, width, inner)?,
+                linear("mlp.c_fc", width, hidden, inner)?,
+                linear("mlp.c_proj", hidden, width, inner)?,
                 ["ln_1", "ln_2"],
             ),
             DecoderKind::Llama => (
                 vec![
-                    map("self_attn.q_proj", width, queries, bias)?,
-                    map("self_attn.k_proj", width, keys, bias)?,
-                    map("self_attn.v_proj", width, keys, bias)?,
+                    linear("self_attn.q_proj", width, queries, bias)?,
+                    linear("self_attn.k_proj", width, keys, bias)?,
+                    linear("self_attn.v_proj", width, keys, bias)?,
                 ],
-                map("self_attn.o_proj", queries, width, network.output_bias)?,
-                Some(map("mlp.gate_proj", width, hidden, inner)?),
-                map("mlp.up_proj", width, hidden, inner)?,
-                map("mlp.down_proj", hidden, width, inner)?,
+                linear("self_attn.o_proj", queries, width, network.output_bias)?,
+                Some(linear("mlp.gate_proj", width, hidden, inner)?),
+                linear("mlp.up_proj", width, hidden, inner)?,
+                linear("mlp.down_proj", hidden, width, inner)?,
                 ["input_layernorm", "post_attention_layernorm"],
             ),
         };
@@ -114,7 +114,7 @@ impl Block {
         rotary: Option<&Rotary>,
         network: &DecoderNetwork,
         past: Option<&mut BlockCache>,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let [first, second] = &self.norms;
         let normed = first.forward(tape, input)?;
         let attended = self.attend(tape, &normed, (rotary, past), network)?;
@@ -137,15 +137,15 @@ impl Block {
         input: &Tensor,
         (rotary, past): (Option<&Rotary>, Option<&mut BlockCache>),
         network: &DecoderNetwork,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let &[rows, length, _] = &input.size()[..] else {
-            return Err(PrivateError::Network(format!("attention over {:?}", input.size())));
+            return Err(PerSampleError::Network(format!("attention over {:?}", input.size())));
         };
         let [heads, kv_heads, head_width] =
             [network.heads, network.key_value_heads, network.head_width].map(i64::from);
         let mut parts = Vec::with_capacity(3);
-        for map in &self.attention {
-            parts.push(map.forward(tape, input)?);
+        for linear in &self.attention {
+            parts.push(linear.forward(tape, input)?);
         }
         if let [all] = &parts[..] {
             parts = all.f_split(heads * head_width, -1)?;
@@ -154,12 +154,12 @@ impl Block {
             values.f_reshape([rows, length, heads, head_width])?.f_transpose(1, 2)
         };
         let [query, key, value] = &parts[..] else {
-            return Err(PrivateError::Network("attention without query, key and value".into()));
+            return Err(PerSampleError::Network("attention without query, key and value".into()));
         };
         let (mut query, mut key) = (split(query, heads)?, split(key, kv_heads)?);
         let mut value = split(value, kv_heads)?;
-        if let Some([of_query, of_key]) = &self.head_norms {
-            (query, key) = (of_query.forward(tape, &query)?, of_key.forward(tape, &key)?);
+        if let Some([query_norm, key_norm]) = &self.head_norms {
+            (query, key) = (query_norm.forward(tape, &query)?, key_norm.forward(tape, &key)?);
         }
         if let Some(rotary) = rotary {
             (query, key) = (rotary.rotate(&query)?, rotary.rotate(&key)?);

@@ -2,7 +2,7 @@
 
 use tch::Tensor;
 
-use crate::private::{Parameters, PrivateError};
+use crate::private::{Parameters, PerSampleError};
 
 /// Keys and values of a block, `[1, heads, T, head_width]`; none before the first token.
 pub(super) type BlockCache = Option<(Tensor, Tensor)>;
@@ -23,7 +23,7 @@ impl KvCache {
         self,
         text: &[i64],
         parameters: &Parameters,
-    ) -> Result<Self, PrivateError> {
+    ) -> Result<Self, PerSampleError> {
         let adapters = || parameters.trainable().map(|(_, _, value)| value);
         let extends_cache = text.split_last().is_some_and(|(_, before)| before == self.tokens);
         let mut is_same = extends_cache && !self.tokens.is_empty();

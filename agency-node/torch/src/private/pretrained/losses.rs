@@ -9,7 +9,7 @@ use tributary_training::TokenLosses;
 
 use super::PretrainedDecoder;
 use crate::private::ops::linear;
-use crate::private::{PrivateError, Tape};
+use crate::private::{PerSampleError, Tape};
 
 /// Maximum total positions per batch, unless a single text has more.
 const MAX_BATCH_POSITIONS: usize = if cfg!(test) { 40 } else { 1024 };
@@ -24,13 +24,13 @@ impl PretrainedDecoder {
     /// Returns the losses of each row of tokens `[B, T]` with targets `[B, T]`. Negative targets are ignored.
     ///
     /// # Errors
-    /// As [`copy_units`](Self::hidden_states).
+    /// As [`hidden_states`](Self::hidden_states).
     pub fn losses(
         &self,
         tape: &mut Tape<'_>,
         tokens: &Tensor,
         targets: &Tensor,
-    ) -> Result<Vec<TokenLosses>, PrivateError> {
+    ) -> Result<Vec<TokenLosses>, PerSampleError> {
         let context = tokens.size().last().map_or(1, |size| *size as usize).max(1);
         let targets = Vec::<i64>::try_from(targets.f_flatten(0, -1)?)?;
         let rows: Vec<&[i64]> = targets.chunks_exact(context).collect();
@@ -72,14 +72,14 @@ impl PretrainedDecoder {
         value: &Tensor,
         positions: &[i64],
         targets: &[i64],
-    ) -> Result<Vec<(f64, bool)>, PrivateError> {
+    ) -> Result<Vec<(f64, bool)>, PerSampleError> {
         let parameters = tape.parameters();
         let filled = |values: &[i64]| {
             let mut values = values.to_vec();
             values.resize(values.len().next_multiple_of(ROW_MULTIPLE), 0);
             Tensor::f_from_slice(&values)?.f_to(parameters.device())
         };
-        let (value, wanted) =
+        let (value, target_ids) =
             (value.f_index_select(0, &filled(positions)?)?, filled(targets)?.f_unsqueeze(1)?);
         let weight = parameters.value(self.output.unwrap_or(self.tokens))?;
         let mut totals = vec![OnlineSoftmax::NONE; positions.len()];
@@ -88,25 +88,29 @@ impl PretrainedDecoder {
         {
             let size = weight.size().first().copied().unwrap_or(1);
             let mut logits = linear::forward(&value, &weight, None, parameters.products())?;
-            let own =
-                logits.f_gather(1, &wanted.f_sub_scalar(first)?.f_clamp(0, size - 1)?, false)?;
+            let own = logits.f_gather(
+                1,
+                &target_ids.f_sub_scalar(first)?.f_clamp(0, size - 1)?,
+                false,
+            )?;
             let max_logit = logits.f_amax([1], true)?;
             let [own, largest] = [&own, &max_logit].map(crate::tensors::to_f32);
             let (own, largest) = (own?, largest?);
             // Argmax is slow, and is needed only where the target's logit equals the maximum.
-            let mut first_largest = Vec::with_capacity(positions.len());
+            let mut is_argmax = Vec::with_capacity(positions.len());
             for (row, target) in targets.iter().enumerate() {
-                let may_be = (first..first + size).contains(target) && own[row] == largest[row];
+                let may_be_argmax =
+                    (first..first + size).contains(target) && own[row] == largest[row];
                 let place =
                     || logits.f_select(0, row as i64)?.f_argmax(0, false)?.f_int64_value(&[]);
-                first_largest.push(may_be && first + place()? == *target);
+                is_argmax.push(may_be_argmax && first + place()? == *target);
             }
             let sums =
                 logits.f_sub_(&max_logit)?.f_exp_()?.f_sum_dim_intlist(1, false, None::<Kind>)?;
             for (row, (total, sum)) in
                 totals.iter_mut().zip(crate::tensors::to_f32(&sums)?).enumerate()
             {
-                total.add(f64::from(largest[row]), f64::from(sum), first_largest[row]);
+                total.add(f64::from(largest[row]), f64::from(sum), is_argmax[row]);
                 if (first..first + size).contains(&targets[row]) {
                     total.target = f64::from(own[row]);
                 }

@@ -14,7 +14,7 @@ use tributary_job::family::LoraSpec;
 use tributary_job::family::pretrained::{DecoderKind, DecoderNetwork, PREFIX, RotaryScaling};
 
 use super::nn::{Norm, Rotary};
-use super::{Init, ParameterId, Parameters, PrivateError, Tape};
+use super::{Init, ParameterId, Parameters, PerSampleError, Tape};
 use crate::frozen_cache::FrozenCache;
 use block::{Block, norm};
 use kv_cache::KvCache;
@@ -46,7 +46,7 @@ impl PretrainedDecoder {
     pub fn new(
         parameters: &mut Parameters,
         network: &DecoderNetwork,
-    ) -> Result<Self, PrivateError> {
+    ) -> Result<Self, PerSampleError> {
         let [width, vocabulary, positions] =
             [network.width, network.vocabulary, network.positions].map(i64::from);
         let mut table = |name: &str, rows: i64| parameters.add(name, &[rows, width], Init::Zeros);
@@ -92,7 +92,7 @@ impl PretrainedDecoder {
         &mut self,
         parameters: &mut Parameters,
         lora: &LoraSpec,
-    ) -> Result<(), PrivateError> {
+    ) -> Result<(), PerSampleError> {
         for number in lora.blocks(self.network.layers) {
             let own = self.network.block_name(number);
             for map in self.network.adapted_layers(number, &lora.targets) {
@@ -100,7 +100,7 @@ impl PretrainedDecoder {
                 let block = self.blocks.get_mut(number as usize);
                 let linear = block.and_then(|block| block.linear_layer_mut(part));
                 let linear = linear.ok_or_else(|| {
-                    PrivateError::Network(format!("there is no linear layer {}", map.name))
+                    PerSampleError::Network(format!("there is no linear layer {}", map.name))
                 })?;
                 let name = format!("{PREFIX}.{}", map.name);
                 linear.adapt(parameters, &name, i64::from(lora.rank), lora.alpha)?;
@@ -125,7 +125,7 @@ impl PretrainedDecoder {
         &self,
         tape: &mut Tape<'_>,
         tokens: &Tensor,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let value = match &self.frozen_cache {
             Some(frozen_cache) => self.frozen_outputs(tape.parameters(), tokens, frozen_cache)?,
             None => self.embed(tape.parameters(), tokens, 0)?,
@@ -140,12 +140,12 @@ impl PretrainedDecoder {
         parameters: &Parameters,
         tokens: &Tensor,
         frozen_cache: &FrozenCache,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let rows = tokens.size().first().copied().unwrap_or(0);
         let mut texts = Vec::new();
         for row in 0..rows {
-            let place = Tensor::f_from_slice(&[row])?.f_to(parameters.device())?;
-            let own = tokens.f_index_select(0, &place)?;
+            let row_index = Tensor::f_from_slice(&[row])?.f_to(parameters.device())?;
+            let own = tokens.f_index_select(0, &row_index)?;
             let record = crate::tensors::to_f32(&own)?;
             let make = || {
                 let value = self.embed(parameters, &own, 0)?;
@@ -162,14 +162,14 @@ impl PretrainedDecoder {
         parameters: &Parameters,
         tokens: &Tensor,
         first: i64,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let &[_, length] = &tokens.size()[..] else {
-            return Err(PrivateError::Examples(format!("tokens of shape {:?}", tokens.size())));
+            return Err(PerSampleError::Examples(format!("tokens of shape {:?}", tokens.size())));
         };
         if first + length > i64::from(self.network.positions) {
             let (all, limit) = (first + length, self.network.positions);
             let message = format!("{all} tokens, but the base model reads at most {limit}");
-            return Err(PrivateError::Examples(message));
+            return Err(PerSampleError::Examples(message));
         }
         let mut tape = Tape::plain(parameters);
         let value = tape.embedding(tokens, self.tokens)?;
@@ -183,7 +183,7 @@ impl PretrainedDecoder {
         tape: &mut Tape<'_>,
         mut value: Tensor,
         blocks: std::ops::Range<usize>,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let length = value.size().get(1).copied().unwrap_or(0);
         let rotary = self.rotary(length, (value.kind(), value.device()))?;
         for block in self.blocks.get(blocks).unwrap_or_default() {
@@ -196,12 +196,12 @@ impl PretrainedDecoder {
     /// token, only that token is processed.
     ///
     /// # Errors
-    /// As [`copy_units`](Self::hidden_states).
+    /// As [`hidden_states`](Self::hidden_states).
     pub fn last_hidden_state(
         &self,
         tape: &mut Tape<'_>,
         tokens: &Tensor,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         let text = Vec::<i64>::try_from(tokens.f_flatten(0, -1)?)?;
         let mut last = self.kv_cache.lock().unwrap_or_else(PoisonError::into_inner);
         let mut past = std::mem::take(&mut *last).reuse_for(&text, tape.parameters())?;
@@ -226,11 +226,15 @@ impl PretrainedDecoder {
         &self,
         tape: &mut Tape<'_>,
         value: &Tensor,
-    ) -> Result<Tensor, PrivateError> {
+    ) -> Result<Tensor, PerSampleError> {
         tape.linear(value, self.output.unwrap_or(self.tokens), None)
     }
 
-    fn rotary(&self, length: i64, options: (Kind, Device)) -> Result<Option<Rotary>, PrivateError> {
+    fn rotary(
+        &self,
+        length: i64,
+        options: (Kind, Device),
+    ) -> Result<Option<Rotary>, PerSampleError> {
         let Some(base) = self.network.rotary_base else { return Ok(None) };
         let frequencies = frequencies(self.network.head_width, base, self.network.rotary_scaling);
         Rotary::from_frequencies(length, &Tensor::f_from_slice(&frequencies)?, options).map(Some)
@@ -239,10 +243,10 @@ impl PretrainedDecoder {
 
 /// Angles per position, one for each pair of coordinates of a head.
 fn frequencies(width: u32, base: f64, scaling: Option<RotaryScaling>) -> Vec<f64> {
-    let usual = (0..width / 2).map(|i| base.powf(-2.0 * f64::from(i) / f64::from(width)));
+    let unscaled = (0..width / 2).map(|i| base.powf(-2.0 * f64::from(i) / f64::from(width)));
     match scaling {
-        None => usual.collect(),
-        Some(RotaryScaling::Linear { factor }) => usual.map(|angle| angle / factor).collect(),
+        None => unscaled.collect(),
+        Some(RotaryScaling::Linear { factor }) => unscaled.map(|angle| angle / factor).collect(),
         Some(RotaryScaling::Llama3 {
             factor,
             low_frequency_factor: low,
@@ -255,7 +259,7 @@ fn frequencies(width: u32, base: f64, scaling: Option<RotaryScaling>) -> Vec<f64
                 let part = ((waves - low) / (high - low)).clamp(0.0, 1.0);
                 (1.0 - part) * angle / factor + part * angle
             };
-            usual.map(scaled).collect()
+            unscaled.map(scaled).collect()
         }
     }
 }

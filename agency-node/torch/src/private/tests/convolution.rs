@@ -2,12 +2,12 @@
 
 use tch::{Kind, Tensor};
 
-use super::{KINDS, Net, agrees, agrees_by_units, probe_loss, values};
+use super::{KINDS, Net, assert_matches_naive, assert_matches_naive_by_person, probe_loss, values};
 use crate::private::{Convolution, Init, Parameters, Tape};
 
 /// Stacks two convolutions, so that gradients also propagate through one.
 #[test]
-fn convolutions_of_every_kind() {
+fn all_convolution_kinds_match_the_naive_loop() {
     for kind in KINDS {
         for (sides, groups, is_transposed) in [
             (&[7][..], 1, false),
@@ -36,14 +36,14 @@ fn convolutions_of_every_kind() {
             });
             // Two images a row.
             let inputs = [values(&[&[6, 2, 4][..], sides].concat(), 2, kind)];
-            agrees(&network, &p, &inputs);
-            agrees_by_units(&network, &p, &inputs, &[2, 1, 3], &[6, 2]);
+            assert_matches_naive(&network, &p, &inputs);
+            assert_matches_naive_by_person(&network, &p, &inputs, &[2, 1, 3], &[6, 2]);
         }
     }
 }
 
 #[test]
-fn scales_of_several_dimensions_and_whole_parameters() {
+fn scales_and_broadcast_parameters_match_the_naive_loop() {
     for kind in KINDS {
         let mut p = Parameters::new(kind, 1);
         let mut tensor = |name, shape: &[i64]| p.add(name, shape, Init::Uniform(0.5)).unwrap();
@@ -57,13 +57,13 @@ fn scales_of_several_dimensions_and_whole_parameters() {
             Ok(probe_loss(&(value * t.broadcast_parameter(number, rows)?.view([-1, 1, 1]))))
         });
         let inputs = [values(&[6, 4, 6], 2, kind)];
-        agrees(&network, &p, &inputs);
-        agrees_by_units(&network, &p, &inputs, &[2, 1, 3], &[6, 2]);
+        assert_matches_naive(&network, &p, &inputs);
+        assert_matches_naive_by_person(&network, &p, &inputs, &[2, 1, 3], &[6, 2]);
     }
 }
 
 #[test]
-fn a_parameter_for_each_row_has_the_gradient_of_that_row() {
+fn broadcast_parameter_has_per_row_gradient_norms() {
     let mut p = Parameters::new(Kind::Double, 1);
     let weight = p.add("w", &[2], Init::Ones).unwrap();
     let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| {

@@ -3,7 +3,7 @@
 use tch::Kind;
 use tributary_job::spec::{CnnShape, ImageShape};
 
-use super::{KINDS, agrees, agrees_by_units, indices, values};
+use super::{KINDS, assert_matches_naive, assert_matches_naive_by_person, indices, values};
 use crate::private::Parameters;
 use crate::private::convolutional::{Convolutional, ConvolutionalOptions};
 
@@ -23,8 +23,8 @@ fn sums_are_those_of_a_loop_over_records() {
         for (channels, outputs) in [(&[5][..], 1), (&[5, 9], 3)] {
             let (p, network) = network(kind, channels, outputs);
             let inputs = [values(&[6, 240], 2, kind), indices(&[6], outputs.max(2), 3)];
-            agrees(&network, &p, &inputs);
-            agrees_by_units(&network, &p, &inputs, &[2, 1, 3], &[6, 2]);
+            assert_matches_naive(&network, &p, &inputs);
+            assert_matches_naive_by_person(&network, &p, &inputs, &[2, 1, 3], &[6, 2]);
         }
     }
 }

@@ -3,11 +3,11 @@
 use tch::{Kind, Tensor};
 use tributary_job::family::EncoderKind;
 
-use super::{KINDS, agrees, agrees_by_units, indices, values};
+use super::{KINDS, assert_matches_naive, assert_matches_naive_by_person, indices, values};
 use crate::private::encoder::{Encoder, EncoderOptions};
 use crate::private::masked::MaskedEncoder;
 use crate::private::nn::{Linear, label_loss};
-use crate::private::{Network, Parameters, PrivateError, Tape};
+use crate::private::{Network, Parameters, PerSampleError, Tape};
 
 const OPTIONS: EncoderOptions = EncoderOptions {
     kind: EncoderKind::Bert,
@@ -26,7 +26,7 @@ struct Classifier {
 }
 
 impl Classifier {
-    fn logits(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PrivateError> {
+    fn logits(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PerSampleError> {
         let value = self.encoder.forward_until(tape, tokens, 0)?;
         let mean = self.encoder.mean_from(tape, value, tokens, 0)?;
         self.head.forward(tape, &mean)
@@ -34,7 +34,7 @@ impl Classifier {
 }
 
 impl Network for Classifier {
-    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
+    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PerSampleError> {
         label_loss(&self.logits(tape, &inputs[0])?, &inputs[1])
     }
 }
@@ -60,13 +60,13 @@ fn every_part_of_an_encoder_is_clipped_as_by_a_loop() {
     for kind in KINDS {
         for outputs in [1, 3] {
             let (p, network) = classifier(kind, outputs);
-            agrees(&network, &p, &[texts(6), indices(&[6], outputs.max(2), 3)]);
+            assert_matches_naive(&network, &p, &[texts(6), indices(&[6], outputs.max(2), 3)]);
         }
     }
 }
 
 #[test]
-fn hidden_tokens_are_told_by_the_embeddings_that_were_read() {
+fn masked_model_with_tied_embeddings_matches_the_naive_loop() {
     for kind in KINDS {
         let mut p = Parameters::new(kind, 1);
         let network = MaskedEncoder::new(&mut p, OPTIONS).unwrap();
@@ -75,13 +75,13 @@ fn hidden_tokens_are_told_by_the_embeddings_that_were_read() {
         let _ = targets.select(0, 1).narrow(0, 0, 1).fill_(-100);
         let _ = targets.select(0, 2).narrow(0, 1, 1).fill_(-100);
         let inputs = [texts(6), indices(&[6, 2], 6, 3), targets];
-        agrees(&network, &p, &inputs);
-        agrees_by_units(&network, &p, &inputs, &[2, 1, 3], &[6, 2]);
+        assert_matches_naive(&network, &p, &inputs);
+        assert_matches_naive_by_person(&network, &p, &inputs, &[2, 1, 3], &[6, 2]);
     }
 }
 
 #[test]
-fn adapters_of_an_encoder_whose_base_is_frozen() {
+fn encoder_adapters_match_the_naive_loop() {
     for kind in KINDS {
         let (mut p, mut network) = classifier(kind, 1);
         p.freeze_all();
@@ -95,24 +95,24 @@ fn adapters_of_an_encoder_whose_base_is_frozen() {
         }
         network.head = Linear::new(&mut p, "head", 8, 1, true).unwrap();
         let inputs = [texts(6), indices(&[6], 2, 3)];
-        agrees(&network, &p, &inputs);
-        agrees_by_units(&network, &p, &inputs, &[2, 1, 3], &[6, 2]);
+        assert_matches_naive(&network, &p, &inputs);
+        assert_matches_naive_by_person(&network, &p, &inputs, &[2, 1, 3], &[6, 2]);
     }
 }
 
 #[test]
-fn padding_changes_nothing_and_a_text_of_nothing_has_no_loss() {
+fn padding_has_no_effect_and_an_empty_text_has_zero_loss() {
     let (p, network) = classifier(Kind::Double, 1);
-    let of = |tokens: &Tensor| network.logits(&mut Tape::plain(&p), tokens).unwrap();
+    let logits_of = |tokens: &Tensor| network.logits(&mut Tape::plain(&p), tokens).unwrap();
     let short = Tensor::from_slice(&[3i64, 7, 5]).view([1, 3]);
     let long = Tensor::from_slice(&[3i64, 7, 5, -1, -1, -1]).view([1, 6]);
-    assert!(of(&short).allclose(&of(&long), 1e-12, 1e-12, false));
+    assert!(logits_of(&short).allclose(&logits_of(&long), 1e-12, 1e-12, false));
     let empty = Tensor::from_slice(&[-1i64; 6]).view([1, 6]);
-    assert!(f64::try_from(of(&empty).isfinite().all()).unwrap() == 1.0);
+    assert!(f64::try_from(logits_of(&empty).isfinite().all()).unwrap() == 1.0);
     let inputs = [Tensor::cat(&[long, empty], 0), Tensor::from_slice(&[1i64, -100])];
     let losses = network.losses(&mut Tape::plain(&p), &inputs).unwrap();
     assert!(losses.double_value(&[0]) > 0.0 && losses.double_value(&[1]) == 0.0);
-    let much = Tensor::from_slice(&[1i64; 8]).view([1, 8]);
-    let error = network.logits(&mut Tape::plain(&p), &much).unwrap_err().to_string();
+    let too_long = Tensor::from_slice(&[1i64; 8]).view([1, 8]);
+    let error = network.logits(&mut Tape::plain(&p), &too_long).unwrap_err().to_string();
     assert!(error.contains("8 tokens, the encoder has 7 positions"), "{error}");
 }

@@ -2,25 +2,25 @@
 
 use tch::{Kind, Tensor};
 
-use super::{KINDS, Net, agrees, clipped, indices, probe_loss, values};
+use super::{KINDS, Net, assert_matches_naive, clipped, indices, probe_loss, values};
 use crate::private::nn::Linear;
 use crate::private::{Geometry, Init, Parameters, Tape, models};
 
 #[test]
-fn linear_over_rows() {
+fn linear_over_rows_matches_the_naive_loop() {
     for kind in KINDS {
         for bias in [true, false] {
             let mut p = Parameters::new(kind, 1);
             let layer = Linear::new(&mut p, "l", 7, 5, bias).unwrap();
             let network =
                 Net(|t: &mut Tape<'_>, x: &[Tensor]| Ok(probe_loss(&layer.forward(t, &x[0])?)));
-            agrees(&network, &p, &[values(&[6, 7], 2, kind)]);
+            assert_matches_naive(&network, &p, &[values(&[6, 7], 2, kind)]);
         }
     }
 }
 
 #[test]
-fn linear_over_sequences() {
+fn linear_over_sequences_matches_the_naive_loop() {
     for kind in KINDS {
         // The last has two dimensions of positions.
         for (inputs, outputs, shape) in
@@ -30,13 +30,13 @@ fn linear_over_sequences() {
             let layer = Linear::new(&mut p, "l", inputs, outputs, true).unwrap();
             let network =
                 Net(|t: &mut Tape<'_>, x: &[Tensor]| Ok(probe_loss(&layer.forward(t, &x[0])?)));
-            agrees(&network, &p, &[values(&shape, 2, kind)]);
+            assert_matches_naive(&network, &p, &[values(&shape, 2, kind)]);
         }
     }
 }
 
 #[test]
-fn convolution_first_and_later() {
+fn stacked_convolutions_match_the_naive_loop() {
     for kind in KINDS {
         for (stride, padding) in [(1, 0), (2, 1)] {
             let mut p = Parameters::new(kind, 1);
@@ -49,26 +49,26 @@ fn convolution_first_and_later() {
                 let value = t.conv2d(&x[0], w1, Some(b1), geometry)?.tanh();
                 Ok(probe_loss(&t.conv2d(&value, w2, Some(b2), geometry)?))
             });
-            agrees(&network, &p, &[values(&[5, 2, 7, 6], 2, kind)]);
+            assert_matches_naive(&network, &p, &[values(&[5, 2, 7, 6], 2, kind)]);
         }
     }
 }
 
 #[test]
-fn embedding_with_repeated_indices() {
+fn embedding_with_repeated_indices_matches_the_naive_loop() {
     for kind in KINDS {
         let mut p = Parameters::new(kind, 1);
         let table = p.add("table", &[4, 3], Init::Uniform(1.0)).unwrap();
         let network =
             Net(|t: &mut Tape<'_>, x: &[Tensor]| Ok(probe_loss(&t.embedding(&x[0], table)?)));
         // Nine positions over four indices: every row repeats some.
-        agrees(&network, &p, &[indices(&[6, 9], 4, 2)]);
-        agrees(&network, &p, &[indices(&[6], 4, 2)]);
+        assert_matches_naive(&network, &p, &[indices(&[6, 9], 4, 2)]);
+        assert_matches_naive(&network, &p, &[indices(&[6], 4, 2)]);
     }
 }
 
 #[test]
-fn normalisations() {
+fn layer_and_rms_norm_match_the_naive_loop() {
     for kind in KINDS {
         let mut p = Parameters::new(kind, 1);
         let weight = p.add("w", &[5], Init::Uniform(1.0)).unwrap();
@@ -78,20 +78,20 @@ fn normalisations() {
             let value = t.layer_norm(&x[0], weight, Some(bias), 1e-5)?.tanh();
             Ok(probe_loss(&t.rms_norm(&value, scale, 1e-6)?))
         });
-        agrees(&network, &p, &[values(&[6, 4, 5], 2, kind)]);
-        agrees(&network, &p, &[values(&[6, 5], 3, kind)]);
+        assert_matches_naive(&network, &p, &[values(&[6, 4, 5], 2, kind)]);
+        assert_matches_naive(&network, &p, &[values(&[6, 5], 3, kind)]);
     }
 }
 
 #[test]
-fn adapters_on_a_frozen_map() {
+fn lora_adapters_match_the_naive_loop() {
     for kind in KINDS {
         let mut p = Parameters::new(kind, 1);
         let mut first = Linear::new(&mut p, "first", 6, 8, true).unwrap();
         let mut second = Linear::new(&mut p, "second", 8, 7, true).unwrap();
         first.adapt(&mut p, "first", 2, 4.0).unwrap();
         second.adapt(&mut p, "second", 3, 3.0).unwrap();
-        // Zero at first: give B values, or A would have no gradient.
+        // B starts at zero. Give it values, because A would otherwise have no gradient.
         for b in [first.lora.as_ref().unwrap().b, second.lora.as_ref().unwrap().b] {
             let size = p.value(b).unwrap().size();
             p.set(b, &values(&size, 9, kind)).unwrap();
@@ -101,8 +101,8 @@ fn adapters_on_a_frozen_map() {
             let value = first.forward(t, &x[0])?.tanh();
             Ok(probe_loss(&second.forward(t, &value)?))
         });
-        agrees(&network, &p, &[values(&[6, 4, 6], 2, kind)]);
-        agrees(&network, &p, &[values(&[6, 6], 2, kind)]);
+        assert_matches_naive(&network, &p, &[values(&[6, 4, 6], 2, kind)]);
+        assert_matches_naive(&network, &p, &[values(&[6, 6], 2, kind)]);
     }
 }
 
@@ -118,11 +118,11 @@ fn frozen_parameters_have_no_gradient_and_no_record_below_the_first_trained_one(
         assert!(!value.requires_grad() || t.leaves().len() == 1);
         Ok(probe_loss(&second.forward(t, &value)?))
     });
-    agrees(&network, &p, &[values(&[6, 6], 2, Kind::Double)]);
+    assert_matches_naive(&network, &p, &[values(&[6, 6], 2, Kind::Double)]);
 }
 
 #[test]
-fn a_map_used_twice_is_summed_before_the_norm() {
+fn layer_used_twice_is_summed_before_the_norm() {
     for kind in KINDS {
         let mut p = Parameters::new(kind, 1);
         let layer = Linear::new(&mut p, "l", 6, 6, true).unwrap();
@@ -130,13 +130,13 @@ fn a_map_used_twice_is_summed_before_the_norm() {
             let value = layer.forward(t, &x[0])?.tanh();
             Ok(probe_loss(&layer.forward(t, &value)?))
         });
-        agrees(&network, &p, &[values(&[6, 6], 2, kind)]);
-        agrees(&network, &p, &[values(&[6, 4, 6], 2, kind)]);
+        assert_matches_naive(&network, &p, &[values(&[6, 6], 2, kind)]);
+        assert_matches_naive(&network, &p, &[values(&[6, 4, 6], 2, kind)]);
     }
 }
 
 #[test]
-fn a_table_that_is_also_the_output_map_is_summed_with_its_cross_terms() {
+fn tied_embedding_norm_includes_cross_terms() {
     for kind in KINDS {
         for (tokens, width) in [(11, 6), (3, 2)] {
             let mut p = Parameters::new(kind, 1);
@@ -145,18 +145,18 @@ fn a_table_that_is_also_the_output_map_is_summed_with_its_cross_terms() {
                 let value = t.embedding(&x[0], table)?;
                 Ok(probe_loss(&t.linear(&value, table, None)?))
             });
-            agrees(&network, &p, &[indices(&[6, 5], tokens, 2)]);
+            assert_matches_naive(&network, &p, &[indices(&[6, 5], tokens, 2)]);
         }
     }
 }
 
 #[test]
-fn the_networks_of_the_benchmark() {
+fn benchmark_networks_have_expected_sizes_and_gradients() {
     let labels = indices(&[5], 10, 3);
     let mut p = Parameters::new(Kind::Float, 1);
     let network = models::cnn(&mut p).unwrap();
     assert_eq!(p.dimension(), 26_010);
-    agrees(&network, &p, &[values(&[5, 1, 28, 28], 2, Kind::Float), labels.copy()]);
+    assert_matches_naive(&network, &p, &[values(&[5, 1, 28, 28], 2, Kind::Float), labels.copy()]);
     let mut p = Parameters::new(Kind::Float, 1);
     models::mlp(&mut p, &[784, 1024, 1024, 10]).unwrap();
     assert_eq!(p.dimension(), 1_863_690);
@@ -166,14 +166,14 @@ fn the_networks_of_the_benchmark() {
     // Smaller ones of the same kind: a naive loop over millions takes long.
     let mut p = Parameters::new(Kind::Float, 1);
     let network = models::mlp(&mut p, &[20, 16, 16, 10]).unwrap();
-    agrees(&network, &p, &[values(&[5, 20], 2, Kind::Float), labels.copy()]);
+    assert_matches_naive(&network, &p, &[values(&[5, 20], 2, Kind::Float), labels.copy()]);
     let mut p = Parameters::new(Kind::Float, 1);
     let network = models::embedding_classifier(&mut p, 50, 16, 24, 10).unwrap();
-    agrees(&network, &p, &[indices(&[5, 12], 50, 2), labels]);
+    assert_matches_naive(&network, &p, &[indices(&[5, 12], 50, 2), labels]);
 }
 
 #[test]
-fn what_cannot_be_right_is_refused() {
+fn row_mixing_empty_microbatch_and_frozen_network_are_refused() {
     let mut p = Parameters::new(Kind::Float, 1);
     let layer = Linear::new(&mut p, "l", 6, 6, true).unwrap();
     let inputs = [values(&[4, 6], 2, Kind::Float)];

@@ -15,7 +15,7 @@ use tributary_training::{Batch, ClippedSum, Rows};
 
 use super::gradient::gradients;
 use super::sums::Sums;
-use super::{Network, Parameters, PrivateError, Tape, clipped_sum, plain_gradient};
+use super::{Network, Parameters, PerSampleError, Tape, clipped_sum, plain_gradient};
 use crate::inputs::Inputs;
 
 /// A network made of a closure.
@@ -23,9 +23,9 @@ pub(super) struct Net<F>(pub(super) F);
 
 impl<F> Network for Net<F>
 where
-    F: Fn(&mut Tape<'_>, &[Tensor]) -> Result<Tensor, PrivateError> + Sync,
+    F: Fn(&mut Tape<'_>, &[Tensor]) -> Result<Tensor, PerSampleError> + Sync,
 {
-    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PrivateError> {
+    fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PerSampleError> {
         (self.0)(tape, inputs)
     }
 }
@@ -51,7 +51,7 @@ pub(super) fn clipped(
     (tensors, persons): (&[Tensor], Option<&[usize]>),
     clip_norm: f64,
     microbatch: usize,
-) -> Result<ClippedSum, PrivateError> {
+) -> Result<ClippedSum, PerSampleError> {
     let rows = tensors[0].size()[0] as usize;
     let (mut inputs, mut forms) = (Inputs::new(vec![false; rows]), Vec::new());
     for tensor in tensors {
@@ -139,13 +139,17 @@ pub(super) fn distance(a: &[f64], b: &[f64]) -> f64 {
 
 /// Asserts that private sums equal the naive ones: units are rows, several clips (some units
 /// clipped and some not), several microbatches.
-pub(super) fn agrees(network: &dyn Network, parameters: &Parameters, inputs: &[Tensor]) {
+pub(super) fn assert_matches_naive(
+    network: &dyn Network,
+    parameters: &Parameters,
+    inputs: &[Tensor],
+) {
     let rows = inputs[0].size()[0] as usize;
-    agrees_in(network, parameters, (inputs, None), &[rows, 2, rows + 3]);
+    assert_matches_naive_with(network, parameters, (inputs, None), &[rows, 2, rows + 3]);
 }
 
-/// As `agrees`, for persons with `lengths` rows each. Their gradients are computed only in f32.
-pub(super) fn agrees_by_units(
+/// As `assert_matches_naive`, for persons with `lengths` rows each. Their gradients are computed only in f32.
+pub(super) fn assert_matches_naive_by_person(
     network: &dyn Network,
     parameters: &Parameters,
     inputs: &[Tensor],
@@ -153,11 +157,11 @@ pub(super) fn agrees_by_units(
     microbatches: &[usize],
 ) {
     if parameters.kind() == Kind::Float {
-        agrees_in(network, parameters, (inputs, Some(lengths)), microbatches);
+        assert_matches_naive_with(network, parameters, (inputs, Some(lengths)), microbatches);
     }
 }
 
-fn agrees_in(
+fn assert_matches_naive_with(
     network: &dyn Network,
     parameters: &Parameters,
     (inputs, persons): (&[Tensor], Option<&[usize]>),
@@ -169,11 +173,11 @@ fn agrees_in(
     norms.sort_by(f64::total_cmp);
     assert!(norms[0] > 0.0, "a gradient without a norm tells nothing");
     for clip in [norms[0] / 3.0, norms[norms.len() / 2], norms[norms.len() - 1] * 2.0] {
-        let wanted = naive_clipped(&gradients, clip);
+        let expected = naive_clipped(&gradients, clip);
         for &microbatch in microbatches {
             let found = clipped(network, parameters, (inputs, persons), clip, microbatch).unwrap();
             assert_eq!(found.non_finite, 0);
-            let error = distance(&found.sum, &wanted) / norm(&wanted);
+            let error = distance(&found.sum, &expected) / norm(&expected);
             let allowed = if parameters.kind() == Kind::Double { 1e-8 } else { 1e-6 };
             assert!(error < allowed, "clip {clip}, microbatch {microbatch}: {error:e}");
         }

@@ -8,13 +8,13 @@ use crate::private::{Parameters, Tape};
 
 /// With bfloat16 products, bfloat16 storage gives identical bits in half the memory, close to full precision.
 #[test]
-fn maps_in_bfloat16_give_the_same_products() {
+fn bfloat16_weight_storage_gives_identical_logits() {
     let config = serde_json::json!({
         "model_type": "llama", "hidden_size": 32, "num_attention_heads": 4, "num_key_value_heads": 2, "num_hidden_layers": 2,
         "intermediate_size": 48, "vocab_size": 29, "max_position_embeddings": 16, "rms_norm_eps": 1e-5, "hidden_act": "silu",
     });
     let network = DecoderNetwork::from_config(&config).unwrap();
-    let made = |products| {
+    let build = |products| {
         let mut parameters = Parameters::new(Kind::Float, 1).with_device(Device::Cpu, products);
         let decoder = PretrainedDecoder::new(&mut parameters, &network).unwrap();
         let values: Vec<f32> =
@@ -29,9 +29,9 @@ fn maps_in_bfloat16_give_the_same_products() {
         let value = decoder.hidden_states(&mut tape, &tokens).unwrap();
         crate::tensors::to_f32(&decoder.project_to_logits(&mut tape, &value).unwrap()).unwrap()
     };
-    let (full, decoder) = made(Kind::Float);
+    let (full, decoder) = build(Kind::Float);
     let exact = logits(&full, &decoder);
-    let (mut mixed, decoder) = made(Kind::BFloat16);
+    let (mut mixed, decoder) = build(Kind::BFloat16);
     let converted = logits(&mixed, &decoder);
     let bytes = |parameters: &Parameters| -> usize {
         let size = |value: &Tensor| value.numel() * value.kind().elt_size_in_bytes();
@@ -44,13 +44,13 @@ fn maps_in_bfloat16_give_the_same_products() {
     assert_eq!(logits(&mixed, &decoder), converted);
     assert!(bytes(&mixed) < before * 6 / 10, "{} of {before}", bytes(&mixed));
     let largest = exact.iter().map(|v| v.abs()).fold(0.0, f32::max);
-    let far = exact.iter().zip(&converted).map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
-    assert!(far > 0.0 && far < 0.05 * largest, "{far} of {largest}");
+    let max_error = exact.iter().zip(&converted).map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
+    assert!(max_error > 0.0 && max_error < 0.05 * largest, "{max_error} of {largest}");
 }
 
 /// Covers several batches, several vocabulary chunks, and tied logits.
 #[test]
-fn texts_lose_together_what_each_loses_by_itself() {
+fn batched_losses_equal_per_text_losses() {
     const CONTEXT: usize = 12;
     let llama = serde_json::json!({
         "model_type": "llama", "hidden_size": 32, "num_attention_heads": 4, "num_key_value_heads": 2, "num_hidden_layers": 2,
@@ -76,31 +76,32 @@ fn texts_lose_together_what_each_loses_by_itself() {
             let text: Vec<i64> = (0..CONTEXT).map(|i| ((i * 7 + row * 3) % 29) as i64).collect();
             let value =
                 decoder.hidden_states(&mut tape, &Tensor::from_slice(&text).unsqueeze(0)).unwrap();
-            let chances = decoder
+            let log_probabilities = decoder
                 .project_to_logits(&mut tape, &value)
                 .unwrap()
                 .squeeze_dim(0)
                 .log_softmax(1, Kind::Double);
-            let (mut nats, mut right) = (0.0, 0);
-            for place in 0..CONTEXT as i64 {
-                let best = chances.get(place).argmax(0, false).int64_value(&[]);
-                let target = if place % 2 == 0 { best } else { (place * 5 + row as i64) % 29 };
-                let is_learned = learned.contains(&place);
+            let (mut nats, mut correct_count) = (0.0, 0);
+            for position in 0..CONTEXT as i64 {
+                let best = log_probabilities.get(position).argmax(0, false).int64_value(&[]);
+                let target =
+                    if position % 2 == 0 { best } else { (position * 5 + row as i64) % 29 };
+                let is_learned = learned.contains(&position);
                 targets.push(if is_learned { target } else { -100 });
                 if is_learned {
-                    nats -= chances.double_value(&[place, target]);
-                    right += u64::from(target == best);
+                    nats -= log_probabilities.double_value(&[position, target]);
+                    correct_count += u64::from(target == best);
                 }
             }
             tokens.extend(text);
-            wanted.push((nats, learned.count() as u64, right));
+            wanted.push((nats, learned.count() as u64, correct_count));
         }
         let [tokens, targets] =
             [tokens, targets].map(|all| Tensor::from_slice(&all).view([-1, CONTEXT as i64]));
         let found = decoder.losses(&mut tape, &tokens, &targets).unwrap();
         assert_eq!(found.len(), wanted.len());
-        for (found, (nats, tokens, right)) in found.iter().zip(wanted) {
-            assert_eq!((found.tokens, found.correct), (tokens, right), "{config} {size}");
+        for (found, (nats, tokens, correct_count)) in found.iter().zip(wanted) {
+            assert_eq!((found.tokens, found.correct), (tokens, correct_count), "{config} {size}");
             assert!((found.nats - nats).abs() < 1e-4, "{} {nats}", found.nats);
         }
     }

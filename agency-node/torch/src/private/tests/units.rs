@@ -2,7 +2,9 @@
 
 use tch::{Kind, Tensor};
 
-use super::{Net, agrees_by_units, clipped, distance, indices, norm, probe_loss, values};
+use super::{
+    Net, assert_matches_naive_by_person, clipped, distance, indices, norm, probe_loss, values,
+};
 use crate::private::nn::Linear;
 use crate::private::{Geometry, Init, Parameters, Tape, models, probe_independence};
 
@@ -23,7 +25,7 @@ fn persons_are_summed_before_the_norm_by_every_kind_of_operation() {
         Ok(probe_loss(&image) + probe_loss(&words))
     });
     let inputs = [values(&[8, 1, 4, 4], 2, kind), indices(&[8, 3], 5, 3)];
-    agrees_by_units(&network, &p, &inputs, &[1, 3, 2, 1, 1], &[8, 3, 2]);
+    assert_matches_naive_by_person(&network, &p, &inputs, &[1, 3, 2, 1, 1], &[8, 3, 2]);
 }
 
 fn classifier() -> (Parameters, models::EmbeddingClassifier, [Tensor; 2]) {
@@ -35,10 +37,11 @@ fn classifier() -> (Parameters, models::EmbeddingClassifier, [Tensor; 2]) {
 #[test]
 fn the_microbatch_does_not_change_the_sum() {
     let (p, network, inputs) = classifier();
-    let of = |microbatch| clipped(&network, &p, (&inputs, None), 0.5, microbatch).unwrap().sum;
-    let whole = of(8);
+    let sum_with =
+        |microbatch| clipped(&network, &p, (&inputs, None), 0.5, microbatch).unwrap().sum;
+    let whole = sum_with(8);
     for microbatch in [1, 3, 5, 64] {
-        assert!(distance(&of(microbatch), &whole) < 1e-6 * norm(&whole), "{microbatch}");
+        assert!(distance(&sum_with(microbatch), &whole) < 1e-6 * norm(&whole), "{microbatch}");
     }
 }
 
@@ -101,7 +104,7 @@ fn a_person_with_one_bad_row_adds_exact_zeros() {
 /// Checks on this machine that other rows of a microbatch do not change a row's bits, as the sensitivity bound
 /// requires. Independence of position may vary by machine.
 #[test]
-fn company_does_not_change_a_rows_bits() {
+fn row_gradient_is_bitwise_independent_of_other_rows() {
     let (p, network, inputs) = classifier();
     assert!(probe_independence(&network, &p, &inputs, 16).unwrap().of_other_rows);
     let mut p = Parameters::new(Kind::Float, 1);
@@ -111,7 +114,7 @@ fn company_does_not_change_a_rows_bits() {
 }
 
 #[test]
-fn rows_that_see_each_other_are_noticed() {
+fn probe_detects_dependence_on_other_rows_and_on_position() {
     let mut p = Parameters::new(Kind::Float, 1);
     let layer = Linear::new(&mut p, "l", 4, 6, true).unwrap();
     let inputs = [values(&[6, 4], 2, Kind::Float)];
@@ -123,11 +126,11 @@ fn rows_that_see_each_other_are_noticed() {
     });
     assert!(!probe_independence(&normed, &p, &inputs, 12).unwrap().of_other_rows);
     // A slot that is treated differently.
-    let placed = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
+    let position_dependent = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
         let value = layer.forward(t, &x[0])?;
         let slots = Tensor::arange(12, (Kind::Float, tch::Device::Cpu)).view([12, 1]);
         Ok(probe_loss(&(value * (slots * 1e-6 + 1.0))))
     });
-    let found = probe_independence(&placed, &p, &inputs, 12).unwrap();
+    let found = probe_independence(&position_dependent, &p, &inputs, 12).unwrap();
     assert!(found.of_other_rows && !found.of_position);
 }

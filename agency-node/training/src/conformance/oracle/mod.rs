@@ -83,11 +83,11 @@ impl OracleModel {
     /// Returns the mean squared error, if the network predicts values of the row itself.
     fn squared_error(&self, parameters: &[f64], row: &[f32]) -> Option<f64> {
         let Self::Graph(network) = self else { return None };
-        let wanted = network.targets(row)?;
-        let answer = self.logits(parameters, row);
-        assert_eq!(answer.len(), wanted.len(), "a number for each that is learned");
-        let squares = answer.iter().zip(wanted).map(|(a, w)| (a - f64::from(*w)).powi(2));
-        Some(squares.sum::<f64>() / wanted.len() as f64)
+        let targets = network.targets(row)?;
+        let outputs = self.logits(parameters, row);
+        assert_eq!(outputs.len(), targets.len(), "a number for each that is learned");
+        let squares = outputs.iter().zip(targets).map(|(a, w)| (a - f64::from(*w)).powi(2));
+        Some(squares.sum::<f64>() / targets.len() as f64)
     }
 
     /// Returns the interval ends, if the network outputs one log hazard per interval.
@@ -148,14 +148,14 @@ pub(super) fn gradient(
     coordinates: impl Iterator<Item = usize>,
 ) -> Vec<(usize, f64)> {
     const STEP: f64 = 1e-6;
-    let mut moved = parameters.to_vec();
+    let mut perturbed = parameters.to_vec();
     coordinates
         .map(|i| {
-            moved[i] = parameters[i] + STEP;
-            let above = subject.loss(&moved, row, label);
-            moved[i] = parameters[i] - STEP;
-            let below = subject.loss(&moved, row, label);
-            moved[i] = parameters[i];
+            perturbed[i] = parameters[i] + STEP;
+            let above = subject.loss(&perturbed, row, label);
+            perturbed[i] = parameters[i] - STEP;
+            let below = subject.loss(&perturbed, row, label);
+            perturbed[i] = parameters[i];
             (i, (above - below) / (2.0 * STEP))
         })
         .collect()

@@ -111,12 +111,12 @@ impl Pass {
             [logit] => *logit = crate::numerics::target::sigmoid(*logit) - label,
             row => softmax::gradient(row, label),
         }
-        let Self { blocks, gradients: slopes, by_position, row, .. } = self;
+        let Self { blocks, gradients: output_gradients, by_position, row, .. } = self;
         let (Some(head), [.., weight, bias]) = (maps.last(), &mut out.0[..]) else { return };
-        slopes.clear(self.output.len());
-        self.output.iter().for_each(|slope| slopes.push([(Some(0), *slope)].into_iter()));
-        add_layer_gradient(slopes, &self.head_input, (weight, bias));
-        by_position.transpose(slopes, 1);
+        output_gradients.clear(self.output.len());
+        self.output.iter().for_each(|slope| output_gradients.push([(Some(0), *slope)].into_iter()));
+        add_layer_gradient(output_gradients, &self.head_input, (weight, bias));
+        by_position.transpose(output_gradients, 1);
         row.clear();
         row.resize(shape.head.inputs, 0.0);
         let whole = Lines { length: shape.head.inputs, count: 1, stride: 0 };
@@ -124,13 +124,13 @@ impl Pass {
         let gradients = out.0.chunks_exact_mut(2);
         let blocks = shape.blocks.iter().zip(maps).zip(blocks).zip(gradients).enumerate().rev();
         for (number, (((block, map), block_pass), gradient)) in blocks {
-            block.pool_backward(row, &block_pass.argmax, slopes);
+            block.pool_backward(row, &block_pass.argmax, output_gradients);
             if let [weight, bias] = gradient {
-                add_layer_gradient(slopes, &block_pass.patches, (weight, bias));
+                add_layer_gradient(output_gradients, &block_pass.patches, (weight, bias));
             }
             // The gradient with respect to the input image is not needed.
             if number > 0 {
-                by_position.transpose(slopes, block.positions());
+                by_position.transpose(output_gradients, block.positions());
                 row.clear();
                 row.resize(block_pass.image.len(), 0.0);
                 let first = |position| block.patch_offset(position);
@@ -234,23 +234,23 @@ impl Block {
             for pixel in 0..pixels {
                 let (y, x) = (pixel / self.pooled[1], pixel % self.pooled[1]);
                 let first = (y * self.convolved[1] + x) * self.pool;
-                let (mut best, mut which) = ([0.0f32; LANES], [NO_POSITION; LANES]);
+                let (mut best, mut best_positions) = ([0.0f32; LANES], [NO_POSITION; LANES]);
                 for line in 0..self.pool {
                     let start = first + line * self.convolved[1];
                     for (column, Lanes(values)) in panel[start..][..self.pool].iter().enumerate() {
                         let position = simd.splat_u32s((start + column) as u32);
                         let (values, _) = S::as_simd_f32s(values);
                         let (best, _) = S::as_mut_simd_f32s(&mut best);
-                        let (which, _) = S::as_mut_simd_u32s(&mut which);
+                        let (best_positions, _) = S::as_mut_simd_u32s(&mut best_positions);
                         for part in 0..values.len() {
                             let value = values[part];
-                            let more = simd.less_than_f32s(best[part], value);
+                            let is_greater = simd.less_than_f32s(best[part], value);
                             // Only NaN differs from itself, and no value compares greater than NaN.
                             let number = simd.equal_f32s(value, value);
-                            let kept = simd.select_f32s(more, value, best[part]);
+                            let kept = simd.select_f32s(is_greater, value, best[part]);
                             best[part] = simd.select_f32s(number, kept, value);
-                            let kept = simd.select_u32s(more, position, which[part]);
-                            which[part] = simd.select_u32s(number, kept, position);
+                            let kept = simd.select_u32s(is_greater, position, best_positions[part]);
+                            best_positions[part] = simd.select_u32s(number, kept, position);
                         }
                     }
                 }
@@ -259,20 +259,25 @@ impl Block {
                     Some(to) => *to = best,
                     None => to.copy_from_slice(&best[..to.len()]),
                 }
-                argmax[number * pixels + pixel] = which;
+                argmax[number * pixels + pixel] = best_positions;
             }
         }
     }
 
     /// Backpropagates through pooling. The gradient, `[filters, positions]`, goes to each window's maximum if that is
     /// positive.
-    fn pool_backward(&self, image: &[f32], argmax: &[[u32; LANES]], slopes: &mut SparseMatrix) {
+    fn pool_backward(
+        &self,
+        image: &[f32],
+        argmax: &[[u32; LANES]],
+        output_gradients: &mut SparseMatrix,
+    ) {
         let (filters, pixels) = (self.map.outputs, self.pooled[0] * self.pooled[1]);
-        slopes.clear(image.len());
+        output_gradients.clear(image.len());
         for filter in 0..filters {
             let argmax = &argmax[filter / LANES * pixels..][..pixels];
             let image = image[filter..].iter().step_by(filters);
-            slopes.push(argmax.iter().zip(image).map(|(positions, slope)| {
+            output_gradients.push(argmax.iter().zip(image).map(|(positions, slope)| {
                 let position = positions[filter % LANES];
                 ((position != NO_POSITION).then_some(position), *slope)
             }));
@@ -282,13 +287,13 @@ impl Block {
 
 /// Accumulates a layer's weight and bias gradients from its output gradients, `[outputs, positions]`, and its inputs.
 fn add_layer_gradient(
-    slopes: &SparseMatrix,
+    output_gradients: &SparseMatrix,
     inputs: &Panels<f32>,
     (weight, bias): (&mut Panels<f32>, &mut Panels<f32>),
 ) {
-    add_product(slopes, inputs, weight);
-    for row in 0..slopes.rows() {
+    add_product(output_gradients, inputs, weight);
+    for row in 0..output_gradients.rows() {
         let sum = &mut bias.lanes_mut(row / LANES, 0)[row % LANES];
-        slopes.row(row).iter().for_each(|(_, slope)| *sum += slope);
+        output_gradients.row(row).iter().for_each(|(_, slope)| *sum += slope);
     }
 }

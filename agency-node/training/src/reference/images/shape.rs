@@ -56,10 +56,10 @@ impl Shape {
         let pairs: Vec<_> = layout.tensors().chunks_exact(2).collect();
         let place = |number: usize| {
             let [weight, bias] = pairs.get(number).copied()? else { return None };
-            let of = |tensor: &tributary_job::model::layout::TensorSpec| {
+            let flat_range = |tensor: &tributary_job::model::layout::TensorSpec| {
                 tensor.offset..tensor.offset + tensor.len()
             };
-            Some((of(weight), of(bias)))
+            Some((flat_range(weight), flat_range(bias)))
         };
         let missing = || refused("the job's layout has other tensors".to_owned());
         let (kernel, pool) = (model.kernel as usize, model.pool as usize);
@@ -69,7 +69,9 @@ impl Shape {
             let (weight, bias) = place(number).ok_or_else(missing)?;
             let channels = size(block.inputs);
             // A patch is stored row by row, pixel by pixel, channel by channel.
-            let order = |read: usize| read % channels * kernel * kernel + read / channels;
+            let order = |input_index: usize| {
+                input_index % channels * kernel * kernel + input_index / channels
+            };
             let inputs = channels * kernel * kernel;
             let order = (0..inputs).map(order).collect();
             let map = LinearMap { inputs, outputs: size(block.filters), weight, bias, order };
@@ -81,7 +83,9 @@ impl Shape {
         let (values, filters) =
             (size(shape.head_inputs), blocks.last().map_or(1, |block| block.map.outputs));
         let pixels = values / filters.max(1);
-        let order = (0..values).map(|read| read % filters * pixels + read / filters).collect();
+        let order = (0..values)
+            .map(|input_index| input_index % filters * pixels + input_index / filters)
+            .collect();
         let head = LinearMap { inputs: values, outputs, weight, bias, order };
         Ok(Self { blocks, head, dimension: layout.total(), inputs })
     }

@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_transpose_has_the_same_numbers() {
+    fn transpose_keeps_all_entries() {
         let rows: [&[(Option<u32>, f32)]; 3] =
             [&[(Some(1), 5.0), (None, 9.0), (Some(3), 6.0)], &[(None, 1.0)], &[(Some(1), 7.0)]];
         let mut matrix = SparseMatrix::default();

@@ -12,7 +12,7 @@ fn model(height: u32, width: u32, depth: u32, channels: &[u32], kernel: u32) -> 
 }
 
 #[test]
-fn conforms() {
+fn passes_the_conformance_suite() {
     let models = [
         (model(6, 6, 2, &[4], 3), 72, 3),
         (model(8, 7, 1, &[3], 3), 56, 1),
@@ -28,7 +28,7 @@ fn conforms() {
 }
 
 #[test]
-fn other_images_are_refused() {
+fn mismatched_image_or_kernel_size_is_refused() {
     let error = image_trainer(&model(8, 8, 1, &[3], 3), 63, 1, NonZeroUsize::MIN).err().unwrap();
     assert_eq!(error, TrainerError::FeatureWidth { expected: 64, found: 63 });
     let error = image_trainer(&model(4, 4, 1, &[3], 5), 16, 1, NonZeroUsize::MIN)
@@ -39,7 +39,7 @@ fn other_images_are_refused() {
 }
 
 #[test]
-fn threads_change_no_bit() {
+fn results_are_bit_identical_for_any_thread_count() {
     let model = model(9, 8, 1, &[5], 3);
     let parameters = model.layout(72, 3).initial_parameters(2);
     let rows = 5 * MICROBATCH + 3;

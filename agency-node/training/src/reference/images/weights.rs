@@ -5,11 +5,11 @@ use crate::reference::panels::Panels;
 
 /// The weights of a convolution or of the head.
 pub(in crate::reference) struct Weights {
-    /// `[outputs, inputs]`.
+    /// The filters, `[outputs, inputs]`.
     pub(super) filters: Vec<f32>,
     /// The transpose, `[inputs, outputs]`.
     pub(super) forward: Panels<f32>,
-    /// One row.
+    /// The bias, as one row.
     pub(super) bias: Panels<f32>,
 }
 

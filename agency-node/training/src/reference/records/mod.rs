@@ -222,7 +222,7 @@ impl<N: Network> Trainer for RecordTrainer<N> {
         if total.non_finite > 0 { Err(TrainerError::NonFinite) } else { Ok(total.sum) }
     }
 
-    fn descend(
+    fn try_local_sgd(
         &mut self,
         parameters: &mut [f32],
         learning_rate: f32,

@@ -133,29 +133,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn heads_of_any_width_have_their_own_columns() {
+    fn head_columns_round_trip_for_any_head_width() {
         const TOKENS: usize = 18;
         for width in [1, 4, 15, 16, 17, 20, 26, 32, 40] {
             let all = 3 * width;
             let values: Vec<f32> = (1..=TOKENS * all).map(|v| v as f32).collect();
             let (mut projections, mut back) = (Panels::new(TOKENS, all), Panels::new(TOKENS, all));
             projections.fill(&values);
-            let (mut head, mut turned) = (Panels::default(), Panels::default());
+            let (mut head, mut transposed) = (Panels::default(), Panels::default());
             let (mut row, mut whole) = (vec![0.0; width], vec![0.0; all]);
             for number in 0..3 {
                 extract_columns(&projections, number * width, width, &mut head);
-                transpose(&head, &mut turned);
+                transpose(&head, &mut transposed);
                 insert_columns(&head, number * width, &mut back);
                 for (token, wanted) in values.chunks(all).enumerate() {
                     head.read_row(token, &mut row);
                     assert_eq!(row, wanted[number * width..][..width], "{width}");
-                    let column = |at| turned.lanes(token / LANES, at)[token % LANES];
+                    let column = |at| transposed.lanes(token / LANES, at)[token % LANES];
                     assert!(row.iter().enumerate().all(|(at, value)| column(at) == *value));
                 }
-                for matrix in [&head, &turned] {
+                for matrix in [&head, &transposed] {
                     let lanes = matrix.panels().flatten().flat_map(|lanes| lanes.0);
-                    let there = lanes.filter(|value| *value != 0.0).count();
-                    assert_eq!(there, TOKENS * width, "what fills registers up is zero");
+                    let nonzero_count = lanes.filter(|value| *value != 0.0).count();
+                    assert_eq!(nonzero_count, TOKENS * width, "what fills registers up is zero");
                 }
             }
             for (token, wanted) in values.chunks(all).enumerate() {

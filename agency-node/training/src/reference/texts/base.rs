@@ -30,7 +30,7 @@ pub(super) struct Linear {
     pub(super) forward: Panels<f32>,
     /// W, `[outputs, inputs]`.
     pub(super) backward: Panels<f32>,
-    /// One row.
+    /// The bias, as one row.
     pub(super) bias: Panels<f32>,
 }
 
@@ -140,9 +140,9 @@ impl Base {
         let mut row = vec![0.0; out.panel_count() * LANES];
         for (position, token) in tokens.iter().enumerate() {
             let word = &words[*token as usize * width..][..width];
-            let place = &positions[position * width..][..width];
+            let position_embedding = &positions[position * width..][..width];
             for (at, value) in row[..width].iter_mut().enumerate() {
-                *value = word[at] + place[at] + kind[at];
+                *value = word[at] + position_embedding[at] + kind[at];
             }
             out.write_padded_row(position, &row);
         }

@@ -84,37 +84,42 @@ impl BlockPass {
         out: &mut [Panels<f32>],
     ) {
         // Backpropagates through one linear layer and its adapter. The input gradient is computed only on request.
-        let mut back = |number: usize,
-                        [input, output_gradient]: [&Panels<f32>; 2],
-                        mut input_gradient: Option<&mut Panels<f32>>| {
-            if let Some(input_gradient) = &mut input_gradient {
-                let weight = &block.maps[number].backward;
-                input_gradient.resize(output_gradient.rows(), weight.width());
-                product(
-                    output_gradient,
-                    weight,
-                    None,
-                    Epilogue::Identity,
-                    output_gradient.rows(),
-                    input_gradient,
-                );
-            }
-            if let Some(adapter) = &adapters[number] {
-                adapter.backward(
-                    [input, &self.inner[number], output_gradient],
-                    input_gradient,
-                    out,
-                );
-            }
-        };
+        let mut backward_layer =
+            |number: usize,
+             [input, output_gradient]: [&Panels<f32>; 2],
+             mut input_gradient: Option<&mut Panels<f32>>| {
+                if let Some(input_gradient) = &mut input_gradient {
+                    let weight = &block.maps[number].backward;
+                    input_gradient.resize(output_gradient.rows(), weight.width());
+                    product(
+                        output_gradient,
+                        weight,
+                        None,
+                        Epilogue::Identity,
+                        output_gradient.rows(),
+                        input_gradient,
+                    );
+                }
+                if let Some(adapter) = &adapters[number] {
+                    adapter.backward(
+                        [input, &self.inner[number], output_gradient],
+                        input_gradient,
+                        out,
+                    );
+                }
+            };
         let ([first, second], [before, after]) = (&block.norms, &self.norms);
         second.backward(after, gradient);
-        back(DOWN, [&self.hidden, gradient], Some(&mut self.hidden_gradient));
+        backward_layer(DOWN, [&self.hidden, gradient], Some(&mut self.hidden_gradient));
         multiply(&mut self.hidden_gradient, &self.gelu_derivatives);
-        back(UP, [&self.middle, &self.hidden_gradient], Some(&mut self.middle_gradient));
+        backward_layer(UP, [&self.middle, &self.hidden_gradient], Some(&mut self.middle_gradient));
         self.middle_gradient.add_scaled(gradient, 1.0);
         first.backward(before, &mut self.middle_gradient);
-        back(OUTPUT, [&self.attended, &self.middle_gradient], Some(&mut self.attended_gradient));
+        backward_layer(
+            OUTPUT,
+            [&self.attended, &self.middle_gradient],
+            Some(&mut self.attended_gradient),
+        );
         // The heads hold their own copies, so these buffers can receive the gradients.
         let [queries, keys, values] = &mut self.projections;
         let heads = self.heads.len().max(1);
@@ -127,7 +132,7 @@ impl BlockPass {
             gradient.copy_from(&self.middle_gradient);
         }
         for (number, part) in [QUERY, KEY, VALUE].into_iter().zip(&self.projections) {
-            back(
+            backward_layer(
                 number,
                 [&self.input, part],
                 needs_input_gradient.then_some(&mut self.attended_gradient),

@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn exponentials_are_right_to_the_last_digits() {
+    fn simd_exp_is_within_its_relative_error_bound() {
         /// On whatever registers this machine has.
         struct Exp<'a>(&'a mut [f32]);
         impl WithSimd for Exp<'_> {
@@ -373,8 +373,8 @@ mod tests {
         let mut found = values.clone();
         Arch::new().dispatch(Exp(&mut found));
         for (x, found) in values.iter().zip(found) {
-            let (found, wanted) = (f64::from(found), f64::from(*x).exp());
-            assert!((found / wanted - 1.0).abs() < 3e-7, "{x}: {found} {wanted}");
+            let (found, expected) = (f64::from(found), f64::from(*x).exp());
+            assert!((found / expected - 1.0).abs() < 3e-7, "{x}: {found} {expected}");
         }
         let mut ends = [f32::NAN, f32::NEG_INFINITY].repeat(LANES);
         Arch::new().dispatch(Exp(&mut ends));
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn slopes_are_those_of_the_functions() {
+    fn derivatives_match_finite_differences() {
         let values: Vec<f32> = (0..37).map(|i| (i as f32 * 0.7).sin() * 4.0).collect();
         let (mut found, mut derivatives) = (row(&values), Panels::new(1, 37));
         gelu(&mut found, &mut derivatives);
@@ -397,10 +397,10 @@ mod tests {
         for ((x, found), slope) in values.iter().zip(read(&found)).zip(read(&derivatives)) {
             let x = f64::from(*x);
             assert!((found - x * cdf(x)).abs() < 1e-6, "{x}: {found}");
-            let wanted = ((x + 1e-4) * cdf(x + 1e-4) - (x - 1e-4) * cdf(x - 1e-4)) / 2e-4;
-            assert!((slope - wanted).abs() < 1e-5, "{x}: {slope} {wanted}");
+            let expected = ((x + 1e-4) * cdf(x + 1e-4) - (x - 1e-4) * cdf(x - 1e-4)) / 2e-4;
+            assert!((slope - expected).abs() < 1e-5, "{x}: {slope} {expected}");
         }
-        // By finite differences of a weighted sum of their values.
+        // Check softmax and layer normalisation against finite differences of a weighted sum of their outputs.
         let weights = row(&values.iter().map(|v| v.cos()).collect::<Vec<_>>());
         let norm = Norm::new(&[1.5; 37], &[0.25; 37], 1e-12);
         type Function<'a> = &'a dyn Fn(&mut Panels<f32>) -> NormState;
@@ -428,8 +428,8 @@ mod tests {
                     function(&mut given);
                     read(&given).iter().zip(read(&weights)).map(|(a, b)| a * b).sum::<f64>()
                 };
-                let wanted = (moved(0.01) - moved(-0.01)) / 0.02;
-                assert!((slope - wanted).abs() < 2e-4, "{number}, {at}: {slope} {wanted}");
+                let expected = (moved(0.01) - moved(-0.01)) / 0.02;
+                assert!((slope - expected).abs() < 2e-4, "{number}, {at}: {slope} {expected}");
             }
         }
     }

@@ -232,10 +232,10 @@ impl Network for TextClassifier {
         }
         let back = &weights.head.backward;
         product(&pass.logits, back, None, Epilogue::Identity, 1, &mut pass.mean_gradient);
-        let share = 1.0 / pass.tokens.len() as f32;
+        let inverse_count = 1.0 / pass.tokens.len() as f32;
         let mut gradient = std::mem::take(&mut pass.output_gradient);
         for panel in 0..gradient.panel_count() {
-            let mean = pass.mean_gradient.lanes(panel, 0).map(|slope| slope * share);
+            let mean = pass.mean_gradient.lanes(panel, 0).map(|slope| slope * inverse_count);
             (0..gradient.rows()).for_each(|row| *gradient.lanes_mut(panel, row) = mean);
         }
         let blocks = self.base.blocks[self.frozen_blocks..].iter().zip(&weights.blocks);
@@ -265,11 +265,11 @@ impl Network for TextClassifier {
 
 /// Adds the mean of all rows to one row.
 fn add_mean(rows: &Panels<f32>, out: &mut Panels<f32>) {
-    let share = 1.0 / rows.rows() as f32;
+    let inverse_count = 1.0 / rows.rows() as f32;
     for panel in 0..rows.panel_count() {
         for row in 0..rows.rows() {
             let sums = out.lanes_mut(panel, 0).iter_mut();
-            sums.zip(rows.lanes(panel, row)).for_each(|(sum, value)| *sum += share * value);
+            sums.zip(rows.lanes(panel, row)).for_each(|(sum, value)| *sum += inverse_count * value);
         }
     }
 }

@@ -67,7 +67,7 @@ fn sum(trainer: &mut dyn Trainer, parameters: &[f32], texts: &[[f32; CONTEXT]]) 
 
 /// A thread reuses its buffers from one text to the next.
 #[test]
-fn no_text_changes_a_bit_of_the_next_one() {
+fn invalid_text_does_not_affect_the_next_text() {
     const NONE: f32 = PADDING;
     let huge = HUGE as f32;
     let folder = tempfile::tempdir().unwrap();
@@ -139,15 +139,15 @@ fn the_cache_of_frozen_blocks_grows_only_while_writes_are_allowed() {
 fn texts_longer_than_the_base_has_positions_are_refused() {
     let folder = tempfile::tempdir().unwrap();
     let (model, assets) = (model(folder.path()), Assets::new(folder.path()));
-    let of = |context| text_trainer(&model, context, 1, &assets, NonZeroUsize::MIN);
-    assert!(of(CONTEXT).is_ok());
-    let error = of(CONTEXT + 1).err().unwrap().to_string();
+    let trainer_for = |context| text_trainer(&model, context, 1, &assets, NonZeroUsize::MIN);
+    assert!(trainer_for(CONTEXT).is_ok());
+    let error = trainer_for(CONTEXT + 1).err().unwrap().to_string();
     assert!(error.contains("texts of 6 tokens; the model has 5 positions"), "{error}");
 }
 
 /// Every linear layer has an adapter, so every backward path is exercised.
 #[test]
-fn gradients_are_the_slopes_of_the_loss() {
+fn gradients_match_finite_differences() {
     let folder = tempfile::tempdir().unwrap();
     let (mut model, assets) = (model(folder.path()), Assets::new(folder.path()));
     model.lora.iter_mut().for_each(|lora| lora.targets = LoraTarget::ALL.to_vec());
@@ -157,12 +157,12 @@ fn gradients_are_the_slopes_of_the_loss() {
     let gradient = trainer.gradient_sum(&parameters, &Batch::new(rows, &[1.0]).unwrap()).unwrap();
     for tensor in model.layout(CONTEXT, 1).tensors() {
         // The directional derivative along a tensor's gradient equals the norm of that gradient.
-        let own = tensor.offset..tensor.offset + tensor.len();
-        let length = gradient[own.clone()].iter().map(|v| v * v).sum::<f64>().sqrt();
+        let tensor_range = tensor.offset..tensor.offset + tensor.len();
+        let length = gradient[tensor_range.clone()].iter().map(|v| v * v).sum::<f64>().sqrt();
         let mut loss = |step: f64| {
-            let mut moved = parameters.clone();
-            own.clone().for_each(|i| moved[i] += (step * gradient[i] / length) as f32);
-            -f64::from(trainer.predict(&moved, rows).unwrap()[0]).ln()
+            let mut perturbed = parameters.clone();
+            tensor_range.clone().for_each(|i| perturbed[i] += (step * gradient[i] / length) as f32);
+            -f64::from(trainer.predict(&perturbed, rows).unwrap()[0]).ln()
         };
         let slope = (loss(0.02) - loss(-0.02)) / 0.04;
         assert!((slope - length).abs() < 0.02 * length + 2e-5, "{}: {slope} {length}", tensor.name);
@@ -170,7 +170,7 @@ fn gradients_are_the_slopes_of_the_loss() {
 }
 
 #[test]
-fn for_a_head_alone_one_row_of_each_text_is_kept() {
+fn head_only_training_caches_one_pooled_row_per_text() {
     let folder = tempfile::tempdir().unwrap();
     let (mut model, assets) = (model(folder.path()), Assets::new(folder.path()));
     let zero_maps = model.layout(CONTEXT, 1).initial_parameters(2);
@@ -185,10 +185,10 @@ fn for_a_head_alone_one_row_of_each_text_is_kept() {
     }
     let path = folder.path().join("base.safetensors");
     let base = Base::load(model.base.as_ref().unwrap(), &path, &model).unwrap();
-    let mut made = 0;
-    let kept = base.cached_output((2, &[5, 4, 2, 1, 0]), true, || {
-        made += 1;
+    let mut compute_calls = 0;
+    let cached_row = base.cached_output((2, &[5, 4, 2, 1, 0]), true, || {
+        compute_calls += 1;
         Panels::default()
     });
-    assert_eq!((made, kept.rows()), (0, 1));
+    assert_eq!((compute_calls, cached_row.rows()), (0, 1));
 }

@@ -99,9 +99,9 @@ fn compute_metrics(predictions: &Predictions) -> Evaluation {
     for (at, (label, predicted)) in
         predictions.labels.iter().zip(&predictions.predicted).enumerate()
     {
-        let miss = predictions.scale.error(*predicted, *label);
-        absolute += miss.absolute;
-        loss += miss.loss;
+        let error = predictions.scale.error(*predicted, *label);
+        absolute += error.absolute;
+        loss += error.loss;
         constant_loss += predictions.scale.error(constant * exposure(at), *label).loss;
     }
     let records = count as f64;
@@ -129,18 +129,18 @@ pub(crate) fn contributions(
     let Some(predictions) = Predictions::compute(trainer, parameters, dataset, rows, norm)? else {
         return Ok(Vec::new());
     };
-    let (scale, ordinary) = (predictions.scale, predictions.scale.loss_normaliser());
+    let (scale, loss_normaliser) = (predictions.scale, predictions.scale.loss_normaliser());
     let records = predictions.labels.iter().zip(&predictions.predicted).enumerate();
-    let of = |(at, (label, predicted)): (usize, (&f64, &f64))| {
-        let miss = scale.error(*predicted, *label);
-        let of_mean = scale.error(scale.constant(predictions.exposure(at)), *label);
+    let record_contribution = |(at, (label, predicted)): (usize, (&f64, &f64))| {
+        let error = scale.error(*predicted, *label);
+        let constant_error = scale.error(scale.constant(predictions.exposure(at)), *label);
         regression_contribution(
-            miss.absolute / scale.deviation,
-            miss.loss / ordinary,
-            of_mean.loss / ordinary,
+            error.absolute / scale.deviation,
+            error.loss / loss_normaliser,
+            constant_error.loss / loss_normaliser,
         )
     };
-    Ok(records.map(of).collect())
+    Ok(records.map(record_contribution).collect())
 }
 
 #[cfg(test)]

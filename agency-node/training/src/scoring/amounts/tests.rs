@@ -24,7 +24,7 @@ fn table(label: LabelSpec) -> (Dataset, ReferenceTrainer, Normalisation) {
     (data, trainer, norm)
 }
 
-/// Steps of Newton's method on a line through one feature, which has mean 0 and deviation 1.
+/// Fits a linear model of one standardised feature by gradient descent.
 fn fitted(data: &Dataset, trainer: &mut ReferenceTrainer, norm: &Normalisation) -> Vec<f32> {
     let all: Vec<u32> = (0..300).collect();
     let (mut inputs, mut parameters) = (Vec::new(), vec![0.0, 0.0]);
@@ -40,7 +40,7 @@ fn fitted(data: &Dataset, trainer: &mut ReferenceTrainer, norm: &Normalisation) 
 }
 
 #[test]
-fn a_line_is_found_and_measured_in_the_tables_unit() {
+fn linear_fit_errors_are_in_the_original_label_unit() {
     let (data, mut trainer, norm) = table(LabelSpec::number("weight", 0.0, 150.0));
     let all: Vec<u32> = (0..300).collect();
     let parameters = fitted(&data, &mut trainer, &norm);
@@ -55,7 +55,7 @@ fn a_line_is_found_and_measured_in_the_tables_unit() {
 
 /// Without noise, an evaluation round matches a direct evaluation of the same records.
 #[test]
-fn sums_say_what_a_direct_measurement_says() {
+fn noiseless_sums_match_direct_evaluation() {
     let mut visits = LabelSpec::count("visits", 40.0);
     let counted = visits.clone();
     visits.exposure = Some("days".into());
@@ -70,8 +70,17 @@ fn sums_say_what_a_direct_measurement_says() {
         let (scale, bins) =
             (data.label_scale(&norm).unwrap(), Bins::Regression { counts, exposed });
         let units: Vec<&[u32]> = all.chunks(1).collect();
-        let mut sum = |units: &[&[u32]], once| {
-            contribution(&mut trainer, &parameters, &data, units, &norm, (bins, 2), once).unwrap()
+        let mut sum = |units: &[&[u32]], average_per_unit| {
+            contribution(
+                &mut trainer,
+                &parameters,
+                &data,
+                units,
+                &norm,
+                (bins, 2),
+                average_per_unit,
+            )
+            .unwrap()
         };
         let quality = Quality::from_sum(
             &sum(&units, false),

@@ -63,14 +63,15 @@ impl Evaluation {
         Self {
             records,
             auc: concordance(risks, labels),
-            accuracy: (total.known > 0).then(|| total.correct as f64 / total.known as f64),
+            accuracy: (total.known_outcomes > 0)
+                .then(|| total.correct as f64 / total.known_outcomes as f64),
             log_loss: (records > 0).then(|| total.nats / records as f64),
             errors: None,
         }
     }
 }
 
-/// Rows that are turned into inputs at a time.
+/// Number of rows that are encoded as model inputs at a time.
 pub const CHUNK: usize = 4096;
 
 /// Evaluates a model on the given records. Text windows may be batched; see [`Trainer::batched_window_losses`].
@@ -163,11 +164,11 @@ fn evaluate_events(
         let labels = dataset.labels(chunk);
         let batch = Batch::new(Rows::new(&inputs, dataset.input_width())?, &labels)?;
         risks.extend(trainer.predict(parameters, batch.rows())?);
-        let EventLosses { nats, known, correct: right } =
+        let EventLosses { nats, known_outcomes: known, correct } =
             trainer.event_losses(parameters, &batch)?;
         total.nats += nats;
-        total.known += known;
-        total.correct += right;
+        total.known_outcomes += known;
+        total.correct += correct;
     }
     Ok(Evaluation::from_event_losses(&total, &risks, &dataset.labels(rows)))
 }
@@ -192,12 +193,12 @@ fn evaluate_tokens(
     for part in rows.chunks(size.clamp(1, CHUNK)) {
         dataset.features(part, norm, &mut windows);
         let view = Rows::new(&windows, dataset.input_width())?;
-        for TokenLosses { nats, tokens, correct: right } in
+        for TokenLosses { nats, tokens, correct } in
             trainer.batched_window_losses(parameters, view)?
         {
             total.nats += nats;
             total.tokens += tokens;
-            total.correct += right;
+            total.correct += correct;
         }
         completed += part.len();
         report_progress(completed);

@@ -30,7 +30,7 @@ fn digits(count: usize) -> (String, DataSpec) {
 }
 
 #[test]
-fn a_table_of_pixels_loads_and_a_logistic_model_of_ten_classes_learns_it() {
+fn ten_class_logistic_model_learns_a_pixel_table() {
     let (text, spec) = digits(1500);
     let (data, skipped) = Dataset::read_tolerant(text.as_bytes(), &spec).unwrap();
     assert!(!skipped.any());
@@ -66,7 +66,7 @@ fn a_table_of_pixels_loads_and_a_logistic_model_of_ten_classes_learns_it() {
 
 #[test]
 #[ignore = "prints a duration: cargo test --release -p tributary-training -- --ignored ten_thousand"]
-fn ten_thousand_rows_of_pixels() {
+fn time_loading_ten_thousand_pixel_rows() {
     let (text, spec) = digits(10_000);
     let start = std::time::Instant::now();
     let (data, _) = Dataset::read_tolerant(text.as_bytes(), &spec).unwrap();

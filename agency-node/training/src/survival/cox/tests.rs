@@ -16,7 +16,7 @@ fn model(intervals: &[f64]) -> Cox {
 }
 
 #[test]
-fn conforms() {
+fn cox_trainer_passes_the_conformance_suite() {
     crate::conformance::suite_for_models(
         &|model, inputs, _| match model {
             ModelSpec::Cox(model) => Box::new(CoxTrainer::new(model, inputs).unwrap()),
@@ -28,7 +28,7 @@ fn conforms() {
 }
 
 #[test]
-fn a_gradient_and_a_loss_by_hand() {
+fn gradient_and_loss_match_a_worked_example() {
     // beta = ln 2, x = 1; alpha = (0, ln 3): followed through interval 1 and half of interval 2, then
     // the event. Expected: 2 and 0.5 * 6 = 3, so the residual is 4.
     let mut trainer = CoxTrainer::new(&model(&[1.0, 3.0]), 1).unwrap();
@@ -40,7 +40,7 @@ fn a_gradient_and_a_loss_by_hand() {
     }
     let losses = trainer.event_losses(&parameters, &batch).unwrap();
     assert!((losses.nats - (5.0 - 6f64.ln())).abs() < 1e-6);
-    assert_eq!((losses.known, losses.correct), (1, 1));
+    assert_eq!((losses.known_outcomes, losses.correct), (1, 1));
     // 2 + 6 expected by the end.
     let p = trainer.predict(&parameters, batch.rows()).unwrap();
     assert!((f64::from(p[0]) - (1.0 - (-8f64).exp())).abs() < 1e-6);
@@ -79,16 +79,16 @@ fn survival_records(count: usize) -> Vec<SurvivalRecord> {
             let x = [0; 3].map(|_| draws.unit() * 2.0 - 1.0);
             let score: f64 = x.iter().zip(TRUE_COEFFICIENTS).map(|(x, b)| x * b).sum();
             let time = (-draws.unit().ln() / (0.05 * score.exp())).powf(1.0 / 1.5);
-            let until = draws.unit() * 16.0;
-            (x, time.min(until), time <= until)
+            let censoring_time = draws.unit() * 16.0;
+            (x, time.min(censoring_time), time <= censoring_time)
         })
         .collect()
 }
 
 /// Cox's partial likelihood by Newton's method, with Breslow's sums over the risk set.
 #[allow(clippy::needless_range_loop, reason = "matrices are read by index")]
-fn newton(lives: &[SurvivalRecord]) -> [f64; 3] {
-    let mut order: Vec<&SurvivalRecord> = lives.iter().collect();
+fn newton(records: &[SurvivalRecord]) -> [f64; 3] {
+    let mut order: Vec<&SurvivalRecord> = records.iter().collect();
     order.sort_by(|a, b| b.1.total_cmp(&a.1));
     let mut beta = [0.0; 3];
     for _ in 0..25 {
@@ -134,7 +134,7 @@ fn solve(mut a: [[f64; 3]; 3], mut b: [f64; 3]) -> [f64; 3] {
     b
 }
 
-fn table(lives: &[SurvivalRecord]) -> Dataset {
+fn table(records: &[SurvivalRecord]) -> Dataset {
     let feature = |column: &str| FeatureSpec::Numeric {
         column: column.into(),
         min: -1.0,
@@ -145,7 +145,7 @@ fn table(lives: &[SurvivalRecord]) -> Dataset {
     let label = LabelSpec::time_to_event("event", "1", "0", "time");
     let spec = DataSpec::new(label, vec![feature("a"), feature("b"), feature("c")]);
     let mut text = String::from("a,b,c,time,event\n");
-    for (x, time, event) in lives {
+    for (x, time, event) in records {
         text += &format!("{},{},{},{time},{}\n", x[0], x[1], x[2], u8::from(*event));
     }
     Dataset::read_csv(text.as_bytes(), &spec).unwrap()
@@ -155,11 +155,11 @@ fn table(lives: &[SurvivalRecord]) -> Dataset {
 /// coefficients (three standard errors are about 0.1).
 #[test]
 fn coefficients_are_those_of_the_partial_likelihood() {
-    let lives = survival_records(4000);
-    let events = lives.iter().filter(|life| life.2).count();
+    let records = survival_records(4000);
+    let events = records.iter().filter(|record| record.2).count();
     assert!((1500..3500).contains(&events), "{events}");
-    let cox = newton(&lives);
-    let data = table(&lives);
+    let cox = newton(&records);
+    let data = table(&records);
     let ends: Vec<f64> = (1..=12).map(|i| f64::from(i) * 16.0 / 12.0).collect();
     let mut trainer = CoxTrainer::new(&model(&ends), 3).unwrap();
     let rows: Vec<u32> = (0..4000).collect();

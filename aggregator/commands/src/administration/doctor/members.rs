@@ -49,13 +49,13 @@ impl Examination<'_> {
                     .about(&member);
             }
         }
-        let shut_out = status::locked_out_members(&store.certificates().await?, self.now);
+        let locked_out = status::locked_out_members(&store.certificates().await?, self.now);
         let connected: BTreeSet<String> =
             store.connected().await?.into_iter().map(|one| one.agency).collect();
         let offered = store.offered_datasets().await?;
         let offering: BTreeSet<&String> = offered.iter().map(|offer| &offer.agency).collect();
         for agency in &agencies {
-            if shut_out.contains(agency) && !(is_served && connected.contains(agency)) {
+            if locked_out.contains(agency) && !(is_served && connected.contains(agency)) {
                 let message = format!(
                     "{agency} has no valid certificate, and needs a new invitation for `agency-node renew --token-file`"
                 );
@@ -105,13 +105,14 @@ fn check_offers(report: &mut Report, offered: &[OfferedDataset], agencies: usize
             report.problem("card", message, fix).about(format!("{agency}/{dataset}"));
         }
     }
-    let has_common = holders.values().any(|all| all.len() >= MIN_AGENCIES);
-    for (dataset, all) in
-        holders.iter().filter(|(_, all)| all.len() < MIN_AGENCIES && agencies >= MIN_AGENCIES)
-    {
+    let has_common =
+        holders.values().any(|offering_agencies| offering_agencies.len() >= MIN_AGENCIES);
+    for (dataset, offering_agencies) in holders.iter().filter(|(_, offering_agencies)| {
+        offering_agencies.len() < MIN_AGENCIES && agencies >= MIN_AGENCIES
+    }) {
         let message = format!(
             "only {} offer {dataset}, and a job needs {MIN_AGENCIES} agencies with a dataset of the same name",
-            all.join(" and ")
+            offering_agencies.join(" and ")
         );
         let fix = format!("agency-node dataset add {dataset} --path FILE");
         if has_common {

@@ -58,24 +58,24 @@ async fn examine(path: &Path, now: i64) -> Report {
     let config = match dir.config() {
         Ok(config) => config,
         Err(error) => {
-            report.problem("settings", error, edit(&dir.config_file()));
+            report.problem("settings", error, edit_command(&dir.config_file()));
             return report;
         }
     };
     let aggregator = Examination { dir: &dir, config: &config, now };
     aggregator.check_settings(&mut report);
     if let Err(error) = aggregator.check_state(&mut report).await {
-        report.problem("state", error, edit(&dir.config_file()));
+        report.problem("state", error, edit_command(&dir.config_file()));
     }
     report
 }
 
-/// A command of the aggregator in this directory.
+/// Formats an `aggregator` command line for this data directory.
 fn command(data_dir: &Path, words: &str) -> String {
     format!("aggregator {words} --data-dir {}", quoted(data_dir))
 }
 
-fn edit(file: &Path) -> String {
+fn edit_command(file: &Path) -> String {
     format!("${{EDITOR:-vi}} {}", quoted(file))
 }
 
@@ -104,16 +104,18 @@ impl Examination<'_> {
                 }
             }
             Err(error) => {
-                report.problem("settings", error, edit(&dir.config_file()));
+                report.problem("settings", error, edit_command(&dir.config_file()));
             }
         }
-        let tried = SignIn::from_config(config, dir.path()).map_err(|error| format!("{error:#}"));
-        if let Err(why) = tried.and_then(|sign_in| sign_in.map_or(Ok(()), |own| own.try_provider()))
+        let sign_in_setup =
+            SignIn::from_config(config, dir.path()).map_err(|error| format!("{error:#}"));
+        if let Err(why) = sign_in_setup
+            .and_then(|sign_in| sign_in.map_or(Ok(()), |provider| provider.try_provider()))
         {
             let secret =
                 config.sign_in.as_ref().and_then(|settings| settings.client_secret_file.as_ref());
             let secret = secret.map(|file| format!(" {}", quoted(dir.path().join(file))));
-            let fix = edit(&dir.config_file()) + &secret.unwrap_or_default();
+            let fix = edit_command(&dir.config_file()) + &secret.unwrap_or_default();
             report.problem("sign-in", format!("sign-in is unavailable: {why}"), fix);
         }
     }

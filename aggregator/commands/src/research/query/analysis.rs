@@ -8,7 +8,7 @@ use tributary_control_plane::query::driver::{self, QueryRequest};
 use tributary_control_plane::query::{
     AnswerContent, Noise, VerifiedAnswer, analysis_schema, mixed_units,
 };
-use tributary_statistics::{AnalysisQuestion, Finished, Options, Outcome, Report, Request};
+use tributary_statistics::{AnalysisOutput, AnalysisQuestion, Options, Outcome, Report, Request};
 
 use super::ask::{self, QueryOutcome};
 use crate::target::TargetArgs;
@@ -52,16 +52,16 @@ impl<R: Args + Request> RemoteAnalysis<R> {
         finished.print(self.options.format, self.options.svg.as_deref())
     }
 
-    async fn analyse(&self, question: &AnalysisQuestion<'_>) -> anyhow::Result<Finished> {
+    async fn analyse(&self, question: &AnalysisQuestion<'_>) -> anyhow::Result<AnalysisOutput> {
         if let Some(report) = question.request.answer_without_data()? {
-            return Ok(Finished::without_rounds(report, Vec::new()));
+            return Ok(AnalysisOutput::without_rounds(report, Vec::new()));
         }
         let mut client = self.target.open().await?;
         let entries = super::find_current_entries(&mut client, question.request.dataset()).await?;
         let (mut schema, notes) = analysis_schema(question, &entries)?;
         if let Some(report) = question.request.answer_without_rounds(&schema)? {
             notes.iter().for_each(|note| eprintln!("note: {note}"));
-            return Ok(Finished::without_rounds(
+            return Ok(AnalysisOutput::without_rounds(
                 report,
                 schema.agencies.into_iter().map(|(name, _)| name).collect(),
             ));
@@ -70,55 +70,56 @@ impl<R: Args + Request> RemoteAnalysis<R> {
         let noise = self.options.epsilon().map_or(Noise::Multiplier(0.0), Noise::Epsilon);
         let (study, project) = (self.study.as_deref(), self.project.as_deref());
         let request = QueryRequest { question, noise, person: self.options.unit(), study, project };
-        let inquiry =
+        let prepared =
             driver::prepare_query(&mut ask::Backend::new(&mut client), request, &entries).await?;
-        inquiry.remarks.iter().for_each(|remark| eprintln!("note: {remark}"));
+        prepared.remarks.iter().for_each(|remark| eprintln!("note: {remark}"));
         if self.options.plan {
-            let there = inquiry.connected_agencies();
-            let (spec, plan) = (inquiry.job(&there)?, inquiry.plan(&there)?);
-            ask::report_omitted_agencies(&inquiry, &there, &mut BTreeSet::new());
-            ask::warn_of_few_agencies(there.len());
+            let connected = prepared.connected_agencies();
+            let (spec, plan) = (prepared.job(&connected)?, prepared.plan(&connected)?);
+            ask::report_omitted_agencies(&prepared, &connected, &mut BTreeSet::new());
+            ask::warn_of_few_agencies(connected.len());
             super::warn(&mixed_units(&spec, &entries));
-            schema.agencies.retain(|(name, _)| there.contains(name));
+            schema.agencies.retain(|(name, _)| connected.contains(name));
             let query =
                 spec.query.as_ref().ok_or_else(|| anyhow::anyhow!("the job contains no query"))?;
-            return Finished::from_plan(question, &schema, query, Some(&plan));
+            return AnalysisOutput::from_plan(question, &schema, query, Some(&plan));
         }
-        let QueryOutcome { answered, is_stored, agency_count: all } =
-            ask::run_query(&mut client, &self.target.to_cli_option(), inquiry, self.again).await?;
-        schema.agencies.retain(|(name, _)| answered.spec().agencies.contains(name));
-        let ending = if is_stored {
+        let QueryOutcome { answer: verified, is_stored, agency_count } =
+            ask::run_query(&mut client, &self.target.to_cli_option(), prepared, self.again).await?;
+        schema.agencies.retain(|(name, _)| verified.spec().agencies.contains(name));
+        let suffix = if is_stored {
             format!(
                 "{}: the stored sums of {}, at no further cost. --again reruns the analysis.",
-                answered.job,
-                answered.day()
+                verified.job,
+                verified.day()
             )
         } else {
-            format!("{}.", answered.job)
+            format!("{}.", verified.job)
         };
-        finish(&answered, Some(all), &ending, &entries, |outcome| {
+        finish(&verified, Some(agency_count), &suffix, &entries, |outcome| {
             question.request.finish(&schema, outcome)
         })
     }
 
-    async fn show_earlier(&self, job: &str) -> anyhow::Result<Finished> {
+    async fn show_earlier(&self, job: &str) -> anyhow::Result<AnalysisOutput> {
         let mut client = self.target.open().await?;
-        let answered = ask::await_answer(&mut client, &self.target.to_cli_option(), job).await?;
-        let entries = super::find_entries(&mut client, &answered.spec().dataset).await?;
-        finish(&answered, None, &format!("{job}, {}.", answered.day()), &entries, Outcome::report)
+        let verified = ask::await_answer(&mut client, &self.target.to_cli_option(), job).await?;
+        let entries = super::find_entries(&mut client, &verified.spec().dataset).await?;
+        finish(&verified, None, &format!("{job}, {}.", verified.day()), &entries, Outcome::report)
     }
 }
 
-/// Computes the result of a verified analysis. `all` agencies have the dataset, and `ending` ends the last line.
+/// Computes the result of a verified analysis. `agency_count` is the number of agencies that have the dataset, and
+/// `suffix` is appended to the footer.
 pub(super) fn finish(
-    answered: &VerifiedAnswer,
-    all: Option<usize>,
-    ending: &str,
+    verified: &VerifiedAnswer,
+    agency_count: Option<usize>,
+    suffix: &str,
     catalogue: &[Entry],
     report: impl FnOnce(&Outcome) -> anyhow::Result<Report>,
-) -> anyhow::Result<Finished> {
-    let job = &answered.job;
-    let AnswerContent::Analysis(outcome) = &answered.content else {
+) -> anyhow::Result<AnalysisOutput> {
+    let job = &verified.job;
+    let AnswerContent::Analysis(outcome) = &verified.content else {
         anyhow::bail!("{job} is an SQL query: `aggregator query --job {job}` shows its answer");
     };
     let mut report = report(outcome).map_err(|error| {
@@ -126,20 +127,20 @@ pub(super) fn finish(
             "{error:#}\nThe sums are stored as job {job}, so the same request costs nothing more"
         )
     })?;
-    report.warnings.extend(mixed_units(answered.spec(), catalogue));
-    let cost = answered.cost()?;
+    report.warnings.extend(mixed_units(verified.spec(), catalogue));
+    let cost = verified.cost()?;
     let privacy = cost.map_or_else(
         || "No noise was added.".to_owned(),
         |cost| format!("Cost to each agency: {cost}."),
     );
     let footer = format!(
-        "{}.{} {privacy} {ending}",
-        answered.describe_agencies(all),
-        answered.describe_person_limit()
+        "{}.{} {privacy} {suffix}",
+        verified.describe_agencies(agency_count),
+        verified.describe_person_limit()
     );
-    Ok(Finished {
+    Ok(AnalysisOutput {
         report,
-        agencies: answered.spec().agencies.clone(),
+        agencies: verified.spec().agencies.clone(),
         cost,
         job: Some(job.clone()),
         footer,

@@ -22,7 +22,7 @@ const EXIT_INTERRUPTED: i32 = 130;
 
 /// A query's answer and its origin.
 pub(super) struct QueryOutcome {
-    pub(super) answered: VerifiedAnswer,
+    pub(super) answer: VerifiedAnswer,
     /// Whether the answer was reused from an earlier query.
     pub(super) is_stored: bool,
     /// The number of agencies that have the table.
@@ -38,15 +38,15 @@ pub(super) async fn run_query(
     mut prepared: PreparedQuery,
     again: bool,
 ) -> anyhow::Result<QueryOutcome> {
-    let all = prepared.agencies.len() + prepared.left_out.len();
-    let wanted = if again { Reuse::Never } else { Reuse::Allowed };
-    let (mut backend, mut reuse) = (Backend::new(client), wanted);
+    let agency_count = prepared.agencies.len() + prepared.left_out.len();
+    let requested_reuse = if again { Reuse::Never } else { Reuse::Allowed };
+    let (mut backend, mut reuse) = (Backend::new(client), requested_reuse);
     loop {
         let QueryJob { id, spec, source } =
             driver::submit_or_reuse(&mut backend, &mut prepared, reuse).await?;
         report_omitted_agencies(&prepared, &spec.agencies, &mut backend.printed_notes);
         let (client, is_earlier) = (&mut *backend.client, source != JobSource::Submitted);
-        let ended = interruptible(
+        let outcome = interruptible(
             &id,
             target_option,
             poll_until_ended(client, target_option, &id, Some(RECONNECT_GRACE)),
@@ -54,13 +54,13 @@ pub(super) async fn run_query(
         .await?;
         // Every further pass has fewer agencies or replaces an earlier job by a new one, so the loop ends.
         reuse = Reuse::Never;
-        let Some((agencies, why)) = ended.blocking_agencies() else {
+        let Some((agencies, why)) = outcome.blocking_agencies() else {
             let verified = interruptible(&id, target_option, fetch_answer(client, &id)).await?;
             if *verified.spec() == spec {
                 return Ok(QueryOutcome {
-                    answered: verified,
+                    answer: verified,
                     is_stored: source == JobSource::Stored,
-                    agency_count: all,
+                    agency_count,
                 });
             }
             ensure!(
@@ -69,7 +69,7 @@ pub(super) async fn run_query(
             );
             continue;
         };
-        if matches!(ended, WaitOutcome::Missing(_)) {
+        if matches!(outcome, WaitOutcome::Missing(_)) {
             // An earlier job may be another user's, and keeps waiting.
             if is_earlier {
                 continue;
@@ -78,9 +78,9 @@ pub(super) async fn run_query(
         }
         let has_fewer = prepared.leave_out(&agencies, &why);
         ensure!(has_fewer || is_earlier, "no answer: {}: {why}", agencies.join(", "));
-        // The others may have answered before, when the same agency refused.
-        if has_fewer && matches!(ended, WaitOutcome::Refused(_)) {
-            reuse = wanted;
+        // The remaining agencies may have a stored answer from an earlier run that the same agency refused.
+        if has_fewer && matches!(outcome, WaitOutcome::Refused(_)) {
+            reuse = requested_reuse;
         }
     }
 }
@@ -208,19 +208,19 @@ async fn poll_until_ended(
     let (started, mut progress) = (Instant::now(), ProgressMessages::default());
     loop {
         let status = client.status(job).await.with_context(|| resume_hint(job, target_option))?;
-        let since = started.elapsed();
-        let is_late = timeout.is_some_and(|timeout| since >= timeout);
-        if let Some(ended) = WaitOutcome::from_status(&status, is_late)? {
-            return Ok(ended);
+        let elapsed = started.elapsed();
+        let is_late = timeout.is_some_and(|timeout| elapsed >= timeout);
+        if let Some(outcome) = WaitOutcome::from_status(&status, is_late)? {
+            return Ok(outcome);
         }
-        progress.new_lines(&status, since).iter().for_each(|line| eprintln!("{line}"));
-        tokio::time::sleep(poll_interval(since)).await;
+        progress.new_lines(&status, elapsed).iter().for_each(|line| eprintln!("{line}"));
+        tokio::time::sleep(poll_interval(elapsed)).await;
     }
 }
 
 /// Returns the polling interval. It grows with the wait, because an answer may take 0.1 s and an approval days.
-fn poll_interval(since: Duration) -> Duration {
-    (since / 20).clamp(Duration::from_millis(10), Duration::from_secs(5))
+fn poll_interval(elapsed: Duration) -> Duration {
+    (elapsed / 20).clamp(Duration::from_millis(10), Duration::from_secs(5))
 }
 
 /// Fetches and verifies a job's evidence, and computes the answer from it.
@@ -233,8 +233,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_that_comes_back_works_as_it_is_shown() {
-        let said = resume_hint("query-1f", "--identity ada");
-        assert!(said.contains("`aggregator query --identity ada --job query-1f`"), "{said}");
+    fn resume_hint_shows_a_complete_command() {
+        let hint = resume_hint("query-1f", "--identity ada");
+        assert!(hint.contains("`aggregator query --identity ada --job query-1f`"), "{hint}");
     }
 }

@@ -119,9 +119,9 @@ impl Query {
             return Ok(());
         }
         let received = ask::run_query(&mut client, &target_option, prepared, self.again).await?;
-        let QueryOutcome { answered: verified, is_stored, agency_count: all } = received;
+        let QueryOutcome { answer: verified, is_stored, agency_count } = received;
         let job = &verified.job;
-        let end = if is_stored {
+        let suffix = if is_stored {
             let day = verified.day();
             format!(
                 "{job}: the stored answer of {day}, at no further cost. --again reruns the query."
@@ -129,7 +129,7 @@ impl Query {
         } else {
             format!("{job}, {:.1} s.", started.elapsed().as_secs_f64())
         };
-        self.show(&verified, Some(all), &end, &entries)
+        self.show(&verified, Some(agency_count), &suffix, &entries)
     }
 
     /// Parses the query and selects the agencies that can answer it. Also returns the table's catalogue entries.
@@ -154,13 +154,13 @@ impl Query {
         Ok((prepared, entries))
     }
 
-    /// Prints an answer and a summary line with the contributing agencies, the cost and the suffix `end`. `all` is the
+    /// Prints an answer and a summary line with the contributing agencies, the cost and `suffix`. `agency_count` is the
     /// number of agencies that have the table, and `catalogue` has the queried agencies' cards.
     fn show(
         &self,
         verified: &VerifiedAnswer,
-        all: Option<usize>,
-        end: &str,
+        agency_count: Option<usize>,
+        suffix: &str,
         catalogue: &[Entry],
     ) -> anyhow::Result<()> {
         let AnswerContent::Table(answer) = &verified.content else {
@@ -169,12 +169,12 @@ impl Query {
                 AnswerFormat::Csv => OutputFormat::Csv,
                 AnswerFormat::Json | AnswerFormat::Report => OutputFormat::Json,
             };
-            return analysis::finish(verified, all, end, catalogue, Outcome::report)?
+            return analysis::finish(verified, agency_count, suffix, catalogue, Outcome::report)?
                 .print(format, None);
         };
-        let (agencies, cost) = (verified.describe_agencies(all), verified.cost()?);
+        let (agencies, cost) = (verified.describe_agencies(agency_count), verified.cost()?);
         let cost = cost.map(|cost| format!(" Cost to each agency: {cost}.")).unwrap_or_default();
-        let line = format!("{agencies}.{}{cost} {end}", verified.describe_person_limit());
+        let line = format!("{agencies}.{}{cost} {suffix}", verified.describe_person_limit());
         match verified.failed_attempts() {
             0 => {}
             failed => {

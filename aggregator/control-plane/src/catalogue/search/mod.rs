@@ -37,11 +37,11 @@ pub fn rank_entries(entries: Vec<Entry>, words: &str) -> Vec<Entry> {
 /// Columns of a card that have one of these words, by name.
 pub fn matching_columns<'a>(card: &'a DatasetCard, words: &str) -> Vec<(&'a str, &'a ColumnCard)> {
     let wanted = search_terms(words);
-    let has = |text: &str| {
+    let has_term = |text: &str| {
         index_terms(text).iter().any(|term| wanted.iter().any(|word| matches_term(term, word)))
     };
     let visible = card.columns.iter().filter(|(_, column)| !column.hidden);
-    let found = visible.filter(|(name, column)| has(name) || has(&column.about));
+    let found = visible.filter(|(name, column)| has_term(name) || has_term(&column.about));
     found.map(|(name, column)| (name.as_str(), column)).collect()
 }
 
@@ -79,9 +79,12 @@ impl Index {
         let mut all: Option<BTreeMap<usize, u32>> = None;
         for word in search_terms(words) {
             let mut best: BTreeMap<usize, u32> = BTreeMap::new();
-            let one = singular(&word).and_then(|one| self.0.get_key_value(&one));
+            let singular_term =
+                singular(&word).and_then(|singular_term| self.0.get_key_value(&singular_term));
             let known = self.0.range(word.clone()..);
-            for (_, positions) in known.take_while(|(term, _)| term.starts_with(&word)).chain(one) {
+            for (_, positions) in
+                known.take_while(|(term, _)| term.starts_with(&word)).chain(singular_term)
+            {
                 for (position, weight) in positions {
                     let known = best.entry(*position).or_default();
                     *known = (*weight).max(*known);

@@ -12,17 +12,17 @@ pub fn search_terms(text: &str) -> Vec<String> {
 /// COVID-19, COVID 19 and COVID19 match each other.
 pub fn index_terms(text: &str) -> Vec<String> {
     let text = unaccented(text);
-    let (mut all, mut before) = (Vec::new(), "");
+    let (mut all, mut previous_part) = (Vec::new(), "");
     for word in text.split_whitespace() {
         let parts: Vec<&str> = tokens(word).collect();
         let Some((first, last)) = parts.first().zip(parts.last()) else { continue };
         if parts.len() > 1 {
             all.push(parts.concat());
         }
-        if before.ends_with(char::is_alphabetic) && first.starts_with(char::is_numeric) {
-            all.push(format!("{before}{first}"));
+        if previous_part.ends_with(char::is_alphabetic) && first.starts_with(char::is_numeric) {
+            all.push(format!("{previous_part}{first}"));
         }
-        before = last;
+        previous_part = last;
         for part in parts {
             all.push(part.to_owned());
             all.extend(singular(part));
@@ -35,7 +35,7 @@ pub fn index_terms(text: &str) -> Vec<String> {
 
 /// Whether an index term starts with the search term or equals its singular.
 pub fn matches_term(term: &str, wanted: &str) -> bool {
-    term.starts_with(wanted) || singular(wanted).is_some_and(|one| term == one)
+    term.starts_with(wanted) || singular(wanted).is_some_and(|singular_form| term == singular_form)
 }
 
 /// Splits a text into runs of letters and digits.

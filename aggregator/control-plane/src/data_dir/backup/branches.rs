@@ -46,11 +46,11 @@ impl Branches {
         }
         entries.iter().find(|(entry, _)| ROLLBACKS.contains(&entry.kind.as_str()))?;
         let parent = |&at: &usize| by_hash.get(&entries.get(at)?.0.previous).copied();
-        let kept: HashSet<_> =
+        let current_branch: HashSet<_> =
             std::iter::successors(entries.len().checked_sub(1), parent).collect();
         let mut branches = Self { current: Vec::new(), lost: Vec::new() };
         for (at, (entry, line)) in entries.into_iter().enumerate() {
-            if kept.contains(&at) {
+            if current_branch.contains(&at) {
                 branches.current.push(line.clone());
             } else {
                 branches.lost.push(entry);
@@ -97,7 +97,7 @@ mod tests {
         assert_eq!(found.current, [&first, &second, &restore, &next].map(String::clone));
         assert_eq!(found.describe_lost(), "  entry 3  2026-01-01T00:00:00Z  revoked  {}\n");
 
-        // The newest backup is found after all.
+        // A newer backup turns up and is restored, which abandons the first restore's branch.
         let again = append(&mut chain, "backup-restored");
         let found = split(&[&first, &second, &revoked, &restore, &next, &again]).unwrap();
         assert_eq!((found.current.len(), found.lost.len()), (4, 2));

@@ -48,7 +48,7 @@ impl BackupFile {
         Ok(Self { path: path.to_owned(), contents, base })
     }
 
-    /// Its index; `None` if a version without incremental backups made it.
+    /// Reads the backup's index. Returns `None` if a version without incremental backups made the file.
     ///
     /// # Errors
     /// If it is damaged.

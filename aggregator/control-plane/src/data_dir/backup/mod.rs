@@ -31,7 +31,7 @@ pub struct CreatedBackup {
     pub contents: Contents,
     /// The index of the state that the backup restores.
     pub index: BackupIndex,
-    /// Its base, if it is incremental.
+    /// The path of the base backup, if this one is incremental.
     pub base: Option<PathBuf>,
     /// Why it is a full backup although a base was given.
     pub why_full: Option<String>,
@@ -76,20 +76,20 @@ pub async fn create(
     keys: bool,
     now: i64,
 ) -> anyhow::Result<CreatedBackup> {
-    let work = StagingFolder::create_beside(out)?;
+    let staging = StagingFolder::create_beside(out)?;
     let (base, mut why_full) = match base.map(chain::choose_base).transpose()? {
         Some(Ok(base)) => (Some(base), None),
         Some(Err(why)) => (None, Some(why)),
         None => (None, None),
     };
-    let copy = work.path().join(STATE);
+    let copy = staging.path().join(STATE);
     let store = dir.store().await?;
     let index = store.snapshot_since(&copy, base.as_ref().map(|(_, index)| index)).await;
     store.close().await;
-    let is_elsewhere = store.is_shared() || store.objects_location().is_some();
-    let guess = if is_elsewhere { "" } else { "; is the disk full?" };
-    let index =
-        index.with_context(|| format!("copying the state to {}{guess}", work.path().display()))?;
+    let uses_external_storage = store.is_shared() || store.objects_location().is_some();
+    let disk_hint = if uses_external_storage { "" } else { "; is the disk full?" };
+    let index = index
+        .with_context(|| format!("copying the state to {}{disk_hint}", staging.path().display()))?;
 
     let is_rotating = [NEXT_AUTHORITY, NEXT_KEY].iter().all(|name| dir.path().join(name).exists());
     let mut parts = parts(dir, is_rotating);
@@ -109,11 +109,11 @@ pub async fn create(
         None => None,
     };
     for (name, json) in extra {
-        let path = work.path().join(name);
+        let path = staging.path().join(name);
         std::fs::write(&path, json).with_context(|| format!("writing {}", path.display()))?;
         parts.push(BackupPart { name, path, rule: RestoreRule::MustMatch, secret: false });
     }
-    let contents = work.finish(out, &parts, &copy, (keys, now))?;
+    let contents = staging.finish(out, &parts, &copy, (keys, now))?;
     Ok(CreatedBackup { contents, index, base, why_full })
 }
 
@@ -153,7 +153,8 @@ pub async fn restore(file: &Path, dir: &DataDir, keys: Option<&Path>) -> anyhow:
     restored
 }
 
-/// A directory that has finished the rotation during which the backup was made keeps its authority.
+/// Lists the files to restore. If the backup was made during a CA rotation that the directory has since finished, the
+/// directory keeps its authority.
 fn parts_to_restore(dir: &DataDir, contents: &Contents) -> Vec<BackupPart> {
     let present = std::fs::read(dir.path().join("ca.pem")).ok().map(|pem| sha256(&pem));
     let next = contents.files.get(NEXT_AUTHORITY).map(|item| &item.sha256);

@@ -4,7 +4,7 @@ use std::fs;
 
 use super::*;
 
-async fn service(path: &Path) -> DataDir {
+async fn populated_data_dir(path: &Path) -> DataDir {
     let dir = DataDir::new_unchecked(path);
     fs::create_dir_all(path).unwrap();
     for part in parts(&dir, false).iter().filter(|part| part.name != "aggregator.db") {
@@ -16,14 +16,14 @@ async fn service(path: &Path) -> DataDir {
     dir
 }
 
-async fn jobs(dir: &DataDir) -> usize {
+async fn job_count(dir: &DataDir) -> usize {
     dir.store().await.unwrap().jobs().await.unwrap().len()
 }
 
 #[tokio::test]
-async fn a_backup_comes_back_and_nothing_is_overwritten() {
+async fn backup_round_trips_without_overwriting_files() {
     let root = tempfile::tempdir().unwrap();
-    let dir = service(&root.path().join("a")).await;
+    let dir = populated_data_dir(&root.path().join("a")).await;
     let file = root.path().join("b.tar");
     let made = create(&dir, (&file, None), true, 7).await.unwrap().contents;
     assert_eq!((made.keys, made.files.len()), (true, 7));
@@ -34,15 +34,15 @@ async fn a_backup_comes_back_and_nothing_is_overwritten() {
     assert!(restore(&file, &dir, None).await.unwrap_err().to_string().contains("move that file"));
     let new = DataDir::new_unchecked(&root.path().join("new"));
     assert_eq!(restore(&file, &new, None).await.unwrap(), made);
-    assert_eq!(jobs(&new).await, 1);
+    assert_eq!(job_count(&new).await, 1);
     assert_eq!(*tributary_files::read_secret(&new.ca_key()).unwrap(), "ca-key.pem");
     assert_eq!(fs::read_dir(root.path()).unwrap().count(), 3, "no scratch is left");
 }
 
 #[tokio::test]
-async fn without_keys_they_have_to_come_from_elsewhere() {
+async fn restoring_a_keyless_backup_requires_a_key_folder() {
     let root = tempfile::tempdir().unwrap();
-    let dir = service(&root.path().join("a")).await;
+    let dir = populated_data_dir(&root.path().join("a")).await;
     let file = root.path().join("b.tar");
     create(&dir, (&file, None), false, 7).await.unwrap();
     assert!(!fs::read(&file).unwrap().windows(10).any(|w| w == b"ca-key.pem"));
@@ -50,9 +50,9 @@ async fn without_keys_they_have_to_come_from_elsewhere() {
     let error = restore(&file, &new, None).await.unwrap_err().to_string();
     assert!(error.contains("--keys") && !new.path().exists(), "{error}");
     restore(&file, &new, Some(dir.path())).await.unwrap();
-    assert_eq!(jobs(&new).await, 1);
+    assert_eq!(job_count(&new).await, 1);
     // Another authority's directory is not mixed with this state.
-    let other = service(&root.path().join("other")).await;
+    let other = populated_data_dir(&root.path().join("other")).await;
     fs::remove_file(other.database()).unwrap();
     fs::write(other.path().join("ca.pem"), "another").unwrap();
     let error = restore(&file, &other, None).await.unwrap_err().to_string();
@@ -62,7 +62,7 @@ async fn without_keys_they_have_to_come_from_elsewhere() {
 #[tokio::test]
 async fn a_damaged_backup_changes_nothing() {
     let root = tempfile::tempdir().unwrap();
-    let dir = service(&root.path().join("a")).await;
+    let dir = populated_data_dir(&root.path().join("a")).await;
     let file = root.path().join("b.tar");
     create(&dir, (&file, None), true, 7).await.unwrap();
     let good = fs::read(&file).unwrap();
@@ -90,7 +90,7 @@ async fn next_backup(dir: &DataDir, folder: &Path, number: i64) -> CreatedBackup
 async fn a_chain_is_restored_from_its_newest_file_and_a_broken_one_is_not_continued() {
     let root = tempfile::tempdir().unwrap();
     let at = |name: &str| root.path().join(name);
-    let dir = service(&at("a")).await;
+    let dir = populated_data_dir(&at("a")).await;
     fs::create_dir(at("backups")).unwrap();
     assert!(next_backup(&dir, &at("backups"), 1).await.why_full.is_some());
     for number in [2, 3] {
@@ -103,7 +103,7 @@ async fn a_chain_is_restored_from_its_newest_file_and_a_broken_one_is_not_contin
     for (name, count) in [("2", 3), ("3", 4)] {
         let new = DataDir::new_unchecked(&at(name));
         restore(&at(&format!("moved/{name}.tar")), &new, None).await.unwrap();
-        assert_eq!(jobs(&new).await, count);
+        assert_eq!(job_count(&new).await, count);
     }
     let error = restore(&at("moved/3.tar"), &dir, None).await.unwrap_err().to_string();
     assert!(error.contains("move that file"), "{error}");
@@ -125,7 +125,8 @@ async fn a_chain_is_restored_from_its_newest_file_and_a_broken_one_is_not_contin
 async fn a_changed_byte_anywhere_in_the_chain_leads_to_a_full_backup() {
     for damaged in ["1.tar", "2.tar"] {
         let root = tempfile::tempdir().unwrap();
-        let (dir, folder) = (service(&root.path().join("a")).await, root.path().join("backups"));
+        let (dir, folder) =
+            (populated_data_dir(&root.path().join("a")).await, root.path().join("backups"));
         fs::create_dir(&folder).unwrap();
         next_backup(&dir, &folder, 1).await;
         next_backup(&dir, &folder, 2).await;
@@ -149,7 +150,7 @@ async fn a_backup_during_a_rotation_restores_both_authorities_unless_the_rotatio
 
     let root = tempfile::tempdir().unwrap();
     let at = |name: &str| root.path().join(name);
-    let (dir, now) = (service(&at("a")).await, std::time::SystemTime::now());
+    let (dir, now) = (populated_data_dir(&at("a")).await, std::time::SystemTime::now());
     let first = authorities::create(&dir, "test", now).unwrap().fingerprint();
     let next = authorities::rotate(&dir, "test", now).unwrap();
     create(&dir, (&at("keys.tar"), None), true, 7).await.unwrap();
@@ -171,5 +172,5 @@ async fn a_backup_during_a_rotation_restores_both_authorities_unless_the_rotatio
     authorities::retire(&dir).unwrap();
     fs::rename(dir.database(), at("old.db")).unwrap();
     restore(&at("keys.tar"), &dir, None).await.unwrap();
-    assert_eq!((loaded(&dir), jobs(&dir).await), ((next, next), 1));
+    assert_eq!((loaded(&dir), job_count(&dir).await), ((next, next), 1));
 }

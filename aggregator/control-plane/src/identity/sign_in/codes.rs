@@ -149,7 +149,7 @@ pub async fn answer_poll(
     let member: Member = match store.code_answer(&hash, now).await? {
         CodeAnswer::Waiting => return Ok(PollResponse::Waiting),
         CodeAnswer::Denied => return Ok(PollResponse::Denied),
-        CodeAnswer::Over => return Ok(PollResponse::Over),
+        CodeAnswer::Expired => return Ok(PollResponse::Over),
         CodeAnswer::Allowed(member) => member.parse()?,
     };
     let expires = SystemTime::now() + Duration::from_secs(TOKEN_SECONDS.into());
@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_code_is_read_however_it_is_typed() {
+    fn code_parsing_ignores_case_whitespace_and_hyphens() {
         let code = Code::from_secret(&Secret::generate().unwrap());
         assert_eq!(Code::parse(code.as_str()).as_ref(), Some(&code));
         assert_ne!(code, Code::from_secret(&Secret::generate().unwrap()));

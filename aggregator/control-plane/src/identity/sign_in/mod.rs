@@ -14,7 +14,7 @@ use tributary_store::Store;
 
 use crate::config::{Config, SignInConfig};
 
-pub use tributary_daemon::sign_in::{BACK, Claims, Refusal, Secret, limits};
+pub use tributary_daemon::sign_in::{CALLBACK_PATH, Claims, Refusal, Secret, limits};
 
 /// The client of the provider, with the aggregator's rules about roles.
 pub struct SignIn {

@@ -44,7 +44,7 @@ pub async fn sign_in_user(
     store: &Store,
     settings: &SignInConfig,
     claims: &Claims,
-    wanted: Option<Role>,
+    requested_role: Option<Role>,
     service: &Actor,
 ) -> Result<SignedInUser, Refusal> {
     let groups = claims.groups.as_deref().unwrap_or_default();
@@ -57,12 +57,13 @@ pub async fn sign_in_user(
     };
     let group_roles: Vec<&str> =
         settings.roles_of(groups).iter().map(|role| role.as_str()).collect();
-    // A failure of UserInfo leaves it unknown too. Only the roles that the ID token confirms keep their credentials.
+    // A failure of UserInfo also leaves membership unknown. Only the roles that the ID token confirms keep their
+    // credentials.
     let failure = claims.user_info_failure.as_ref();
     let groups_failure = failure.filter(|failure| claims.groups.as_ref().err() == Some(*failure));
     let chosen = match groups_failure {
         Some(failure) => Err(failure.clone()),
-        None => choose_role(settings, claims, &roles, wanted)
+        None => choose_role(settings, claims, &roles, requested_role)
             .map_err(|refusal| failure.cloned().unwrap_or(refusal)),
     };
     let (issuer, subject) = (settings.issuer.clone(), claims.subject.clone());
@@ -76,14 +77,14 @@ pub async fn sign_in_user(
         groups,
         group_roles: (!is_unlisted && groups_failure.is_none()).then_some(&group_roles),
         roles: &held,
-        enters_as: chosen.as_ref().ok().map(|(role, _)| role.as_str()),
+        sign_in_role: chosen.as_ref().ok().map(|(role, _)| role.as_str()),
         names: &names,
     };
-    let standing = store.record_sign_in(&assertion, unix_now()).await?;
-    for member in standing.iter().flat_map(|standing| &standing.ended) {
+    let account_state = store.record_sign_in(&assertion, unix_now()).await?;
+    for member in account_state.iter().flat_map(|account_state| &account_state.ended) {
         service.log_event(store, AuditEvent::RoleEnded { member: member.clone() }).await?;
     }
-    let account = standing.as_ref().map(|standing| standing.name.clone());
+    let account = account_state.as_ref().map(|account_state| account_state.name.clone());
     // After a failure of UserInfo the claims are incomplete, and the earlier ones stay.
     if let Some(account) = account.as_ref().filter(|_| failure.is_none()) {
         let details = PersonDetails {
@@ -95,32 +96,34 @@ pub async fn sign_in_user(
         };
         store.put_details(&details).await?;
     }
-    let entered = match (standing, chosen) {
-        (Some(standing), _) if standing.is_revoked => Err(NoAccess::Revoked(standing.name).into()),
-        (Some(standing), Ok((role, operator_refusal))) => {
-            let member = format!("{role}/{}", standing.name).parse::<Member>();
+    let outcome = match (account_state, chosen) {
+        (Some(account_state), _) if account_state.is_revoked => {
+            Err(NoAccess::Revoked(account_state.name).into())
+        }
+        (Some(account_state), Ok((role, operator_refusal))) => {
+            let member = format!("{role}/{}", account_state.name).parse::<Member>();
             let member = member.map_err(|error| Refusal::Internal(error.to_string()))?;
             Ok(SignedInUser { member, operator_refusal })
         }
         (_, chosen) => Err(chosen.err().unwrap_or_else(|| NoAccess::NoRole.into())),
     };
-    let event = match &entered {
+    let event = match &outcome {
         Ok(SignedInUser { member, .. }) => {
-            let giving = groups.iter().filter(|group| settings.roles.contains_key(*group));
-            let (member, groups) = (member.to_string(), giving.cloned().collect());
+            let granting_groups = groups.iter().filter(|group| settings.roles.contains_key(*group));
+            let (member, groups) = (member.to_string(), granting_groups.cloned().collect());
             AuditEvent::SignedInByProvider { member, issuer, subject, groups }
         }
         Err(refusal) => {
             let (reason, now) = (refusal.to_string(), unix_now());
-            let Some(account) = account else { return entered };
+            let Some(account) = account else { return outcome };
             if !store.is_new_refusal((&account, &reason), now - SECONDS_PER_DAY, now).await? {
-                return entered;
+                return outcome;
             }
             AuditEvent::SignInRefused { issuer, subject, reason }
         }
     };
     service.log_event(store, event).await?;
-    entered
+    outcome
 }
 
 /// Refuses a token or link for a user of the provider, because it could outlast the access that the provider grants.
@@ -150,7 +153,7 @@ fn choose_role(
     settings: &SignInConfig,
     claims: &Claims,
     roles: &[Role],
-    wanted: Option<Role>,
+    requested_role: Option<Role>,
 ) -> Result<(Role, Option<Refusal>), Refusal> {
     if roles.is_empty() {
         if !settings.people.is_empty() && !has_unlisted_groups(settings, claims) {
@@ -162,10 +165,15 @@ fn choose_role(
         }
         claims.groups.as_ref().map_err(Refusal::clone)?;
     }
-    let lacking = settings.operators_need.as_ref().filter(|need| !claims.methods.contains(need));
+    let missing_method =
+        settings.operators_need.as_ref().filter(|need| !claims.methods.contains(need));
     let mut operator_refusal = None;
-    for role in roles.iter().copied().filter(|role| wanted.is_none_or(|wanted| wanted == *role)) {
-        match lacking {
+    for role in roles
+        .iter()
+        .copied()
+        .filter(|role| requested_role.is_none_or(|requested_role| requested_role == *role))
+    {
+        match missing_method {
             Some(need) if role == Role::Operator => {
                 operator_refusal = Some(NoAccess::NeedsMethod(need.clone()).into());
             }
@@ -173,7 +181,7 @@ fn choose_role(
         }
     }
     Err(operator_refusal
-        .unwrap_or_else(|| wanted.map_or(NoAccess::NoRole, NoAccess::NotThatRole).into()))
+        .unwrap_or_else(|| requested_role.map_or(NoAccess::NoRole, NoAccess::NotThatRole).into()))
 }
 
 /// Returns the candidate names for a new user, shortest first.
@@ -183,8 +191,8 @@ fn candidate_names(issuer: &str, claims: &Claims) -> Vec<String> {
     let prefix: String =
         words.collect::<Vec<_>>().join("-").chars().take(MAX_NAME_PREFIX_CHARS).collect();
     let prefix = if prefix.is_empty() { "person" } else { prefix.trim_end_matches('-') };
-    let who = [issuer.as_bytes(), claims.subject.as_bytes()];
-    let digits = hex::encode(tributary_secagg::hash("tributary/account/v1", &who).0);
+    let account_key = [issuer.as_bytes(), claims.subject.as_bytes()];
+    let digits = hex::encode(tributary_secagg::hash("tributary/account/v1", &account_key).0);
     SUFFIX_DIGITS.iter().map(|count| format!("{prefix}-{digits:.count$}")).collect()
 }
 
@@ -195,14 +203,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_somebody_is_called_becomes_a_name_of_their_own() {
-        let first = |issuer: &str, subject: &str, shown: &str| {
-            let (subject, shown) = (subject.to_owned(), shown.to_owned());
+    fn any_display_name_yields_a_valid_unique_member_name() {
+        let first = |issuer: &str, subject: &str, display_name: &str| {
+            let (subject, display_name) = (subject.to_owned(), display_name.to_owned());
             let all = candidate_names(
                 issuer,
                 &Claims {
                     subject,
-                    display_name: shown,
+                    display_name,
                     full_name: String::new(),
                     organisation: String::new(),
                     email: String::new(),
@@ -214,14 +222,14 @@ mod tests {
             assert!(all.iter().all(|name| PersonName::new(name.as_str()).is_ok()), "{all:?}");
             all[0].clone()
         };
-        for (shown, prefix) in [
+        for (display_name, prefix) in [
             ("Ada.Byron@example.gov", "ada-byron"),
             ("operator/local", "operator-local"),
             ("<b>李</b> (revoked 1)", "b-b-revoked-1"),
             ("李", "person"),
             (&"a".repeat(200), &"a".repeat(MAX_NAME_PREFIX_CHARS)),
         ] {
-            let name = first("here", "1", shown);
+            let name = first("here", "1", display_name);
             let (before, digits) = name.rsplit_once('-').unwrap();
             assert_eq!((before, digits.len()), (prefix, 8));
         }

@@ -27,9 +27,9 @@ pub async fn evidence(store: &Store, job: &Job) -> anyhow::Result<FileSender> {
     require_data(job)?;
     let mut files = FileSender::new(store.clone());
     files.add(MANIFEST, manifest_text(job)?.to_owned());
-    let mut record = store.job_log(&job.id).await?.join("\n");
-    record.push('\n');
-    files.add("rounds.jsonl", record);
+    let mut job_log = store.job_log(&job.id).await?.join("\n");
+    job_log.push('\n');
+    files.add("rounds.jsonl", job_log);
     // Read these after the job log, so that they cover every agency in it: an agency sends its statement before it
     // takes part.
     let sources = json_lines(&lineage::sources::load_statements(store, &job.id).await?)?;
@@ -40,11 +40,11 @@ pub async fn evidence(store: &Store, job: &Job) -> anyhow::Result<FileSender> {
             files.add(name, lines);
         }
     }
-    if let Some(other) = &job.from_job {
-        for (path, content) in predecessor::documents(store, other).await? {
+    if let Some(parent_job) = &job.from_job {
+        for (path, content) in predecessor::documents(store, parent_job).await? {
             files.add(path, content);
         }
-        files.add_stored(predecessor::path("state.bin"), other, LargeValue::State).await?;
+        files.add_stored(predecessor::path("state.bin"), parent_job, LargeValue::State).await?;
     }
     // Read the sums after the job log, so that every logged round has its sum.
     for round in store.summed_rounds(&job.id).await? {
@@ -106,7 +106,7 @@ pub struct TrainedModel {
     pub description: ModelDescription,
     /// The model, as the bytes of its file.
     pub model: Vec<u8>,
-    /// Its card.
+    /// The model card.
     pub card: ModelCard,
 }
 
@@ -117,7 +117,7 @@ pub struct TrainedModel {
 /// If there is no model, the job has not ended, or the model failed its fairness gate and has no waiver.
 pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedModel> {
     let planned = finished_training_job(job)?;
-    let groups = gate::check_exportable(store, &job.id, &planned).await?;
+    let fairness_results = gate::check_exportable(store, &job.id, &planned).await?;
     let (spec, plan) = (planned.spec(), planned.plan());
     let Some(CertifiedState { bytes, certificate, .. }) = store.state(&job.id).await? else {
         bail!("job {} has no certified round yet", job.id);
@@ -139,7 +139,9 @@ pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedMo
     if let Some(quality) = held_out_quality(&sums, &state, &planned) {
         metadata.insert("tributary.held_out".into(), serde_json::to_string(&quality)?);
     }
-    let card = build_card(store, job, &planned, &state, &sums).await?.with_stated_fairness(groups);
+    let card = build_card(store, job, &planned, &state, &sums)
+        .await?
+        .with_stated_fairness(fairness_results);
     metadata.insert("tributary.training_rounds".into(), card.training.rounds.to_string());
     metadata.insert("tributary.choice".into(), card.training.choice.clone());
     metadata.insert("tributary.rounds".into(), state.completed.to_string());
@@ -158,14 +160,16 @@ pub async fn trained_model(store: &Store, job: &Job) -> anyhow::Result<TrainedMo
 /// As [`trained_model`].
 pub async fn card(store: &Store, job: &Job) -> anyhow::Result<ModelCard> {
     let planned = finished_training_job(job)?;
-    let groups = gate::check_exportable(store, &job.id, &planned).await?;
+    let fairness_results = gate::check_exportable(store, &job.id, &planned).await?;
     let Some(last) = lineage::last_round(store, &job.id).await? else {
         bail!("job {} has no certified round yet", job.id);
     };
     let sums = evaluation_sums(store, &job.id, planned.plan()).await?;
     let group_sums = fairness_sums(store, &job.id, planned.plan()).await?;
     let state = state_without_parameters(planned.plan(), last + 1, &sums, &group_sums);
-    Ok(build_card(store, job, &planned, &state, &sums).await?.with_stated_fairness(groups))
+    Ok(build_card(store, job, &planned, &state, &sums)
+        .await?
+        .with_stated_fairness(fairness_results))
 }
 
 /// Parses the manifest of a finished, unarchived training job, and rejects any other job.
@@ -209,7 +213,7 @@ fn held_out_quality(
     job: &tributary_job::Job,
 ) -> Option<Quality> {
     let plan = job.plan();
-    let (_, sum) = sums.get(plan.choice(state).evaluation? as usize)?;
+    let (_, sum) = sums.get(plan.model_selection(state).evaluation? as usize)?;
     // Assume the noise of the whole roster, which gives a conservative interval.
     job.quality(sum, usize::from(plan.thresholds.n))
 }

@@ -23,14 +23,14 @@ const TOY: &str = include_str!("../../../../../simulations/scenarios/toy-job.tom
 const GAPS: &str = include_str!("../../../../../simulations/scenarios/gaps-job.toml");
 
 /// Adds a job that is over, with its first state and one sum.
-async fn add(store: &Store, id: &str, job: &str, from_job: Option<&str>) -> Job {
+async fn add_finished_job(store: &Store, id: &str, job: &str, from_job: Option<&str>) -> Job {
     let text = manifest(JobSpec::from_toml(job).unwrap());
     let bytes = tributary_job::Job::from_canonical(&text).unwrap().initial_state().encode();
     store.submit(id, "n", job, "local", 1, from_job).await.unwrap();
     let step = Commit {
         state: Some((JobState::Done, String::new())),
         manifest: Some(text),
-        record: vec![(0, "zero".into()), (1, "one".into())],
+        log_entries: vec![(0, "zero".into()), (1, "one".into())],
         sum: Some((0, vec![7; 9])),
         certified: Some(CertifiedState { round: 0, bytes, certificate: vec![3] }),
         ..Commit::default()
@@ -41,10 +41,10 @@ async fn add(store: &Store, id: &str, job: &str, from_job: Option<&str>) -> Job 
 
 /// Returns a receiver for the chunks as a remote client would get them.
 fn as_remote_download(files: FileSender) -> FileReceiver {
-    let cross = |piece: anyhow::Result<FileChunk>| -> anyhow::Result<FileChunk> {
+    let through_wire = |piece: anyhow::Result<FileChunk>| -> anyhow::Result<FileChunk> {
         Ok(v1::FileChunk::from(piece?).try_into()?)
     };
-    FileReceiver::new(files.stream().map(cross))
+    FileReceiver::new(files.stream().map(through_wire))
 }
 
 /// Names and contents of the files in a folder.
@@ -60,7 +60,7 @@ fn files_in(folder: &Path) -> Vec<(String, Vec<u8>)> {
 }
 
 #[tokio::test]
-async fn a_model_has_the_files_of_other_software_beside_it_wherever_it_is_fetched() {
+async fn local_and_remote_exports_include_the_same_companion_files() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("a.db")).await.unwrap();
     let base = format!("positions = 32\nbase = \"{}\"", "0".repeat(64));
@@ -77,39 +77,39 @@ async fn a_model_has_the_files_of_other_software_beside_it_wherever_it_is_fetche
             "[model.lora]\nrank = 2\nalpha = 4.0\ntargets = [\"query\"]\n\n[training]\n",
         );
     let card = ["model-card.json", "model-card.md", "model.safetensors"];
-    for (id, job, beside) in [
+    for (id, job, companion_files) in [
         ("whole", BABBLE, vec!["config.json"]),
         ("adapters", adapters.as_str(), vec!["adapter_config.json", "adapter_model.safetensors"]),
     ] {
-        let job = add(&store, id, job, None).await;
-        let [here, far] = ["here", "far"].map(|place| dir.path().join(format!("{id}-{place}")));
-        for folder in [&here, &far] {
+        let job = add_finished_job(&store, id, job, None).await;
+        let [local, remote] = ["here", "far"].map(|place| dir.path().join(format!("{id}-{place}")));
+        for folder in [&local, &remote] {
             fs::create_dir(folder).unwrap();
         }
         let (rounds, files) = model(&store, &job, "local").await.unwrap();
-        FileReceiver::new(files.stream()).save_model(&here.join(MODEL)).await.unwrap();
+        FileReceiver::new(files.stream()).save_model(&local.join(MODEL)).await.unwrap();
         let (_, files) = model(&store, &job, "researcher/ada").await.unwrap();
-        as_remote_download(files).save_model(&far.join(MODEL)).await.unwrap();
-        let files = files_in(&far);
+        as_remote_download(files).save_model(&remote.join(MODEL)).await.unwrap();
+        let files = files_in(&remote);
         let names: Vec<&str> = files.iter().map(|(name, _)| name.as_str()).collect();
-        assert_eq!((rounds, names), (0, [&beside[..], &card].concat()));
-        assert_eq!(files, files_in(&here));
+        assert_eq!((rounds, names), (0, [&companion_files[..], &card].concat()));
+        assert_eq!(files, files_in(&local));
         // The export is recorded with its recipient and the model's hash.
-        let hash = provenance::sha256(&fs::read(here.join(MODEL)).unwrap());
-        let given = store.exports(Some(id)).await.unwrap().into_iter();
-        let given: Vec<_> = given.map(|g| (g.member, hex::encode(g.sha256))).collect();
+        let hash = provenance::sha256(&fs::read(local.join(MODEL)).unwrap());
+        let exports = store.exports(Some(id)).await.unwrap().into_iter();
+        let exports: Vec<_> = exports.map(|g| (g.member, hex::encode(g.sha256))).collect();
         let expected = ["local", "researcher/ada"].map(|who| (who.to_owned(), hash.clone()));
-        assert_eq!(given, expected);
+        assert_eq!(exports, expected);
     }
 }
 
 #[tokio::test]
-async fn a_model_leaves_when_its_job_is_over_and_evidence_before() {
+async fn model_export_needs_a_finished_job_but_evidence_does_not() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("a.db")).await.unwrap();
-    let over = add(&store, "babble", BABBLE, None).await;
+    let finished = add_finished_job(&store, "babble", BABBLE, None).await;
     for state in [JobState::Waiting, JobState::Training] {
-        let job = Job { state, ..over.clone() };
+        let job = Job { state, ..finished.clone() };
         let refused = trained_model(&store, &job).await.err().unwrap().to_string();
         assert!(
             refused.contains(&state.to_string()) && refused.contains("job cancel"),
@@ -119,15 +119,15 @@ async fn a_model_leaves_when_its_job_is_over_and_evidence_before() {
     }
     assert!(store.exports(None).await.unwrap().is_empty());
     // A cancelled job also has a latest model.
-    trained_model(&store, &Job { state: JobState::Failed, ..over }).await.unwrap();
+    trained_model(&store, &Job { state: JobState::Failed, ..finished }).await.unwrap();
 }
 
 #[tokio::test]
-async fn evidence_has_what_the_job_went_on_from() {
+async fn evidence_includes_the_predecessors_state() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("a.db")).await.unwrap();
-    let old = add(&store, "old", BABBLE, None).await;
-    let next = add(&store, "next", BABBLE, Some("old")).await;
+    let old = add_finished_job(&store, "old", BABBLE, None).await;
+    let next = add_finished_job(&store, "next", BABBLE, Some("old")).await;
     let out = dir.path().join("evidence");
     let text = r#"{"from_round":0,"signature":"","statement":"{}"}"#.to_owned();
     let source = StoredSource { agency: "north".into(), text: text.clone() };
@@ -151,7 +151,7 @@ async fn evidence_has_what_the_job_went_on_from() {
 
 /// The model that is released is not the last one: the card follows from the evaluations.
 #[tokio::test]
-async fn a_card_is_that_of_the_release_and_needs_no_model() {
+async fn card_built_without_the_model_equals_the_exported_card() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(&dir.path().join("a.db")).await.unwrap();
     let spec = TOY.replace("rounds = 40", "rounds = 4").replace("epsilon = 2.0", "epsilon = 8.0");
@@ -161,7 +161,7 @@ async fn a_card_is_that_of_the_release_and_needs_no_model() {
     let planned = tributary_job::Job::from_canonical(&text).unwrap();
     let (mut state, mut chain) = (planned.initial_state(), Chain::new());
     let key = Identity::generate().unwrap();
-    // Columns, two rounds of training, an evaluation, and one more round.
+    // Run a statistics round, two training rounds, an evaluation, and one more training round.
     for round in 0..5 {
         let operation = planned.plan().operation(round).unwrap();
         let records = if operation.operation.is_evaluation() { 50.0 } else { 0.0 };
@@ -175,7 +175,7 @@ async fn a_card_is_that_of_the_release_and_needs_no_model() {
         let step = Commit {
             state: Some((JobState::Done, String::new())),
             manifest: Some(text.clone()),
-            record: vec![(round.into(), entry.unwrap().to_line().unwrap())],
+            log_entries: vec![(round.into(), entry.unwrap().to_line().unwrap())],
             sum: Some((round, operation.pack(&operation.to_lanes(&sum)))),
             certified: Some(certified),
             ..Commit::default()

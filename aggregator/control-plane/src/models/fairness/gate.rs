@@ -126,11 +126,11 @@ pub async fn waive(
     let refuse = |problem: String| Err(OperationError::Refused(format!("job {id} {problem}")));
     let who = member.map_or_else(|| actor.name().to_owned(), Member::to_string);
     let submitters = submitters(store, &job).await?;
-    if let Some(own) =
+    if let Some(same_person) =
         submitters.iter().find(|submitter| person_name(submitter) == person_name(&who))
     {
         return refuse(format!(
-            "was submitted by {own}: another operator must decide, under their own name here or with `--identity`"
+            "was submitted by {same_person}: another operator must decide, under their own name here or with `--identity`"
         ));
     }
     if !matches!(job.state, JobState::Done | JobState::Failed) {
@@ -158,16 +158,16 @@ pub async fn waive(
 
 /// Builds the refusal message. The remedy comes first, because the message may be truncated for remote clients.
 fn refusal(id: &str, found: &Fairness) -> String {
-    let todo =
+    let advice =
         "(`aggregator fairness show` has the figures, `aggregator model waive` allows the export)";
     let mut lines = found.lines();
     lines.retain(|line| line.verdict != Verdict::Pass);
     lines.sort_by_key(|line| Reverse(line.verdict));
     if lines.is_empty() {
-        return format!("job {id} ended before its groups were compared {todo}");
+        return format!("job {id} ended before its groups were compared {advice}");
     }
     let lines: Vec<String> = lines.iter().map(ToString::to_string).collect();
-    format!("job {id} did not pass its fairness gate {todo}: {}", lines.join("; "))
+    format!("job {id} did not pass its fairness gate {advice}: {}", lines.join("; "))
 }
 
 /// Whether `next` has all of the earlier job's criteria and groups, on the same population. A nearly identical model
@@ -210,18 +210,18 @@ mod tests {
     use tributary_job::fairness::GateResult;
 
     #[test]
-    fn what_can_be_done_is_possible() {
+    fn advice_offers_repair_only_with_group_counts() {
         let found = |verdict| {
             let checked = Some(GateResult { verdict, lines: Vec::new(), figures: Vec::new() });
             blocked_model_advice("toy-1", &Fairness { checked, ..Fairness::default() })
         };
         assert_eq!(found(Verdict::Pass), None);
-        let todo = found(Verdict::Fail).unwrap();
+        let advice = found(Verdict::Fail).unwrap();
         assert!(
-            todo.contains("fairness repair toy-1") && todo.contains("an operator who"),
-            "{todo}"
+            advice.contains("fairness repair toy-1") && advice.contains("an operator who"),
+            "{advice}"
         );
-        let todo = blocked_model_advice("toy-1", &Fairness::default()).unwrap();
-        assert!(todo.contains("model waive toy-1") && !todo.contains("repair"), "{todo}");
+        let advice = blocked_model_advice("toy-1", &Fairness::default()).unwrap();
+        assert!(advice.contains("model waive toy-1") && !advice.contains("repair"), "{advice}");
     }
 }

@@ -45,8 +45,8 @@ pub async fn load_results(
     if job.attributes_by_clip_norm() {
         state.clip_factor = clip_factor(store, id, plan).await?;
     }
-    let Some(found) = Fairness::from_state(job, &state) else { return Ok(None) };
-    gate::with_stored_facts(store, id, job.spec(), found).await.map(Some)
+    let Some(results) = Fairness::from_state(job, &state) else { return Ok(None) };
+    gate::with_stored_facts(store, id, job.spec(), results).await.map(Some)
 }
 
 /// Loads the factor by which adaptive clipping has changed a job's clip norm.
@@ -76,25 +76,25 @@ pub async fn results_visible_to(
             other => other?,
         }
     }
-    let found = if job.manifest.is_some() {
+    let results = if job.manifest.is_some() {
         // The semaphore is never closed, so this cannot fail.
         let _permit = COMPUTATIONS.acquire().await;
         match load_results(store, &job.id, &lineage::planned_job(job)?).await {
-            // The job's status names the loss.
+            // The job's status reports the lost object.
             Err(StoreError::BadObject { .. }) => None,
-            found => found?,
+            results => results?,
         }
     } else {
         Some(Fairness::default())
     };
     let is_over = matches!(job.state, JobState::Done | JobState::Failed);
-    Ok(found.filter(|found| is_over || found.checked.is_some()))
+    Ok(results.filter(|results| is_over || results.checked.is_some()))
 }
 
 /// Returns a job's status. For a finished job with fairness results, it includes them and the job file.
 ///
 /// # Errors
-/// As [`attach_account`](crate::jobs::job_names::resolve_job) and [`results_visible_to`].
+/// As [`resolve_job`](crate::jobs::job_names::resolve_job) and [`results_visible_to`].
 pub async fn status(
     store: &Store,
     id: &str,
@@ -104,9 +104,9 @@ pub async fn status(
     let job = job_names::resolve_job(view, id).await?;
     let mut status = queue::status_of(view, &job).await?;
     if matches!(status.state, JobState::Done | JobState::Failed)
-        && let Some(found) = results_visible_to(store, &job, member).await?
+        && let Some(results) = results_visible_to(store, &job, member).await?
     {
-        status.fairness = serde_json::to_value(found).ok();
+        status.fairness = serde_json::to_value(results).ok();
         status.specification = Some(older_software::specification_as_run(&job));
     }
     Ok(status)

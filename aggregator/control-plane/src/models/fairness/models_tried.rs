@@ -15,14 +15,15 @@ pub(super) async fn count_earlier_jobs(
     spec: &JobSpec,
 ) -> Result<u32, StoreError> {
     let is_the_same = |other: &JobSpec| {
-        let about = other.dataset == spec.dataset && other.data.label == spec.data.label;
+        let same_target = other.dataset == spec.dataset && other.data.label == spec.data.label;
         let is_visible = other.project.is_none() || other.project == spec.project;
-        about && is_visible && other.fairness.is_some()
+        same_target && is_visible && other.fairness.is_some()
     };
-    let is_try = |job: &&StoredJob| job.manifest.is_some() && job.spec().is_ok_and(is_the_same);
-    let own = store.job(id).await?.map_or(i64::MAX, |job| job.submitted_at);
-    let is_earlier = |job: &&StoredJob| (job.submitted_at, job.id.as_str()) < (own, id);
+    let is_comparable_job =
+        |job: &&StoredJob| job.manifest.is_some() && job.spec().is_ok_and(is_the_same);
+    let submitted_at = store.job(id).await?.map_or(i64::MAX, |job| job.submitted_at);
+    let is_earlier = |job: &&StoredJob| (job.submitted_at, job.id.as_str()) < (submitted_at, id);
     let jobs: Vec<_> =
         store.search_jobs("fairness").await?.into_iter().map(StoredJob::new).collect();
-    Ok(jobs.iter().take_while(is_earlier).filter(is_try).count() as u32)
+    Ok(jobs.iter().take_while(is_earlier).filter(is_comparable_job).count() as u32)
 }

@@ -39,16 +39,16 @@ pub fn write_repair_job(id: &str, file: &str, found: &Fairness) -> anyhow::Resul
         format!("job {id} has passed its fairness gate: there is nothing to repair")
     })?;
     let by = &figures.column;
-    let is_done = spec.repair.as_ref().is_some_and(|repair| repair.by == *by);
+    let is_already_repaired = spec.repair.as_ref().is_some_and(|repair| repair.by == *by);
     ensure!(
-        !is_done,
+        !is_already_repaired,
         "job {id} already left records out by {by}, and would leave out the same ones again: the remaining gap has \
          other causes"
     );
     let repair = keep_rates(figures)?;
     let share = 100.0 * repair.share;
     // Sanitise the column name, because a newline in it would end the TOML comment.
-    let lost = spec.repair.as_ref().map(|old| {
+    let replaced_repair_warning = spec.repair.as_ref().map(|old| {
         format!(
             "\n# ATTENTION: job {id} left records out by {}, and this one no longer does: a job can do so by only one column.",
             printable(&old.by)
@@ -58,7 +58,8 @@ pub fn write_repair_job(id: &str, file: &str, found: &Fairness) -> anyhow::Resul
     spec.name = kept.chain(SUFFIX.chars()).collect();
     spec.repair = Some(repair);
     spec.validate().context("the job with [repair] cannot run")?;
-    let (by, lost) = (printable(by), lost.unwrap_or_default());
+    let (by, replaced_repair_warning) =
+        (printable(by), replaced_repair_warning.unwrap_or_default());
     Ok(format!(
         "# Job {id} once more. Training leaves records out ([repair]), so that positive labels are as frequent in \
          one group\n\
@@ -66,7 +67,7 @@ pub fn write_repair_job(id: &str, file: &str, found: &Fairness) -> anyhow::Resul
          {id} has\n\
          # published: no records were read for them. This job's gate shows whether the repair helps. The job has a \
          cost of its\n\
-         # own; often the model is a little less accurate. `aggregator job submit` takes this file.{lost}\n\n\
+         # own; often the model is a little less accurate. `aggregator job submit` takes this file.{replaced_repair_warning}\n\n\
          {}",
         spec.to_full_toml()?
     ))
@@ -74,8 +75,8 @@ pub fn write_repair_job(id: &str, file: &str, found: &Fairness) -> anyhow::Resul
 
 /// Returns the group metrics for the first gate criterion that did not pass.
 fn first_failing_column(checked: &GateResult) -> Option<&GroupFigures> {
-    let open = checked.lines.iter().find(|line| line.verdict != Verdict::Pass)?;
-    checked.figures.iter().find(|figures| figures.column == open.line.by)
+    let failing = checked.lines.iter().find(|line| line.verdict != Verdict::Pass)?;
+    checked.figures.iter().find(|figures| figures.column == failing.line.by)
 }
 
 /// Computes the fraction of each group's negative and positive records to keep: `P(group) P(label) / P(group, label)`,
@@ -88,11 +89,13 @@ fn keep_rates(figures: &GroupFigures) -> anyhow::Result<RepairSpec> {
         _ => bail!("nothing was counted by {by}"),
     };
     let counts = groups.iter().map(counts).collect::<anyhow::Result<Vec<[f64; 2]>>>()?;
-    let sums = counts.iter().fold([0.0; 2], |[no, yes], group| [no + group[0], yes + group[1]]);
+    let sums = counts.iter().fold([0.0; 2], |[negatives, positives], group| {
+        [negatives + group[0], positives + group[1]]
+    });
     let all = sums[0] + sums[1];
-    let weigh = |[no, yes]: &[f64; 2]| {
-        let share = (no + yes) / all;
-        [share * sums[0] / no, share * sums[1] / yes]
+    let weigh = |[negatives, positives]: &[f64; 2]| {
+        let share = (negatives + positives) / all;
+        [share * sums[0] / negatives, share * sums[1] / positives]
     };
     let weights: Vec<[f64; 2]> = counts.iter().map(weigh).collect();
     let largest = weights.iter().flatten().copied().fold(0.0, f64::max);

@@ -24,14 +24,14 @@ async fn store() -> (tempfile::TempDir, Store) {
 }
 
 /// Requests a waiver as the user `who`.
-async fn decide(store: &Store, id: &str, who: &str) -> Result<(), String> {
+async fn waive_as(store: &Store, id: &str, who: &str) -> Result<(), String> {
     let member: Member = who.parse().unwrap();
     let done = waive(store, id, "A pilot", Some(&member), &actor(who)).await;
     done.map_err(|error| error.to_string())
 }
 
 #[tokio::test]
-async fn a_model_that_did_not_pass_stays_until_somebody_else_lets_it_out() {
+async fn failed_model_is_blocked_until_another_operator_waives_the_gate() {
     let (_dir, store) = store().await;
     let job = add_finished_job(&store, "unfair", "researcher/ada", Some([0.5, 0.8])).await;
     for refused in [
@@ -51,16 +51,16 @@ async fn a_model_that_did_not_pass_stays_until_somebody_else_lets_it_out() {
     export::evidence(&store, &job).await.unwrap();
 
     for own in ["operator/ada", "researcher/ada"] {
-        let refused = decide(&store, "unfair", own).await.unwrap_err();
+        let refused = waive_as(&store, "unfair", own).await.unwrap_err();
         assert!(refused.contains("submitted by researcher/ada"), "{refused}");
     }
     for text in ["", " \t ", "two\nlines", "a\u{202e}b", &"x".repeat(257)] {
         let refused = waive(&store, "unfair", text, None, &actor("local/x")).await.unwrap_err();
         assert!(refused.to_string().contains("on one line"), "{refused}");
     }
-    decide(&store, "unfair", "operator/bob").await.unwrap();
-    let again = decide(&store, "unfair", "operator/joe").await.unwrap_err();
-    assert!(again.contains("before by operator/bob"), "{again}");
+    waive_as(&store, "unfair", "operator/bob").await.unwrap();
+    let again = waive_as(&store, "unfair", "operator/joe").await.unwrap_err();
+    assert!(again.contains("already waived by operator/bob"), "{again}");
     let record = store.audit_log().await.unwrap().join("\n");
     assert!(record.contains("model-waived") && record.contains("A pilot"), "{record}");
 
@@ -72,7 +72,7 @@ async fn a_model_that_did_not_pass_stays_until_somebody_else_lets_it_out() {
 
 /// Only the state holds the clip norm that adaptive clipping has reached.
 #[tokio::test]
-async fn what_is_said_of_agencies_is_what_the_whole_state_says() {
+async fn attribution_uses_the_adaptive_clip_norm_of_the_state() {
     let (_dir, store) = store().await;
     let adaptive = "clip_norm = 1.0\nadaptive_clip = { quantile = 0.3, learning_rate = 1.0 }";
     let file = job_file_with_gate()
@@ -83,22 +83,22 @@ async fn what_is_said_of_agencies_is_what_the_whole_state_says() {
     let planned = lineage::planned_job(&job).unwrap();
     let stored = store.state("adaptive").await.unwrap().unwrap();
     let state = planned.plan().read_state(&stored.bytes).unwrap();
-    let said = planned.attribution(&state).unwrap();
+    let attribution = planned.attribution(&state).unwrap();
     let found = load_results(&store, "adaptive", &planned).await.unwrap().unwrap();
-    assert_eq!(found.attribution.as_ref(), Some(&said));
+    assert_eq!(found.attribution.as_ref(), Some(&attribution));
     let fixed = planned.attribution(&ModelState { clip_factor: None, ..state });
-    assert_ne!(fixed, Some(said), "the clip norm does not matter here");
+    assert_ne!(fixed, Some(attribution), "the clip norm does not matter here");
 }
 
 /// All local users submit as `local`.
 #[tokio::test]
-async fn nobody_lets_an_own_model_out_by_another_way() {
+async fn submitter_cannot_waive_through_another_role_or_locally() {
     let (_dir, store) = store().await;
     add_finished_job(&store, "here", LOCAL, Some([0.5, 0.8])).await;
     add_finished_job(&store, "there", "researcher/ada", Some([0.5, 0.8])).await;
     let submitted = AuditEvent::JobSubmitted { job: "here".into(), epsilon: None, from_job: None };
     actor("local/ada (uid 1000)").log_event(&store, submitted).await.unwrap();
-    let refused = decide(&store, "here", "operator/ada").await.unwrap_err();
+    let refused = waive_as(&store, "here", "operator/ada").await.unwrap_err();
     assert!(refused.contains("submitted by local/ada (uid 1000)"), "{refused}");
     for job in ["here", "there"] {
         let own = waive(&store, job, "A pilot", None, &actor("local/ada (uid 1000)")).await;
@@ -108,17 +108,17 @@ async fn nobody_lets_an_own_model_out_by_another_way() {
 }
 
 #[tokio::test]
-async fn only_what_is_kept_in_can_be_let_out() {
+async fn only_a_blocked_model_can_be_waived() {
     let (_dir, store) = store().await;
-    let fine = add_finished_job(&store, "fair", "local", Some([0.7, 0.71])).await;
-    let card = export::trained_model(&store, &fine).await.unwrap().card;
+    let passing_job = add_finished_job(&store, "fair", "local", Some([0.7, 0.71])).await;
+    let card = export::trained_model(&store, &passing_job).await.unwrap().card;
     assert!(card.fairness.unwrap().passes());
-    let refused = decide(&store, "fair", "operator/bob").await.unwrap_err();
+    let refused = waive_as(&store, "fair", "operator/bob").await.unwrap_err();
     assert!(refused.contains("has passed its fairness gate"), "{refused}");
-    let refused = decide(&store, "fair", "operator/local").await.unwrap_err();
+    let refused = waive_as(&store, "fair", "operator/local").await.unwrap_err();
     assert!(refused.contains("submitted by local"), "{refused}");
-    lineage::tests::add(&store, "plain", None, &[&["north", "east"]]).await;
-    let refused = decide(&store, "plain", "operator/bob").await.unwrap_err();
+    lineage::tests::add_job_with_rounds(&store, "plain", None, &[&["north", "east"]]).await;
+    let refused = waive_as(&store, "plain", "operator/bob").await.unwrap_err();
     assert!(refused.contains("compares no groups"), "{refused}");
 
     // No fairness round has run, so the verdict is unknown.
@@ -130,23 +130,23 @@ async fn only_what_is_kept_in_can_be_let_out() {
     assert!(card.to_string().contains("local/root (uid 0) let it out on"), "{card}");
 }
 
-/// The first of many that passes may do so by chance.
+/// After many tries, a model may pass the gate by chance.
 #[tokio::test]
-async fn a_card_says_how_many_were_tried_before() {
+async fn card_counts_earlier_jobs_on_the_same_target() {
     let (_dir, store) = store().await;
     for id in ["first", "second"] {
         add_finished_job(&store, id, "researcher/ada", Some([0.5, 0.8])).await;
     }
-    lineage::tests::add(&store, "plain", None, &[&["north", "east"]]).await;
-    let fine = add_finished_job(&store, "third", "researcher/ada", Some([0.7, 0.71])).await;
-    let card = export::trained_model(&store, &fine).await.unwrap().card;
+    lineage::tests::add_job_with_rounds(&store, "plain", None, &[&["north", "east"]]).await;
+    let passing_job = add_finished_job(&store, "third", "researcher/ada", Some([0.7, 0.71])).await;
+    let card = export::trained_model(&store, &passing_job).await.unwrap().card;
     assert_eq!(card.fairness.as_ref().unwrap().earlier, 2);
     assert!(card.to_string().contains("2 jobs before this one"), "{card}");
-    assert_eq!(export::card(&store, &fine).await.unwrap(), card);
+    assert_eq!(export::card(&store, &passing_job).await.unwrap(), card);
 }
 
 #[tokio::test]
-async fn a_job_leads_no_model_out_that_another_one_keeps_in() {
+async fn continuing_a_blocked_model_requires_the_same_gate() {
     let (_dir, store) = store().await;
     add_finished_job(&store, "unfair", "researcher/ada", Some([0.5, 0.8])).await;
     let same = JobSpec::from_toml(&job_file_with_gate()).unwrap();
@@ -157,7 +157,7 @@ async fn a_job_leads_no_model_out_that_another_one_keeps_in() {
     check(&same).await.unwrap();
     let mut laxer = same.clone();
     laxer.fairness.as_mut().unwrap().gate[0].difference = Some(0.5);
-    // One that asks fewer agencies, or others.
+    // Jobs with fewer agencies or another dataset evaluate a different population.
     let mut fewer = same.clone();
     fewer.agencies.pop();
     let elsewhere = JobSpec { dataset: "other".into(), ..same.clone() };
@@ -166,12 +166,12 @@ async fn a_job_leads_no_model_out_that_another_one_keeps_in() {
         let refused = check(spec).await.unwrap_err();
         assert!(refused.contains("needs the same [fairness]"), "{refused}");
     }
-    decide(&store, "unfair", "operator/bob").await.unwrap();
+    waive_as(&store, "unfair", "operator/bob").await.unwrap();
     check(&without).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_status_says_how_groups_are_treated_once_the_job_is_over() {
+async fn status_of_a_finished_job_includes_fairness_results() {
     let (_dir, store) = store().await;
     add_finished_job(&store, "unfair", "researcher/ada", Some([0.5, 0.8])).await;
     let eve: Member = "researcher/eve".parse().unwrap();
@@ -183,11 +183,11 @@ async fn a_status_says_how_groups_are_treated_once_the_job_is_over() {
             .contains("groups        fail (`aggregator fairness show unfair`)")
     );
     let json = serde_json::to_string(&status).unwrap();
-    let far = JobStatus::from_remote_json(&json).unwrap();
-    let found: Fairness = serde_json::from_value(far.fairness.unwrap()).unwrap();
+    let remote = JobStatus::from_remote_json(&json).unwrap();
+    let found: Fairness = serde_json::from_value(remote.fairness.unwrap()).unwrap();
     assert_eq!(found.verdict(), Some(Verdict::Fail));
-    assert_eq!(far.specification.as_deref(), Some(job_file_with_gate().as_str()));
-    decide(&store, "unfair", "operator/bob").await.unwrap();
+    assert_eq!(remote.specification.as_deref(), Some(job_file_with_gate().as_str()));
+    waive_as(&store, "unfair", "operator/bob").await.unwrap();
     let text = super::status(&store, "unfair", None).await.unwrap().section().to_string();
     assert!(text.contains("groups        fail, let out by operator/bob (`"), "{text}");
     let listed = queue::statuses(&View::whole(&store)).await.unwrap();
@@ -195,7 +195,7 @@ async fn a_status_says_how_groups_are_treated_once_the_job_is_over() {
 }
 
 /// Returns the results of a failed gate, given the total and positive record counts of women and men.
-fn found(women: [f64; 2], men: [f64; 2]) -> Fairness {
+fn failed_gate(women: [f64; 2], men: [f64; 2]) -> Fairness {
     let line = GateSpec {
         metric: Metric::SelectionRate,
         by: "sex".into(),
@@ -227,8 +227,8 @@ fn found(women: [f64; 2], men: [f64; 2]) -> Fairness {
 
 /// Covers the chart, the table and the text.
 #[test]
-fn names_of_groups_turn_no_text_around() {
-    let mut odd = found([1000.0, 200.0], [1000.0, 400.0]);
+fn bidi_controls_are_removed_from_group_names() {
+    let mut odd = failed_gate([1000.0, 200.0], [1000.0, 400.0]);
     let checked = odd.checked.as_mut().unwrap();
     checked.lines[0].line.metric = Metric::TruePositiveRate;
     checked.figures[0].groups[0].name = "fe\u{202e}male".into();
@@ -238,10 +238,13 @@ fn names_of_groups_turn_no_text_around() {
 }
 
 #[test]
-fn the_next_job_leaves_out_what_makes_one_group_unlike_the_other() {
-    let text =
-        write_repair_job("toy-1", &job_file_with_gate(), &found([1000.0, 200.0], [1000.0, 400.0]))
-            .unwrap();
+fn repair_job_equalises_label_rates_between_groups() {
+    let text = write_repair_job(
+        "toy-1",
+        &job_file_with_gate(),
+        &failed_gate([1000.0, 200.0], [1000.0, 400.0]),
+    )
+    .unwrap();
     assert!(text.starts_with("# Job toy-1 once more.") && text.contains("about 67 %"), "{text}");
     let next = JobSpec::from_toml(&text).unwrap();
     let repair = next.repair.clone().unwrap();
@@ -257,24 +260,29 @@ fn the_next_job_leaves_out_what_makes_one_group_unlike_the_other() {
         .replace("[evaluation]", "[[data.groups]]\ncolumn = \"x1\"\nedges = [0.0]\n\n[evaluation]");
     let other =
         format!("{other}\n[repair]\nby = \"x1\"\nkeep = [[0.5, 1.0], [1.0, 0.5]]\nshare = 0.7\n");
-    let next = write_repair_job("toy-1", &other, &found([1000.0, 200.0], [1000.0, 400.0])).unwrap();
+    let next =
+        write_repair_job("toy-1", &other, &failed_gate([1000.0, 200.0], [1000.0, 400.0])).unwrap();
     assert!(next.contains("\n# ATTENTION: job toy-1 left records out by x1, and"), "{next}");
     assert_eq!(JobSpec::from_toml(&next).unwrap().repair.unwrap().by, "sex");
 
     // Noise may have counted more positive records than there are.
-    let (first, odd) = (job_file_with_gate(), found([1000.0, 1200.0], [1000.0, 400.0]));
-    for (file, found, says) in [
-        (text.as_str(), found([1000.0, 200.0], [1000.0, 400.0]), "already left records out by sex"),
+    let (first, odd) = (job_file_with_gate(), failed_gate([1000.0, 1200.0], [1000.0, 400.0]));
+    for (file, found, expected) in [
+        (
+            text.as_str(),
+            failed_gate([1000.0, 200.0], [1000.0, 400.0]),
+            "already left records out by sex",
+        ),
         (first.as_str(), odd, "too few negative records of female"),
         (
             first.as_str(),
-            found([1000.0, 50.0], [1000.0, 400.0]),
+            failed_gate([1000.0, 50.0], [1000.0, 400.0]),
             "too few positive records of female",
         ),
-        (first.as_str(), found([1000.0, 300.0], [2000.0, 610.0]), "about as frequent"),
+        (first.as_str(), failed_gate([1000.0, 300.0], [2000.0, 610.0]), "about as frequent"),
         (first.as_str(), Fairness::default(), "before its groups were compared"),
     ] {
         let refused = format!("{:#}", write_repair_job("toy-1", file, &found).unwrap_err());
-        assert!(refused.contains(says), "{says}: {refused}");
+        assert!(refused.contains(expected), "{expected}: {refused}");
     }
 }

@@ -47,26 +47,26 @@ impl Attendance {
     /// # Errors
     /// From the store, or if a log line is malformed.
     pub async fn load(store: &Store, id: &str, mode: ReadMode) -> Result<Arc<Self>, StoreError> {
-        let mut known = Arc::<Self>::default();
+        let mut attendance = Arc::<Self>::default();
         if let Some(cache_entry) = cached(id).filter(|_| mode == ReadMode::Incremental) {
             let last = store
                 .job_log_range(id, cache_entry.lines.saturating_sub(1)..cache_entry.lines)
                 .await?;
             if last.first() == Some(&cache_entry.last_line) {
-                known = cache_entry;
+                attendance = cache_entry;
             }
         }
         let length = store.job_log_length(id).await?;
-        for first in (known.lines..length).step_by(BATCH_LINES as usize) {
+        for first in (attendance.lines..length).step_by(BATCH_LINES as usize) {
             let end = length.min(first + BATCH_LINES);
             let lines = store.job_log_range(id, first..end).await?;
-            Arc::make_mut(&mut known).append_lines(lines, end)?;
+            Arc::make_mut(&mut attendance).append_lines(lines, end)?;
         }
         let mut all = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|(other, _)| other != id);
-        all.push_front((id.to_owned(), known.clone()));
+        all.push_front((id.to_owned(), attendance.clone()));
         all.truncate(MAX_CACHED_JOBS);
-        Ok(known)
+        Ok(attendance)
     }
 
     /// Number of the last certified round.
@@ -79,7 +79,10 @@ impl Attendance {
         fn until(rounds: &[u32], end: u32) -> &[u32] {
             rounds.split_at(rounds.partition_point(|round| *round < end)).0
         }
-        let each = self.by_agency.iter().map(|(agency, own)| (agency.as_str(), until(own, end)));
+        let each = self
+            .by_agency
+            .iter()
+            .map(|(agency, agency_rounds)| (agency.as_str(), until(agency_rounds, end)));
         (until(&self.rounds, end).len() as u32, each.collect())
     }
 
@@ -101,7 +104,7 @@ impl Attendance {
 
 fn cached(id: &str) -> Option<Arc<Attendance>> {
     let all = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
-    all.iter().find(|(other, _)| other == id).map(|(_, known)| known.clone())
+    all.iter().find(|(other, _)| other == id).map(|(_, attendance)| attendance.clone())
 }
 
 #[cfg(test)]
@@ -109,7 +112,7 @@ mod tests {
     use tributary_store::Commit;
 
     use super::*;
-    use crate::models::lineage::tests::{add, store};
+    use crate::models::lineage::tests::{add_job_with_rounds, store};
 
     const ID: &str = "attended";
 
@@ -118,32 +121,33 @@ mod tests {
         let (_dir, store) = store().await;
         store.submit(ID, "toy", "", "local", 1, None).await.unwrap();
         let record = (0..).zip(lines.iter().cloned()).collect();
-        store.commit(ID, &Commit { record, ..Commit::default() }).await.unwrap();
+        store.commit(ID, &Commit { log_entries: record, ..Commit::default() }).await.unwrap();
         Attendance::load(&store, ID, mode).await
     }
 
     #[tokio::test]
-    async fn a_look_reads_the_new_lines_alone_and_a_release_all_of_them() {
+    async fn incremental_mode_reads_only_new_lines_and_whole_mode_reads_all() {
         let (_dir, whole) = store().await;
         let (both, north): (&[&str], &[&str]) = (&["north", "east"], &["north"]);
-        add(&whole, "one", None, &[both, north, both, north, both]).await;
-        add(&whole, "other", None, &[north; 5]).await;
+        add_job_with_rounds(&whole, "one", None, &[both, north, both, north, both]).await;
+        add_job_with_rounds(&whole, "other", None, &[north; 5]).await;
         let (one, other) =
             (whole.job_log("one").await.unwrap(), whole.job_log("other").await.unwrap());
         let all = read(&one, ReadMode::Whole).await.unwrap();
         let expected = [("east", &[0, 2][..]), ("north", &[0, 1, 2, 3][..])];
         assert_eq!((all.last(), all.before(4)), (Some(4), (4, expected.into())));
 
-        let mut spoilt = one.clone();
-        spoilt[1] = "whoever reads this fails".to_owned();
-        assert!(read(&spoilt, ReadMode::Whole).await.is_err());
+        let mut corrupted = one.clone();
+        corrupted[1] = "whoever reads this fails".to_owned();
+        assert!(read(&corrupted, ReadMode::Whole).await.is_err());
         // Concurrent tests may have evicted this job from the cache.
-        let mut goes_on = false;
+        let mut used_cache = false;
         for _ in 0..5 {
             assert_eq!(read(&one[..3], ReadMode::Incremental).await.unwrap().last(), Some(2));
-            goes_on |= read(&spoilt, ReadMode::Incremental).await.is_ok_and(|found| found == all);
+            used_cache |=
+                read(&corrupted, ReadMode::Incremental).await.is_ok_and(|found| found == all);
         }
-        assert!(goes_on, "lines that were read before are read again");
+        assert!(used_cache, "lines that were read before are read again");
         // Simulate a job log that diverged after a backup was restored.
         assert!(
             !read(&other, ReadMode::Incremental).await.unwrap().before(9).1.contains_key("east")

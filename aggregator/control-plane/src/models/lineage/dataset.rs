@@ -55,9 +55,9 @@ pub async fn find_uses(
     let withdrawal = withdrawals
         .iter()
         .find(|withdrawal| withdrawal.agency == agency && withdrawal.dataset == dataset);
-    let mut given: BTreeMap<String, Vec<ExportEntry>> = BTreeMap::new();
+    let mut exports: BTreeMap<String, Vec<ExportEntry>> = BTreeMap::new();
     for export in store.exports(None).await? {
-        given.entry(export.job.clone()).or_default().push(ExportEntry::from_export(&export));
+        exports.entry(export.job.clone()).or_default().push(ExportEntry::from_export(&export));
     }
     let mut found = DatasetUses {
         dataset: format!("{agency}/{dataset}"),
@@ -71,18 +71,18 @@ pub async fn find_uses(
         if !requests_dataset(job, agency, dataset) {
             continue;
         }
-        let has_seen = match ArchiveSummary::from_job(job)? {
+        let has_contributed = match ArchiveSummary::from_job(job)? {
             Some(summary) => summary.attendance.get(agency).is_some_and(|runs| !runs.is_empty()),
             None => rounds::has_contributed(store, &job.id, &planned_job(job)?, agency).await?,
         };
-        if has_seen {
+        if has_contributed {
             direct.insert(&job.id);
         }
     }
     let by_id: BTreeMap<&str, &StoredJob> = jobs.iter().map(|job| (job.id.as_str(), job)).collect();
     for job in &jobs {
-        let before = |job: &&StoredJob| by_id.get(job.from_job.as_deref()?).copied();
-        let mut ancestry = successors(Some(job), before);
+        let predecessor_of = |job: &&StoredJob| by_id.get(job.from_job.as_deref()?).copied();
+        let mut ancestry = successors(Some(job), predecessor_of);
         let Some(first) = ancestry.find(|job| direct.contains(job.id.as_str())) else { continue };
         let through = (first.id != job.id).then(|| first.id.clone());
         // A continuing job has its own model only from its first round on.
@@ -92,9 +92,9 @@ pub async fn find_uses(
         {
             continue;
         }
-        let given = given.remove(&job.id).unwrap_or_default();
+        let exports = exports.remove(&job.id).unwrap_or_default();
         let list = if job.is_known_query() { &mut found.answers } else { &mut found.models };
-        list.push(DatasetUse { job: job.id.clone(), through, given });
+        list.push(DatasetUse { job: job.id.clone(), through, given: exports });
     }
     Ok(found)
 }
@@ -120,10 +120,11 @@ pub(super) async fn find_uses_of_known(
     let name = &found.dataset;
     let names = offered.iter().map(|offer| format!("{}/{}", offer.agency, offer.dataset));
     let names: Vec<String> = names.collect();
-    let meant = nearest(name, names.iter().map(String::as_str));
-    let meant = meant.map(|meant| format!("; did you mean {meant}?")).unwrap_or_default();
+    let suggestion = nearest(name, names.iter().map(String::as_str));
+    let suggestion =
+        suggestion.map(|suggestion| format!("; did you mean {suggestion}?")).unwrap_or_default();
     Err(OperationError::Unknown(format!(
-        "{name} is not offered, and no job has ever used it{meant}. `aggregator catalogue search` lists the available datasets"
+        "{name} is not offered, and no job has ever used it{suggestion}. `aggregator catalogue search` lists the available datasets"
     )))
 }
 

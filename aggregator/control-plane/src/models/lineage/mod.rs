@@ -58,18 +58,18 @@ pub struct ExportEntry {
     pub at: String,
 }
 
-/// A report as one JSON object, as `aggregator lineage --json` prints it: an [`LineageReport`], or [`DatasetUses`].
+/// A report as one JSON object, as `aggregator lineage --json` prints it: a [`LineageReport`], or [`DatasetUses`].
 ///
 /// # Errors
 /// [`OperationError::Unknown`] for an unknown job or dataset, and as [`load_lineage`].
-pub async fn report(view: &View, traced: &LineageSubject) -> Result<String, OperationError> {
+pub async fn report(view: &View, subject: &LineageSubject) -> Result<String, OperationError> {
     let store = view.store();
-    let json = match traced {
+    let json = match subject {
         LineageSubject::Job(id) => serde_json::to_string(
-            &origin(store, job_names::find_by_id(view, id.as_str()).await?).await?,
+            &load_report(store, job_names::find_by_id(view, id.as_str()).await?).await?,
         ),
         LineageSubject::JobHash(hash) => {
-            serde_json::to_string(&origin(store, find_by_hash(view, hash).await?).await?)
+            serde_json::to_string(&load_report(store, find_by_hash(view, hash).await?).await?)
         }
         LineageSubject::Dataset(agency, dataset) => {
             let found =
@@ -86,11 +86,11 @@ pub async fn report(view: &View, traced: &LineageSubject) -> Result<String, Oper
 /// As [`report`], and [`OperationError::Refused`] for one that is too long to be sent.
 pub async fn report_for_api(
     view: &View,
-    traced: &LineageSubject,
+    subject: &LineageSubject,
 ) -> Result<String, OperationError> {
     // The semaphore is never closed, so this cannot fail.
     let _permit = TRACES.acquire().await;
-    let json = report(view, traced).await?;
+    let json = report(view, subject).await?;
     if json.len() > MAX_REPORT_BYTES {
         return Err(OperationError::Refused(format!(
             "this lineage has {} bytes, at most {MAX_REPORT_BYTES} can be sent: ask for it on the aggregator's own machine",
@@ -101,7 +101,7 @@ pub async fn report_for_api(
 }
 
 /// Loads the lineage and the exports of a job's model or answer.
-async fn origin(store: &Store, job: StoredJob) -> Result<LineageReport, OperationError> {
+async fn load_report(store: &Store, job: StoredJob) -> Result<LineageReport, OperationError> {
     let mut lineage = load_cached(store, &job).await?;
     let earlier = lineage.earlier.iter_mut().flat_map(|job| &mut job.datasets);
     let cards = lineage.datasets.iter_mut().chain(earlier).filter_map(|used| used.card.as_mut());
@@ -127,7 +127,7 @@ pub async fn load_cached(store: &Store, job: &Job) -> Result<Lineage, OperationE
     read(store, job, ReadMode::Incremental).await
 }
 
-async fn read(store: &Store, job: &Job, reading: ReadMode) -> Result<Lineage, OperationError> {
+async fn read(store: &Store, job: &Job, read_mode: ReadMode) -> Result<Lineage, OperationError> {
     let withdrawals = store.withdrawals().await?;
     let mut earlier: Vec<StoredJob> = Vec::new();
     let mut next = job.from_job.clone();
@@ -139,9 +139,9 @@ async fn read(store: &Store, job: &Job, reading: ReadMode) -> Result<Lineage, Op
     }
     let mut from = None;
     for other in earlier.iter().rev() {
-        from = Some(extend_lineage(store, other, &withdrawals, from, reading).await?);
+        from = Some(extend_lineage(store, other, &withdrawals, from, read_mode).await?);
     }
-    extend_lineage(store, job, &withdrawals, from, reading).await
+    extend_lineage(store, job, &withdrawals, from, read_mode).await
 }
 
 /// Builds one job's lineage on top of its predecessor's, `from`.
@@ -150,16 +150,17 @@ async fn extend_lineage(
     job: &Job,
     withdrawals: &[StoredWithdrawal],
     from: Option<Lineage>,
-    reading: ReadMode,
+    read_mode: ReadMode,
 ) -> Result<Lineage, OperationError> {
     let planned = planned_job(job)?;
     let (archived, attendance);
-    let (round_count, present) = if let Some(summary) = ArchiveSummary::from_job(job)? {
+    let (round_count, rounds_by_agency) = if let Some(summary) = ArchiveSummary::from_job(job)? {
         archived = summary.rounds_by_agency();
-        let present = archived.iter().map(|(agency, rounds)| (agency.as_str(), rounds.as_slice()));
-        (summary.rounds, present.collect())
+        let rounds_by_agency =
+            archived.iter().map(|(agency, rounds)| (agency.as_str(), rounds.as_slice()));
+        (summary.rounds, rounds_by_agency.collect())
     } else {
-        attendance = Attendance::load(store, &job.id, reading).await?;
+        attendance = Attendance::load(store, &job.id, read_mode).await?;
         attendance
             .before(rounds::contributing_rounds(store, &job.id, &planned, attendance.last()).await?)
     };
@@ -169,13 +170,20 @@ async fn extend_lineage(
         return Err(OperationError::Refused(problem));
     }
     let sources = sources::load_statements(store, &job.id).await?;
-    let of_this =
+    let dataset_withdrawals =
         withdrawals.iter().filter(|withdrawal| withdrawal.dataset == planned.spec().dataset);
-    let withdrawn: BTreeMap<String, String> = of_this
+    let withdrawn: BTreeMap<String, String> = dataset_withdrawals
         .map(|withdrawal| (withdrawal.agency.clone(), format_utc_date(withdrawal.at)))
         .collect();
-    Lineage::from_agency_rounds(&planned, round_count, &present, &sources, &withdrawn, from)
-        .map_err(|error| OperationError::Refused(format!("job {}: {error}", job.id)))
+    Lineage::from_agency_rounds(
+        &planned,
+        round_count,
+        &rounds_by_agency,
+        &sources,
+        &withdrawn,
+        from,
+    )
+    .map_err(|error| OperationError::Refused(format!("job {}: {error}", job.id)))
 }
 
 /// Returns the data that a lineage needs from a job's log and sums: the number of rounds behind its model, and each
@@ -185,13 +193,16 @@ pub(super) async fn attendance_to_archive(
     job: &Job,
 ) -> Result<(u32, BTreeMap<String, Vec<u32>>), OperationError> {
     let attendance = Attendance::load(store, &job.id, ReadMode::Whole).await?;
-    let behind =
+    let contributing =
         rounds::max_contributing_rounds(store, &job.id, &planned_job(job)?, attendance.last())
             .await?;
-    let (round_count, present) = attendance.before(behind);
+    let (round_count, rounds_by_agency) = attendance.before(contributing);
     Ok((
         round_count,
-        present.into_iter().map(|(name, own)| (name.to_owned(), own.to_vec())).collect(),
+        rounds_by_agency
+            .into_iter()
+            .map(|(name, agency_rounds)| (name.to_owned(), agency_rounds.to_vec()))
+            .collect(),
     ))
 }
 
@@ -207,8 +218,8 @@ pub async fn load_if_withdrawn(
         return Ok(None);
     }
     let lineage = load_cached(store, job).await?;
-    let is_marked = lineage.datasets_in_model().any(|(_, used)| used.withdrawn.is_some());
-    Ok(is_marked.then_some(lineage))
+    let has_withdrawal = lineage.datasets_in_model().any(|(_, used)| used.withdrawn.is_some());
+    Ok(has_withdrawal.then_some(lineage))
 }
 
 /// Parses a started job's manifest and derives its plan.

@@ -133,7 +133,7 @@ mod tests {
             let lines =
                 ["whoever reads this fails".into(), line(KIND_ROUND, 6), line(KIND_ROUND, 7)];
             let record = (0..).zip(lines.into_iter().chain((0..others).map(|_| line("abort", 8))));
-            let commit = Commit { record: record.collect(), ..Commit::default() };
+            let commit = Commit { log_entries: record.collect(), ..Commit::default() };
             store.commit(&id, &commit).await.unwrap();
             assert_eq!(last_round(&store, &id).await.unwrap(), Some(7));
         }

@@ -26,7 +26,7 @@ pub(crate) async fn store() -> (tempfile::TempDir, Store) {
 }
 
 /// Adds a job that is over, with the survivors of each of its rounds; `from` is its predecessor.
-pub(crate) async fn add(
+pub(crate) async fn add_job_with_rounds(
     store: &Store,
     id: &str,
     from: Option<(&str, &Planned)>,
@@ -71,7 +71,7 @@ pub(crate) async fn add(
         let step = Commit {
             state: Some((JobState::Done, String::new())),
             manifest: Some(job.text().to_owned()),
-            record: vec![(round.into(), entry.unwrap().to_line().unwrap())],
+            log_entries: vec![(round.into(), entry.unwrap().to_line().unwrap())],
             sum: Some((round, vec![0])),
             ..Commit::default()
         };
@@ -100,9 +100,9 @@ fn source_statement(job: &Planned, card: &[u8]) -> StoredSource {
 }
 
 #[tokio::test]
-async fn a_lineage_has_rounds_words_and_cards_of_each_agency_and_is_found_by_hash() {
+async fn lineage_by_hash_has_each_agencys_rounds_statement_and_card() {
     let (_dir, store) = store().await;
-    let job = add(&store, "old", None, &[&["north", "east"], &["north"]]).await;
+    let job = add_job_with_rounds(&store, "old", None, &[&["north", "east"], &["north"]]).await;
     // The card came after the acceptance.
     let (card, signature) = published_card(&key(0), "north", "toy");
     let commit = Commit { sources: vec![source_statement(&job, &card)], ..Commit::default() };
@@ -113,9 +113,9 @@ async fn a_lineage_has_rounds_words_and_cards_of_each_agency_and_is_found_by_has
     let card = SignedCard { text: String::from_utf8(card).unwrap(), signature };
     assert!(store.put_card("north", "toy", &hash, &card).await.unwrap());
 
-    let traced = LineageSubject::JobHash(job.hash().0);
+    let subject = LineageSubject::JobHash(job.hash().0);
     let found: LineageReport =
-        serde_json::from_str(&report(&View::whole(&store), &traced).await.unwrap()).unwrap();
+        serde_json::from_str(&report(&View::whole(&store), &subject).await.unwrap()).unwrap();
     assert_eq!((found.id.as_str(), found.lineage.rounds), ("old", 2));
     let [north, east, south, ..] = &found.lineage.datasets[..] else { panic!("three at least") };
     assert_eq!((north.rounds, east.rounds, south.rounds), (2, 1, 0));
@@ -141,10 +141,10 @@ async fn a_lineage_has_rounds_words_and_cards_of_each_agency_and_is_found_by_has
 }
 
 #[tokio::test]
-async fn a_dataset_is_in_a_model_that_went_on_from_one_with_it() {
+async fn continued_model_inherits_its_predecessors_datasets() {
     let (_dir, store) = store().await;
-    let old = add(&store, "old", None, &[&["north", "east"]]).await;
-    add(&store, "next", Some(("old", &old)), &[&["east", "south"]]).await;
+    let old = add_job_with_rounds(&store, "old", None, &[&["north", "east"]]).await;
+    add_job_with_rounds(&store, "next", Some(("old", &old)), &[&["east", "south"]]).await;
     let export = ModelExport {
         job: "next".into(),
         sha256: [7; 32],
@@ -172,10 +172,10 @@ async fn a_dataset_is_in_a_model_that_went_on_from_one_with_it() {
 }
 
 #[tokio::test]
-async fn a_record_is_read_until_it_says_that_the_dataset_is_in_the_model() {
+async fn job_log_search_stops_at_the_agencys_first_round() {
     let (_dir, store) = store().await;
-    add(&store, "old", None, &[&["north", "east"], &["north"]]).await;
-    let later = Commit { record: vec![(2, "unreadable".into())], ..Commit::default() };
+    add_job_with_rounds(&store, "old", None, &[&["north", "east"], &["north"]]).await;
+    let later = Commit { log_entries: vec![(2, "unreadable".into())], ..Commit::default() };
     store.commit("old", &later).await.unwrap();
     assert_eq!(find_uses(&View::whole(&store), "north", "toy").await.unwrap().models.len(), 1);
     assert!(
@@ -185,33 +185,33 @@ async fn a_record_is_read_until_it_says_that_the_dataset_is_in_the_model() {
 }
 
 #[tokio::test]
-async fn a_mistyped_dataset_is_not_said_to_be_in_nothing() {
+async fn mistyped_dataset_is_an_error_with_a_suggestion() {
     let (_dir, store) = store_with_agency(&key(0)).await;
     let offer = Offer { dataset: "flights".into(), records: 100, card: None };
     store.put_offers("nih", &[offer]).await.unwrap();
-    let of = async |dataset: &str| {
-        let traced = LineageSubject::Dataset("nih".parse().unwrap(), dataset.parse().unwrap());
-        report(&View::whole(&store), &traced).await.map_err(|error| error.to_string())
+    let report_for = async |dataset: &str| {
+        let subject = LineageSubject::Dataset("nih".parse().unwrap(), dataset.parse().unwrap());
+        report(&View::whole(&store), &subject).await.map_err(|error| error.to_string())
     };
-    assert!(of("flights").await.unwrap().contains("\"models\":[]"));
-    let mistyped = of("flight").await.unwrap_err();
+    assert!(report_for("flights").await.unwrap().contains("\"models\":[]"));
+    let mistyped = report_for("flight").await.unwrap_err();
     assert!(mistyped.contains("did you mean nih/flights?"), "{mistyped}");
 }
 
 #[tokio::test]
 async fn a_withdrawn_dataset_marks_the_models_that_have_it_and_no_other() {
     let (_dir, store) = store().await;
-    add(&store, "old", None, &[&["north", "east"]]).await;
+    add_job_with_rounds(&store, "old", None, &[&["north", "east"]]).await;
     let job = store.job("old").await.unwrap().unwrap();
     assert!(load_if_withdrawn(&store, &job).await.unwrap().is_none());
     for (agency, marks) in [("isle", false), ("north", true)] {
-        let gone = StoredWithdrawal {
+        let withdrawal = StoredWithdrawal {
             agency: agency.into(),
             dataset: "toy".into(),
             at: 86_400,
             signature: [0; 64],
         };
-        store.put_withdrawal(&gone).await.unwrap();
+        store.put_withdrawal(&withdrawal).await.unwrap();
         assert_eq!(load_if_withdrawn(&store, &job).await.unwrap().is_some(), marks, "{agency}");
     }
     let found = find_uses(&View::whole(&store), "north", "toy").await.unwrap();
@@ -220,9 +220,9 @@ async fn a_withdrawn_dataset_marks_the_models_that_have_it_and_no_other() {
 }
 
 #[tokio::test]
-async fn evidence_has_the_word_of_those_who_withdrew_the_dataset_of_its_job() {
+async fn evidence_includes_verified_withdrawals_of_the_jobs_dataset() {
     let (_dir, store) = store().await;
-    let planned = add(&store, "old", None, &[&["north", "east"]]).await;
+    let planned = add_job_with_rounds(&store, "old", None, &[&["north", "east"]]).await;
     // West had another key in the job.
     for (agency, dataset, signer) in
         [("north", "toy", 0), ("north", "other", 0), ("west", "toy", 7)]

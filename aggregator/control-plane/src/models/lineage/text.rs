@@ -13,8 +13,8 @@ const MAX_LISTED: usize = 20;
 const HASH_DIGITS: usize = 8;
 
 /// Formats the lineage of a model or answer.
-pub fn format_lineage(origin: &LineageReport) -> String {
-    let LineageReport { id, lineage, given } = origin;
+pub fn format_lineage(report: &LineageReport) -> String {
+    let LineageReport { id, lineage, given } = report;
     let mut out = String::new();
     if lineage.is_question {
         push_line(&mut out, "answer", id);
@@ -28,8 +28,9 @@ pub fn format_lineage(origin: &LineageReport) -> String {
 /// Formats the uses of a dataset.
 pub fn format_uses(uses: &DatasetUses) -> String {
     let DatasetUses { dataset, withdrawn, models, answers } = uses;
-    let (some, others) = (count(models.len(), "model"), count(answers.len(), "answer"));
-    let mut out = format!("{dataset} is in {some} and {others}\n");
+    let (model_count, answer_count) =
+        (count(models.len(), "model"), count(answers.len(), "answer"));
+    let mut out = format!("{dataset} is in {model_count} and {answer_count}\n");
     if let Some(day) = withdrawn {
         let text = format!("on {day}. It stays in these models: train again without it");
         push_line(&mut out, "withdrawn", &text);
@@ -78,6 +79,6 @@ fn push_line(out: &mut String, label: &str, text: &str) {
     }
 }
 
-fn count(number: usize, of: &str) -> String {
-    if number == 1 { format!("1 {of}") } else { format!("{number} {of}s") }
+fn count(number: usize, noun: &str) -> String {
+    if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }
 }

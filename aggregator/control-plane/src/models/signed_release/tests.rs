@@ -9,13 +9,14 @@ use tributary_model_files::provenance::{FILES, KEY};
 use tributary_store::{CertifiedState, Commit};
 
 use super::*;
-use crate::models::lineage::tests::{add, store};
+use crate::models::lineage::tests::{add_job_with_rounds, store};
 use crate::models::transfer::file_receiver::FileReceiver;
 
 #[tokio::test]
-async fn a_release_has_all_its_papers_and_the_aggregator_vouches_for_its_key() {
+async fn release_has_all_documents_and_a_certified_signing_key() {
     let (dir, store) = store().await;
-    let mut state = add(&store, "old", None, &[&["north", "east"]]).await.initial_state();
+    let mut state =
+        add_job_with_rounds(&store, "old", None, &[&["north", "east"]]).await.initial_state();
     state.completed = 1;
     let certified = CertifiedState { round: 0, bytes: state.encode(), certificate: vec![3] };
     let step = Commit { certified: Some(certified), ..Commit::default() };
@@ -30,11 +31,11 @@ async fn a_release_has_all_its_papers_and_the_aggregator_vouches_for_its_key() {
         for name in FILES.into_iter().chain([MODEL, card::JSON, card::MARKDOWN]) {
             assert!(out.join(name).is_file(), "{name}");
         }
-        let said = fs::read(out.join(SIGNED_KEY)).unwrap();
-        let said: Value = serde_json::from_slice(&said).unwrap();
+        let certified_key = fs::read(out.join(SIGNED_KEY)).unwrap();
+        let certified_key: Value = serde_json::from_slice(&certified_key).unwrap();
         let pem = fs::read_to_string(out.join(KEY)).unwrap();
-        assert_eq!(said["key"], pem.as_str());
-        let signature = hex::decode(said["signature"].as_str().unwrap()).unwrap();
+        assert_eq!(certified_key["key"], pem.as_str());
+        let signature = hex::decode(certified_key["signature"].as_str().unwrap()).unwrap();
         let digest = release_key_digest(&pem);
         identity.verifying_key().verify(&digest.0, &signature).unwrap();
         keys.push(pem);

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_goes_in_comes_out_whatever_its_size() {
+    async fn tar_round_trips_files_of_any_size() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(&dir.path().join("a.db")).await.unwrap();
         let mut files = FileSender::new(store);

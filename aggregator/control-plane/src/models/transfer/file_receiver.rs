@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn evidence_is_in_place_as_a_whole_or_not_at_all() {
+    async fn evidence_download_is_atomic() {
         let dir = tempfile::tempdir().unwrap();
         let out = dir.path().join("evidence");
         let read = |path: &str| fs::read_to_string(out.join(path)).unwrap();
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn files_that_are_no_evidence_are_left_alone() {
+    async fn download_ignores_paths_outside_the_evidence_layout() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("job.toml"), "mine").unwrap();
         let files =
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_release_has_a_folder_of_its_own_and_is_there_as_a_whole() {
+    async fn release_download_is_atomic_and_needs_an_empty_folder() {
         let dir = tempfile::tempdir().unwrap();
         let out = dir.path().join("release");
         let whole = |last: &str| {
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn half_a_model_replaces_none() {
+    async fn incomplete_download_keeps_the_existing_model() {
         let dir = tempfile::tempdir().unwrap();
         let out = dir.path().join("heart.safetensors");
         fs::write(&out, "the last one").unwrap();
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn progress_is_said_with_the_whole_where_that_is_known() {
+    fn progress_shows_the_total_when_known() {
         assert_eq!(progress(1_500_000_000, Some(6_000_000_000)), "1500 of 6000 MB (25 %)");
         assert_eq!(progress(1_500_000, None), "1 MB");
         assert_eq!(progress(0, Some(0)), "0 of 0 MB (0 %)");

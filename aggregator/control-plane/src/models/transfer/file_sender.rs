@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn files_of_any_size_go_in_small_pieces_after_the_sum_of_their_bytes() {
+    async fn files_stream_in_bounded_chunks_with_the_total_size_first() {
         let dir = tempfile::tempdir().unwrap();
         let (state, sum) = (9 << 20, (4 << 20) + 5);
         let mut sender = FileSender::new(store(dir.path(), state, sum).await);
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_replaced_meanwhile_is_an_error_and_no_shorter_file() {
+    async fn value_replaced_during_streaming_is_an_error() {
         let dir = tempfile::tempdir().unwrap();
         let store = store(dir.path(), 9 << 20, 1).await;
         let mut sender = FileSender::new(store.clone());

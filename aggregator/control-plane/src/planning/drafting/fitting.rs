@@ -13,11 +13,12 @@ use super::{DraftRequest, Scope, dataset_entries};
 use crate::planning::forecast::{self, Allowance, Finding};
 use crate::studies::catalogue_text::group_by_key;
 
-/// The share of a limit on several jobs that one draft plans for. Agencies count a job at their own delta, and a little
-/// above its plan.
+/// The fraction of a shared epsilon limit that one draft may use. Agencies charge a job at their own delta, and
+/// slightly above its plan.
 const HEADROOM: f64 = 0.9;
 
-/// The smallest epsilon to which a budget lowers a draft. An agency with less left is not worth spoiling the model for.
+/// The smallest epsilon to which a draft is lowered. An agency with less budget remaining is excluded instead, because
+/// it would degrade the model.
 const MIN_EPSILON: f64 = 0.05;
 
 /// Adjustments after which a draft is taken as it is. Two or three are usual.
@@ -36,7 +37,7 @@ pub(super) enum Attempt {
 
 /// The settings of a draft that limits can change.
 pub(super) struct Fitting<'a> {
-    wish: &'a DraftRequest,
+    request: &'a DraftRequest,
     scope: &'a Scope<'a>,
     limits: Vec<Limits>,
     allowances: Vec<Allowance>,
@@ -53,20 +54,20 @@ pub(super) struct Fitting<'a> {
 impl<'a> Fitting<'a> {
     /// The settings that follow from the limits without a plan.
     pub(super) fn new(
-        wish: &'a DraftRequest,
+        request: &'a DraftRequest,
         scope: &'a Scope<'a>,
         agencies: &[String],
         delta: f64,
     ) -> Self {
-        let own = dataset_entries(scope.entries, &wish.dataset);
+        let own = dataset_entries(scope.entries, &request.dataset);
         let own =
             own.filter(|entry| agencies.iter().any(|name| name == entry.report.agency.as_str()));
         let limits: Vec<Limits> = own.filter_map(|entry| entry.limits()).collect();
         let mut fitting = Self {
-            wish,
+            request,
             scope,
-            allowances: allowances(wish, scope),
-            epsilon: wish.epsilon.unwrap_or_default().0,
+            allowances: allowances(request, scope),
+            epsilon: request.epsilon.unwrap_or_default().0,
             delta: limits.iter().map(|limits| limits.max_delta).fold(delta, f64::min),
             epsilon_reason: None,
             rounds: None,
@@ -78,7 +79,7 @@ impl<'a> Fitting<'a> {
         fitting.lower_epsilon(per_job, "the agencies' max_epsilon_per_job");
         for Allowance { name, epsilon, .. } in fitting.allowances.clone() {
             fitting.lower_epsilon(
-                two_digits(HEADROOM * epsilon),
+                floor_to_two_digits(HEADROOM * epsilon),
                 &format!("{name} with its epsilon {epsilon}"),
             );
         }
@@ -87,13 +88,13 @@ impl<'a> Fitting<'a> {
 
     /// The family that was asked for, or else the one that the most agencies allow.
     pub(super) fn family(&self) -> &str {
-        let other = if self.wish.duration.is_some() { "cox" } else { "mlp" };
+        let other = if self.request.duration.is_some() { "cox" } else { "mlp" };
         let allowing = |family: &str| {
             let allows = |limits: &&Limits| limits.model_families.iter().any(|own| own == family);
             self.limits.iter().filter(allows).count()
         };
         let best = if allowing(other) > allowing(DEFAULT_FAMILY) { other } else { DEFAULT_FAMILY };
-        self.wish.family.as_deref().unwrap_or(best)
+        self.request.family.as_deref().unwrap_or(best)
     }
 
     /// Adjusts the draft until no refusal is foreseen.
@@ -124,8 +125,11 @@ impl<'a> Fitting<'a> {
             let joined = refusing.into_iter().map(|(agency, texts)| (agency, texts.join("; ")));
             return Ok(Attempt::RefusedBy(joined.collect()));
         }
-        let doubts = forecast::lines(findings.iter()).into_iter();
-        notes.extend(doubts.map(|doubt| format!("warning: it may be refused {doubt}")));
+        let possible_refusals = forecast::lines(findings.iter()).into_iter();
+        notes.extend(
+            possible_refusals
+                .map(|possible_refusal| format!("warning: it may be refused {possible_refusal}")),
+        );
         Ok(Attempt::Fits(text, self.notes().into_iter().chain(notes).collect()))
     }
 
@@ -151,15 +155,15 @@ impl<'a> Fitting<'a> {
         text
     }
 
-    /// What differs from the usual draft, and why.
+    /// Returns notes on the settings that differ from the default draft, with the reasons.
     pub(super) fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
         if let Some(reason) = &self.epsilon_reason {
             notes
                 .push(format!("note: epsilon is {}, to fit {reason}", EpsilonTarget(self.epsilon)));
         }
-        if self.wish.family.is_none()
-            && self.wish.tuning.base.is_none()
+        if self.request.family.is_none()
+            && self.request.tuning.base.is_none()
             && self.family() != DEFAULT_FAMILY
         {
             notes.push(format!("note: the family is {}, which more agencies allow", self.family()));
@@ -169,7 +173,7 @@ impl<'a> Fitting<'a> {
                 "note: it trains for {rounds} rounds, to fit the agencies' max_rounds"
             ));
         }
-        if self.wish.learning_curve && !self.draws_learning_curve() {
+        if self.request.learning_curve && !self.draws_learning_curve() {
             notes.push("note: it has no learning curve: its target, its study or a policy allows no evaluation".to_owned());
         }
         if self.thresholds.is_some() {
@@ -189,7 +193,7 @@ impl<'a> Fitting<'a> {
     fn render(&self, draft: &Draft) -> Result<String, String> {
         let mut text = self.complete(&draft.to_toml().map_err(|error| error.to_string())?);
         if self.draws_learning_curve() {
-            let (spec, _) = self.settle(&text)?;
+            let (spec, _) = self.resolve_spec(&text)?;
             if spec.evaluation.is_none() {
                 text += &format!(
                     "\n# An eighth of the records is held out to measure the model during training.\n\
@@ -209,16 +213,16 @@ impl<'a> Fitting<'a> {
             study.is_none_or(|status| status.study.operations.contains(&kind))
                 && self.limits.iter().all(lists)
         };
-        self.wish.learning_curve
-            && self.wish.duration.is_none()
+        self.request.learning_curve
+            && self.request.duration.is_none()
             && Operation::usual().into_iter().filter(|kind| kind.is_evaluation()).all(is_allowed)
     }
 
-    /// The job as it would be settled when it is submitted, and the declared records of its agencies.
-    fn settle(&self, text: &str) -> Result<(JobSpec, Vec<u64>), String> {
+    /// Returns the job with its defaults resolved as at submission, and its agencies' declared record counts.
+    fn resolve_spec(&self, text: &str) -> Result<(JobSpec, Vec<u64>), String> {
         let spec = parse(text)?;
         let records = |agency: &String| {
-            let mut entries = dataset_entries(self.scope.entries, &self.wish.dataset);
+            let mut entries = dataset_entries(self.scope.entries, &self.request.dataset);
             let entry = entries.find(|entry| entry.report.agency.as_str() == agency);
             entry.map_or(PLACEHOLDER_RECORDS, |entry| entry.report.declared_records)
         };
@@ -227,7 +231,7 @@ impl<'a> Fitting<'a> {
     }
 
     fn plan(&self, text: &str) -> Result<(JobSpec, Plan), String> {
-        let (spec, declared) = self.settle(text)?;
+        let (spec, declared) = self.resolve_spec(text)?;
         let plan = Plan::expected(&spec, &declared, false);
         Ok((spec, plan.map_err(|error| format!("no job fits the agencies' limits: {error}"))?))
     }
@@ -235,7 +239,8 @@ impl<'a> Fitting<'a> {
     /// Leaves out the features that the study does not name. Returns a warning if the job has to read other columns anyway.
     fn keep_to_study_columns(&self, draft: &mut Draft, text: &str) -> Result<Vec<String>, String> {
         let Some(status) = self.scope.named_study() else { return Ok(Vec::new()) };
-        let mut beside = status.study.uncovered_columns(&parse(text)?, self.wish.person.as_deref());
+        let mut uncovered =
+            status.study.uncovered_columns(&parse(text)?, self.request.person.as_deref());
         let (left_out, short) = (&mut draft.left_out, status.short_hash());
         draft.features.retain(|feature| {
             let (FeatureSpec::Numeric { column, .. } | FeatureSpec::Category { column, .. }) =
@@ -243,10 +248,11 @@ impl<'a> Fitting<'a> {
             else {
                 return true;
             };
-            let Some(at) = beside.iter().position(|name| name.eq_ignore_ascii_case(column)) else {
+            let Some(at) = uncovered.iter().position(|name| name.eq_ignore_ascii_case(column))
+            else {
                 return true;
             };
-            left_out.push((beside.remove(at), format!("study {short} does not name it")));
+            left_out.push((uncovered.remove(at), format!("study {short} does not name it")));
             false
         });
         if draft.features.is_empty() {
@@ -259,7 +265,7 @@ impl<'a> Fitting<'a> {
                 "warning: study {short} does not name {column}: the job waits for data stewards"
             )
         };
-        Ok(beside.into_iter().map(warning).collect())
+        Ok(uncovered.into_iter().map(warning).collect())
     }
 
     fn check_study_operations(&self, plan: &Plan) -> Result<(), String> {
@@ -287,7 +293,8 @@ impl<'a> Fitting<'a> {
     fn shrink_epsilon(&mut self, findings: &[Finding]) -> bool {
         let Some(epsilon) = self.epsilon else { return false };
         let smaller = findings.iter().filter_map(|finding| {
-            let smaller = two_digits(epsilon * finding.epsilon_factor?.min(1.0) * HEADROOM);
+            let smaller =
+                floor_to_two_digits(epsilon * finding.epsilon_factor?.min(1.0) * HEADROOM);
             (smaller >= MIN_EPSILON).then_some((smaller, &finding.agency))
         });
         smaller.min_by(|a, b| a.0.total_cmp(&b.0)).is_some_and(|(smaller, agency)| {
@@ -298,9 +305,10 @@ impl<'a> Fitting<'a> {
         })
     }
 
-    /// An epsilon that the researcher has given is never changed.
+    /// Lowers epsilon to `limit`, unless the researcher has set it explicitly. Returns whether it changed.
     fn lower_epsilon(&mut self, limit: f64, reason: &str) -> bool {
-        let is_lowered = self.wish.epsilon.is_none() && self.epsilon.is_some_and(|own| own > limit);
+        let is_lowered =
+            self.request.epsilon.is_none() && self.epsilon.is_some_and(|own| own > limit);
         if is_lowered {
             (self.epsilon, self.epsilon_reason) = (Some(limit), Some(reason.to_owned()));
         }
@@ -324,9 +332,9 @@ fn parse(text: &str) -> Result<JobSpec, String> {
     JobSpec::from_toml(text).map_err(|error| error.to_string())
 }
 
-/// A study that was not named only shapes the default epsilon.
-fn allowances(wish: &DraftRequest, scope: &Scope<'_>) -> Vec<Allowance> {
-    let study = scope.study.filter(|_| !scope.is_study_implied || wish.epsilon.is_none());
+/// Returns the epsilon limits of the study and the project. An implied study limits only the default epsilon.
+fn allowances(request: &DraftRequest, scope: &Scope<'_>) -> Vec<Allowance> {
+    let study = scope.study.filter(|_| !scope.is_study_implied || request.epsilon.is_none());
     let study = study.map(|status| Allowance {
         name: format!("study {}", status.short_hash()),
         epsilon: status.study.epsilon,
@@ -340,23 +348,26 @@ fn allowances(wish: &DraftRequest, scope: &Scope<'_>) -> Vec<Allowance> {
     study.into_iter().chain(project).collect()
 }
 
-/// Thresholds that meet every limit that so many agencies can meet; `None` if the usual ones do.
+/// Returns thresholds that satisfy every limit attainable with this many agencies, or `None` if the defaults do.
 fn thresholds(limits: &[Limits], agencies: usize) -> Option<SecureAggregationSpec> {
-    let (usual, n) = (SecureAggregationSpec::for_agencies(agencies), u16::try_from(agencies).ok()?);
-    let survivors = limits.iter().map(|limits| limits.min_survivors).filter(|least| *least <= n);
-    let colluders = limits.iter().map(|limits| limits.colluders(n)).filter(|least| *least <= n / 2);
+    let (defaults, n) =
+        (SecureAggregationSpec::for_agencies(agencies), u16::try_from(agencies).ok()?);
+    let survivors =
+        limits.iter().map(|limits| limits.min_survivors).filter(|minimum| *minimum <= n);
+    let colluders =
+        limits.iter().map(|limits| limits.colluders(n)).filter(|minimum| *minimum <= n / 2);
     // A job allows for ceil(fraction * n) colluders, so half an agency less is safe from rounding.
-    let fraction = |least: u16| ((f64::from(least) - 0.5) / f64::from(n) * 1e4).ceil() / 1e4;
+    let fraction = |minimum: u16| ((f64::from(minimum) - 0.5) / f64::from(n) * 1e4).ceil() / 1e4;
     let own = SecureAggregationSpec {
-        min_survivors: survivors.fold(usual.min_survivors, u16::max),
-        corrupt_fraction: colluders.map(fraction).fold(usual.corrupt_fraction, f64::max),
-        ..usual.clone()
+        min_survivors: survivors.fold(defaults.min_survivors, u16::max),
+        corrupt_fraction: colluders.map(fraction).fold(defaults.corrupt_fraction, f64::max),
+        ..defaults.clone()
     };
-    (own != usual).then_some(own)
+    (own != defaults).then_some(own)
 }
 
 /// Rounds down to two significant digits.
-fn two_digits(value: f64) -> f64 {
+fn floor_to_two_digits(value: f64) -> f64 {
     let scale = 10_f64.powf(1.0 - value.log10().floor());
     if scale.is_finite() && scale > 0.0 { (value * scale + 1e-9).floor() / scale } else { 0.0 }
 }

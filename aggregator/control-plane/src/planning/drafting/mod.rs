@@ -151,13 +151,13 @@ impl<'a> Scope<'a> {
 }
 
 fn check_study(status: &StudyStatus, dataset: &str) -> Result<(), String> {
-    let (short, about) = (status.short_hash(), &status.study.dataset);
+    let (short, study_dataset) = (status.short_hash(), &status.study.dataset);
     if status.is_over {
         return Err(format!("study {short} has ended: {}", status.summary()));
     }
-    if !about.eq_ignore_ascii_case(dataset) {
+    if !study_dataset.eq_ignore_ascii_case(dataset) {
         return Err(format!(
-            "study {short} is about the dataset {about}, and the job about {dataset}"
+            "study {short} is about the dataset {study_dataset}, and the job about {dataset}"
         ));
     }
     Ok(())
@@ -171,18 +171,19 @@ fn attempt(
     ask: Ask<'_>,
 ) -> Result<Attempt, String> {
     let entries = scope.entries;
-    let mut own = dataset_entries(entries, &request.dataset).peekable();
-    if own.peek().is_none() {
+    let mut per_agency = dataset_entries(entries, &request.dataset).peekable();
+    if per_agency.peek().is_none() {
         let names = entries.iter().map(|entry| entry.report.dataset.as_str());
-        let meant = nearest(&request.dataset, names).map(|name| format!(" Did you mean {name:?}?"));
+        let suggestion =
+            nearest(&request.dataset, names).map(|name| format!(" Did you mean {name:?}?"));
         return Err(format!(
             "no agency offers a dataset {:?}.{} `aggregator catalogue search` lists the available datasets",
             request.dataset,
-            meant.unwrap_or_default()
+            suggestion.unwrap_or_default()
         ));
     }
     let (mut notes, mut cards) = (Vec::new(), Vec::new());
-    for entry in own {
+    for entry in per_agency {
         let agency = entry.report.agency.as_str();
         let why = match &entry.card {
             Some(card) => {
@@ -229,7 +230,7 @@ fn attempt(
         return Ok(Attempt::Fits(fitting.complete(&draft.to_toml()), notes.collect()));
     }
     let columns = group_columns(cards.iter().map(|(agency, _, card)| (*agency, *card)));
-    let is = |key: &str, name: &str| key == name.to_lowercase();
+    let is_column = |key: &str, name: &str| key == name.to_lowercase();
     if let Some(name) =
         request.ignore.iter().find(|name| !columns.contains_key(&name.to_lowercase()))
     {
@@ -237,30 +238,30 @@ fn attempt(
     }
     let (mut features, mut left_out) = (Vec::new(), Vec::new());
     let (mut target, mut duration, mut exposure) = (None, None, None);
-    for (key, (name, own)) in &columns {
-        let joined = if own.len() < cards.len() {
-            Err(describe_missing_column(own, &cards))
+    for (key, (name, per_agency)) in &columns {
+        let merged = if per_agency.len() < cards.len() {
+            Err(describe_missing_column(per_agency, &cards))
         } else {
-            merge_columns(own)
+            merge_columns(per_agency)
         };
-        let named = |why: String| format!("column {name:?}: {why}");
-        if is(key, &request.target) {
-            target = Some((*name, joined.map_err(named)?));
-        } else if request.duration.as_ref().is_some_and(|duration| is(key, duration)) {
-            duration = Some((*name, joined.map_err(named)?));
-        } else if request.person.as_ref().is_some_and(|person| is(key, person)) {
+        let column_error = |why: String| format!("column {name:?}: {why}");
+        if is_column(key, &request.target) {
+            target = Some((*name, merged.map_err(column_error)?));
+        } else if request.duration.as_ref().is_some_and(|duration| is_column(key, duration)) {
+            duration = Some((*name, merged.map_err(column_error)?));
+        } else if request.person.as_ref().is_some_and(|person| is_column(key, person)) {
             left_out.push(((*name).to_owned(), "identifies the person".to_owned()));
-        } else if request.exposure.as_ref().is_some_and(|exposure| is(key, exposure)) {
-            exposure = Some((*name, joined.map_err(named)?));
+        } else if request.exposure.as_ref().is_some_and(|exposure| is_column(key, exposure)) {
+            exposure = Some((*name, merged.map_err(column_error)?));
             left_out.push(((*name).to_owned(), "holds the exposure".to_owned()));
-        } else if request.ignore.iter().any(|ignored| is(key, ignored)) {
+        } else if request.ignore.iter().any(|ignored| is_column(key, ignored)) {
             left_out.push(((*name).to_owned(), "is ignored on request".to_owned()));
         } else if !request.columns.is_empty()
-            && !request.columns.iter().any(|chosen| is(key, chosen))
+            && !request.columns.iter().any(|chosen| is_column(key, chosen))
         {
             left_out.push(((*name).to_owned(), "was not chosen".to_owned()));
         } else {
-            match joined {
+            match merged {
                 Ok(column) => features.push(feature(name, column)),
                 Err(why) => left_out.push(((*name).to_owned(), why)),
             }
@@ -328,9 +329,9 @@ fn exclusion_reason(card: &DatasetCard, request: &DraftRequest) -> Option<String
     match card.columns.iter().find(target) {
         None => {
             let names = card.columns.iter().filter(|(_, column)| !column.hidden);
-            let meant = nearest(&request.target, names.map(|(name, _)| name.as_str()));
-            let meant = meant.map(|name| format!(", but {name:?}")).unwrap_or_default();
-            return Some(format!("its card does not describe {:?}{meant}", request.target));
+            let suggestion = nearest(&request.target, names.map(|(name, _)| name.as_str()));
+            let suggestion = suggestion.map(|name| format!(", but {name:?}")).unwrap_or_default();
+            return Some(format!("its card does not describe {:?}{suggestion}", request.target));
         }
         Some((_, column)) if column.hidden => {
             return Some(format!("it hides {:?}", request.target));
@@ -354,19 +355,19 @@ fn group_columns<'a>(
     let mut columns = ColumnDescriptions::new();
     for (agency, card) in cards {
         for (name, column) in &card.columns {
-            let (_, own) = columns.entry(name.to_lowercase()).or_insert((name, Vec::new()));
-            own.push((agency, column));
+            let (_, per_agency) = columns.entry(name.to_lowercase()).or_insert((name, Vec::new()));
+            per_agency.push((agency, column));
         }
     }
     columns
 }
 
 fn describe_missing_column(
-    own: &[(&str, &ColumnCard)],
+    per_agency: &[(&str, &ColumnCard)],
     cards: &[(&str, u64, &DatasetCard)],
 ) -> String {
     let others = cards.iter().map(|(agency, ..)| *agency);
-    let others = others.filter(|agency| own.iter().all(|(known, _)| known != agency));
+    let others = others.filter(|agency| per_agency.iter().all(|(known, _)| known != agency));
     format!("not on the card of {}", others.collect::<Vec<_>>().join(", "))
 }
 

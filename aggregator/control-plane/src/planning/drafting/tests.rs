@@ -36,14 +36,14 @@ fn entry(agency: &str, columns: Option<&str>, unit: &str) -> Entry {
     Entry { report, card }
 }
 
-fn wish(target: &str) -> DraftRequest {
+fn draft_request(target: &str) -> DraftRequest {
     let (dataset, family) = ("Flights".into(), Some("mlp".into()));
     DraftRequest { dataset, target: target.into(), family, ..DraftRequest::default() }
 }
 
 /// Drafts the job without a terminal.
-fn write(wish: &DraftRequest, entries: &[Entry]) -> Result<(String, Vec<String>), String> {
-    super::write(wish, &Scope { entries, ..Scope::default() }, &mut |_| None)
+fn write(request: &DraftRequest, entries: &[Entry]) -> Result<(String, Vec<String>), String> {
+    super::write(request, &Scope { entries, ..Scope::default() }, &mut |_| None)
 }
 
 fn port(values: &str) -> String {
@@ -51,12 +51,12 @@ fn port(values: &str) -> String {
 }
 
 #[test]
-fn a_time_to_an_event_is_told_apart_up_to_the_longest_that_agencies_publish() {
+fn survival_intervals_end_at_the_published_maximum_duration() {
     let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&port("\"EWR\"")), "record"));
     let with = |duration: &str| DraftRequest {
         duration: Some(duration.into()),
         family: Some("trees".into()),
-        ..wish("late")
+        ..draft_request("late")
     };
     let job = JobSpec::from_toml(&write(&with("Distance"), &entries).unwrap().0).unwrap();
     assert_eq!(job.data.label.duration.as_deref(), Some("distance"));
@@ -83,7 +83,7 @@ fn the_job_has_the_bounds_and_values_that_agencies_publish() {
         entry("wn", None, "record"),
         entry("b6", Some(""), "person"),
     ];
-    let (text, notes) = write(&wish("late"), &entries).unwrap();
+    let (text, notes) = write(&draft_request("late"), &entries).unwrap();
     let job = JobSpec::from_toml(&text).unwrap();
     assert_eq!(
         (job.dataset.as_str(), job.agencies.as_slice()),
@@ -112,31 +112,33 @@ fn the_job_has_the_bounds_and_values_that_agencies_publish() {
 }
 
 #[test]
-fn too_few_agencies_are_told_why() {
+fn drafting_errors_give_the_reason() {
     let entries = ["ua", "dl"].map(|agency| entry(agency, Some(""), "record"));
-    let error = write(&wish("late"), &entries).unwrap_err();
+    let error = write(&draft_request("late"), &entries).unwrap_err();
     assert!(error.starts_with("2 agencies describe \"late\""), "{error}");
     let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&port("\"x\"")), "record"));
-    let error = write(&wish("lat"), &entries).unwrap_err();
+    let error = write(&draft_request("lat"), &entries).unwrap_err();
     assert!(error.contains("ua: its card does not describe \"lat\", but \"Late\""), "{error}");
-    let other = DraftRequest { dataset: "flihgts".into(), ..wish("late") };
+    let other = DraftRequest { dataset: "flihgts".into(), ..draft_request("late") };
     let error = write(&other, &entries).unwrap_err();
     assert!(error.contains("no agency offers") && error.contains("mean \"flights\"?"), "{error}");
-    assert!(write(&wish("tail"), &entries).unwrap_err().contains("it hides"));
+    assert!(write(&draft_request("tail"), &entries).unwrap_err().contains("it hides"));
     assert!(
-        write(&wish("port"), &entries).unwrap_err().contains("classification needs at least two")
+        write(&draft_request("port"), &entries)
+            .unwrap_err()
+            .contains("classification needs at least two")
     );
-    assert!(write(&wish("day"), &entries).unwrap_err().contains("holds dates"));
+    assert!(write(&draft_request("day"), &entries).unwrap_err().contains("holds dates"));
 }
 
 #[test]
-fn numbers_may_be_counts_in_an_exposure() {
+fn exposure_makes_a_numeric_target_a_count() {
     let hours = "[columns.hours]\nnumber = { min = 0, max = 12 }\n";
     let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(hours), "record"));
     let label = |target: &str, kind, exposure: Option<&str>| {
         let exposure = exposure.map(str::to_owned);
-        let wish = DraftRequest { kind, exposure, ..wish(target) };
-        write(&wish, &entries).map(|(text, _)| JobSpec::from_toml(&text).unwrap().data)
+        let request = DraftRequest { kind, exposure, ..draft_request(target) };
+        write(&request, &entries).map(|(text, _)| JobSpec::from_toml(&text).unwrap().data)
     };
     let found = label("distance", None, None).unwrap();
     assert_eq!(found.label.values, LabelValues::Number { min: 50.0, max: 5000.0 });
@@ -158,8 +160,10 @@ fn the_event_does_not_depend_on_the_order_of_values_on_the_cards() {
         let status = format!("[columns.status]\ncategory = {{ values = [{values}] }}\n");
         let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&status), "record"));
         let (duration, event) = (Some("distance".into()), named.map(str::to_owned));
-        let (text, notes) =
-            write(&DraftRequest { duration, event, family: None, ..wish("status") }, &entries)?;
+        let (text, notes) = write(
+            &DraftRequest { duration, event, family: None, ..draft_request("status") },
+            &entries,
+        )?;
         let label = JobSpec::from_toml(&text).unwrap().data.label;
         let LabelValues::Binary { positive, .. } = label.values else { panic!() };
         assert!(notes.concat().contains(&format!("The event is {positive:?}")), "{notes:?}");
@@ -175,8 +179,11 @@ fn the_event_does_not_depend_on_the_order_of_values_on_the_cards() {
 #[test]
 fn decisions_are_printed_with_the_options_that_change_them() {
     let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&port("'x'")), "record"));
-    let asked =
-        DraftRequest { positive: Some("0".into()), ignore: vec!["PORT".into()], ..wish("late") };
+    let asked = DraftRequest {
+        positive: Some("0".into()),
+        ignore: vec!["PORT".into()],
+        ..draft_request("late")
+    };
     let (text, notes) = write(&asked, &entries).unwrap();
     for line in [
         "The target \"Late\" is learned as two classes.",
@@ -187,19 +194,19 @@ fn decisions_are_printed_with_the_options_that_change_them() {
         assert!(notes.iter().any(|note| note == line), "{line}: {notes:?}");
     }
     assert_eq!(JobSpec::from_toml(&text).unwrap().data.bounds_from, BoundsFrom::Public);
-    let unknown = DraftRequest { ignore: vec!["prot".into()], ..wish("late") };
+    let unknown = DraftRequest { ignore: vec!["prot".into()], ..draft_request("late") };
     assert!(write(&unknown, &entries).unwrap_err().contains("--ignore"));
 }
 
 #[test]
-fn a_base_makes_a_tuning_job_that_is_still_to_be_pinned() {
+fn base_model_yields_an_unpinned_fine_tuning_job() {
     let entries = ["ua", "dl", "aa"].map(|agency| entry(agency, Some(&port("\"x\"")), "record"));
     let tuning = Tuning {
         base: Some("maker/model".into()),
         prompt: Some("{late}: ".into()),
         ..Tuning::default()
     };
-    let (text, notes) = write(&DraftRequest { tuning, ..wish("port") }, &entries).unwrap();
+    let (text, notes) = write(&DraftRequest { tuning, ..draft_request("port") }, &entries).unwrap();
     for line in [
         "base = \"maker/model\"",
         "prompt = \"{late}: \"",
@@ -212,7 +219,7 @@ fn a_base_makes_a_tuning_job_that_is_still_to_be_pinned() {
 }
 
 /// Entries of five agencies, of which the first ones publish these limits.
-fn publishing(limits: &[Limits]) -> [Entry; 5] {
+fn entries_with_limits(limits: &[Limits]) -> [Entry; 5] {
     let mut entries = ["ua", "aa", "b6", "wn", "dl"]
         .map(|agency| entry(agency, Some(&port("'x', 'y'")), "record"));
     for (entry, limits) in entries.iter_mut().zip(limits) {
@@ -222,8 +229,8 @@ fn publishing(limits: &[Limits]) -> [Entry; 5] {
 }
 
 /// Drafts a job and asserts that no refusal is forecast.
-fn accepted(wish: &DraftRequest, scope: &Scope<'_>) -> (JobSpec, String) {
-    let (text, notes) = super::write(wish, scope, &mut |_| None).unwrap();
+fn accepted(request: &DraftRequest, scope: &Scope<'_>) -> (JobSpec, String) {
+    let (text, notes) = super::write(request, scope, &mut |_| None).unwrap();
     let spec = JobSpec::from_toml(&text).unwrap();
     let declared = vec![20_000; spec.agencies.len()];
     let spec = spec.with_resolved_defaults(&declared);
@@ -234,15 +241,16 @@ fn accepted(wish: &DraftRequest, scope: &Scope<'_>) -> (JobSpec, String) {
 
 #[test]
 fn a_draft_keeps_within_the_strictest_of_each_published_limit() {
-    let entries = publishing(&[
+    let entries = entries_with_limits(&[
         Limits { max_epsilon_per_job: 1.0, max_delta: 1e-8, ..generous() },
         Limits { max_rounds: 12, ..generous() },
         Limits { min_survivors: 5, min_colluders: 2, ..generous() },
     ]);
     let scope = Scope { entries: &entries, ..Scope::default() };
     for (family, learning_curve) in [("trees", false), ("mlp", true)] {
-        let wish = DraftRequest { family: Some(family.into()), learning_curve, ..wish("late") };
-        let (job, notes) = accepted(&wish, &scope);
+        let request =
+            DraftRequest { family: Some(family.into()), learning_curve, ..draft_request("late") };
+        let (job, notes) = accepted(&request, &scope);
         assert_eq!(
             (job.agencies.len(), job.privacy.epsilon, job.privacy.delta),
             (5, Some(1.0), 1e-8)
@@ -251,8 +259,10 @@ fn a_draft_keeps_within_the_strictest_of_each_published_limit() {
         assert!(notes.contains("max_rounds") && notes.contains("max_epsilon_per_job"), "{notes}");
     }
     // An epsilon that was asked for stays.
-    let (job, notes) =
-        accepted(&DraftRequest { epsilon: Some(EpsilonTarget(Some(1.5))), ..wish("late") }, &scope);
+    let (job, notes) = accepted(
+        &DraftRequest { epsilon: Some(EpsilonTarget(Some(1.5))), ..draft_request("late") },
+        &scope,
+    );
     assert_eq!((job.agencies.len(), job.privacy.epsilon), (3, Some(1.5)), "{notes}");
     assert!(notes.contains("without ua: the job plans") && notes.contains("without b6"), "{notes}");
 }
@@ -260,28 +270,31 @@ fn a_draft_keeps_within_the_strictest_of_each_published_limit() {
 #[test]
 fn a_draft_fits_the_remaining_budget_and_leaves_out_agencies_without_any() {
     let only_mlp = Limits { model_families: vec!["mlp".into()], ..generous() };
-    let entries = publishing(&[with_remaining(0.0, false), with_remaining(0.01, false), only_mlp]);
+    let entries =
+        entries_with_limits(&[with_remaining(0.0, false), with_remaining(0.01, false), only_mlp]);
     let scope = Scope { entries: &entries, ..Scope::default() };
-    let (job, notes) = accepted(&DraftRequest { family: None, ..wish("late") }, &scope);
+    let (job, notes) = accepted(&DraftRequest { family: None, ..draft_request("late") }, &scope);
     assert_eq!((job.agencies.len(), job.model.policy_name()), (4, "mlp"), "{notes}");
     assert!((0.4..1.0).contains(&job.privacy.epsilon.unwrap()), "{notes}");
     let error =
-        write(&wish("late"), &publishing(&vec![with_remaining(0.0, false); 3])).unwrap_err();
+        write(&draft_request("late"), &entries_with_limits(&vec![with_remaining(0.0, false); 3]))
+            .unwrap_err();
     assert!(error.contains("would accept the job") && error.contains("0.0 % is left"), "{error}");
 }
 
 #[test]
 fn a_draft_keeps_to_its_study() {
-    let (entries, mut status) = (publishing(&[]), approved(&["ua", "aa", "b6"]));
+    let (entries, mut status) = (entries_with_limits(&[]), approved(&["ua", "aa", "b6"]));
     (status.study.epsilon, status.study.columns) = (1.0, vec!["late".into(), "Distance".into()]);
     let scope = Scope { entries: &entries, study: Some(&status), ..Scope::default() };
-    let (job, notes) = accepted(&wish("late"), &scope);
+    let (job, notes) = accepted(&draft_request("late"), &scope);
     assert_eq!((job.study.as_ref(), job.privacy.epsilon), (Some(&status.hash), Some(0.9)));
     assert_eq!((job.agencies.len(), job.data.features.len()), (4, 1), "{notes}");
     assert!(notes.contains("without dl: study 777777777777 is refused"), "{notes}");
-    let (job, _) = accepted(&wish("late"), &Scope { is_study_implied: true, ..scope });
+    let (job, _) = accepted(&draft_request("late"), &Scope { is_study_implied: true, ..scope });
     assert_eq!((job.study, job.privacy.epsilon, job.agencies.len()), (None, Some(0.9), 5));
-    let too_much = DraftRequest { epsilon: Some(EpsilonTarget(Some(2.0))), ..wish("late") };
+    let too_much =
+        DraftRequest { epsilon: Some(EpsilonTarget(Some(2.0))), ..draft_request("late") };
     assert!(
         super::write(&too_much, &scope, &mut |_| None).unwrap_err().contains("allows epsilon 1,")
     );

@@ -10,11 +10,11 @@ use tributary_job::catalogue::Budget;
 /// Prices one job, once for each distinct budget.
 pub(super) struct Pricer<'a> {
     privacy: Option<&'a JobPrivacy>,
-    /// By the bits of a budget's epsilon and delta.
+    /// Cached prices, keyed by the bit patterns of a budget's epsilon and delta.
     prices: BTreeMap<(u64, u64), Option<(AccountTerms, Spent)>>,
 }
 
-/// A job together with earlier ones.
+/// The composed cost of a job and earlier jobs.
 pub(super) struct Total {
     /// Their epsilon at the budget's delta.
     pub(super) epsilon: f64,
@@ -33,7 +33,7 @@ impl<'a> Pricer<'a> {
         Some(terms.share_of_remaining(&Spent::default(), &cost))
     }
 
-    /// The job on top of `earlier`, which is mu squared of Gaussian differential privacy.
+    /// Composes the job's cost with `earlier`, which is mu squared of Gaussian differential privacy.
     pub(super) fn total(&mut self, budget: Budget, earlier: f64, limit: f64) -> Option<Total> {
         let (terms, cost) = self.price(budget)?;
         if earlier <= 0.0 {

@@ -18,10 +18,11 @@ use crate::catalogue::Entry;
 use crate::jobs::open_settings::short_list;
 
 /// The budget that is assumed where an agency publishes none: the default of `dataset add`.
-const USUAL_BUDGET: Budget = Budget { epsilon: 4.0, delta: 1e-6, remaining: None };
+const DEFAULT_BUDGET: Budget = Budget { epsilon: 4.0, delta: 1e-6, remaining: None };
 
-/// A budget at whose delta every job looks cheap. What exceeds a limit even there is refused by any sensible agency.
-const LENIENT_BUDGET: Budget = Budget { delta: 1e-4, ..USUAL_BUDGET };
+/// A budget with a large delta, which gives a lower bound on a job's epsilon. A job that exceeds a limit even at this
+/// delta is refused by any sensible agency.
+const LENIENT_BUDGET: Budget = Budget { delta: 1e-4, ..DEFAULT_BUDGET };
 
 /// Relative error of a price: an agency's account may have been lowered, or the job may get an older manifest version.
 const TOLERANCE: f64 = 1e-3;
@@ -29,11 +30,11 @@ const TOLERANCE: f64 = 1e-3;
 /// The epsilon that all jobs of a study or a project may take together.
 #[derive(Debug, Clone)]
 pub struct Allowance {
-    /// Its name for people, such as `study 0123456789ab`.
+    /// The display name, such as `study 0123456789ab`.
     pub name: String,
     /// The limit.
     pub epsilon: f64,
-    /// What its other jobs have taken.
+    /// The budget that the study's or project's other jobs have spent.
     pub spending: Spending,
 }
 
@@ -66,23 +67,29 @@ pub fn findings(
             entry.report.agency.as_str() == agency && entry.report.dataset.as_str() == spec.dataset
         });
         let limits = entry.and_then(Entry::limits);
-        let mut own = Vec::new();
-        own.extend(entry.and_then(|entry| other_unit(spec, entry)).map(Finding::certain));
+        let mut agency_findings = Vec::new();
+        agency_findings.extend(
+            entry.and_then(|entry| privacy_unit_mismatch(spec, entry)).map(Finding::certain),
+        );
         if let Some(limits) = &limits {
             let violations = limits.violations(spec, plan, epsilon).into_iter();
-            own.extend(
+            agency_findings.extend(
                 violations.map(|one| Finding::certain(format!("{} ({})", one.text, one.key))),
             );
-            own.extend(over_budget(&mut pricer, limits));
+            agency_findings.extend(over_budget(&mut pricer, limits));
         }
-        // A node that is away may come back with another policy.
+        // A disconnected node may reconnect with a different policy.
         let is_away = entry.is_some_and(|entry| entry.report.away);
-        own.iter_mut().for_each(|finding| finding.is_certain &= !is_away);
+        agency_findings.iter_mut().for_each(|finding| finding.is_certain &= !is_away);
         let budget = limits.and_then(|limits| limits.budget);
-        own.extend(
+        agency_findings.extend(
             allowances.iter().filter_map(|one| over_allowance(&mut pricer, one, agency, budget)),
         );
-        all.extend(own.into_iter().map(|finding| Finding { agency: agency.clone(), ..finding }));
+        all.extend(
+            agency_findings
+                .into_iter()
+                .map(|finding| Finding { agency: agency.clone(), ..finding }),
+        );
     }
     all
 }
@@ -94,8 +101,8 @@ pub fn lines<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<String> {
     groups.map(|(text, agencies)| format!("at {}: {text}", short_list(&agencies))).collect()
 }
 
-/// The agencies whose published limits refuse a job, each with the reason. Refusals by policy come alone, if there are any,
-/// because they do not change as budgets are spent.
+/// Returns the agencies whose published limits refuse a job, each with the reason. If there are policy refusals, only
+/// those are returned, because they do not change as budgets are spent.
 pub fn refusing(spec: &JobSpec, plan: &Plan, entries: &[Entry]) -> Vec<(String, String)> {
     let mut found = findings(spec, plan, entries, &[]);
     found.retain(|finding| finding.is_certain);
@@ -118,18 +125,22 @@ impl Finding {
     }
 }
 
-/// A budget pays only for jobs that protect the same unit.
-fn other_unit(spec: &JobSpec, entry: &Entry) -> Option<String> {
-    let theirs = entry.card.as_ref()?.facts.unit.as_str();
-    let ours = match spec.unit() {
+/// Returns a refusal text if the job's privacy unit differs from that of the agency's budget.
+fn privacy_unit_mismatch(spec: &JobSpec, entry: &Entry) -> Option<String> {
+    let budget_unit = entry.card.as_ref()?.facts.unit.as_str();
+    let job_unit = match spec.unit() {
         Unit::Record => "record",
         Unit::Person => "person",
         Unit::Silo => "silo",
     };
     // Whether a job protects windows of a text depends on the manifest's version.
-    (spec.privacy.mode.is_private() && theirs != ours && theirs != "window").then(|| {
-        format!("the budget protects each {theirs}, and the job each {ours} (privacy.mode)")
-    })
+    (spec.privacy.mode.is_private() && budget_unit != job_unit && budget_unit != "window").then(
+        || {
+            format!(
+                "the budget protects each {budget_unit}, and the job each {job_unit} (privacy.mode)"
+            )
+        },
+    )
 }
 
 fn over_budget(pricer: &mut Pricer<'_>, limits: &Limits) -> Option<Finding> {
@@ -170,12 +181,12 @@ fn over_allowance(
 ) -> Option<Finding> {
     let (at_least, estimate) = spending.at(agency);
     let Total { epsilon, factor } =
-        pricer.total(budget.unwrap_or(USUAL_BUDGET), estimate, *limit)?;
+        pricer.total(budget.unwrap_or(DEFAULT_BUDGET), estimate, *limit)?;
     if epsilon <= *limit {
         return None;
     }
-    let least = pricer.total(budget.unwrap_or(LENIENT_BUDGET), at_least, *limit)?.epsilon;
+    let min_epsilon = pricer.total(budget.unwrap_or(LENIENT_BUDGET), at_least, *limit)?.epsilon;
     let what = if estimate > 0.0 { "its jobs with this one count" } else { "this job counts" };
     let text = format!("{name} allows epsilon {limit}, and {what} as about {epsilon:.3}");
-    Some(Finding::too_costly(&text, least > limit * (1.0 + TOLERANCE), factor))
+    Some(Finding::too_costly(&text, min_epsilon > limit * (1.0 + TOLERANCE), factor))
 }

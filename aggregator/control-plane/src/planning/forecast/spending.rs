@@ -25,18 +25,18 @@ impl Spending {
     ///
     /// # Errors
     /// From the store.
-    pub async fn of_study(view: &View, hash: &str) -> Result<Self, StoreError> {
+    pub async fn for_study(view: &View, hash: &str) -> Result<Self, StoreError> {
         let jobs = view.jobs_containing(hash).await?;
-        Ok(Self::of_jobs(&jobs, |spec| spec.study.as_deref() == Some(hash)))
+        Ok(Self::from_jobs(&jobs, |spec| spec.study.as_deref() == Some(hash)))
     }
 
     /// Estimates the spending of a project on one of its datasets.
     ///
     /// # Errors
     /// From the store.
-    pub async fn of_project(view: &View, name: &str, dataset: &str) -> Result<Self, StoreError> {
+    pub async fn for_project(view: &View, name: &str, dataset: &str) -> Result<Self, StoreError> {
         let jobs = view.jobs_containing(&format!("project = \"{name}\"")).await?;
-        Ok(Self::of_jobs(&jobs, |spec| {
+        Ok(Self::from_jobs(&jobs, |spec| {
             spec.project.as_deref() == Some(name) && spec.dataset == dataset
         }))
     }
@@ -46,10 +46,10 @@ impl Spending {
         self.0.get(agency).copied().unwrap_or_default()
     }
 
-    fn of_jobs(jobs: &[StoredJob], counts: impl Fn(&JobSpec) -> bool) -> Self {
+    fn from_jobs(jobs: &[StoredJob], is_included: impl Fn(&JobSpec) -> bool) -> Self {
         let mut spending = Self::default();
         for job in jobs {
-            let Some(spec) = job.spec().ok().filter(|spec| counts(spec)) else { continue };
+            let Some(spec) = job.spec().ok().filter(|spec| is_included(spec)) else { continue };
             let progress: Progress = serde_json::from_str(&job.progress).unwrap_or_default();
             let planned = planned_cost(spec, progress.rounds);
             let (at_least, estimate) = if matches!(job.state, JobState::Done | JobState::Failed) {
@@ -68,7 +68,8 @@ impl Spending {
     }
 }
 
-/// A training job that gives its noise and no epsilon counts as nothing, because pricing each one again would be slow.
+/// Returns a job's planned cost as mu squared. A training job that sets a noise multiplier instead of an epsilon counts
+/// as zero, because accounting for each one again would be slow.
 fn planned_cost(spec: &JobSpec, rounds: u32) -> f64 {
     match (&spec.query, spec.privacy.epsilon) {
         _ if !spec.privacy.mode.is_private() => 0.0,

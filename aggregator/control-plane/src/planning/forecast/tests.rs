@@ -1,4 +1,4 @@
-//! Refusals that are foreseen, and who sees a remaining budget.
+//! Tests of forecast refusals and of the visibility of remaining budgets.
 
 use tributary_job::catalogue::Remaining;
 use tributary_secagg::Identity;
@@ -37,14 +37,14 @@ fn entry(agency: &str, limits: &Limits) -> Entry {
     })
 }
 
-fn found(entries: &[Entry], allowances: &[Allowance]) -> Vec<Finding> {
+fn forecast(entries: &[Entry], allowances: &[Allowance]) -> Vec<Finding> {
     let spec = JobSpec::from_toml(JOB).unwrap().with_resolved_defaults(&[1000; 3]);
     findings(&spec, &Plan::expected(&spec, &[1000; 3], false).unwrap(), entries, allowances)
 }
 
 #[test]
 fn every_broken_limit_is_named_once_with_its_agencies() {
-    assert_eq!(found(&[entry("nih", &generous())], &[]), []);
+    assert_eq!(forecast(&[entry("nih", &generous())], &[]), []);
     let strict = Limits {
         project_required: true,
         modes: vec!["person".into()],
@@ -59,25 +59,25 @@ fn every_broken_limit_is_named_once_with_its_agencies() {
         ..with_remaining(0.001, false)
     };
     let mut entries = [entry("nih", &strict), entry("va", &generous()), entry("doe", &strict)];
-    let all = found(&entries, &[]);
-    let said = lines(all.iter());
+    let all = forecast(&entries, &[]);
+    let messages = lines(all.iter());
     let keys = "project_required modes model_families operations max_rounds max_parameters min_survivors \
                 min_colluders max_delta max_epsilon_per_job budget";
-    assert_eq!(said.len(), keys.split(' ').count(), "{said:#?}");
-    for (line, key) in said.iter().zip(keys.split(' ')) {
+    assert_eq!(messages.len(), keys.split(' ').count(), "{messages:#?}");
+    for (line, key) in messages.iter().zip(keys.split(' ')) {
         assert!(line.starts_with("at nih, doe: ") && line.contains(key), "{key}: {line}");
     }
     assert!(all.iter().all(|finding| finding.is_certain));
     entries[0].report.away = true;
-    assert!(found(&entries, &[]).iter().all(|one| one.is_certain == (one.agency == "doe")));
+    assert!(forecast(&entries, &[]).iter().all(|one| one.is_certain == (one.agency == "doe")));
 }
 
 #[test]
-fn a_study_is_exceeded_certainly_only_where_the_agency_cannot_count_otherwise() {
+fn study_overrun_is_certain_only_if_the_lower_bound_exceeds_the_limit() {
     let certainties = |epsilon, spent: (f64, f64)| -> Vec<bool> {
         let spending = Spending([("nih".to_owned(), spent)].into());
         let study = Allowance { name: "study 1234".into(), epsilon, spending };
-        let all = found(&[entry("nih", &generous())], &[study]);
+        let all = forecast(&[entry("nih", &generous())], &[study]);
         all.iter().map(|finding| finding.is_certain).collect()
     };
     assert_eq!(certainties(1.0, (0.0, 0.0)), [true; 3]);

@@ -28,7 +28,7 @@ pub fn build_charts(query: &QuerySpec, answer: &Answer) -> Vec<(usize, Chart)> {
     let groupings = groupings(query);
     let axis = axis(query, answer, &groupings);
     let groups = groups(answer, &groupings, axis.as_ref());
-    let by = grouping_suffix(&groupings);
+    let title_suffix = grouping_suffix(&groupings);
     let figures = |at: usize| answer.rows.iter().filter_map(move |row| figure(row, at));
     // In a noisy answer, a column without intervals is derived from the group labels and gets no chart.
     let has_interval = |at: usize| figures(at).any(|figure| figure.within.is_some());
@@ -36,7 +36,7 @@ pub fn build_charts(query: &QuerySpec, answer: &Answer) -> Vec<(usize, Chart)> {
     let chart = |(at, name): (usize, &String)| {
         let marks = groups.iter().zip(figures(at)).map(|(group, figure)| mark(group, figure));
         let axis = axis.as_ref().map(|(grouping, _)| grouping.name.to_owned()).unwrap_or_default();
-        (at, Chart { marks: marks.collect(), ..Chart::new(format!("{name}{by}"), &axis) })
+        (at, Chart { marks: marks.collect(), ..Chart::new(format!("{name}{title_suffix}"), &axis) })
     };
     let columns = answer.columns.iter().enumerate();
     let charts = columns.filter(|(at, _)| !is_noisy || has_interval(*at)).map(chart);
@@ -49,8 +49,8 @@ pub fn title(query: &QuerySpec) -> String {
         query.answer.columns.iter().filter(|one| !matches!(one.formula, Formula::Group(_)));
     let figures: Vec<&str> = figures.map(|output| output.name.as_str()).collect();
     let figures = if figures.is_empty() { "Groups".to_owned() } else { figures.join(", ") };
-    let some = if query.filter.is_some() { ", of some rows" } else { "" };
-    printable(&format!("{figures}{}{some}", grouping_suffix(&groupings(query))))
+    let filter_suffix = if query.filter.is_some() { ", of some rows" } else { "" };
+    printable(&format!("{figures}{}{filter_suffix}", grouping_suffix(&groupings(query))))
 }
 
 fn grouping_suffix(groupings: &[Grouping<'_>]) -> String {
@@ -116,13 +116,13 @@ fn axis<'a>(query: &QuerySpec, answer: &Answer, groupings: &'a [Grouping<'a>]) -
     if is_ranking || groupings.len() < query.groups.len() {
         return None;
     }
-    let along = groupings.iter().filter_map(|grouping| {
-        let places = axis_positions(query, grouping.key)?;
+    let candidates = groupings.iter().filter_map(|grouping| {
+        let positions = axis_positions(query, grouping.key)?;
         let shown = answer.rows.iter().map(|row| group_label(row, grouping));
-        let shown: BTreeSet<String> = shown.filter(|name| places.contains_key(name)).collect();
-        (shown.len() >= MIN_LINE_POINTS).then_some((shown.len(), (grouping, places)))
+        let shown: BTreeSet<String> = shown.filter(|name| positions.contains_key(name)).collect();
+        (shown.len() >= MIN_LINE_POINTS).then_some((shown.len(), (grouping, positions)))
     });
-    along.max_by_key(|(shown, _)| *shown).map(|(_, axis)| axis)
+    candidates.max_by_key(|(shown, _)| *shown).map(|(_, axis)| axis)
 }
 
 /// Returns the axis position of each group of a key, or `None` if the groups are unordered.
@@ -130,7 +130,7 @@ fn axis_positions(query: &QuerySpec, key: &Key) -> Option<BTreeMap<String, AxisP
     let labels = (0..key.cells(&query.columns)).map(|cell| (cell, key.label(cell, &query.columns)));
     let labels = labels.filter(|(_, label)| !matches!(label, Label::Missing | Label::Others));
     let mut is_code = false;
-    let place = |(cell, label): (usize, Label)| {
+    let position = |(cell, label): (usize, Label)| {
         let at = match (key, &label) {
             (_, Label::Number(number)) => *number,
             // A day, or another unit of time.
@@ -146,7 +146,7 @@ fn axis_positions(query: &QuerySpec, key: &Key) -> Option<BTreeMap<String, AxisP
         };
         Some((at, show::format_label(&label)))
     };
-    let mut all: Vec<(f64, String)> = labels.map(place).collect::<Option<_>>()?;
+    let mut all: Vec<(f64, String)> = labels.map(position).collect::<Option<_>>()?;
     all.sort_by(|a, b| a.0.total_cmp(&b.0));
     let steps = all.iter().zip(all.iter().skip(1)).map(|(a, b)| (b.0 - a.0) as i64);
     if is_code && (all.len() < MIN_AXIS_CATEGORIES || steps.collect::<BTreeSet<_>>().len() > 1) {
@@ -174,8 +174,8 @@ fn groups(answer: &Answer, groupings: &[Grouping<'_>], axis: Option<&Axis<'_>>) 
         let rest = groupings.iter().filter(|grouping| grouping.index != first.index && !is_others);
         let series =
             rest.map(|grouping| qualified_label(row, grouping)).collect::<Vec<_>>().join(", ");
-        let place = axis.and_then(|(_, places)| places.get(&group).copied());
-        Mark { group, series, position: place, ..Mark::default() }
+        let position = axis.and_then(|(_, positions)| positions.get(&group).copied());
+        Mark { group, series, position, ..Mark::default() }
     };
     let mut marks: Vec<Mark> = answer.rows.iter().map(mark).collect();
     // Use headings only if each heading's rows are consecutive and some heading has several.

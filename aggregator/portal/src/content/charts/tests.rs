@@ -9,7 +9,7 @@ fn listed(column: &str) -> Key {
 }
 
 /// A count by these keys, and an answer with every group that they list, in their order.
-fn asked(groups: Vec<Key>) -> (QuerySpec, Answer) {
+fn count_query(groups: Vec<Key>) -> (QuerySpec, Answer) {
     let text = |values: &str| Column::Text { values: values.split(' ').map(Into::into).collect() };
     let part = TimePart::Unit(TimeUnit::Month);
     let columns = BTreeMap::from([
@@ -55,14 +55,14 @@ fn asked(groups: Vec<Key>) -> (QuerySpec, Answer) {
     (query, answer)
 }
 
-fn drawn((query, answer): &(QuerySpec, Answer)) -> Chart {
+fn only_chart((query, answer): &(QuerySpec, Answer)) -> Chart {
     let mut charts = build_charts(query, answer);
     assert_eq!(charts.len(), 1, "{charts:?}");
     charts.remove(0).1
 }
 
 #[test]
-fn days_bands_and_hours_lie_along_an_axis_and_names_and_codes_do_not() {
+fn only_ordered_groups_get_axis_positions() {
     let bands =
         Key::Bands { column: "delay".into(), width: 15.0, first: -2, count: 5, times: 15.0 };
     let months = Key::Numbers { column: "month".into(), values: vec![0.0, 1.0, 2.0, 4.0] };
@@ -75,7 +75,7 @@ fn days_bands_and_hours_lie_along_an_axis_and_names_and_codes_do_not() {
         (listed("ward"), "2", None),
         (listed("zip"), "10007", None),
     ] {
-        let chart = drawn(&asked(vec![key]));
+        let chart = only_chart(&count_query(vec![key]));
         let mark = chart.marks.iter().find(|mark| mark.group == group).unwrap();
         assert_eq!(
             (mark.position, &*mark.interval_label),
@@ -86,32 +86,32 @@ fn days_bands_and_hours_lie_along_an_axis_and_names_and_codes_do_not() {
 }
 
 #[test]
-fn a_second_grouping_makes_series_and_a_ranking_stays_one() {
+fn second_grouping_becomes_series_except_in_a_ranking() {
     let names = |chart: &Chart| (chart.marks[1].group.clone(), chart.marks[1].series.clone());
-    let mut both = asked(vec![listed("port"), listed("hour")]);
-    let lines = drawn(&both);
+    let mut both = count_query(vec![listed("port"), listed("hour")]);
+    let lines = only_chart(&both);
     assert_eq!((&*lines.title, &*lines.axis), ("n by port and hour", "hour"));
     assert_eq!(title(&both.0), lines.title);
     assert_eq!(names(&lines), ("11".into(), "EWR".into()));
-    let bars = drawn(&asked(vec![listed("port"), listed("ward")]));
+    let bars = only_chart(&count_query(vec![listed("port"), listed("ward")]));
     assert_eq!(names(&bars), ("EWR".into(), "ward 2".into()));
 
     let formula = Formula::Rows { table: 0 };
     both.0.answer.order = vec![Order { formula, descending: true, missing_first: false }];
     both.1.rows.swap(0, 20);
-    let ranking = drawn(&both);
+    let ranking = only_chart(&both);
     assert!(ranking.marks.iter().all(|mark| mark.position.is_none()));
     assert_eq!(names(&ranking), ("EWR, hour 11".into(), String::new()));
 }
 
 #[test]
-fn what_is_too_small_to_be_shown_is_never_drawn_as_a_number() {
-    let mut question = asked(vec![listed("port"), listed("hour")]);
+fn suppressed_figure_is_drawn_without_a_value() {
+    let mut question = count_query(vec![listed("port"), listed("hour")]);
     let others = AnswerValue::Group(Label::Others);
     for (within, shown) in [(Some((0.0, 116.0)), "fewer than 116"), (None, "no figure")] {
         let hidden = AnswerValue::Figure(Figure { value: None, within });
         question.1.rows.push(vec![others.clone(), others.clone(), hidden]);
-        let last = drawn(&question).marks.pop().unwrap();
+        let last = only_chart(&question).marks.pop().unwrap();
         assert_eq!((&*last.group, &*last.series, &*last.value_label), ("(other)", "", shown));
         assert_eq!((last.value, last.position), (None, None));
     }

@@ -48,7 +48,7 @@ impl Choices {
 
     /// The values of a group of checkboxes.
     pub fn values<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
-        self.0.iter().filter(move |(own, _)| own == name).map(|(_, value)| value.as_str())
+        self.0.iter().filter(move |(field, _)| field == name).map(|(_, value)| value.as_str())
     }
 
     /// Whether the form was filled in and sent, and not only opened through a link.
@@ -65,16 +65,16 @@ impl Choices {
         visitor: &Visitor,
         entries: &[Entry],
     ) -> Result<DraftedJob, PortalError> {
-        let (view, wish) = (visitor.view(), self.wish()?);
+        let (view, request) = (visitor.view(), self.draft_request()?);
         let study = find_study(visitor, non_blank(self.value("study"))).await?;
-        let of_study = study.as_ref().and_then(|status| status.study.project.as_deref());
+        let study_project = study.as_ref().and_then(|status| status.study.project.as_deref());
         let (all, wanted) =
-            (projects::all(&view).await?, non_blank(self.value("project")).or(of_study));
+            (projects::all(&view).await?, non_blank(self.value("project")).or(study_project));
         let project =
-            projects::choose(&all, wanted, &wish.dataset, &[]).map_err(in_field("project"))?;
+            projects::choose(&all, wanted, &request.dataset, &[]).map_err(in_field("project"))?;
         let spending = match &study {
             Some(status) => {
-                Some(Spending::of_study(&view, &status.hash).await.map_err(OperationError::from)?)
+                Some(Spending::for_study(&view, &status.hash).await.map_err(OperationError::from)?)
             }
             None => None,
         };
@@ -86,7 +86,7 @@ impl Choices {
             ..Scope::default()
         };
         // An unanswered question becomes an error that lists the possible answers.
-        let written = drafting::write(&wish, &scope, &mut |_| None);
+        let written = drafting::write(&request, &scope, &mut |_| None);
         let (toml, notes) = written.map_err(|problem| FieldError::new("job", problem))?;
         let job = JobText {
             toml: self.with_purpose(toml)?,
@@ -96,7 +96,7 @@ impl Choices {
         Ok(DraftedJob { job, notes })
     }
 
-    fn wish(&self) -> Result<DraftRequest, FieldError> {
+    fn draft_request(&self) -> Result<DraftRequest, FieldError> {
         let text = |name| non_blank(self.value(name)).map(str::to_owned);
         let target = text("target")
             .ok_or_else(|| FieldError::new("target", "choose the column to predict"))?;

@@ -37,7 +37,7 @@ pub struct Review {
     spec: JobSpec,
     /// The settled job with its plan, notes and foreseeable refusals.
     pub preview: Preview,
-    /// Its study.
+    /// The job's study, if it has one.
     pub study: Option<StudyStatus>,
     /// The visitor's open job with the same settings.
     pub duplicate: Option<String>,
@@ -54,9 +54,9 @@ pub async fn review(visitor: &Visitor, job: &JobText) -> Result<Review, PortalEr
         JobSpec::from_toml(&job.toml).map_err(|error| FieldError::new("job", error.to_string()))?;
     let study = find_study(visitor, non_blank(&job.study).or(spec.study.as_deref())).await?;
     spec.study = study.as_ref().map(|status| status.hash.clone());
-    let in_file = spec.project.take();
-    let of_study = study.as_ref().and_then(|status| status.study.project.as_deref());
-    let wanted = non_blank(&job.project).or(in_file.as_deref()).or(of_study);
+    let file_project = spec.project.take();
+    let study_project = study.as_ref().and_then(|status| status.study.project.as_deref());
+    let wanted = non_blank(&job.project).or(file_project.as_deref()).or(study_project);
     let all = projects::all(&view).await?;
     let project = projects::choose(&all, wanted, &spec.dataset, &spec.agencies);
     if let Some(project) = project.map_err(in_field("project"))? {

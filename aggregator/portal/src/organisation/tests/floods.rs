@@ -10,7 +10,7 @@ use tributary_control_plane::unix_now;
 use super::scene::{Scene, WITH_SECRET};
 
 #[tokio::test]
-async fn a_sign_in_that_is_played_again_reaches_the_provider_once_and_the_log_seldom() {
+async fn replayed_callback_is_redeemed_once_and_logging_is_throttled() {
     let scene = Scene::start(WITH_SECRET).await;
     let path = scene.folder.path().join("log");
     let file = Arc::new(std::fs::File::create(&path).unwrap());
@@ -22,9 +22,9 @@ async fn a_sign_in_that_is_played_again_reaches_the_provider_once_and_the_log_se
         scene.visit_provider("", &json!({}), |all| scene.provider.key.sign(all)).await;
     let state = query.split_once('&').unwrap().1;
     for number in 0..3 * MAX_LOG_LINES {
-        scene.back(&format!("error=noise&{state}"), &cookie).await.assert_refused("noise");
+        scene.callback(&format!("error=noise&{state}"), &cookie).await.assert_refused("noise");
         scene
-            .back(&format!("code={number}&{state}"), &cookie)
+            .callback(&format!("code={number}&{state}"), &cookie)
             .await
             .assert_refused("Sign in again with cookies");
     }
@@ -41,12 +41,12 @@ async fn a_sign_in_that_is_played_again_reaches_the_provider_once_and_the_log_se
 }
 
 #[tokio::test]
-async fn the_record_has_each_refusal_of_a_known_person_once_a_day() {
+async fn audit_log_has_each_refusal_of_a_known_user_once_a_day() {
     let scene = Scene::start(WITH_SECRET).await;
     let ada = scene.sign_in("", json!({})).await;
     for _ in 0..3 {
-        for (subject, wishes) in [("1", ""), ("1", "role=auditor"), ("2", "")] {
-            let page = scene.sign_in(wishes, json!({"sub": subject, "groups": ["staff"]})).await;
+        for (subject, params) in [("1", ""), ("1", "role=auditor"), ("2", "")] {
+            let page = scene.sign_in(params, json!({"sub": subject, "groups": ["staff"]})).await;
             page.assert_refused("of your groups grants");
         }
     }

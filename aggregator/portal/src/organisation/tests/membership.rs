@@ -73,7 +73,7 @@ async fn a_lost_group_ends_the_work_in_its_project_and_a_lost_role_ends_all() {
     let bob = scene.sign_in("", json!({"sub": "2", "groups": ["research", "hearts"]})).await;
     let inside = submit(&scene, ada.member(), Some("cardio")).await;
     let outside = submit(&scene, ada.member(), None).await;
-    let of_bob = submit(&scene, bob.member(), Some("cardio")).await;
+    let bobs_work = submit(&scene, bob.member(), Some("cardio")).await;
     let (project, remove) = (Text::clipped("cardio"), vec![Text::clipped(ada.member())]);
     let by_name =
         changed(&scene.store, ProjectChange::Members { project, add: Vec::new(), remove }).await;
@@ -91,21 +91,21 @@ async fn a_lost_group_ends_the_work_in_its_project_and_a_lost_role_ends_all() {
     scene.sign_in("", json!({"groups": ["ops"], "amr": ["mfa"]})).await.session();
     assert!(is_open(&scene, &outside).await, "an operator still sees and controls it");
     scene.sign_in("", json!({"groups": null})).await.assert_refused("names no groups");
-    assert!(!is_open(&scene, &outside).await && is_open(&scene, &of_bob).await);
-    let record = scene.audit_log().await;
+    assert!(!is_open(&scene, &outside).await && is_open(&scene, &bobs_work).await);
+    let audit_log = scene.audit_log().await;
     assert_eq!(
-        [record.matches("job-cancelled").count(), record.matches("access-ended").count()],
+        [audit_log.matches("job-cancelled").count(), audit_log.matches("access-ended").count()],
         [2, 2]
     );
 }
 
 #[tokio::test]
-async fn a_start_ends_what_the_settings_or_an_interrupted_change_have_taken_away() {
+async fn restart_ends_access_lost_through_settings_or_an_interrupted_change() {
     let scene = start("people = { 2 = \"researcher\" }").await;
     let ada = scene.sign_in("", json!({"groups": ["research", "hearts"]})).await;
     let bob = scene.sign_in("", json!({"sub": "2", "groups": null})).await;
     let inside = submit(&scene, ada.member(), Some("cardio")).await;
-    let (of_ada, of_bob) =
+    let (adas_work, bobs_work) =
         (submit(&scene, ada.member(), None).await, submit(&scene, bob.member(), None).await);
     let sessions = async || {
         [
@@ -113,9 +113,9 @@ async fn a_start_ends_what_the_settings_or_an_interrupted_change_have_taken_away
             scene.get("/jobs", &bob.session()).await.status(),
         ]
     };
-    // Her account as an earlier release has left it.
+    // Store Ada's account as an earlier release did, without group roles.
     let (groups, roles) = (["research".to_owned(), "hearts".to_owned()], ["researcher"]);
-    let said = ProviderClaims {
+    let claims = ProviderClaims {
         issuer: &scene.provider.issuer,
         subject: "1",
         display_name: "ada",
@@ -123,18 +123,18 @@ async fn a_start_ends_what_the_settings_or_an_interrupted_change_have_taken_away
         groups: &groups,
         group_roles: Some(&[]),
         roles: &roles,
-        enters_as: None,
+        sign_in_role: None,
         names: &[],
     };
-    scene.store.record_sign_in(&said, 1).await.unwrap().unwrap();
+    scene.store.record_sign_in(&claims, 1).await.unwrap().unwrap();
     restart(&scene, |_| {}).await;
     assert_eq!(sessions().await, [200, 200]);
-    assert!(is_open(&scene, &inside).await && is_open(&scene, &of_bob).await);
+    assert!(is_open(&scene, &inside).await && is_open(&scene, &bobs_work).await);
 
     scene.store.change_members("cardio", &[], &["group:hearts".to_owned()]).await.unwrap();
     restart(&scene, |settings| settings.people.clear()).await;
     assert_eq!(sessions().await, [200, 401]);
-    assert!(!is_open(&scene, &inside).await && !is_open(&scene, &of_bob).await);
+    assert!(!is_open(&scene, &inside).await && !is_open(&scene, &bobs_work).await);
 
     restart(&scene, |settings| {
         settings.roles = [("renamed".to_owned(), "researcher".to_owned())].into()
@@ -143,13 +143,13 @@ async fn a_start_ends_what_the_settings_or_an_interrupted_change_have_taken_away
     assert_eq!(sessions().await, [401, 401]);
     restart(&scene, |settings| settings.issuer.push('x')).await;
     assert!(
-        is_open(&scene, &of_ada).await,
+        is_open(&scene, &adas_work).await,
         "a renamed group or a misspelt issuer must lose no work"
     );
 }
 
 #[tokio::test]
-async fn an_unknown_email_address_ends_credentials_and_no_work() {
+async fn unverified_email_ends_credentials_but_keeps_jobs_and_studies() {
     let scene =
         start("people = { \"ada@example.gov\" = \"researcher\", 2 = \"researcher\" }").await;
     let with_email = async |email: &str, is_verified: bool| {
@@ -159,24 +159,24 @@ async fn an_unknown_email_address_ends_credentials_and_no_work() {
     };
     let ada = with_email("ada@example.gov", true).await;
     let bob = scene.sign_in("", json!({"sub": "2", "groups": null})).await;
-    let (of_ada, of_bob) =
+    let (adas_work, bobs_work) =
         (submit(&scene, ada.member(), None).await, submit(&scene, bob.member(), None).await);
     with_email("ada@example.gov", false).await.assert_refused("have no role");
     assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 401);
-    assert!(is_open(&scene, &of_ada).await);
+    assert!(is_open(&scene, &adas_work).await);
 
     restart(&scene, |settings| {
         let role = settings.people.remove("2").unwrap();
         settings.people.insert("bob@example.gov".to_owned(), role);
     })
     .await;
-    assert!(is_open(&scene, &of_bob).await);
+    assert!(is_open(&scene, &bobs_work).await);
     with_email("other@example.gov", true).await.assert_refused("have no role");
-    assert!(!is_open(&scene, &of_ada).await, "a verified address without an entry is a loss");
+    assert!(!is_open(&scene, &adas_work).await, "a verified address without an entry is a loss");
 }
 
 #[tokio::test]
-async fn a_failure_of_user_info_ends_unconfirmed_credentials_and_no_work() {
+async fn userinfo_failure_ends_unconfirmed_credentials_but_keeps_work() {
     let scene = start("people = { \"bob@example.gov\" = \"auditor\" }").await;
     scene.provider.responses().description["userinfo_endpoint"] =
         format!("{}/userinfo", scene.provider.issuer).into();

@@ -8,13 +8,13 @@ mod providers;
 mod refusals;
 mod scene;
 
-use super::{BEGIN, safe_return_path};
+use super::{SIGN_IN_PATH, safe_return_path};
 
 #[test]
-fn a_sign_in_leads_to_no_other_site() {
+fn return_path_cannot_redirect_to_another_site() {
     assert_eq!(safe_return_path("/jobs/toy-1f2e"), "/jobs/toy-1f2e");
     for other in
-        ["", "//a.example", "/\\a.example", "https://a.example", "/a;b", "/./sign-in", BEGIN]
+        ["", "//a.example", "/\\a.example", "https://a.example", "/a;b", "/./sign-in", SIGN_IN_PATH]
     {
         assert_eq!(safe_return_path(other), "/", "{other}");
     }

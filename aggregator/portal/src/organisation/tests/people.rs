@@ -10,7 +10,7 @@ use tributary_wire::control::Revoke;
 use super::scene::{Scene, WITH_SECRET};
 
 #[tokio::test]
-async fn a_sign_in_ends_on_the_page_that_was_wanted_at_any_process() {
+async fn sign_in_returns_to_the_requested_page_across_processes() {
     let scene = Scene::start(&format!("{WITH_SECRET}\ncertificate_hours = 2")).await;
     scene.get("/", "").await.assert_contains("href=\"/sign-in?next=/\"");
     scene.get("/studies", "").await.assert_contains("href=\"/sign-in?next=/studies\"");
@@ -23,14 +23,14 @@ async fn a_sign_in_ends_on_the_page_that_was_wanted_at_any_process() {
     assert_eq!(scene.store.groups_of(page.member()).await.unwrap(), ["research", "staff"]);
     let record = scene.audit_log().await;
     assert!(record.contains("signed-in-by-provider") && !record.contains("staff"), "{record}");
-    let token = format!("token={}", studies.after("name=\"token\" value=\"", '"'));
+    let token = format!("token={}", studies.text_after("name=\"token\" value=\"", '"'));
     assert_eq!(scene.post("/leave", &page.session(), &token).await.status(), 303);
     assert_eq!(scene.get("/studies", &page.session()).await.status(), 401);
     scene.sign_in("next=//other.example", json!({})).await.assert_contains("refresh: 0; url=/\r\n");
 }
 
 #[tokio::test]
-async fn a_person_is_issuer_and_subject_and_never_a_name() {
+async fn user_is_identified_by_issuer_and_subject_not_by_name() {
     let scene = Scene::start(WITH_SECRET).await;
     let offer = Offer { dataset: "toy".to_owned(), records: 300, card: None };
     scene.store.put_offers("nih", &[offer]).await.unwrap();
@@ -48,13 +48,16 @@ async fn a_person_is_issuer_and_subject_and_never_a_name() {
     let renamed = scene.sign_in("", json!({"preferred_username": "byron"})).await;
     assert_eq!(renamed.member(), ada.member());
     assert_eq!(scene.get(&close, &renamed.session()).await.status(), 200);
-    let whole = ada.member().split_once('/').unwrap().1;
-    for (subject, called) in [("2", "ada"), ("3", whole), ("4", ada.member()), ("5", "nih")] {
-        let other = scene.sign_in("", json!({"sub": subject, "preferred_username": called})).await;
+    let account_name = ada.member().split_once('/').unwrap().1;
+    for (subject, username) in
+        [("2", "ada"), ("3", account_name), ("4", ada.member()), ("5", "nih")]
+    {
+        let other =
+            scene.sign_in("", json!({"sub": subject, "preferred_username": username})).await;
         assert!(other.member().starts_with("researcher/") && other.member() != ada.member());
-        assert!(scene.get(&close, &other.session()).await.status() >= 400, "{called}");
+        assert!(scene.get(&close, &other.session()).await.status() >= 400, "{username}");
     }
-    let member: Member = format!("auditor/{whole}").parse().unwrap();
+    let member: Member = format!("auditor/{account_name}").parse().unwrap();
     let token =
         admission::issue_token(&scene.store, Fingerprint([1; 32]), &member, 1, &scene.actor);
     assert!(token.await.unwrap_err().to_string().contains("cannot get a token"));
@@ -86,7 +89,7 @@ async fn roles_follow_the_groups_and_a_revocation_holds_in_all() {
 }
 
 #[tokio::test]
-async fn a_link_from_a_certificate_lasts_no_longer_and_makes_no_other() {
+async fn link_session_expires_with_its_certificate_and_cannot_approve_another() {
     let scene = Scene::start(WITH_SECRET).await;
     let ada = scene.sign_in("", json!({})).await;
     let certificate = NewCertificate {
@@ -103,12 +106,12 @@ async fn a_link_from_a_certificate_lasts_no_longer_and_makes_no_other() {
         links::issue_link(&scene.store, Some(""), &member, links::IMMEDIATE_VALIDITY, &scene.actor)
             .await;
     let entered = scene.post(&link.unwrap().link, "", "").await;
-    assert!(entered.after("Max-Age=", ';').parse::<u32>().unwrap() <= 600, "{entered:?}");
+    assert!(entered.text_after("Max-Age=", ';').parse::<u32>().unwrap() <= 600, "{entered:?}");
     let page = scene.get("/connect", &entered.session()).await;
     page.assert_contains("you must have just signed in");
     let form = format!(
         "token={}&code=BCDF-GHJK&decision=allow",
-        page.after("name=\"token\" value=\"", '"')
+        page.text_after("name=\"token\" value=\"", '"')
     );
     scene
         .post("/connect", &entered.session(), &form)
@@ -117,7 +120,7 @@ async fn a_link_from_a_certificate_lasts_no_longer_and_makes_no_other() {
 }
 
 #[tokio::test]
-async fn stewards_are_told_what_the_provider_said_last_and_no_unverified_address() {
+async fn requester_details_have_latest_claims_and_only_verified_email() {
     let scene = Scene::start(&format!("{WITH_SECRET}\norganisation_claim = \"org\"")).await;
     for (is_verified, address) in [(true, "ada@example.gov"), (false, "")] {
         let claims = json!({
@@ -125,8 +128,13 @@ async fn stewards_are_told_what_the_provider_said_last_and_no_unverified_address
         });
         let page = scene.sign_in("", claims).await;
         let details = scene.store.details_of(page.member()).await.unwrap();
-        let [said] = &details[..] else { panic!("{details:?}") };
-        let said = [&said.source, &said.full_name, &said.organisation, &said.email];
-        assert_eq!(said, [scene.provider.issuer.as_str(), "Full Name", "Census", address]);
+        let [shown_details] = &details[..] else { panic!("{details:?}") };
+        let shown_details = [
+            &shown_details.source,
+            &shown_details.full_name,
+            &shown_details.organisation,
+            &shown_details.email,
+        ];
+        assert_eq!(shown_details, [scene.provider.issuer.as_str(), "Full Name", "Census", address]);
     }
 }

@@ -19,28 +19,30 @@ async fn start_with(settings: &str, endpoint: &str, path: &str) -> Scene {
 /// Posts the sign-out form and returns the response.
 async fn sign_out(scene: &Scene, session: &str) -> Page {
     let page = scene.get("/jobs", session).await;
-    let token = format!("token={}", page.after("name=\"token\" value=\"", '"'));
+    let token = format!("token={}", page.text_after("name=\"token\" value=\"", '"'));
     scene.post("/leave", session, &token).await
 }
 
 #[tokio::test]
 async fn groups_come_from_user_info_if_the_token_has_none() {
     let scene = start_with("", "userinfo_endpoint", "/userinfo").await;
-    let thin = async |status, body: String| {
+    let sign_in_with_userinfo = async |status, body: String| {
         scene.provider.responses().user_info = (status, body);
         scene.sign_in("", json!({"groups": null})).await
     };
     let info =
         json!({"sub": "1", "groups": ["audit"], "iss": scene.provider.issuer, "aud": "tributary"});
-    let auditor = thin(StatusCode::OK, info.to_string()).await;
+    let auditor = sign_in_with_userinfo(StatusCode::OK, info.to_string()).await;
     assert!(auditor.member().starts_with("auditor/"));
-    thin(StatusCode::OK, scene.provider.key.sign(&info)).await.session();
+    sign_in_with_userinfo(StatusCode::OK, scene.provider.key.sign(&info)).await.session();
     let other = json!({"sub": "2", "groups": ["research"]}).to_string();
-    thin(StatusCode::OK, other).await.assert_refused("another person");
-    thin(StatusCode::OK, Key::new("first").sign(&info))
+    sign_in_with_userinfo(StatusCode::OK, other).await.assert_refused("another person");
+    sign_in_with_userinfo(StatusCode::OK, Key::new("first").sign(&info))
         .await
         .assert_refused("neither JSON nor signed");
-    thin(StatusCode::SERVICE_UNAVAILABLE, String::new()).await.assert_refused("cannot be reached");
+    sign_in_with_userinfo(StatusCode::SERVICE_UNAVAILABLE, String::new())
+        .await
+        .assert_refused("cannot be reached");
     assert_eq!(
         scene.store.groups_of(auditor.member()).await.unwrap(),
         ["audit"],
@@ -68,7 +70,7 @@ async fn a_person_gets_a_role_by_subject_or_verified_email_at_the_required_level
     assert!(sign_in(json!({})).await.member().starts_with("researcher/"));
     assert!(sign_in(json!({"sub": "7", "email": null})).await.member().starts_with("auditor/"));
     assert!(sign_in(json!({"sub": "8@idp", "email": null})).await.member().starts_with("auditor/"));
-    for (changes, says) in [
+    for (changes, expected) in [
         (json!({"sub": "Ada@example.gov", "email": null}), "the subject sub:Ada@example.gov"),
         (json!({"sub": "2", "email": "sub:8@idp"}), "have no role"),
         (json!({"sub": "2", "email_verified": false}), "give one to the subject 2"),
@@ -78,7 +80,7 @@ async fn a_person_gets_a_role_by_subject_or_verified_email_at_the_required_level
         (json!({"acr": null}), "is level-2 or level-3"),
         (json!({"hd": "example.com"}), "is example.gov"),
     ] {
-        sign_in(changes).await.assert_refused(says);
+        sign_in(changes).await.assert_refused(expected);
     }
 }
 
@@ -102,7 +104,7 @@ async fn the_check_of_the_settings_finds_a_wrong_secret_and_an_unusable_key() {
 }
 
 #[tokio::test]
-async fn signing_out_reaches_the_provider_and_the_next_sign_in_asks_who_is_there() {
+async fn sign_out_reaches_the_provider_and_next_sign_in_prompts_for_login() {
     for (settings, expected) in [
         ("", "/end?client_id=tributary&id_token_hint=ey"),
         (
@@ -115,19 +117,19 @@ async fn signing_out_reaches_the_provider_and_the_next_sign_in_asks_who_is_there
         assert!(!scene.get("/sign-in", "").await.0.contains("prompt"));
         let ada = scene.sign_in("", json!({})).await;
         scene.get("/sign-out", &ada.session()).await.assert_contains("location: /\r");
-        let left = sign_out(&scene, &ada.session()).await;
-        left.assert_contains("location: /sign-out\r");
+        let signed_out = sign_out(&scene, &ada.session()).await;
+        signed_out.assert_contains("location: /sign-out\r");
         assert_eq!(scene.get("/jobs", &ada.session()).await.status(), 401);
         let onward = scene.get("/sign-out", &ada.cookie("tributary-id-token").unwrap()).await;
         onward.assert_contains(expected);
         onward.assert_contains("tributary-id-token=; Max-Age=0");
 
-        let mark = left.cookie("tributary-signed-out").unwrap();
+        let mark = signed_out.cookie("tributary-signed-out").unwrap();
         scene.get("/sign-in", &mark).await.assert_contains("&prompt=login");
         let (query, cookie) =
             scene.visit_provider("", &json!({}), |all| scene.provider.key.sign(all)).await;
         scene
-            .back(&query, &format!("{cookie}; {mark}"))
+            .callback(&query, &format!("{cookie}; {mark}"))
             .await
             .assert_contains("tributary-signed-out=; Max-Age=0");
     }

@@ -11,13 +11,13 @@ use crate::fixtures::sign_in::Key;
 
 async fn signed_by(scene: &Scene, sign: impl Fn(&Value) -> String) -> Page {
     let (query, cookie) = scene.visit_provider("", &json!({}), sign).await;
-    scene.back(&query, &cookie).await
+    scene.callback(&query, &cookie).await
 }
 
 #[tokio::test]
-async fn a_token_that_is_not_for_here_and_now_lets_nobody_in() {
+async fn id_token_with_invalid_claims_or_no_role_is_refused() {
     let (scene, now) = (Scene::start(WITH_SECRET).await, unix_now());
-    for (changes, says) in [
+    for (changes, expected) in [
         (json!({"aud": "payroll"}), "another application"),
         (json!({"aud": null}), "another application"),
         (json!({"aud": ["tributary", "payroll"]}), "another application"),
@@ -34,16 +34,16 @@ async fn a_token_that_is_not_for_here_and_now_lets_nobody_in() {
         (json!({"exp": null}), "lacks an issue time"),
         (json!({"sub": ""}), "has no valid subject"),
     ] {
-        scene.sign_in("", changes).await.assert_refused(says);
+        scene.sign_in("", changes).await.assert_refused(expected);
     }
     assert_eq!(scene.audit_log().await, "", "none of them is known to be anybody");
-    for (changes, says) in [
+    for (changes, expected) in [
         (json!({"groups": ["staff", "Research"]}), "none of your groups grants a role"),
         (json!({"groups": null}), "names no groups"),
         (json!({"groups": null, "_claim_names": {"groups": "a"}}), "more groups than"),
         (json!({"groups": ["ops"], "amr": ["pwd"]}), "Operators have to sign in with"),
     ] {
-        scene.sign_in("", changes).await.assert_refused(says);
+        scene.sign_in("", changes).await.assert_refused(expected);
     }
     scene
         .sign_in("role=operator", json!({"amr": ["mfa"]}))
@@ -56,11 +56,12 @@ async fn a_token_that_is_not_for_here_and_now_lets_nobody_in() {
 }
 
 #[tokio::test]
-async fn only_a_key_that_the_provider_publishes_now_signs_anybody_in() {
+async fn id_token_must_be_signed_by_a_currently_published_key() {
     let scene = Scene::start(WITH_SECRET).await;
     let (first, forged, next) = (scene.provider.key.clone(), Key::new("first"), Key::new("next"));
     let encoded = |part: &Value| URL_SAFE_NO_PAD.encode(part.to_string());
-    let unsigned = |all: &Value| format!("{}.{}.", encoded(&json!({"alg": "none"})), encoded(all));
+    let unsigned =
+        |claims: &Value| format!("{}.{}.", encoded(&json!({"alg": "none"})), encoded(claims));
     signed_by(&scene, unsigned).await.assert_refused("not signed by RSA");
     scene
         .provider
@@ -68,68 +69,70 @@ async fn only_a_key_that_the_provider_publishes_now_signs_anybody_in() {
         .keys
         .push(json!({"kty": "oct", "k": URL_SAFE_NO_PAD.encode([7; 32])}));
     let shared = EncodingKey::from_secret(&[7; 32]).unwrap();
-    let by_hmac = |all: &Value| jsonwebtoken::encode(&Header::default(), all, &shared).unwrap();
+    let by_hmac =
+        |claims: &Value| jsonwebtoken::encode(&Header::default(), claims, &shared).unwrap();
     signed_by(&scene, by_hmac).await.assert_refused("not signed by RSA");
     signed_by(&scene, |_| "junk".to_owned()).await.assert_refused("not signed by RSA");
-    signed_by(&scene, |all| forged.sign(all)).await.assert_refused("no key of the provider");
-    signed_by(&scene, |all| next.sign(all)).await.assert_refused("no key of the provider");
-    signed_by(&scene, |all| first.sign(all)).await.session();
+    signed_by(&scene, |claims| forged.sign(claims)).await.assert_refused("no key of the provider");
+    signed_by(&scene, |claims| next.sign(claims)).await.assert_refused("no key of the provider");
+    signed_by(&scene, |claims| first.sign(claims)).await.session();
 
     scene.provider.responses().keys = vec![next.public()];
-    signed_by(&scene, |all| next.sign(all)).await.session();
-    signed_by(&scene, |all| first.sign(all)).await.assert_refused("no key of the provider");
+    signed_by(&scene, |claims| next.sign(claims)).await.session();
+    signed_by(&scene, |claims| first.sign(claims)).await.assert_refused("no key of the provider");
     scene.provider.responses().keys[0]["use"] = "enc".into();
-    signed_by(&scene, |all| next.sign(all)).await.assert_refused("no key of the provider");
+    signed_by(&scene, |claims| next.sign(claims)).await.assert_refused("no key of the provider");
 }
 
 #[tokio::test]
-async fn an_answer_of_the_provider_counts_once_and_in_the_browser_that_asked() {
+async fn callback_is_single_use_and_bound_to_the_initiating_browser() {
     let scene = Scene::start(WITH_SECRET).await;
-    let away =
-        async || scene.visit_provider("", &json!({}), |all| scene.provider.key.sign(all)).await;
-    let ((query, cookie), (other_query, other)) = (away().await, away().await);
+    let begin_sign_in = async || {
+        scene.visit_provider("", &json!({}), |claims| scene.provider.key.sign(claims)).await
+    };
+    let ((query, cookie), (other_query, other)) = (begin_sign_in().await, begin_sign_in().await);
     for wrong in ["", other.as_str(), cookie.replace("::", ":operator:").as_str()] {
-        scene.back(&query, wrong).await.assert_refused("not started in this browser");
+        scene.callback(&query, wrong).await.assert_refused("not started in this browser");
     }
-    let stranger = scene.back("error=call+555&state=00", &cookie).await;
+    let stranger = scene.callback("error=call+555&state=00", &cookie).await;
     assert!(stranger.status() == 400 && !stranger.0.contains("call 555"), "{stranger:?}");
     let state = query.split_once('&').unwrap().1;
     let declined =
-        scene.back(&format!("error=no&error_description=%3Cb%3E&{state}"), &cookie).await;
+        scene.callback(&format!("error=no&error_description=%3Cb%3E&{state}"), &cookie).await;
     declined.assert_refused("no (&lt;b&gt;)");
     scene
-        .back(&format!("{query}&iss=https://other.example"), &cookie)
+        .callback(&format!("{query}&iss=https://other.example"), &cookie)
         .await
         .assert_refused("another issuer");
     // An intercepted code, used with the attacker's own cookie and state.
     let stolen = format!("{}&{state}", other_query.split_once('&').unwrap().0);
-    scene.back(&stolen, &cookie).await.assert_refused("not started in this browser");
-    scene.back(&query, &cookie).await.assert_refused("has already ended");
-    let (query, cookie) = away().await;
-    scene.back(&query, &cookie).await.session();
-    scene.back(&query, &cookie).await.assert_refused("has already ended");
+    scene.callback(&stolen, &cookie).await.assert_refused("not started in this browser");
+    scene.callback(&query, &cookie).await.assert_refused("has already ended");
+    let (query, cookie) = begin_sign_in().await;
+    scene.callback(&query, &cookie).await.session();
+    scene.callback(&query, &cookie).await.assert_refused("has already ended");
 }
 
 #[tokio::test]
-async fn a_provider_that_is_away_or_another_one_is_named() {
+async fn unreachable_or_misconfigured_provider_is_reported() {
     let scene = Scene::start(WITH_SECRET).await;
     let good = scene.provider.responses().description.clone();
-    for (key, value, says) in [
+    for (key, value, expected) in [
         ("issuer", "https://other.example", "it calls itself"),
         ("token_endpoint", "ftp://127.0.0.1/token", "token_endpoint is not an https"),
         ("authorization_endpoint", "javascript:1", "authorization_endpoint is not an https"),
     ] {
         scene.provider.responses().description[key] = value.into();
-        scene.get("/sign-in", "").await.assert_refused(says);
+        scene.get("/sign-in", "").await.assert_refused(expected);
         scene.provider.responses().description = good.clone();
     }
     scene.provider.responses().is_unavailable = true;
     scene.get("/sign-in", "").await.assert_refused("cannot be reached");
     scene.provider.responses().is_unavailable = false;
     let (query, cookie) =
-        scene.visit_provider("", &json!({}), |all| scene.provider.key.sign(all)).await;
+        scene.visit_provider("", &json!({}), |claims| scene.provider.key.sign(claims)).await;
     scene.provider.responses().is_unavailable = true;
-    scene.back(&query, &cookie).await.assert_refused("cannot be reached");
+    scene.callback(&query, &cookie).await.assert_refused("cannot be reached");
     scene.provider.responses().is_unavailable = false;
 
     let secret = scene.folder.path().join("secret");
@@ -142,7 +145,7 @@ async fn a_provider_that_is_away_or_another_one_is_named() {
 }
 
 #[tokio::test]
-async fn the_client_shows_itself_as_the_provider_wants() {
+async fn client_uses_the_providers_token_endpoint_auth_method() {
     for (settings, method) in [(WITH_SECRET, "client_secret_post"), ("", "none")] {
         let scene = Scene::start(settings).await;
         scene.provider.responses().description["token_endpoint_auth_methods_supported"] =

@@ -47,12 +47,20 @@ impl Scene {
         let config = Config::parse(&config).unwrap();
         let mut portals = Vec::new();
         for _ in 0..2 {
-            let (pages, refused) = (config.portal.as_ref().unwrap(), Revocations::new([]).list());
+            let (portal_config, revocations) =
+                (config.portal.as_ref().unwrap(), Revocations::new([]).list());
             let data_dir = tributary_control_plane::data_dir::DataDir::new_unchecked(folder.path());
-            let portal = Portal::new(store.clone(), key.clone(), refused, &config, pages, data_dir)
-                .with_sign_in(SignIn::from_config(&config, folder.path()).unwrap(), || {
-                    Fingerprint([1; 32])
-                });
+            let portal = Portal::new(
+                store.clone(),
+                key.clone(),
+                revocations,
+                &config,
+                portal_config,
+                data_dir,
+            )
+            .with_sign_in(SignIn::from_config(&config, folder.path()).unwrap(), || {
+                Fingerprint([1; 32])
+            });
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             portals.push(listener.local_addr().unwrap());
             tokio::spawn(PortalListener { listener, tls: None }.serve(portal));
@@ -84,27 +92,27 @@ impl Scene {
     }
 
     /// Sends the provider's callback to the second portal.
-    pub async fn back(&self, query: &str, cookie: &str) -> Page {
+    pub async fn callback(&self, query: &str, cookie: &str) -> Page {
         self.send(1, &format!("GET /sign-in/back?{query}"), cookie, "").await
     }
 
     /// Logs in at the provider, and returns the query string and cookie for the callback.
     pub async fn visit_provider(
         &self,
-        wishes: &str,
+        params: &str,
         changes: &Value,
         sign: impl Fn(&Value) -> String,
     ) -> (String, String) {
-        let begun = self.get(&format!("/sign-in?{wishes}"), "").await;
-        let query = self.provider.log_in(begun.after("location: ", '\r'), changes, sign);
+        let begun = self.get(&format!("/sign-in?{params}"), "").await;
+        let query = self.provider.log_in(begun.text_after("location: ", '\r'), changes, sign);
         (query, begun.cookie("tributary-sign-in").unwrap())
     }
 
     /// Completes a sign-in with a token signed by the provider's key.
-    pub async fn sign_in(&self, wishes: &str, changes: Value) -> Page {
+    pub async fn sign_in(&self, params: &str, changes: Value) -> Page {
         let (query, cookie) =
-            self.visit_provider(wishes, &changes, |all| self.provider.key.sign(all)).await;
-        self.back(&query, &cookie).await
+            self.visit_provider(params, &changes, |claims| self.provider.key.sign(claims)).await;
+        self.callback(&query, &cookie).await
     }
 
     /// Returns the audit log.
@@ -115,18 +123,18 @@ impl Scene {
 
 impl Page {
     pub fn status(&self) -> u16 {
-        self.after(" ", ' ').parse().unwrap()
+        self.text_after(" ", ' ').parse().unwrap()
     }
 
     /// Returns the text between `text` and the next `end`.
-    pub fn after(&self, text: &str, end: char) -> &str {
+    pub fn text_after(&self, text: &str, end: char) -> &str {
         let rest = self.0.split_once(text).unwrap_or_else(|| panic!("no {text}: {}", self.0)).1;
         rest.split(end).next().unwrap()
     }
 
     pub fn cookie(&self, name: &str) -> Option<String> {
         let header = format!("set-cookie: {name}=");
-        self.0.contains(&header).then(|| format!("{name}={}", self.after(&header, ';')))
+        self.0.contains(&header).then(|| format!("{name}={}", self.text_after(&header, ';')))
     }
 
     pub fn session(&self) -> String {
@@ -135,7 +143,7 @@ impl Page {
 
     /// Returns the member who has just signed in.
     pub fn member(&self) -> &str {
-        self.after("You are signed in as ", '.')
+        self.text_after("You are signed in as ", '.')
     }
 
     #[track_caller]

@@ -55,10 +55,10 @@ pub async fn page(
         let job = job_names::find_by_id(&view, &id).await?;
         let status = queue::status_of(&view, &job).await?;
         let figures = JobFigures::load(&store, &job_logs, &job).await;
-        let groups = fairness::results_visible_to(&store, &job, who.as_ref()).await?;
-        Ok::<_, OperationError>((job, status, figures, groups))
+        let fairness_results = fairness::results_visible_to(&store, &job, who.as_ref()).await?;
+        Ok::<_, OperationError>((job, status, figures, fairness_results))
     });
-    let (job, status, figures, groups) = loaded.await??;
+    let (job, status, figures, fairness_results) = loaded.await??;
     let (spec, is_question) = (job.spec(), job.is_known_query());
     let is_open = matches!(status.state, JobState::Waiting | JobState::Training);
     let awaits_curve = is_open && spec.as_ref().is_ok_and(|spec| spec.evaluation.is_some());
@@ -82,7 +82,7 @@ pub async fn page(
             (costs(spec, &figures))
         }
         @if let Ok(figures) = &figures { (quality(figures, awaits_curve)) }
-        @for part in groups.iter().flat_map(Fairness::sections) { (part) }
+        @for part in fairness_results.iter().flat_map(Fairness::sections) { (part) }
         p {
             @if is_question {
                 a href={ "/answers/" (status.id) } { "Its answer" }
@@ -104,20 +104,20 @@ pub async fn page(
 }
 
 fn costs(spec: &JobSpec, figures: &anyhow::Result<JobFigures>) -> Section {
-    let (section, promise) = (Section::new("What it costs"), spec.privacy.mode.guarantee());
+    let (section, guarantee) = (Section::new("What it costs"), spec.privacy.mode.guarantee());
     let figures = match figures {
         Ok(figures) => figures,
         Err(error) => return section.warn([format!("The cost is not available: {error:#}")]),
     };
     let Some(reserved) = figures.reserved else {
-        return section.paragraph(format!("No budget, since no noise is added: it {promise}."));
+        return section.paragraph(format!("No budget, since no noise is added: it {guarantee}."));
     };
     let (max_epsilon, delta) = (reserved.epsilon, reserved.delta);
     let spent = figures.spent.last().map(|spent| format!("{spent:.3} of it, by the job log"));
     let drawing = (figures.spent.len() > 1)
         .then(|| rounds::spent_chart(&figures.spent, max_epsilon).html("spent"));
     section
-        .paragraph(format!("It {promise}."))
+        .paragraph(format!("It {guarantee}."))
         .facts([
             (
                 "epsilon",

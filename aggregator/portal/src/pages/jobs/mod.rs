@@ -61,14 +61,14 @@ pub async fn page(
     let loaded = run_throttled(async move {
         let listed = job_list::list_jobs(&view).await?;
         let found = job_list::find(&view, &listed, &wanted, after, PAGE_SIZE).await?;
-        let (mut datasets, mut away) = (BTreeSet::new(), false);
+        let (mut datasets, mut has_retired) = (BTreeSet::new(), false);
         for job in listed {
-            away |= job.retired;
+            has_retired |= job.retired;
             datasets.insert(job.topic.dataset);
         }
-        Ok::<_, OperationError>((found, datasets, away && !wanted.retired))
+        Ok::<_, OperationError>((found, datasets, has_retired && !wanted.retired))
     });
-    let (found, datasets, away) = loaded.await??;
+    let (found, datasets, has_retired) = loaded.await??;
     let rows: Vec<Vec<Markup>> = found.jobs.iter().map(row).collect();
     let columns = [
         Column::Text("job"),
@@ -77,16 +77,16 @@ pub async fn page(
         Column::Name("submitted by"),
         Column::Name("on"),
     ];
-    let asks = visitor.may_open("/ask");
+    let may_query = visitor.may_open("/ask");
     let main = html! {
         @if found.total > 0 || !filter.is_empty() { (form(&filter, &datasets)) }
         @if rows.is_empty() {
-            (empty_list(&found, asks))
+            (empty_list(&found, may_query))
         } @else {
             (table("Jobs, the newest first", &columns, &rows))
             (pagination(&filter, &found, after))
         }
-        @if away { p { a href="/jobs?all=yes" { "Include retired jobs" } } }
+        @if has_retired { p { a href="/jobs?all=yes" { "Include retired jobs" } } }
     };
     Ok(PageContent::new("Jobs", main))
 }
@@ -139,14 +139,14 @@ fn form(filter: &JobFilter, datasets: &BTreeSet<String>) -> Markup {
     }
 }
 
-fn empty_list(found: &JobMatches, asks: bool) -> Markup {
+fn empty_list(found: &JobMatches, may_query: bool) -> Markup {
     html! {
         @if found.total > 0 {
             p { "None of " (format_thousands(found.total as u64)) " jobs matches. Try fewer words, or " a href="/jobs" { "show all jobs" } "." }
         } @else {
             p {
                 "There is no job yet. "
-                @if asks { a href="/ask" { "Run a query" } " or " a href="/train" { "train a model" } "." }
+                @if may_query { a href="/ask" { "Run a query" } " or " a href="/train" { "train a model" } "." }
                 @else { "Researchers run queries and train models here." }
             }
         }
@@ -156,7 +156,7 @@ fn empty_list(found: &JobMatches, asks: bool) -> Markup {
 /// Renders the pagination controls.
 fn pagination(filter: &JobFilter, found: &JobMatches, after: usize) -> Markup {
     let last = after + found.jobs.len();
-    let to = |words: &str, after: usize| {
+    let page_button = |words: &str, after: usize| {
         let after = after.to_string();
         let fields = [
             ("words", filter.words.as_str()),
@@ -179,8 +179,8 @@ fn pagination(filter: &JobFilter, found: &JobMatches, after: usize) -> Markup {
         @if found.matching > found.jobs.len() {
             p { "Number " (after + 1) " to " (last) " of " (found.matching) "." }
         }
-        @if last < found.matching { (to("Earlier jobs", last)) }
-        @if after > 0 { (to("Later jobs", after.saturating_sub(PAGE_SIZE))) }
+        @if last < found.matching { (page_button("Earlier jobs", last)) }
+        @if after > 0 { (page_button("Later jobs", after.saturating_sub(PAGE_SIZE))) }
     }
 }
 
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn an_empty_list_says_what_to_do_next() {
-        let none = |there| JobMatches { jobs: Vec::new(), matching: 0, total: there };
+        let none = |total| JobMatches { jobs: Vec::new(), matching: 0, total };
         for (page, part) in [
             (empty_list(&none(0), true), "href=\"/ask\""),
             (empty_list(&none(0), false), "Researchers run queries"),

@@ -33,25 +33,25 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
     let store = visitor.portal.store.clone();
     let loaded = run_throttled(async move {
         let card = export::card(&store, &job).await;
-        let origin = match tributary_control_plane::models::lineage::load_cached(&store, &job).await
-        {
-            Ok(lineage) => Some(lineage),
-            Err(OperationError::Store(error)) => return Err(error.into()),
-            // The job has no result yet, and so no lineage.
-            Err(_) => None,
-        };
-        let groups = fairness::results_visible_to(&store, &job, who.as_ref()).await?;
-        Ok::<_, OperationError>((card, origin, groups))
+        let model_lineage =
+            match tributary_control_plane::models::lineage::load_cached(&store, &job).await {
+                Ok(lineage) => Some(lineage),
+                Err(OperationError::Store(error)) => return Err(error.into()),
+                // The job has no result yet, and so no lineage.
+                Err(_) => None,
+            };
+        let fairness_results = fairness::results_visible_to(&store, &job, who.as_ref()).await?;
+        Ok::<_, OperationError>((card, model_lineage, fairness_results))
     });
-    let (known, origin, groups) = loaded.await??;
+    let (known, model_lineage, fairness_results) = loaded.await??;
     let known = split_export_error(known)?;
     let main = html! {
         @match known {
             Ok(known) => { (card(known)) (links(&visitor, &id)) },
             Err(why) => { p.problem { "This model does not leave the aggregator: " (why) "." } },
         }
-        @for part in groups.iter().flat_map(Fairness::sections) { (part) }
-        @for part in origin.iter().flat_map(Lineage::sections) { (part) }
+        @for part in fairness_results.iter().flat_map(Fairness::sections) { (part) }
+        @for part in model_lineage.iter().flat_map(Lineage::sections) { (part) }
         p { a href={ "/jobs/" (id) } { "Its job" } }
     };
     Ok(PageContent::new(format!("The model of {id}"), main))
@@ -141,8 +141,8 @@ async fn send_model(
     chunks: impl Stream<Item = anyhow::Result<Bytes>> + Send + 'static,
 ) -> Result<Response, ErrorPage> {
     visitor.log_event(AuditEvent::ModelExported { job }).await?;
-    let guest = visitor.session.clone().ok_or_else(sign_in_required)?.user;
-    let chunks = guest.until_revoked(visitor.portal.revocations.clone(), chunks);
+    let user = visitor.session.clone().ok_or_else(sign_in_required)?.user;
+    let chunks = user.until_revoked(visitor.portal.revocations.clone(), chunks);
     Ok(page_content::download_stream(name, bytes, chunks))
 }
 
@@ -165,8 +165,8 @@ fn export_refused(why: String) -> ErrorPage {
 fn card_download(card: &ModelCard, name: &str) -> Result<Response, ErrorPage> {
     let texts = card.files().map_err(|error| ErrorPage::internal(&error))?;
     let text = texts.into_iter().find(|(known, _)| *known == name);
-    let none = || ErrorPage::not_found("The model's page has links to its files.");
-    let (_, text) = text.ok_or_else(none)?;
+    let not_found = || ErrorPage::not_found("The model's page has links to its files.");
+    let (_, text) = text.ok_or_else(not_found)?;
     Ok(page_content::download("application/octet-stream", name, Body::from(text)))
 }
 

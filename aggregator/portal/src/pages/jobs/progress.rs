@@ -66,7 +66,7 @@ pub fn section(job: &JobStatus, figures: Option<&JobFigures>, is_question: bool)
         _ if job.state == JobState::Failed => Step::Failed,
         _ => Step::Current,
     };
-    let way: Vec<(&str, Step)> = names.into_iter().zip((0..).map(step)).collect();
+    let stages: Vec<(&str, Step)> = names.into_iter().zip((0..).map(step)).collect();
     let mut words = format!("{done} of {all} rounds are certified");
     // No estimate is possible while the job is stalled or lacks an agency.
     let is_progressing = job.state == JobState::Training
@@ -83,7 +83,7 @@ pub fn section(job: &JobStatus, figures: Option<&JobFigures>, is_question: bool)
     html! {
         section {
             h2 { "Progress" }
-            (steps("Steps of the job", &way))
+            (steps("Steps of the job", &stages))
             @if all > 1 { (progress(&words, f64::from(done), f64::from(all))) }
         }
     }
@@ -107,26 +107,29 @@ pub fn agencies(names: &[String], job: &JobStatus, figures: Option<&JobFigures>)
     all.sort_by_key(|(_, status)| !matches!(status, Some((Tone::Waiting | Tone::Bad, _))));
     let rounds = figures.map_or(0, |figures| figures.spent.len()).max(job.round as usize);
     let row = |(name, status): &(&String, Option<(Tone, String)>)| {
-        let own = figures.map(|figures| figures.rounds_by_agency.get(*name).copied().unwrap_or(0));
-        let own = own.map(|own| format!("{own} of {rounds}")).unwrap_or_default();
+        let round_count =
+            figures.map(|figures| figures.rounds_by_agency.get(*name).copied().unwrap_or(0));
+        let round_count =
+            round_count.map(|round_count| format!("{round_count} of {rounds}")).unwrap_or_default();
         let mut cells = vec![nowrap(name)];
-        cells.extend((rounds > 0).then(|| html! { (own) }));
+        cells.extend((rounds > 0).then(|| html! { (round_count) }));
         cells.push(status.as_ref().map(|(tone, words)| badge(*tone, words)).unwrap_or_default());
         cells
     };
     let mut columns = vec![Column::Name("agency")];
     columns.extend((rounds > 0).then_some(Column::Text("in the sums of rounds")));
     columns.extend(all.iter().any(|(_, status)| status.is_some()).then_some(Column::Text("now")));
-    let each = table("Agencies of the job", &columns, &all.iter().map(row).collect::<Vec<_>>());
+    let agency_table =
+        table("Agencies of the job", &columns, &all.iter().map(row).collect::<Vec<_>>());
     html! {
         section {
             h2 { "Agencies" }
             @if columns.len() == 1 {
                 p { (names.join(", ")) }
             } @else if names.len() > MAX_EXPANDED_AGENCIES {
-                details { summary { "All " (names.len()) " agencies" } (each) }
+                details { summary { "All " (names.len()) " agencies" } (agency_table) }
             } @else {
-                (each)
+                (agency_table)
             }
         }
     }
@@ -184,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn agencies_that_keep_a_job_come_first_with_the_reason() {
+    fn blocking_agencies_are_listed_first_with_the_reason() {
         let mut runs = job(JobState::Training, 25);
         runs.sits_out.insert("va".to_owned(), "<refused>".to_owned());
         runs.missing.push("va".to_owned());

@@ -9,7 +9,7 @@ use tributary_store::JobState;
 use tributary_wire::reasons::{PauseReason, WaitReason};
 use tributary_wire::session::RefusalCode;
 
-/// Most agencies in one sentence; the table of agencies has all.
+/// Maximum number of agencies named in one sentence. The table of agencies lists all of them.
 const MAX_NAMES: usize = 12;
 
 /// The section for an open job, followed by `actions`; empty for a job that is over.

@@ -13,11 +13,11 @@ use tributary_wire::reasons::{PauseReason, WaitReason};
 use super::members::{MAX_ROWS, omitted};
 use crate::content::operations::{AgencyState, Operations};
 
-/// An old certificate is listed when it expires within this many days, or earlier if its renewal is due. Age counts because
-/// members' certificates last no longer than this by default.
+/// A certificate in the last third of its lifetime is listed when it expires within this many days, or earlier if its
+/// renewal is due. Without the condition on age, every member's default 30-day certificate would always be listed.
 const LISTED_DAYS: i64 = 30;
 
-/// Most names in one sentence.
+/// Maximum number of names in one sentence.
 const MAX_NAMES: usize = 12;
 
 /// Renders the problems that need an operator, each with its remedy.
@@ -34,8 +34,9 @@ pub fn problems(state: &Operations, now: i64) -> Markup {
     let lost = (lost > 0).then(|| format!("Stored objects that are missing or changed: {lost}"));
     add(Tone::Bad, "lost objects", lost, "`aggregator store check` names them and their jobs.");
     let enrolled = state.agencies.iter().filter(|agency| !agency.report.revoked);
-    let absent = |is_meant: fn(&AgencyState) -> bool| {
-        let absent = enrolled.clone().filter(|agency| agency.session.is_none() && is_meant(agency));
+    let absent = |is_selected: fn(&AgencyState) -> bool| {
+        let absent =
+            enrolled.clone().filter(|agency| agency.session.is_none() && is_selected(agency));
         join_truncated(absent.map(|agency| agency.report.agency.as_str()), MAX_NAMES)
     };
     add(

@@ -9,16 +9,16 @@ use tributary_value::number::format_thousands;
 
 use crate::content::operations::{Access, AgencyState, PersonState};
 
-/// Most rows of a table; the search field finds the others.
+/// Maximum number of rows in a table. The search field finds the others.
 pub const MAX_ROWS: usize = 200;
 
-/// Most names in one cell.
+/// Maximum number of names in one cell.
 const MAX_NAMES: usize = 5;
 
-/// The agencies whose name contains `wanted`, which is in lower case; absent ones first.
-pub fn agencies(all: &[AgencyState], wanted: &str) -> Markup {
+/// Renders the agencies whose name contains the lowercase text `search`, disconnected ones first.
+pub fn agencies(all: &[AgencyState], search: &str) -> Markup {
     let mut found: Vec<_> =
-        all.iter().filter(|one| one.report.agency.as_str().contains(wanted)).collect();
+        all.iter().filter(|one| one.report.agency.as_str().contains(search)).collect();
     found.sort_by_key(|agency| (agency.report.revoked, agency.session.is_some()));
     let row = |agency: &&AgencyState| {
         let (tone, state) = match (&agency.session, agency.away_since) {
@@ -55,10 +55,10 @@ pub fn agencies(all: &[AgencyState], wanted: &str) -> Markup {
     section("Agencies", &columns, &found, row, commands)
 }
 
-/// The people whose role, name, full name or organisation contains `wanted`; those who hold their role first.
-pub fn people(all: &[PersonState], wanted: &str) -> Markup {
+/// Renders the people whose role, name, full name or organisation contains `search`, current role holders first.
+pub fn people(all: &[PersonState], search: &str) -> Markup {
     let fits = |person: &&PersonState| {
-        person.member.contains(wanted) || person.description.to_lowercase().contains(wanted)
+        person.member.contains(search) || person.description.to_lowercase().contains(search)
     };
     let mut found: Vec<_> = all.iter().filter(fits).collect();
     found.sort_by_key(|person| person.access != Access::Enrolled);
@@ -88,10 +88,10 @@ pub fn people(all: &[PersonState], wanted: &str) -> Markup {
     section("People", &columns, &found, row, commands)
 }
 
-/// The projects whose name or title contains `wanted`; open ones first.
-pub fn projects(all: &[ProjectStatus], wanted: &str) -> Markup {
+/// Renders the projects whose name or title contains `search`, open ones first.
+pub fn projects(all: &[ProjectStatus], search: &str) -> Markup {
     let fits = |status: &&ProjectStatus| {
-        status.name().contains(wanted) || status.project.title.to_lowercase().contains(wanted)
+        status.name().contains(search) || status.project.title.to_lowercase().contains(search)
     };
     let mut found: Vec<_> = all.iter().filter(fits).collect();
     found.sort_by_key(|status| status.is_over);

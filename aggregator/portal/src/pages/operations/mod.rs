@@ -29,7 +29,7 @@ pub struct Search {
     name: String,
 }
 
-/// The page.
+/// Renders the operations page.
 ///
 /// # Errors
 /// From the store.

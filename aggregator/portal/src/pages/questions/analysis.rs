@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use tributary_sql::show;
-use tributary_statistics::{Finished, Outcome};
+use tributary_statistics::{AnalysisOutput, Outcome};
 
 use crate::content::answers::LoadedAnswer;
 
@@ -18,16 +18,20 @@ pub fn is_file(name: &str) -> bool {
 }
 
 /// Returns a file's media type and text, or `None` if this result has no such file.
-pub fn file(given: &LoadedAnswer, outcome: &Outcome, name: &str) -> Option<(&'static str, String)> {
+pub fn file(
+    loaded: &LoadedAnswer,
+    outcome: &Outcome,
+    name: &str,
+) -> Option<(&'static str, String)> {
     let mut report = outcome.report().ok()?;
-    report.warnings.extend(given.warnings.iter().cloned());
+    report.warnings.extend(loaded.warnings.iter().cloned());
     match name {
         "result.csv" => Some(("text/csv; charset=utf-8", show::csv_rows(&report.csv))),
         "result.json" => {
             let (agencies, job) =
-                (outcome.context.agencies.clone(), Some(given.verified.job.clone()));
+                (outcome.context.agencies.clone(), Some(loaded.verified.job.clone()));
             let finished =
-                Finished { report, agencies, cost: given.cost, job, footer: String::new() };
+                AnalysisOutput { report, agencies, cost: loaded.cost, job, footer: String::new() };
             Some(("application/json", format!("{:#}\n", finished.to_json())))
         }
         PLOT => report.figure.map(|figure| ("image/svg+xml", figure.svg)),

@@ -72,13 +72,13 @@ pub async fn file(
     visitor: Visitor,
     Path((id, name)): Path<(String, String)>,
 ) -> Result<Response, ErrorPage> {
-    let none =
+    let not_found =
         || ErrorPage::not_found("The query's page links to its answer once that is available.");
     let job = job_names::find_by_id(&visitor.view(), &id).await?;
     query_spec(&job)?;
     let wanted = rendering::AnswerFile::from_name(&name);
     if job.state != JobState::Done || (wanted.is_none() && !analysis::is_file(&name)) {
-        return Err(none());
+        return Err(not_found());
     }
     let entries = catalogue::all(&visitor.view()).await?;
     let loaded = load_answer(&visitor, job, &entries).await?;
@@ -88,7 +88,7 @@ pub async fn file(
         }
         AnswerContent::Analysis(outcome) => analysis::file(&loaded, outcome, &name),
     };
-    let (kind, text) = file.ok_or_else(none)?;
+    let (kind, text) = file.ok_or_else(not_found)?;
     Ok(page_content::download(kind, &format!("{id}-{name}"), Body::from(text)))
 }
 

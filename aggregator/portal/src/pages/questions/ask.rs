@@ -44,15 +44,15 @@ pub async fn page(
     let (view, is_empty) = (visitor.view(), input.sql.trim().is_empty());
     let studies = studies::all(&view).await?;
     let entries = Arc::new(if is_empty { Vec::new() } else { catalogue::all(&view).await? });
-    let own = approved_studies(&visitor, studies.clone());
-    let input = with_study(&own, &entries, input, is_study_unset);
+    let own_studies = approved_studies(&visitor, studies.clone());
+    let input = with_study(&own_studies, &entries, input, is_study_unset);
     if is_empty {
-        return render_page(&visitor, &own, &input, None, &intro_note()).await;
+        return render_page(&visitor, &own_studies, &input, None, &intro_note()).await;
     }
-    let (who, asked, known) = (visitor.clone(), input.clone(), entries.clone());
+    let (task_visitor, task_input, known) = (visitor.clone(), input.clone(), entries.clone());
     let prepared = run_throttled(async move {
-        let inquiry = query_form::prepare_query(&who, &asked, &known).await?;
-        query_form::preview_query(&who, inquiry, &known, Reuse::Allowed).await
+        let prepared_query = query_form::prepare_query(&task_visitor, &task_input, &known).await?;
+        query_form::preview_query(&task_visitor, prepared_query, &known, Reuse::Allowed).await
     });
     let below = match prepared.await? {
         Ok(QueryPreview::Known { job, is_done: true }) => {
@@ -73,14 +73,20 @@ pub async fn page(
             html! { (offer) (costs(&new, &input, visitor.require_member()?.1)) }
         }
         Err(PortalError::Field(field_error)) => {
-            return render_page(&visitor, &own, &input, Some(&field_error), &Markup::default())
-                .await;
+            return render_page(
+                &visitor,
+                &own_studies,
+                &input,
+                Some(&field_error),
+                &Markup::default(),
+            )
+            .await;
         }
         Err(PortalError::Other(problem)) => return Err(problem),
     };
     // The form's action scrolls to this anchor, which is below the fold in most windows.
     let below = html! { div id="costs" { (below) } };
-    render_page(&visitor, &own, &input, None, &below).await
+    render_page(&visitor, &own_studies, &input, None, &below).await
 }
 
 /// Submits the query and redirects to its answer page.
@@ -88,19 +94,21 @@ pub async fn page(
 /// # Errors
 /// If the user's queue quota is reached, or from the store.
 pub async fn ask(visitor: Visitor, Form(input): Form<QueryForm>) -> Result<Response, ErrorPage> {
-    let (who, view, asked) = (visitor.clone(), visitor.view(), input.clone());
+    let (task_visitor, view, task_input) = (visitor.clone(), visitor.view(), input.clone());
     let done = run_throttled(async move {
-        let inquiry =
-            query_form::prepare_query(&who, &asked, &catalogue::all(&view).await?).await?;
-        query_form::submit_query(&who, inquiry, Reuse::Allowed).await
+        let prepared_query =
+            query_form::prepare_query(&task_visitor, &task_input, &catalogue::all(&view).await?)
+                .await?;
+        query_form::submit_query(&task_visitor, prepared_query, Reuse::Allowed).await
     });
     match done.await? {
         Ok(job) => Ok(Redirect::to(&format!("/answers/{job}")).into_response()),
         Err(PortalError::Field(field_error)) => {
-            let own = approved_studies(&visitor, studies::all(&visitor.view()).await?);
-            let sheet =
-                render_page(&visitor, &own, &input, Some(&field_error), &Markup::default()).await?;
-            Ok(PageContent { status: StatusCode::BAD_REQUEST, ..sheet }.into_response())
+            let own_studies = approved_studies(&visitor, studies::all(&visitor.view()).await?);
+            let content =
+                render_page(&visitor, &own_studies, &input, Some(&field_error), &Markup::default())
+                    .await?;
+            Ok(PageContent { status: StatusCode::BAD_REQUEST, ..content }.into_response())
         }
         Err(PortalError::Other(problem)) => Err(problem),
     }
@@ -108,26 +116,26 @@ pub async fn ask(visitor: Visitor, Form(input): Form<QueryForm>) -> Result<Respo
 
 /// Returns the URL of the form, prefilled with `sql`.
 pub fn form_url(sql: &str) -> String {
-    let written = |byte: u8| match byte {
+    let percent_encode = |byte: u8| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'_' | b'-' | b'.' => {
             char::from(byte).to_string()
         }
         _ => format!("%{byte:02X}"),
     };
-    format!("/ask?sql={}", sql.bytes().map(written).collect::<String>())
+    format!("/ask?sql={}", sql.bytes().map(percent_encode).collect::<String>())
 }
 
 /// The visitor's own studies that some agency has approved.
-fn approved_studies(visitor: &Visitor, mut own: Vec<StudyStatus>) -> Vec<StudyStatus> {
-    own.retain(|study| {
+fn approved_studies(visitor: &Visitor, mut own_studies: Vec<StudyStatus>) -> Vec<StudyStatus> {
+    own_studies.retain(|study| {
         !study.is_over && visitor.owns(&study.submitter) && !study.approved().is_empty()
     });
-    own
+    own_studies
 }
 
 /// Preselects the study that covers the query, unless the user has made a choice.
 fn with_study(
-    own: &[StudyStatus],
+    own_studies: &[StudyStatus],
     entries: &[Entry],
     input: QueryForm,
     is_study_unset: bool,
@@ -135,12 +143,12 @@ fn with_study(
     if !is_study_unset && input.study != ANY_STUDY {
         return input;
     }
-    let study = if own.is_empty() {
+    let study = if own_studies.is_empty() {
         String::new()
     } else if input.sql.trim().is_empty() {
         ANY_STUDY.to_owned()
     } else {
-        query_form::covering_study(own, &input, entries)
+        query_form::covering_study(own_studies, &input, entries)
             .map(|study| study.hash.clone())
             .unwrap_or_default()
     };
@@ -149,7 +157,7 @@ fn with_study(
 
 async fn render_page(
     visitor: &Visitor,
-    own: &[StudyStatus],
+    own_studies: &[StudyStatus],
     input: &QueryForm,
     field_error: Option<&FieldError>,
     below: &Markup,
@@ -158,7 +166,10 @@ async fn render_page(
         .filter(|field_error| field_error.field == "project")
         .map(|field_error| field_error.problem.as_str());
     let project = projects::field(&visitor.view(), &input.project, problem).await?;
-    Ok(PageContent::new("Run a query", html! { (form(input, field_error, own, &project)) (below) }))
+    Ok(PageContent::new(
+        "Run a query",
+        html! { (form(input, field_error, own_studies, &project)) (below) },
+    ))
 }
 
 fn intro_note() -> Markup {
@@ -173,7 +184,7 @@ fn intro_note() -> Markup {
 fn form(
     input: &QueryForm,
     field_error: Option<&FieldError>,
-    own: &[StudyStatus],
+    own_studies: &[StudyStatus],
     project: &Markup,
 ) -> Markup {
     let problem = |field: &str| {
@@ -192,11 +203,15 @@ fn form(
         hint: "A count is this accurate with 95 % probability. Leave it empty for the default noise.",
         value: &input.within,
     };
-    let usual = format!(
+    let noise_hint = format!(
         "{DEFAULT_NOISE} if both are empty. Twice the noise costs a quarter as much and doubles the error."
     );
-    let noise =
-        Field { name: "noise", label: "Or noise multiplier", hint: &usual, value: &input.noise };
+    let noise = Field {
+        name: "noise",
+        label: "Or noise multiplier",
+        hint: &noise_hint,
+        value: &input.noise,
+    };
     let person = Field {
         name: "person",
         label: "Column with the person identifier",
@@ -214,8 +229,8 @@ fn form(
                 (field_with_error(person, problem("person"), |field| field.text_input()))
             }
             (project)
-            @if !own.is_empty() || !input.study.is_empty() {
-                (study(&input.study, problem("study"), own))
+            @if !own_studies.is_empty() || !input.study.is_empty() {
+                (study(&input.study, problem("study"), own_studies))
             }
             button type="submit" { "See what it costs" }
         }
@@ -223,14 +238,14 @@ fn form(
 }
 
 /// Renders the study selector, with the visitor's approved studies, any study named in the request, and none.
-fn study(input: &str, problem: Option<&str>, own: &[StudyStatus]) -> Markup {
+fn study(input: &str, problem: Option<&str>, own_studies: &[StudyStatus]) -> Markup {
     let mut choices = vec![("", "None".to_owned())];
     if input == ANY_STUDY {
         choices.insert(0, (ANY_STUDY, "The one that covers the query".to_owned()));
     }
-    choices.extend(own.iter().map(|study| {
-        let (title, about, stands) = (&study.study.title, &study.study.dataset, study.summary());
-        (study.hash.as_str(), format!("{title}, about {about}: {stands}"))
+    choices.extend(own_studies.iter().map(|study| {
+        let (title, dataset, summary) = (&study.study.title, &study.study.dataset, study.summary());
+        (study.hash.as_str(), format!("{title}, about {dataset}: {summary}"))
     }));
     if !choices.iter().any(|(hash, _)| *hash == input) {
         choices.push((input, format!("Study {input}")));
@@ -287,7 +302,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_word_is_marked_that_something_is_about() {
+    fn word_at_the_error_position_is_highlighted() {
         let marked =
             |sql: &str, at| highlight_error(sql, at).map(Markup::into_string).unwrap_or_default();
         let sql = "SELECT port,\r\n  AVG(delya) <b FROM flights";
@@ -299,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn any_text_has_room_in_an_address() {
+    fn form_url_percent_encodes_the_sql() {
         let sql = "SELECT \"a&b\", 100% FROM x_1";
         assert_eq!(form_url(sql), "/ask?sql=SELECT%20%22a%26b%22%2C%20100%25%20FROM%20x_1");
     }

@@ -11,7 +11,7 @@ use crate::content::query_form::NewQuery;
 pub fn costs(question: &NewQuery) -> Markup {
     let NewQuery { spec, forecast, omitted, warnings } = question;
     html! {
-        @for line in &forecast.words { p { (line) } }
+        @for line in &forecast.description { p { (line) } }
         p { "Cost to each agency: " (forecast.cost.to_string()) "." }
         (cells("How accurate the answer will be", &show::widths(forecast)))
         @for warning in warnings { p.problem { (warning) "." } }
@@ -26,8 +26,8 @@ pub fn costs(question: &NewQuery) -> Markup {
 /// Renders the terminal output's cells as an HTML table.
 pub fn cells(caption: &str, cells: &Cells) -> Markup {
     let words = cells.columns.iter().map(|column| match &column.interval_of {
-        Some(figure) => format!("{} of {figure}", column.words),
-        None => column.words.clone(),
+        Some(figure) => format!("{} of {figure}", column.text),
+        None => column.text.clone(),
     });
     let is_words = |column: &Heading| column.is_text && column.interval_of.is_none();
     let first = cells.columns.iter().position(|column| !is_words(column));

@@ -24,11 +24,11 @@ use crate::request::visitor::Visitor;
 
 /// An earlier query, prepared for resubmission.
 struct RepeatedQuery {
-    inquiry: PreparedQuery,
+    query: PreparedQuery,
     /// An answer that the earlier job has is not reused: the visitor wants a new one.
     reuse: Reuse,
     /// Whether the earlier job is still waiting for an agency that is now omitted.
-    waits: bool,
+    is_waiting: bool,
     /// The catalogue that it was made from.
     entries: Vec<Entry>,
 }
@@ -42,16 +42,21 @@ impl RepeatedQuery {
             Some(hash) => Some(studies::status(view, hash).await?),
             None => None,
         };
-        let none = || ErrorPage::not_found("This job is not a query.");
-        let mut inquiry =
-            PreparedQuery::from_earlier_job(spec, &entries, study.as_ref()).ok_or_else(none)?;
+        let not_found = || ErrorPage::not_found("This job is not a query.");
+        let mut inquiry = PreparedQuery::from_earlier_job(spec, &entries, study.as_ref())
+            .ok_or_else(not_found)?;
         let status = queue::status_of(view, &job).await?;
         let ended = WaitOutcome::from_status(&status, true).unwrap_or_default();
         if let Some((agencies, why)) = ended.as_ref().and_then(WaitOutcome::blocking_agencies) {
             inquiry.leave_out(&agencies, &why);
         }
         let reuse = if ended == Some(WaitOutcome::Done) { Reuse::Never } else { Reuse::Allowed };
-        Ok(Self { inquiry, reuse, entries, waits: matches!(ended, Some(WaitOutcome::Missing(_))) })
+        Ok(Self {
+            query: inquiry,
+            reuse,
+            entries,
+            is_waiting: matches!(ended, Some(WaitOutcome::Missing(_))),
+        })
     }
 }
 
@@ -62,7 +67,7 @@ impl RepeatedQuery {
 pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageContent, ErrorPage> {
     let ((_, token), who, asked) = (visitor.require_member()?, visitor.clone(), id.clone());
     let prepared = run_throttled(async move {
-        let RepeatedQuery { inquiry, entries, reuse, .. } =
+        let RepeatedQuery { query: inquiry, entries, reuse, .. } =
             RepeatedQuery::load(&who.view(), &asked).await?;
         query_form::preview_query(&who, inquiry, &entries, reuse).await
     });
@@ -82,13 +87,13 @@ pub async fn page(visitor: Visitor, Path(id): Path<String>) -> Result<PageConten
 /// As [`page`], and if the user's queue quota is reached.
 pub async fn ask(visitor: Visitor, Path(id): Path<String>) -> Result<Redirect, ErrorPage> {
     let asked = run_throttled(async move {
-        let RepeatedQuery { inquiry, reuse, waits, .. } =
+        let RepeatedQuery { query: inquiry, reuse, is_waiting: waits, .. } =
             RepeatedQuery::load(&visitor.view(), &id).await?;
         let job = query_form::submit_query(&visitor, inquiry, reuse).await?;
         if waits && job != id {
-            let (own_only, actor) = (required_owner(visitor.require_member()?.0), visitor.actor()?);
+            let (owner, actor) = (required_owner(visitor.require_member()?.0), visitor.actor()?);
             let ended =
-                cancellation::cancel(&visitor.portal.store, &id, actor.name(), own_only, &actor);
+                cancellation::cancel(&visitor.portal.store, &id, actor.name(), owner, &actor);
             match ended.await {
                 // Another user's job cannot be cancelled, and keeps waiting.
                 Ok(()) | Err(OperationError::Refused(_)) => {}

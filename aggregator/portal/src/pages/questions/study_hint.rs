@@ -25,11 +25,12 @@ pub fn before_asking(
     }
     let (approved, open) = own_studies(visitor, spec, studies.to_vec());
     let asked = entries.iter().filter(|entry| entry.report.dataset.as_str() == spec.dataset);
-    let strict = asked.filter(|entry| text::needs_study(entry));
-    let strict = strict.map(|entry| entry.report.agency.to_string());
-    let strict: Vec<String> = strict.filter(|agency| spec.agencies.contains(agency)).collect();
+    let requiring_study = asked.filter(|entry| text::needs_study(entry));
+    let requiring_study = requiring_study.map(|entry| entry.report.agency.to_string());
+    let requiring_study: Vec<String> =
+        requiring_study.filter(|agency| spec.agencies.contains(agency)).collect();
     let QueryForm { sql, within, noise, person, project, .. } = typed;
-    let said = if let Some(study) = query_form::covering_study(&approved, typed, entries) {
+    let hint = if let Some(study) = query_form::covering_study(&approved, typed, entries) {
         html! {
             p { "Your study " (link(study)) " covers this query (" (study.summary()) "). Under it no data steward is asked again." }
             form action="/ask#costs" {
@@ -43,9 +44,9 @@ pub fn before_asking(
         html! { p { "Your study " (link(study)) " does not cover this query: it allows none, or names other columns." } }
     } else if let Some(study) = open.first() {
         html! { p { "No agency has approved your study " (link(study)) " yet. Until then data stewards may have to review this query separately." } }
-    } else if !strict.is_empty() && visitor.may_open("/studies/new") {
+    } else if !requiring_study.is_empty() && visitor.may_open("/studies/new") {
         html! {
-            p { "The terms of " (strict.join(", ")) " require a study, and you have none for this dataset." }
+            p { "The terms of " (requiring_study.join(", ")) " require a study, and you have none for this dataset." }
             form action="/studies/new" {
                 input type="hidden" name="dataset" value=(spec.dataset);
                 button type="submit" { "Ask for access" }
@@ -54,7 +55,7 @@ pub fn before_asking(
     } else {
         return Markup::default();
     };
-    html! { section.attention { h2 { "This query names no study" } (said) } }
+    html! { section.attention { h2 { "This query names no study" } (hint) } }
 }
 
 /// Renders a hint below the visitor's own query if it waits for a data steward although the visitor has an approved
@@ -73,10 +74,10 @@ pub async fn while_waiting(
         return Ok(Markup::default());
     }
     let (approved, _) = own_studies(visitor, spec, studies::all(&visitor.view()).await?);
-    let answers =
+    let allows_queries =
         |status: &&StudyStatus| status.study.operations.iter().any(|kind| kind.is_query());
     Ok(html! {
-        @if let Some(study) = approved.iter().find(answers) {
+        @if let Some(study) = approved.iter().find(allows_queries) {
             section.attention {
                 h2 { "This query names no study" }
                 p {

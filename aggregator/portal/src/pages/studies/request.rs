@@ -77,15 +77,15 @@ pub async fn send(
 ) -> Result<PageContent, ErrorPage> {
     let (member, token) = visitor.require_member()?;
     let (draft, who) = (StudyForm::from_fields(input), member.to_string());
-    let (view, asked) =
+    let (view, requester) =
         (visitor.view(), StudyRequester { by: who.clone(), on: format_utc_date(unix_now()) });
-    let file = match draft.to_toml(asked.clone()) {
+    let file = match draft.to_toml(requester.clone()) {
         Ok(file) => file,
         Err(mistakes) => return render_page(&view, &draft, &mistakes, token).await,
     };
     let actor = visitor.actor()?;
     let requested = async {
-        let file = projects::add_project_to_study(&view, &draft.project, &file, asked).await?;
+        let file = projects::add_project_to_study(&view, &draft.project, &file, requester).await?;
         check_terms(&view, &file, &who).await?;
         submission::request_study(&visitor.portal.store, &file, &who, &actor).await
     };
@@ -109,8 +109,8 @@ pub async fn send(
 
 /// A study that every agency's terms exclude stays in the form, where it can be corrected.
 async fn check_terms(view: &View, file: &str, by: &str) -> Result<(), OperationError> {
-    let asked = StudyRequester { by: by.to_owned(), on: format_utc_date(unix_now()) };
-    let study = Study::from_toml(file, asked).map_err(invalid)?;
+    let requester = StudyRequester { by: by.to_owned(), on: format_utc_date(unix_now()) };
+    let study = Study::from_toml(file, requester).map_err(invalid)?;
     let entries = catalogue::dataset_entries(view, &study.dataset).await?;
     let Some(terms) = excluded_everywhere(&study, &entries) else { return Ok(()) };
     let problem = format!("the terms of every agency exclude this study: {terms}");

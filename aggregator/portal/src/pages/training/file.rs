@@ -17,7 +17,7 @@ use crate::request::throttle::run_throttled;
 use crate::request::upload::{self, Upload, decode_job_file};
 use crate::request::visitor::Visitor;
 
-/// The empty page.
+/// Renders the page with an empty upload form.
 ///
 /// # Errors
 /// From the store.
@@ -61,7 +61,7 @@ pub async fn submit(
         };
         Ok(match queued.await {
             Ok(id) => Redirect::to(&format!("/jobs/{id}")).into_response(),
-            Err(trouble) => show(&visitor, &job, Err(trouble)).await?.into_response(),
+            Err(error) => show(&visitor, &job, Err(error)).await?.into_response(),
         })
     });
     submitted.await?
@@ -82,12 +82,12 @@ async fn show(
     job: &JobText,
     outcome: Result<Markup, PortalError>,
 ) -> Result<PageContent, ErrorPage> {
-    let (outcome, wrong) = match outcome {
+    let (outcome, field_error) = match outcome {
         Ok(review) => (review, None),
-        Err(PortalError::Field(wrong)) => (review::mistake(&wrong), Some(wrong)),
+        Err(PortalError::Field(field_error)) => (review::mistake(&field_error), Some(field_error)),
         Err(PortalError::Other(problem)) => return Err(problem),
     };
-    let (wrong, token) = (wrong.as_ref(), visitor.require_member()?.1);
+    let (field_error, token) = (field_error.as_ref(), visitor.require_member()?.1);
     let action = format!("{FILE}#{}", review::ANCHOR);
     let text = Field {
         name: "job",
@@ -97,22 +97,23 @@ async fn show(
     };
     let (studies, no_study) = (own_studies(visitor).await?, "The one that the file names, if any");
     let scope =
-        scope_fields(visitor, (&job.project, &job.study), &studies, no_study, wrong).await?;
-    let editor = html! { (mark_invalid(problem_of(wrong, "job"), &text.text_area(18))) (scope) };
+        scope_fields(visitor, (&job.project, &job.study), &studies, no_study, field_error).await?;
+    let editor =
+        html! { (mark_invalid(problem_of(field_error, "job"), &text.text_area(18))) (scope) };
     let main = html! {
         p { "You see the cost before anything is submitted. Without a file, " a href=(FORM) { "use the form" } "." }
-        (upload::form(&action, token, &file_field(problem_of(wrong, "file")), "Upload"))
+        (upload::form(&action, token, &file_field(problem_of(field_error, "file")), "Upload"))
         @if !job.toml.is_empty() { (upload::form(&action, token, &editor, "See what it costs")) }
         (outcome)
     };
-    let status = if wrong.is_some() { StatusCode::BAD_REQUEST } else { StatusCode::OK };
+    let status = if field_error.is_some() { StatusCode::BAD_REQUEST } else { StatusCode::OK };
     Ok(PageContent { status, ..PageContent::new("Train from a job file", main) })
 }
 
 fn file_field(problem: Option<&str>) -> Markup {
     let about = format!(
         "A .toml file of at most {}, as the command line submits it.",
-        upload::limit_in_words()
+        upload::format_size_limit()
     );
     let field = html! {
         div.field {

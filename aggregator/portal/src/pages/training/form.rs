@@ -45,7 +45,7 @@ pub async fn page(
     run_throttled(async move { show(&visitor, Choices(fields)).await }).await?
 }
 
-/// The same for a form with many columns. It changes nothing.
+/// Renders the same page for a form with many columns, which is posted. It changes nothing.
 ///
 /// # Errors
 /// From the store.
@@ -81,7 +81,7 @@ async fn show(visitor: &Visitor, mut choices: Choices) -> Result<PageContent, Er
     }
     let scope = (choices.value("project"), choices.value("study"));
     let scope = scope_fields(visitor, scope, &studies, "None", wrong.as_ref()).await?;
-    let form = Form { choices: &choices, columns: &columns, wrong: wrong.as_ref() };
+    let form = Form { choices: &choices, columns: &columns, field_error: wrong.as_ref() };
     let cards =
         drafting::dataset_entries(&entries, &dataset).filter_map(|entry| entry.card.as_ref());
     let needs_person = cards.into_iter().any(|card| card.facts.unit == "person");
@@ -190,7 +190,7 @@ fn dataset_step(entries: &[Entry], choices: &Choices) -> Markup {
 struct Form<'a> {
     choices: &'a Choices,
     columns: &'a [(&'a str, &'a ColumnCard)],
-    wrong: Option<&'a FieldError>,
+    field_error: Option<&'a FieldError>,
 }
 
 impl Form<'_> {
@@ -202,7 +202,7 @@ impl Form<'_> {
         input: impl Fn(&Field<'_>) -> Markup,
     ) -> Markup {
         let field = Field { name, label, hint, value: self.choices.value(name) };
-        field_with_error(field, problem_of(self.wrong, name), input)
+        field_with_error(field, problem_of(self.field_error, name), input)
     }
 
     /// A list of the columns that pass `filter`, after an empty choice with the label `none`.
@@ -229,7 +229,7 @@ impl Form<'_> {
         let features = self.columns.iter().zip(&labels);
         let features: Vec<_> =
             features.map(|((name, _), label)| (*name, label.as_str(), is_ticked(name))).collect();
-        let problem = problem_of(self.wrong, "columns");
+        let problem = problem_of(self.field_error, "columns");
         let about = hint(
             problem,
             "The target is left out even if ticked. Untick what is unknown when a prediction is needed.",
@@ -260,7 +260,7 @@ impl Form<'_> {
         // A mistake of the whole job is often repaired by one of these fields.
         let is_open = needs_person
             || FURTHER_FIELDS.iter().any(is_used)
-            || problem_of(self.wrong, "job").is_some();
+            || problem_of(self.field_error, "job").is_some();
         let families = [
             ("", "Boosted trees, unless policies exclude them"),
             ("mlp", "Neural network"),

@@ -36,8 +36,10 @@ pub fn button(visitor: &Visitor, fields: &[(&str, &str)], words: &str) -> Markup
 }
 
 /// The problem with one field, if that field is the wrong one.
-fn problem_of<'a>(wrong: Option<&'a FieldError>, field: &str) -> Option<&'a str> {
-    wrong.filter(|wrong| wrong.field == field).map(|wrong| wrong.problem.as_str())
+fn problem_of<'a>(field_error: Option<&'a FieldError>, field: &str) -> Option<&'a str> {
+    field_error
+        .filter(|field_error| field_error.field == field)
+        .map(|field_error| field_error.problem.as_str())
 }
 
 /// The fields `project` and `study`, each only where there is something to choose. `no_study` labels the empty choice.
@@ -46,9 +48,10 @@ async fn scope_fields(
     (project, study): (&str, &str),
     studies: &[StudyStatus],
     no_study: &str,
-    wrong: Option<&FieldError>,
+    field_error: Option<&FieldError>,
 ) -> Result<Markup, ErrorPage> {
-    let project = projects::field(&visitor.view(), project, problem_of(wrong, "project")).await?;
+    let project =
+        projects::field(&visitor.view(), project, problem_of(field_error, "project")).await?;
     let mut choices = vec![("", no_study.to_owned())];
     choices.extend(studies.iter().map(|status| {
         let (title, epsilon, state) = (&status.study.title, status.study.epsilon, status.summary());
@@ -59,7 +62,7 @@ async fn scope_fields(
     }
     let choices: Vec<_> =
         choices.iter().map(|(hash, words)| (*hash, words.as_str(), *hash == study)).collect();
-    let problem = problem_of(wrong, "study");
+    let problem = problem_of(field_error, "study");
     let about =
         hint(problem, "Under an approved study, data stewards do not have to approve each job.");
     Ok(html! {

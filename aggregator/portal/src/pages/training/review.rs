@@ -15,16 +15,16 @@ use crate::request::upload;
 /// The identifier of the review, to which forms scroll.
 pub const ANCHOR: &str = "review";
 
-/// Most agencies or columns that the summary names; the job file has all.
+/// Maximum number of agencies or columns that the summary names. The job file lists all of them.
 const MAX_NAMES: usize = 30;
 
 /// Takes the place of the review if a field is wrong.
-pub fn mistake(wrong: &FieldError) -> Markup {
+pub fn mistake(field_error: &FieldError) -> Markup {
     html! {
         section.attention id=(ANCHOR) {
             h2 { "Nothing was submitted" }
-            p.text { (wrong.problem) }
-            @if wrong.field != "job" { p { a href={ "#" (wrong.field) } { "Go to the field" } } }
+            p.text { (field_error.problem) }
+            @if field_error.field != "job" { p { a href={ "#" (field_error.field) } { "Go to the field" } } }
         }
     }
 }
@@ -87,13 +87,13 @@ fn hidden(job: &JobText) -> Markup {
 }
 
 fn cost(review: &Review) -> String {
-    let promise = review.preview.spec.privacy.mode.guarantee();
+    let guarantee = review.preview.spec.privacy.mode.guarantee();
     match review.preview.plan.epsilon() {
         Ok(Some(cost)) => format!(
-            "At most epsilon {:.3} at delta {:e} of each agency's budget. The job {promise}.",
+            "At most epsilon {:.3} at delta {:e} of each agency's budget. The job {guarantee}.",
             cost.epsilon, cost.delta
         ),
-        Ok(None) => format!("No budget, since no noise is added: the job {promise}."),
+        Ok(None) => format!("No budget, since no noise is added: the job {guarantee}."),
         Err(error) => format!("The cost cannot be computed: {error}."),
     }
 }

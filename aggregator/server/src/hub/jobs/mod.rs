@@ -15,7 +15,7 @@ pub(super) use self::deadlock::SuspectedDeadlock;
 pub(super) use self::set_aside::{SetAside, is_store_unavailable};
 use super::Hub;
 use crate::runner;
-use crate::runner::messages::{Command, Context, Exit, Link, Opening, Report, View};
+use crate::runner::messages::{Command, Context, Exit, Link, Report, StartMode, View};
 
 /// A job that has a task.
 pub(super) struct RunningJob {
@@ -87,7 +87,7 @@ impl Hub {
         queued: &QueuedJob,
         spec: JobSpec,
         estimate: Option<u64>,
-        how: Opening,
+        opening: StartMode,
     ) {
         let id = queued.id.clone();
         let ((commands, heard), (view_sender, view)) =
@@ -99,7 +99,7 @@ impl Hub {
             rank: precedence::rank(queued.place, queued.submitted_at),
             reports: self.reports.0.clone(),
         };
-        let task = self.tasks.spawn(runner::run(id.clone(), how, context, heard, view_sender));
+        let task = self.tasks.spawn(runner::run(id.clone(), opening, context, heard, view_sender));
         let (agencies, (commands_sent, last_turn_command, last_tick_command)) =
             (spec.agencies.clone(), (1, 1, 0));
         let job = RunningJob {
@@ -168,7 +168,9 @@ impl Hub {
     pub(super) fn on_report(&mut self, report: Report) {
         match report {
             Report::Changed => self.schedule(),
-            Report::Broken { agency, session, why } => self.abort_session(&agency, session, why),
+            Report::AbortSession { agency, session, why } => {
+                self.abort_session(&agency, session, why)
+            }
         }
     }
 

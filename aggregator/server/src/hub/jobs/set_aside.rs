@@ -32,7 +32,7 @@ pub(in crate::hub) type SetAside = HashMap<String, FailedJob>;
 pub(in crate::hub) struct FailedJob {
     pause: Duration,
     pub(in crate::hub) retry_at: Instant,
-    /// The cause, until the store has it.
+    /// The failure cause, until it has been stored.
     unwritten: Option<(PauseReason, String)>,
     /// The reservations that a started training job may hold at its agencies.
     pub(super) claim: Option<Arc<Claim>>,
@@ -78,7 +78,7 @@ impl Hub {
     /// Sets a job aside if a step of the hub has failed for it alone.
     ///
     /// # Errors
-    /// The step's, if the store is unavailable or the job is another process's: the next tick tries again.
+    /// Returns the step's error if the store is unavailable or the job is another process's: the next tick tries again.
     pub(in crate::hub) fn isolate(
         &mut self,
         id: &str,
@@ -135,8 +135,8 @@ impl Hub {
         Ok(())
     }
 
-    /// Tells nodes of the jobs that have ended without a task to say so, such as one that was cancelled while set aside.
-    /// `queue` has all jobs that are not over.
+    /// Notifies nodes of jobs that ended without a running task, such as one that was cancelled while set aside.
+    /// `queue` holds all unfinished jobs.
     pub(in crate::hub) async fn announce_ends(
         &mut self,
         queue: &[QueuedJob],

@@ -26,19 +26,19 @@ pub(super) struct LedgerHeads {
     /// The latest head of each agency.
     known: HashMap<String, LedgerMark>,
     /// Whether the stored heads have been loaded.
-    is_read: bool,
+    is_loaded: bool,
     /// Agencies whose latest head is not stored yet.
     unwritten: BTreeSet<String>,
     /// Agencies whose node was sent a head that its ledger does not reach in this session, with the time.
-    reminded: HashMap<String, Instant>,
+    head_sent_at: HashMap<String, Instant>,
     /// Agencies whose node refuses to connect because its ledger is outdated.
-    away: BTreeSet<String>,
+    outdated_agencies: BTreeSet<String>,
 }
 
 impl LedgerHeads {
     /// Returns whether an agency's node refuses to connect because its ledger is outdated.
     pub(super) fn is_outdated(&self, agency: &str) -> bool {
-        self.away.contains(agency)
+        self.outdated_agencies.contains(agency)
     }
 
     /// Adopts the stored head, unless this process has a newer one that is not stored yet.
@@ -61,12 +61,13 @@ impl Hub {
         agency: &str,
     ) -> Result<Option<LedgerMark>, StoreError> {
         self.reload_agency_state(agency).await?;
-        if !self.ledgers.is_read {
+        if !self.ledgers.is_loaded {
             for StoredLedgerHead { agency, entries, mark } in self.store.ledger_heads().await? {
                 self.ledgers.known.entry(agency).or_insert(LedgerMark { entries, mark });
             }
-            self.ledgers.away = self.store.outdated_ledgers().await?.into_keys().collect();
-            self.ledgers.is_read = true;
+            self.ledgers.outdated_agencies =
+                self.store.outdated_ledgers().await?.into_keys().collect();
+            self.ledgers.is_loaded = true;
         }
         Ok(self.ledgers.known.get(agency).copied())
     }
@@ -74,7 +75,7 @@ impl Hub {
     /// Records the head reported in the agency's current session. The latest report wins even if the ledger is shorter,
     /// because the agency has accepted that.
     pub(super) fn record_ledger_head(&mut self, agency: &str, head: LedgerMark) {
-        self.ledgers.reminded.remove(agency);
+        self.ledgers.head_sent_at.remove(agency);
         if self.ledgers.known.insert(agency.to_owned(), head) != Some(head) {
             self.ledgers.unwritten.insert(agency.to_owned());
         }
@@ -89,26 +90,26 @@ impl Hub {
         frames: &mpsc::Sender<ToNode>,
     ) {
         if send_known_head(agency, hello, known, frames) {
-            _ = self.ledgers.reminded.insert(agency.to_owned(), Instant::now());
+            _ = self.ledgers.head_sent_at.insert(agency.to_owned(), Instant::now());
         } else {
-            _ = self.ledgers.reminded.remove(agency);
+            _ = self.ledgers.head_sent_at.remove(agency);
         }
     }
 
     /// Records whether a session ended because of an outdated ledger, which is assumed if it ends soon after the head
     /// was sent. `status` shows this, so that operators do not look for a network fault.
     pub(super) async fn record_disconnect_cause(&mut self, agency: &str) {
-        let sent_at = self.ledgers.reminded.remove(agency);
-        let is_away = sent_at.is_some_and(|at| at.elapsed() < MAX_DETECTION_TIME);
-        let has_changed = if is_away {
-            self.ledgers.away.insert(agency.to_owned())
+        let sent_at = self.ledgers.head_sent_at.remove(agency);
+        let is_outdated = sent_at.is_some_and(|at| at.elapsed() < MAX_DETECTION_TIME);
+        let has_changed = if is_outdated {
+            self.ledgers.outdated_agencies.insert(agency.to_owned())
         } else {
-            self.ledgers.away.remove(agency)
+            self.ledgers.outdated_agencies.remove(agency)
         };
         if !has_changed {
             return;
         }
-        let since = is_away.then(tributary_control_plane::unix_now);
+        let since = is_outdated.then(tributary_control_plane::unix_now);
         if let Err(error) = self.store.set_ledger_outdated(agency, since).await {
             tracing::debug!(%agency, %error, "cannot store that the node refuses to connect");
         }

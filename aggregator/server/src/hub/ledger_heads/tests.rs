@@ -23,7 +23,7 @@ fn ledger_head(entries: u64) -> LedgerMark {
 }
 
 /// Opens a session with this process and ledger head, and returns the frames sent to it.
-async fn open(hub: &mut Hub, process: u8, book: Option<LedgerMark>) -> mpsc::Receiver<ToNode> {
+async fn open(hub: &mut Hub, process: u8, head: Option<LedgerMark>) -> mpsc::Receiver<ToNode> {
     let hello = Hello {
         protocol_version: PROTOCOL_VERSION,
         software_version: Text::clipped("test"),
@@ -35,7 +35,7 @@ async fn open(hub: &mut Hub, process: u8, book: Option<LedgerMark>) -> mpsc::Rec
         training_jobs: 1,
         other_jobs: Vec::new(),
         withdrawals: Vec::new(),
-        ledger: book,
+        ledger: head,
     };
     let (frames, received) = mpsc::channel(8);
     let (agency, address) = ("nih".to_owned(), format!("10.0.0.{process}"));
@@ -55,19 +55,19 @@ async fn report_head(hub: &mut Hub, process: u8, entries: u64) {
     hub.on_session(FromSession::Frame { id, agency, frame }).await.unwrap();
 }
 
-fn is_replaced(received: &mut mpsc::Receiver<ToNode>, words: &str) -> bool {
-    is_refused(received, SessionRefusalCode::Replaced, words)
+fn is_replaced(received: &mut mpsc::Receiver<ToNode>, expected_text: &str) -> bool {
+    is_refused(received, SessionRefusalCode::Replaced, expected_text)
 }
 
 fn is_refused(
     received: &mut mpsc::Receiver<ToNode>,
     wanted: SessionRefusalCode,
-    words: &str,
+    expected_text: &str,
 ) -> bool {
     let mut frames = std::iter::from_fn(|| received.try_recv().ok());
     let refused = |frame| match frame {
         ToNode::Refused(Refused { code, text }) => {
-            code == wanted && text.to_string().contains(words)
+            code == wanted && text.to_string().contains(expected_text)
         }
         _ => false,
     };
@@ -75,7 +75,7 @@ fn is_refused(
 }
 
 #[tokio::test]
-async fn a_node_is_told_how_far_its_agencys_book_was_also_after_a_restart() {
+async fn node_receives_last_known_ledger_head_across_restarts() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("a.db");
     let mut first = hub(Store::open(&file).await.unwrap());
@@ -99,7 +99,7 @@ async fn a_node_is_told_how_far_its_agencys_book_was_also_after_a_restart() {
 }
 
 #[tokio::test]
-async fn software_that_says_nothing_of_its_book_connects_only_where_none_is_known() {
+async fn node_without_ledger_head_is_refused_once_a_head_is_known() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("a.db");
     let mut first = hub(Store::open(&file).await.unwrap());
@@ -117,14 +117,14 @@ async fn software_that_says_nothing_of_its_book_connects_only_where_none_is_know
     let mut again = hub(Store::open(&file).await.unwrap());
     for hub in [&mut first, &mut again] {
         let mut older = open(hub, 3, None).await;
-        let words = "ledger has 9 entries";
-        assert!(is_refused(&mut older, SessionRefusalCode::Version, words));
+        let expected_text = "ledger has 9 entries";
+        assert!(is_refused(&mut older, SessionRefusalCode::Version, expected_text));
         assert!(!hub.sessions.contains_key("nih"));
     }
 }
 
 #[tokio::test]
-async fn an_older_copy_does_not_take_the_place_of_the_node_that_is_connected() {
+async fn node_with_outdated_ledger_cannot_replace_connected_node() {
     let dir = tempfile::tempdir().unwrap();
     let mut hub = hub(Store::open(&dir.path().join("a.db")).await.unwrap());
     let mut live = open(&mut hub, 1, Some(ledger_head(5))).await;
@@ -154,8 +154,11 @@ async fn an_older_copy_does_not_take_the_place_of_the_node_that_is_connected() {
     // The node therefore ends the session, and `status` does not report it as a connection problem.
     hub.store_ledger_heads().await;
     close(&mut hub, 4).await;
-    let away = hub.store.outdated_ledgers().await.unwrap();
-    assert!(away.contains_key("nih") && describe_stale_ledger(away["nih"]).contains("out of date"));
+    let outdated = hub.store.outdated_ledgers().await.unwrap();
+    assert!(
+        outdated.contains_key("nih")
+            && describe_stale_ledger(outdated["nih"]).contains("out of date")
+    );
     // The node's operator has resolved the conflict.
     open(&mut hub, 6, Some(ledger_head(5))).await;
     report_head(&mut hub, 6, 6).await;

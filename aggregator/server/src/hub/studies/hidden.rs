@@ -17,7 +17,7 @@ const REFRESH_SECONDS: u64 = 10;
 pub(super) struct HiddenFromRequesters {
     by_requester: BTreeMap<String, HiddenDatasets>,
     /// The store's `study_changes` at the last reading, and its time in Unix seconds.
-    read: ((u64, u64), i64),
+    last_refresh: ((u64, u64), i64),
 }
 
 impl HiddenFromRequesters {
@@ -29,7 +29,7 @@ impl HiddenFromRequesters {
         changes: (u64, u64),
     ) -> Result<(), StoreError> {
         let now = unix_now();
-        if changes == self.read.0 && now.abs_diff(self.read.1) < REFRESH_SECONDS {
+        if changes == self.last_refresh.0 && now.abs_diff(self.last_refresh.1) < REFRESH_SECONDS {
             return Ok(());
         }
         let open = studies
@@ -37,12 +37,13 @@ impl HiddenFromRequesters {
             .filter(|known| known.study.project.is_none() && known.delivery.ended.is_none());
         let requesters = open.map(|known| known.submitter.clone()).collect();
         self.by_requester = projects::hidden_from(store, requesters).await?;
-        self.read = (changes, now);
+        self.last_refresh = (changes, now);
         Ok(())
     }
 
-    /// Whether a study has to wait before it goes to an agency. An agency that knows it may have an approval to take back.
-    pub(super) fn holds(&self, known: &KnownStudy, agency: &str) -> bool {
+    /// Returns whether a study must be withheld from an agency. An agency that already has the study still receives it,
+    /// so that it can withdraw its approval.
+    pub(super) fn withholds(&self, known: &KnownStudy, agency: &str) -> bool {
         let hidden =
             self.by_requester.get(&known.submitter).filter(|_| known.study.project.is_none());
         hidden.is_some_and(|hidden| hidden.contains(agency, &known.study.dataset))

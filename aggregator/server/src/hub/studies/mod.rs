@@ -33,7 +33,7 @@ const MAX_ANSWERS_PER_TICK: usize = 8;
 /// log and disk.
 const MAX_CHANGES_PER_HOUR: usize = 1000;
 
-/// Seconds.
+/// One hour in seconds.
 const HOUR: i64 = 3600;
 
 /// The open studies and their delivery state at each agency.
@@ -44,7 +44,7 @@ pub(super) struct KnownStudies {
     /// Indices into `all`, by study hash.
     index_by_hash: HashMap<[u8; 32], usize>,
     /// The value of [`study_changes`](tributary_store::Store::study_changes) at the last read.
-    stored: (u64, u64),
+    seen_changes: (u64, u64),
     /// Each agency's delivery state in its newest session.
     sessions: HashMap<String, SessionStudies>,
     /// Study index and agency of each answer that is not stored yet.
@@ -95,17 +95,24 @@ impl KnownStudies {
     }
 
     /// Returns whether an agency has confirmed in this session that it is in a project with a dataset.
-    pub(super) fn has_joined(&self, agency: &str, session: u64, with: (&str, &str)) -> bool {
-        self.sessions.get(agency).is_some_and(|own| own.id == session && own.joined.is_member(with))
+    pub(super) fn has_joined(
+        &self,
+        agency: &str,
+        session: u64,
+        project_and_dataset: (&str, &str),
+    ) -> bool {
+        self.sessions.get(agency).is_some_and(|session_studies| {
+            session_studies.id == session && session_studies.joined.is_member(project_and_dataset)
+        })
     }
 
     /// Returns the offers of a job's project and study that apply to an agency.
     pub(super) fn offers_for(&self, spec: &JobSpec, agency: &str) -> Vec<ToNode> {
         let charter = spec.project.as_deref().and_then(|project| {
-            let is_it = |study: &Study| {
+            let is_charter = |study: &Study| {
                 study.charter_project() == Some(project) && study.dataset == spec.dataset
             };
-            self.all.iter().find(|known| is_it(&known.study))
+            self.all.iter().find(|known| is_charter(&known.study))
         });
         let study = spec.study.as_ref().and_then(|study| {
             let mut hash = [0; 32];
@@ -114,9 +121,9 @@ impl KnownStudies {
         });
         // Use the last known answer, because a running job is offered as soon as a session opens.
         let recorded = charter.and_then(|charter| charter.answers.get(agency));
-        let is_in =
+        let is_member =
             recorded.is_some_and(|recorded| recorded.answer == StudyAnswer::Approved.as_str());
-        let study = study.filter(|study| is_in || study.required_membership(agency).is_none());
+        let study = study.filter(|study| is_member || study.required_membership(agency).is_none());
         let both = charter.into_iter().chain(study).filter(|known| known.includes_agency(agency));
         both.map(|known| ToNode::StudyOffer(known.offer.clone())).collect()
     }
@@ -188,8 +195,9 @@ impl KnownStudy {
         joined: &ProjectMemberships,
         hidden: &HiddenFromRequesters,
     ) -> bool {
-        self.required_membership(agency).is_some_and(|with| !joined.is_member(with))
-            || hidden.holds(self, agency)
+        self.required_membership(agency)
+            .is_some_and(|project_and_dataset| !joined.is_member(project_and_dataset))
+            || hidden.withholds(self, agency)
     }
 
     /// Sends the offer. Returns false if the session's queue is too full.
@@ -218,7 +226,7 @@ impl Hub {
         if let Err(error) = self.studies.refresh_requesters(&self.store).await {
             tracing::debug!(%error, "cannot read the requesters of studies yet");
         }
-        let KnownStudies { all, stored, hidden, .. } = &mut self.studies;
+        let KnownStudies { all, seen_changes: stored, hidden, .. } = &mut self.studies;
         if let Err(error) = hidden.refresh(&self.store, all, *stored).await {
             tracing::debug!(%error, "cannot read the hidden datasets yet");
         }
@@ -232,7 +240,7 @@ impl Hub {
     /// Loads studies that were requested or ended since the last read, including by commands in other processes.
     async fn read_studies(&mut self) -> Result<(), StoreError> {
         let stored = self.store.study_changes().await?;
-        if stored == self.studies.stored {
+        if stored == self.studies.seen_changes {
             return Ok(());
         }
         let (all, now) = (self.store.studies().await?, unix_now());
@@ -262,9 +270,9 @@ impl Hub {
                 ended: None,
                 requester: None,
             };
-            let mut heard = StudyDelivery::default();
+            let mut delivery_state = StudyDelivery::default();
             if new.ended_at.is_some() {
-                heard.end(&study, &new.submitter);
+                delivery_state.end(&study, &new.submitter);
             }
             self.studies.index_by_hash.insert(new.hash, self.studies.all.len());
             self.studies.all.push(KnownStudy {
@@ -274,23 +282,24 @@ impl Hub {
                 at: new.at,
                 offer,
                 answers: recorded,
-                delivery: heard,
+                delivery: delivery_state,
             });
         }
-        self.studies.stored = stored;
+        self.studies.seen_changes = stored;
         Ok(())
     }
 
     /// Sends each agency the studies that it has not received in its current session.
     pub(super) fn send_studies(&mut self) {
         let today = format_utc_date(unix_now());
-        let KnownStudies { all, sessions: heard, unwritten, hidden, .. } = &mut self.studies;
+        let KnownStudies { all, sessions: delivery_state, unwritten, hidden, .. } =
+            &mut self.studies;
         for (agency, session) in &self.sessions {
-            let own = heard.entry(agency.clone()).or_default();
-            if own.id != session.id {
-                *own = SessionStudies { id: session.id, ..SessionStudies::default() };
+            let session_studies = delivery_state.entry(agency.clone()).or_default();
+            if session_studies.id != session.id {
+                *session_studies = SessionStudies { id: session.id, ..SessionStudies::default() };
             }
-            let SessionStudies { next, held, outdated, joined, .. } = own;
+            let SessionStudies { next, held, outdated, joined, .. } = session_studies;
             outdated.retain(|index| {
                 let Some(known) = all.get_mut(*index) else { return false };
                 let is_offered =
@@ -325,22 +334,27 @@ impl Hub {
         let Some(session) = self.sessions.get(agency) else { return };
         let KnownStudies {
             all,
-            index_by_hash: places,
-            sessions: heard,
+            index_by_hash: study_indices,
+            sessions: delivery_state,
             unwritten,
-            answer_counts: counted,
+            answer_counts: hourly_counts,
             ..
         } = &mut self.studies;
-        let Some(own) = heard.get_mut(agency).filter(|own| own.id == session.id) else { return };
+        let Some(session_studies) = delivery_state
+            .get_mut(agency)
+            .filter(|session_studies| session_studies.id == session.id)
+        else {
+            return;
+        };
         let max_answers = all.len() + MAX_CHANGES_PER_HOUR;
-        let index = places.get(&reply.study).copied();
+        let index = study_indices.get(&reply.study).copied();
         let known = index.and_then(|index| Some((index, all.get_mut(index)?)));
         // Keep the last answer from before the study ended.
         if known.as_ref().is_some_and(|(_, known)| known.delivery.ended.is_some()) {
             return;
         }
         let known = known.filter(|(index, known)| {
-            let is_past = *index < own.next && !own.held.contains(index);
+            let is_past = *index < session_studies.next && !session_studies.held.contains(index);
             let was_offered = is_past
                 && known.concerns(agency, &session.hello)
                 && known.required_membership(agency).is_none();
@@ -351,7 +365,7 @@ impl Hub {
             tracing::warn!(%agency, ?reply, "ignored an answer to a study that was not offered");
             return;
         };
-        own.joined.record_reply(&known.study, reply);
+        session_studies.joined.record_reply(&known.study, reply);
         let now = unix_now();
         let answer = StoredAnswer {
             agency: agency.to_owned(),
@@ -368,7 +382,7 @@ impl Hub {
         if known.answers.get(agency).is_some_and(same) {
             return;
         }
-        let (hour, count) = counted.entry(agency.to_owned()).or_default();
+        let (hour, count) = hourly_counts.entry(agency.to_owned()).or_default();
         if *hour != now / HOUR {
             (*hour, *count) = (now / HOUR, 0);
         }
@@ -412,8 +426,8 @@ impl Hub {
         let (study, agency, answer) =
             (hex::encode(study), answer.agency.clone(), decision.as_str());
         tracing::info!(%study, %agency, %answer, "an agency has decided on a study");
-        let act = AuditEvent::AccessDecided { study, agency, answer };
-        Actor::new(self.identity.clone(), SERVICE).log_event(&self.store, act).await
+        let event = AuditEvent::AccessDecided { study, agency, answer };
+        Actor::new(self.identity.clone(), SERVICE).log_event(&self.store, event).await
     }
 }
 

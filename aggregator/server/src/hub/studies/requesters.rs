@@ -1,4 +1,4 @@
-//! Keeps the requester in each study's offer up to date. An operator may describe a person after they have asked.
+//! Keeps the requester's details in each study offer up to date, because an operator may edit them after the request.
 
 use tributary_control_plane::identity::requesters::requester;
 use tributary_control_plane::unix_now;
@@ -20,19 +20,20 @@ impl KnownStudies {
         }
         let (details, persons) = (store.all_details().await?, store.persons().await?);
         self.requesters_read = now;
-        for (place, known) in self.all.iter_mut().enumerate() {
+        for (index, known) in self.all.iter_mut().enumerate() {
             let member = &known.study.asked.by;
             // A project outlives the operator who made it, and another person may have that name by now.
-            let is_successor = known.study.charter
+            let is_name_reused = known.study.charter
                 && persons.iter().any(|one| one.member == *member && one.enrolled_at > known.at);
             let is_ended = known.delivery.ended.is_some();
-            let current = requester(member, if is_successor || is_ended { &[] } else { &details });
+            let current =
+                requester(member, if is_name_reused || is_ended { &[] } else { &details });
             if known.offer.requester.replace(current.clone()) == Some(current) || is_ended {
                 continue;
             }
             for (agency, session) in &mut self.sessions {
-                if place < session.next && known.delivery.offered_to.contains(agency) {
-                    session.outdated.insert(place);
+                if index < session.next && known.delivery.offered_to.contains(agency) {
+                    session.outdated.insert(index);
                 }
             }
         }

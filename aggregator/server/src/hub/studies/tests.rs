@@ -94,7 +94,7 @@ async fn answers(hub: &Hub, study: [u8; 32]) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn whom_a_study_concerns_hears_of_it_at_once_and_in_every_session() {
+async fn study_is_offered_to_its_agencies_once_per_session() {
     let (_dir, mut hub) = hub().await;
     let mut received = open(&mut hub, 1, MANIFEST_VERSION).await;
     assert!(titles(&hub, &mut received).is_empty());
@@ -130,7 +130,7 @@ async fn whom_a_study_concerns_hears_of_it_at_once_and_in_every_session() {
 }
 
 #[tokio::test]
-async fn a_node_that_takes_no_frames_leaves_the_room_for_jobs() {
+async fn study_offers_do_not_fill_a_slow_nodes_queue() {
     let (_dir, mut hub) = hub().await;
     for i in 0..2 * MAX_QUEUED_FRAMES {
         request(&hub, &Study { title: i.to_string(), ..study() }).await;
@@ -143,9 +143,9 @@ async fn a_node_that_takes_no_frames_leaves_the_room_for_jobs() {
 }
 
 #[tokio::test]
-async fn an_answer_counts_for_a_study_that_was_offered_and_the_newest_is_kept() {
+async fn latest_answer_is_stored_only_for_offered_studies() {
     let (_dir, mut hub) = hub().await;
-    let asked = request(&hub, &study()).await;
+    let requested = request(&hub, &study()).await;
     let other = request(&hub, &Study { agencies: vec!["cdc".into()], ..study() }).await;
     let mut received = open(&mut hub, 1, MANIFEST_VERSION).await;
     assert_eq!(titles(&hub, &mut received).len(), 1);
@@ -154,43 +154,43 @@ async fn an_answer_counts_for_a_study_that_was_offered_and_the_newest_is_kept() 
         assert!(answers(&hub, study).await.is_empty());
     }
     for answer in [StudyAnswer::Waits, StudyAnswer::Approved] {
-        send_answer(&mut hub, 1, asked, answer).await;
-        assert_eq!(answers(&hub, asked).await, [answer.as_str()]);
+        send_answer(&mut hub, 1, requested, answer).await;
+        assert_eq!(answers(&hub, requested).await, [answer.as_str()]);
     }
-    // The same once more, to a service that has started again.
+    // Repeat the same answer after a service restart.
     let (store, identity) = (hub.store.clone(), hub.identity.clone());
     let mut hub = Hub::new(store, identity, hub.timeouts, Capacity::default());
     open(&mut hub, 1, MANIFEST_VERSION).await;
-    send_answer(&mut hub, 1, asked, StudyAnswer::Approved).await;
+    send_answer(&mut hub, 1, requested, StudyAnswer::Approved).await;
     let decisions =
         |record: Vec<String>| record.iter().filter(|line| line.contains("access-decided")).count();
     assert_eq!(decisions(hub.store.audit_log().await.unwrap()), 1);
-    send_answer(&mut hub, 1, asked, StudyAnswer::Refused).await;
-    assert_eq!(answers(&hub, asked).await, ["refused"]);
+    send_answer(&mut hub, 1, requested, StudyAnswer::Refused).await;
+    assert_eq!(answers(&hub, requested).await, ["refused"]);
     assert_eq!(decisions(hub.store.audit_log().await.unwrap()), 2);
 }
 
 #[tokio::test]
-async fn an_agency_whose_dataset_is_gone_says_so_unasked() {
+async fn unknown_dataset_answer_is_accepted_without_an_offer() {
     let (_dir, mut hub) = hub().await;
-    let asked = request(&hub, &study()).await;
-    let never = request(&hub, &Study { agencies: vec!["cdc".into()], ..study() }).await;
+    let requested = request(&hub, &study()).await;
+    let never_offered = request(&hub, &Study { agencies: vec!["cdc".into()], ..study() }).await;
     open(&mut hub, 1, MANIFEST_VERSION).await;
-    send_answer(&mut hub, 1, asked, StudyAnswer::Approved).await;
+    send_answer(&mut hub, 1, requested, StudyAnswer::Approved).await;
     // The next session is without the dataset, so nothing is offered in it.
     let mut received = open_with(&mut hub, 2, MANIFEST_VERSION, "toys").await;
     assert!(titles(&hub, &mut received).is_empty());
-    send_answer(&mut hub, 2, asked, StudyAnswer::Refused).await;
-    assert_eq!(answers(&hub, asked).await, ["approved"], "that needs an offer");
-    for study in [asked, never] {
+    send_answer(&mut hub, 2, requested, StudyAnswer::Refused).await;
+    assert_eq!(answers(&hub, requested).await, ["approved"], "that needs an offer");
+    for study in [requested, never_offered] {
         send_answer(&mut hub, 2, study, StudyAnswer::UnknownDataset).await;
     }
-    assert_eq!(answers(&hub, asked).await, ["unknown-dataset"]);
-    assert!(answers(&hub, never).await.is_empty());
+    assert_eq!(answers(&hub, requested).await, ["unknown-dataset"]);
+    assert!(answers(&hub, never_offered).await.is_empty());
 }
 
 #[tokio::test]
-async fn an_agency_that_changes_its_mind_without_end_is_heard_so_often_an_hour() {
+async fn answer_changes_are_rate_limited_per_hour() {
     let (_dir, mut hub) = hub().await;
     let study = request(&hub, &study()).await;
     open(&mut hub, 1, MANIFEST_VERSION).await;
@@ -200,8 +200,8 @@ async fn an_agency_that_changes_its_mind_without_end_is_heard_so_often_an_hour()
             StudyReply { study, answer: StudyAnswer::Approved, until, message: Default::default() };
         hub.handle_study_reply("nih", &reply);
     }
-    let said = hub.studies.all[0].answers["nih"].until;
-    assert!(said < 3 * MAX_CHANGES_PER_HOUR as i64, "{said}");
+    let recorded_until = hub.studies.all[0].answers["nih"].until;
+    assert!(recorded_until < 3 * MAX_CHANGES_PER_HOUR as i64, "{recorded_until}");
     assert_eq!(hub.studies.unwritten.len(), 1);
 }
 
@@ -212,8 +212,10 @@ async fn a_study_that_names_columns_goes_to_software_that_can_read_it() {
     let columns = vec!["dep_delay".to_owned()];
     let hash = request(&hub, &Study { columns, title: "named".into(), ..study() }).await;
     request(&hub, &Study { title: "any".into(), ..study() }).await;
-    let least = Version::WITH_STUDY_COLUMNS.number();
-    for (id, version, sent) in [(1, least - 1, &["any"][..]), (2, least, &["any", "named"])] {
+    let min_version = Version::WITH_STUDY_COLUMNS.number();
+    for (id, version, sent) in
+        [(1, min_version - 1, &["any"][..]), (2, min_version, &["any", "named"])]
+    {
         let mut received = open(&mut hub, id, version).await;
         let mut titles = titles(&hub, &mut received);
         titles.sort_unstable();
@@ -225,7 +227,7 @@ async fn a_study_that_names_columns_goes_to_software_that_can_read_it() {
 }
 
 /// Returns the end reason of each study that the node was notified of.
-fn ends(received: &mut mpsc::Receiver<ToNode>) -> Vec<String> {
+fn end_reasons(received: &mut mpsc::Receiver<ToNode>) -> Vec<String> {
     let frames = std::iter::from_fn(|| received.try_recv().ok());
     let end = |frame| match frame {
         ToNode::StudyOffer(StudyOffer { ended, .. }) => {
@@ -237,53 +239,53 @@ fn ends(received: &mut mpsc::Receiver<ToNode>) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn who_knows_a_study_hears_once_a_session_that_its_requester_is_gone_and_nobody_else_does() {
+async fn requester_revocation_reaches_only_agencies_that_have_the_study() {
     let (_dir, mut hub) = hub().await;
     hub.store.admit_person("researcher/ada", 1).await.unwrap();
-    let asked = request(&hub, &study()).await;
+    let requested = request(&hub, &study()).await;
     let mut received = open(&mut hub, 1, MANIFEST_VERSION).await;
-    assert_eq!(ends(&mut received), ["open"]);
-    send_answer(&mut hub, 1, asked, StudyAnswer::Approved).await;
+    assert_eq!(end_reasons(&mut received), ["open"]);
+    send_answer(&mut hub, 1, requested, StudyAnswer::Approved).await;
 
-    // A job of hers that goes on needs its study.
+    // The study does not end while an unfinished job of the requester needs it.
     let toy = include_str!("../../../../../simulations/scenarios/toy-job.toml");
     let mut spec = JobSpec::from_toml(toy).unwrap();
-    spec.study = Some(hex::encode(asked));
+    spec.study = Some(hex::encode(requested));
     let spec = toml::to_string(&spec).unwrap();
     hub.store.submit("toy-1", "toy", &spec, "researcher/ada", 1, None).await.unwrap();
     hub.check_queue().await.unwrap();
     hub.store.revoke("researcher/ada", None, unix_now()).await.unwrap().unwrap();
     hub.offer_studies().await;
-    assert!(ends(&mut received).is_empty());
+    assert!(end_reasons(&mut received).is_empty());
     let over = Some((tributary_store::JobState::Failed, String::new()));
     let over = tributary_store::Commit { state: over, ..Default::default() };
     hub.store.commit("toy-1", &over).await.unwrap();
     hub.check_queue().await.unwrap();
-    let gone = "researcher/ada, who requested it, no longer has access";
-    for expected in [&[gone][..], &[]] {
+    let end_reason = "researcher/ada, who requested it, no longer has access";
+    for expected in [&[end_reason][..], &[]] {
         hub.offer_studies().await;
-        assert_eq!(ends(&mut received), expected);
+        assert_eq!(end_reasons(&mut received), expected);
     }
     // The agency's earlier answer stays visible, although the node now answers differently.
-    send_answer(&mut hub, 1, asked, StudyAnswer::Refused).await;
-    assert_eq!(answers(&hub, asked).await, ["approved"]);
+    send_answer(&mut hub, 1, requested, StudyAnswer::Refused).await;
+    assert_eq!(answers(&hub, requested).await, ["approved"]);
     let mut received = open(&mut hub, 2, MANIFEST_VERSION).await;
-    assert_eq!(ends(&mut received), [gone]);
+    assert_eq!(end_reasons(&mut received), [end_reason]);
 
-    // A service that starts again knows it, too; an agency that comes now is not asked.
+    // The end survives a service restart. An agency that never had the study is not notified.
     let (store, identity) = (hub.store.clone(), hub.identity.clone());
     let mut hub = Hub::new(store, identity, hub.timeouts, Capacity::default());
-    assert_eq!(ends(&mut open(&mut hub, 1, MANIFEST_VERSION).await), [gone]);
+    assert_eq!(end_reasons(&mut open(&mut hub, 1, MANIFEST_VERSION).await), [end_reason]);
     hub.studies.all[0].answers.clear();
-    assert!(ends(&mut open(&mut hub, 2, MANIFEST_VERSION).await).is_empty());
+    assert!(end_reasons(&mut open(&mut hub, 2, MANIFEST_VERSION).await).is_empty());
 }
 
 #[tokio::test]
-async fn a_project_goes_to_software_that_knows_projects_and_before_its_jobs() {
+async fn charter_is_offered_to_supporting_nodes_before_project_jobs() {
     let (_dir, mut hub) = hub().await;
-    let own = Study { project: Some("cardio".into()), title: "study".into(), ..study() };
-    let charter = Study { charter: true, title: "charter".into(), ..own.clone() };
-    let hashes = [request(&hub, &own).await, request(&hub, &charter).await];
+    let project_study = Study { project: Some("cardio".into()), title: "study".into(), ..study() };
+    let charter = Study { charter: true, title: "charter".into(), ..project_study.clone() };
+    let hashes = [request(&hub, &project_study).await, request(&hub, &charter).await];
     let mut received = open(&mut hub, 1, Version::TWELVE.number() - 1).await;
     assert!(titles(&hub, &mut received).is_empty());
     for hash in hashes {
@@ -295,8 +297,13 @@ async fn a_project_goes_to_software_that_knows_projects_and_before_its_jobs() {
     assert_eq!(titles(&hub, &mut received), ["study"]);
 
     let job = include_str!("../../../../../simulations/scenarios/toy-job.toml");
-    let (study, project) = (Some(hex::encode(hashes[0])), own.project);
-    let spec = JobSpec { study, project, dataset: own.dataset, ..JobSpec::from_toml(job).unwrap() };
+    let (study, project) = (Some(hex::encode(hashes[0])), project_study.project);
+    let spec = JobSpec {
+        study,
+        project,
+        dataset: project_study.dataset,
+        ..JobSpec::from_toml(job).unwrap()
+    };
     let (frames, mut received) = mpsc::channel(2);
     hub.studies
         .offers_for(&spec, "nih")

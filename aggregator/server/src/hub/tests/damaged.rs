@@ -1,4 +1,5 @@
-//! A job whose stored state is damaged: it says so, holds up no other job, and its end reaches the nodes.
+//! Tests that a job with damaged stored state reports the damage, blocks no other job, and has its end announced to
+//! nodes.
 
 use tributary_control_plane::jobs::queue;
 use tributary_control_plane::jobs::status::JobStatus;
@@ -33,37 +34,40 @@ impl HubFixture {
 
 #[tokio::test]
 async fn a_job_whose_predecessor_is_lost_waits_and_the_others_go_on() {
-    let (mut scene, long, _) = HubFixture::with_training_and_query().await;
-    scene.cancel("short").await;
-    let store = scene.hub.store.clone();
+    let (mut fixture, training_job, _) = HubFixture::with_training_and_query().await;
+    fixture.cancel("short").await;
+    let store = fixture.hub.store.clone();
     let manifest = store.job("long").await.unwrap().unwrap().manifest.unwrap();
     store.submit("old", "toy", "", "local", 1, None).await.unwrap();
     store.submit("next", "toy", "", "local", 2, Some("old")).await.unwrap();
-    // The old one has no state any more.
+    // The predecessor has no stored model state.
     for (job, state) in [("old", JobState::Failed), ("next", JobState::Training)] {
         let manifest = Some(manifest.replace("\"long\"", &format!("\"{job}\"")));
         let state = Some((state, String::new()));
         store.commit(job, &Commit { state, manifest, ..Commit::default() }).await.unwrap();
     }
-    scene.restart_on(store).await;
-    let status = scene.status("next").await;
+    fixture.restart_on(store).await;
+    let status = fixture.status("next").await;
     assert_eq!(
         (status.state, status.pause_reason),
         (JobState::Training, Some(PauseReason::Damaged))
     );
     let step = status.step;
     assert!(step.contains("model of job old") && step.contains("backup restore"), "{step}");
-    scene.all_accept(long).await;
-    assert_eq!(scene.take_frames(), [ReceivedFrame::Offer(long), ReceivedFrame::Keys(long)]);
+    fixture.all_accept(training_job).await;
+    assert_eq!(
+        fixture.take_frames(),
+        [ReceivedFrame::Offer(training_job), ReceivedFrame::Keys(training_job)]
+    );
 }
 
 #[tokio::test]
 async fn a_lost_object_shows_in_status_and_metrics_and_a_cancellation_frees_the_agencies() {
-    let (mut scene, long, _) = HubFixture::with_training_and_query().await;
-    scene.cancel("short").await;
-    let place = scene._dir.path().join("objects");
-    std::fs::create_dir(&place).unwrap();
-    let store = scene.hub.store.clone().with_objects(Objects::folder(place)).await.unwrap();
+    let (mut fixture, training_job, _) = HubFixture::with_training_and_query().await;
+    fixture.cancel("short").await;
+    let objects_dir = fixture._dir.path().join("objects");
+    std::fs::create_dir(&objects_dir).unwrap();
+    let store = fixture.hub.store.clone().with_objects(Objects::folder(objects_dir)).await.unwrap();
     let model = b"a model".to_vec();
     let certified = Some(CertifiedState { round: 0, bytes: model, certificate: vec![1] });
     store.commit("long", &Commit { certified, ..Commit::default() }).await.unwrap();
@@ -73,67 +77,67 @@ async fn a_lost_object_shows_in_status_and_metrics_and_a_cancellation_frees_the_
             std::fs::remove_file(file).unwrap();
         }
     }
-    scene.restart_on(store).await;
+    fixture.restart_on(store).await;
 
-    let status = scene.status("long").await;
+    let status = fixture.status("long").await;
     assert!(status.stalled && status.pause_reason == Some(PauseReason::Damaged), "{status:?}");
     assert!(status.step.contains("is missing") && !status.step.contains('/'), "{}", status.step);
     let sample = r#"job_paused{job_id="long",reason="damaged"} 1"#;
-    assert!(scene.hub.metrics.metrics().contains(sample));
-    assert_eq!(scene.take_frames(), []);
+    assert!(fixture.hub.metrics.metrics().contains(sample));
+    assert_eq!(fixture.take_frames(), []);
 
-    scene.cancel("long").await;
-    assert_eq!(scene.take_frames(), [ReceivedFrame::End(long)]);
-    assert!(!scene.hub.metrics.metrics().contains(sample));
-    scene.tick().await;
-    assert_eq!(scene.take_frames(), [], "they are told once");
+    fixture.cancel("long").await;
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::End(training_job)]);
+    assert!(!fixture.hub.metrics.metrics().contains(sample));
+    fixture.tick().await;
+    assert_eq!(fixture.take_frames(), [], "they are told once");
 }
 
 #[tokio::test]
-async fn nodes_hear_of_a_job_that_fails_when_it_is_taken_up() {
-    let (mut scene, long, _) = HubFixture::with_training_and_query().await;
-    scene.cancel("short").await;
+async fn nodes_are_notified_when_a_job_fails_to_resume() {
+    let (mut fixture, training_job, _) = HubFixture::with_training_and_query().await;
+    fixture.cancel("short").await;
     // The manifest names another signing key.
-    scene.identity = Arc::new(Identity::generate().unwrap());
-    scene.restart_on(scene.hub.store.clone()).await;
-    assert_eq!(scene.state("long").await.0, JobState::Failed);
-    assert_eq!(scene.take_frames(), [ReceivedFrame::End(long)]);
+    fixture.identity = Arc::new(Identity::generate().unwrap());
+    fixture.restart_on(fixture.hub.store.clone()).await;
+    assert_eq!(fixture.state("long").await.0, JobState::Failed);
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::End(training_job)]);
 }
 
 #[tokio::test]
 async fn a_job_with_a_damaged_snapshot_waits_and_resumes_after_the_repair() {
-    let (mut scene, long, _) = HubFixture::with_training_and_query().await;
-    scene.cancel("short").await;
-    let intact = scene.replace_snapshot(Vec::new()).await;
+    let (mut fixture, training_job, _) = HubFixture::with_training_and_query().await;
+    fixture.cancel("short").await;
+    let intact = fixture.replace_snapshot(Vec::new()).await;
     let mut ahead: serde_json::Value = serde_json::from_slice(&intact).unwrap();
     ahead["completed"] = 1.into();
     for damaged in ["no snapshot".to_owned(), ahead.to_string()] {
-        scene.replace_snapshot(damaged.into_bytes()).await;
-        scene.restart_on(scene.hub.store.clone()).await;
-        let status = scene.status("long").await;
+        fixture.replace_snapshot(damaged.into_bytes()).await;
+        fixture.restart_on(fixture.hub.store.clone()).await;
+        let status = fixture.status("long").await;
         assert_eq!(
             (status.state, status.pause_reason),
             (JobState::Training, Some(PauseReason::Damaged))
         );
     }
-    scene.replace_snapshot(intact).await;
-    scene.hub.set_aside.get_mut("long").unwrap().retry_at = Instant::now();
-    scene.tick().await;
-    assert_eq!(scene.take_frames(), [ReceivedFrame::Offer(long)]);
+    fixture.replace_snapshot(intact).await;
+    fixture.hub.set_aside.get_mut("long").unwrap().retry_at = Instant::now();
+    fixture.tick().await;
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::Offer(training_job)]);
 }
 
 #[tokio::test]
-async fn an_end_that_finds_a_full_queue_is_sent_later() {
-    let (mut scene, long, _) = HubFixture::with_training_and_query().await;
-    scene.cancel("short").await;
-    scene.replace_snapshot(b"no snapshot".to_vec()).await;
-    scene.restart_on(scene.hub.store.clone()).await;
-    while scene.hub.sessions["a"].frames.try_send(ended_jobs::job_end_frame([0; 32])).is_ok() {}
-    scene.cancel("long").await;
-    scene.tick().await;
-    while scene.received[0].try_recv().is_ok() {}
+async fn job_end_frame_is_retried_when_the_queue_is_full() {
+    let (mut fixture, training_job, _) = HubFixture::with_training_and_query().await;
+    fixture.cancel("short").await;
+    fixture.replace_snapshot(b"no snapshot".to_vec()).await;
+    fixture.restart_on(fixture.hub.store.clone()).await;
+    while fixture.hub.sessions["a"].frames.try_send(ended_jobs::job_end_frame([0; 32])).is_ok() {}
+    fixture.cancel("long").await;
+    fixture.tick().await;
+    while fixture.received[0].try_recv().is_ok() {}
     for _ in 0..2 {
-        scene.tick().await;
+        fixture.tick().await;
     }
-    assert_eq!(scene.take_frames(), [ReceivedFrame::End(long)]);
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::End(training_job)]);
 }

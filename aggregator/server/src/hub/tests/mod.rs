@@ -6,7 +6,7 @@ use tributary_job::source::{ApprovalKind, SourceStatement};
 use tributary_job::{JobHash, MAX_WAITING_QUERIES};
 use tributary_store::{Commit, JobState, NewCertificate, Offer, Store, StoredStudy};
 use tributary_wire::session::{
-    Card, Dataset, FromNode, JobAnswer, JobReply, RefusalCode, SignedJson,
+    Card, Dataset, FromNode, JobDecision, JobReply, RefusalCode, SignedJson,
 };
 use tributary_wire::{DatasetName, PROTOCOL_VERSION, Text};
 
@@ -45,7 +45,7 @@ clip_norm = 1.0
 sampling_rate = 0.1
 "#;
 
-const QUESTION: &str = r#"
+const QUERY: &str = r#"
 name = "query-toy"
 description = "How many rows there are."
 agencies = ["a", "b", "c", "d", "e"]
@@ -106,32 +106,32 @@ impl HubFixture {
         let mut new = Self { _dir: dir, identity, hub, received: Vec::new() };
         new.connect(&[]).await;
         new.tick().await;
-        let [ReceivedFrame::Offer(long)] = new.take_frames()[..] else {
+        let [ReceivedFrame::Offer(training_job)] = new.take_frames()[..] else {
             panic!("one offer expected")
         };
-        new.hub.store.submit("short", "query-toy", QUESTION, "local", 2, None).await.unwrap();
+        new.hub.store.submit("short", "query-toy", QUERY, "local", 2, None).await.unwrap();
         new.tick().await;
-        let [ReceivedFrame::Offer(short)] = new.take_frames()[..] else {
+        let [ReceivedFrame::Offer(query_job)] = new.take_frames()[..] else {
             panic!("one offer expected")
         };
-        assert_ne!(long, short);
-        (new, long, short)
+        assert_ne!(training_job, query_job);
+        (new, training_job, query_job)
     }
 
     /// Sets up a query that all agencies but the last have accepted, and submits a second one. No job trains.
     async fn with_two_queries() -> (Self, [u8; 32]) {
-        let (mut new, long, first) = Self::with_training_and_query().await;
+        let (mut new, training_job, first) = Self::with_training_and_query().await;
         new.cancel("long").await;
-        assert_eq!(new.take_frames(), [ReceivedFrame::End(long)]);
+        assert_eq!(new.take_frames(), [ReceivedFrame::End(training_job)]);
         for agency in 0..AGENCIES.len() - 1 {
-            new.answer(agency, first, JobAnswer::Accepted).await;
+            new.answer(agency, first, JobDecision::Accepted).await;
         }
-        new.hub.store.submit("next", "query-toy", QUESTION, "local", 3, None).await.unwrap();
+        new.hub.store.submit("next", "query-toy", QUERY, "local", 3, None).await.unwrap();
         (new, first)
     }
 
     /// The last agency's data steward has yet to decide about the first query, and the next one is offered.
-    async fn waiting() -> (Self, [u8; 32], [u8; 32]) {
+    async fn with_query_awaiting_approval() -> (Self, [u8; 32], [u8; 32]) {
         let (mut new, first) = Self::with_two_queries().await;
         new.refuse(AGENCIES.len() - 1, first, RefusalCode::NotApproved).await;
         new.tick().await;
@@ -202,7 +202,7 @@ impl HubFixture {
     fn take_frames(&mut self) -> Vec<ReceivedFrame> {
         let read = |received: &mut mpsc::Receiver<ToNode>| {
             let frames = std::iter::from_fn(|| received.try_recv().ok());
-            let told = frames.filter_map(|frame| match frame {
+            let job_frames = frames.filter_map(|frame| match frame {
                 ToNode::JobOffer(offer) => {
                     Some(ReceivedFrame::Offer(JobHash::from_canonical(&offer.manifest).0))
                 }
@@ -210,18 +210,18 @@ impl HubFixture {
                 ToNode::JobEnd(end) => Some(ReceivedFrame::End(end.job)),
                 _ => None,
             });
-            told.collect::<Vec<_>>()
+            job_frames.collect::<Vec<_>>()
         };
-        let mut told: Vec<_> = self.received.iter_mut().map(read).collect();
-        let first = told.pop().unwrap();
-        assert!(told.iter().all(|other| *other == first), "{first:?} {told:?}");
+        let mut job_frames: Vec<_> = self.received.iter_mut().map(read).collect();
+        let first = job_frames.pop().unwrap();
+        assert!(job_frames.iter().all(|other| *other == first), "{first:?} {job_frames:?}");
         first
     }
 
-    async fn answer(&mut self, agency: usize, job: [u8; 32], answer: JobAnswer) {
+    async fn answer(&mut self, agency: usize, job: [u8; 32], answer: JobDecision) {
         match answer {
-            // As every node does.
-            JobAnswer::Accepted => self.accept_with(agency, job, ("1", None), agency).await,
+            // Real nodes always attach a source statement to an acceptance.
+            JobDecision::Accepted => self.accept_with(agency, job, ("1", None), agency).await,
             answer => self.reply(agency, JobReply { job, answer, source: None }).await,
         }
     }
@@ -254,7 +254,7 @@ impl HubFixture {
         };
         let (text, signature) = statement.sign(&key(signer)).unwrap();
         let source = Some(SignedJson { text: text.into_bytes(), signature });
-        self.reply(agency, JobReply { job, answer: JobAnswer::Accepted, source }).await;
+        self.reply(agency, JobReply { job, answer: JobDecision::Accepted, source }).await;
     }
 
     /// Returns the agencies with a stored source statement, in order.
@@ -265,12 +265,12 @@ impl HubFixture {
 
     async fn refuse(&mut self, agency: usize, job: [u8; 32], code: RefusalCode) {
         let text = Text::clipped("");
-        self.answer(agency, job, JobAnswer::Refused { code, detail: None, text }).await;
+        self.answer(agency, job, JobDecision::Refused { code, detail: None, text }).await;
     }
 
     async fn all_accept(&mut self, job: [u8; 32]) {
         for agency in 0..AGENCIES.len() {
-            self.answer(agency, job, JobAnswer::Accepted).await;
+            self.answer(agency, job, JobDecision::Accepted).await;
         }
     }
 
@@ -285,70 +285,73 @@ fn hub(store: Store, identity: &Arc<Identity>) -> Hub {
 }
 
 #[tokio::test]
-async fn training_goes_on_when_the_question_is_over() {
-    let (mut scene, long, short) = HubFixture::with_training_and_query().await;
-    scene.all_accept(long).await;
-    assert_eq!(scene.take_frames(), [], "it is the question's turn");
-    scene.all_accept(short).await;
-    assert_eq!(scene.take_frames(), [ReceivedFrame::Keys(short)]);
-    scene.cancel("short").await;
-    assert_eq!(scene.take_frames(), [ReceivedFrame::End(short), ReceivedFrame::Keys(long)]);
-    assert_eq!(scene.state("long").await.0, JobState::Training);
+async fn training_resumes_after_the_query_ends() {
+    let (mut fixture, training_job, query_job) = HubFixture::with_training_and_query().await;
+    fixture.all_accept(training_job).await;
+    assert_eq!(fixture.take_frames(), [], "it is the question's turn");
+    fixture.all_accept(query_job).await;
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::Keys(query_job)]);
+    fixture.cancel("short").await;
+    assert_eq!(
+        fixture.take_frames(),
+        [ReceivedFrame::End(query_job), ReceivedFrame::Keys(training_job)]
+    );
+    assert_eq!(fixture.state("long").await.0, JobState::Training);
 }
 
 #[tokio::test]
-async fn what_agencies_say_with_their_acceptance_is_stored_before_the_first_round_if_it_holds() {
-    let (mut scene, long, short) = HubFixture::with_training_and_query().await;
-    scene.all_accept(short).await;
-    scene.cancel("short").await;
-    scene.take_frames();
+async fn valid_source_statements_are_stored_before_the_first_round() {
+    let (mut fixture, training_job, query_job) = HubFixture::with_training_and_query().await;
+    fixture.all_accept(query_job).await;
+    fixture.cancel("short").await;
+    fixture.take_frames();
     for agency in 0..AGENCIES.len() - 1 {
         // The third agency signs with the first one's key, but its acceptance still counts.
         let signer = if agency == 2 { 0 } else { agency };
-        scene.accept_with(agency, long, ("1", None), signer).await;
+        fixture.accept_with(agency, training_job, ("1", None), signer).await;
     }
-    assert_eq!(scene.sources("long").await, [""; 0], "no step of its own for each");
-    scene.accept_with(4, long, ("1", None), 4).await;
-    assert_eq!(scene.take_frames(), [ReceivedFrame::Keys(long)]);
-    assert_eq!(scene.sources("long").await, ["a", "b", "d", "e"]);
-    assert_eq!(scene.sources("short").await, ["a", "b", "c", "d", "e"]);
+    assert_eq!(fixture.sources("long").await, [""; 0], "no step of its own for each");
+    fixture.accept_with(4, training_job, ("1", None), 4).await;
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::Keys(training_job)]);
+    assert_eq!(fixture.sources("long").await, ["a", "b", "d", "e"]);
+    assert_eq!(fixture.sources("short").await, ["a", "b", "c", "d", "e"]);
 
     // After a restart of the service only what is new is stored.
-    scene.hub = hub(scene.hub.store.clone(), &scene.identity);
-    scene.tick().await;
-    scene.connect(&[]).await;
+    fixture.hub = hub(fixture.hub.store.clone(), &fixture.identity);
+    fixture.tick().await;
+    fixture.connect(&[]).await;
     for (agency, version) in (0..).zip(["1", "2", "1", "1", "1"]) {
-        scene.accept_with(agency, long, (version, None), agency).await;
+        fixture.accept_with(agency, training_job, (version, None), agency).await;
     }
-    assert_eq!(scene.sources("long").await, ["a", "b", "d", "e", "b", "c"]);
+    assert_eq!(fixture.sources("long").await, ["a", "b", "d", "e", "b", "c"]);
 }
 
 #[tokio::test]
-async fn a_job_of_a_study_has_nobody_in_it_of_whom_its_evidence_would_lack_a_word() {
+async fn study_job_requires_a_source_statement_from_every_agency() {
     for signer in [None, Some(0)] {
-        let (mut scene, ..) = HubFixture::with_training_and_query().await;
-        scene.cancel("short").await;
-        scene.cancel("long").await;
-        scene.take_frames();
-        let question = format!("study = \"{}\"\n{QUESTION}", "77".repeat(32));
-        let store = &scene.hub.store;
+        let (mut fixture, ..) = HubFixture::with_training_and_query().await;
+        fixture.cancel("short").await;
+        fixture.cancel("long").await;
+        fixture.take_frames();
+        let question = format!("study = \"{}\"\n{QUERY}", "77".repeat(32));
+        let store = &fixture.hub.store;
         store.submit("studied", "query-toy", &question, "local", 3, None).await.unwrap();
-        scene.tick().await;
-        let [ReceivedFrame::Offer(job)] = scene.take_frames()[..] else {
+        fixture.tick().await;
+        let [ReceivedFrame::Offer(job)] = fixture.take_frames()[..] else {
             panic!("one offer expected")
         };
         for agency in 0..AGENCIES.len() - 1 {
-            scene.accept_with(agency, job, ("1", None), agency).await;
+            fixture.accept_with(agency, job, ("1", None), agency).await;
         }
         match signer {
-            Some(other) => scene.accept_with(4, job, ("1", None), other).await,
+            Some(other) => fixture.accept_with(4, job, ("1", None), other).await,
             None => {
-                let answer = JobAnswer::Accepted;
-                scene.reply(4, JobReply { job, answer, source: None }).await;
+                let answer = JobDecision::Accepted;
+                fixture.reply(4, JobReply { job, answer, source: None }).await;
             }
         }
-        assert_eq!(scene.take_frames(), [ReceivedFrame::End(job)]);
-        let (state, reason) = scene.state("studied").await;
+        assert_eq!(fixture.take_frames(), [ReceivedFrame::End(job)]);
+        let (state, reason) = fixture.state("studied").await;
         let is_named = reason.starts_with("e refuses the job: unsupported: it has not signed");
         assert!(state == JobState::Failed && is_named, "{reason}");
     }
@@ -356,195 +359,206 @@ async fn a_job_of_a_study_has_nobody_in_it_of_whom_its_evidence_would_lack_a_wor
 
 #[tokio::test]
 async fn a_card_that_comes_after_the_acceptance_is_stored_with_it() {
-    let (mut scene, long, _) = HubFixture::with_training_and_query().await;
+    let (mut fixture, training_job, _) = HubFixture::with_training_and_query().await;
     let (card, signature) = published_card(&key(0), "a", "d");
     let hash = card_digest(&card);
     let dataset = DatasetName::new("d").unwrap();
     let offer = Offer { dataset: dataset.to_string(), records: 100, card: Some(hash.0) };
-    scene.hub.store.put_offers("a", &[offer]).await.unwrap();
-    scene.accept_with(0, long, ("1", Some(hash.to_string())), 0).await;
+    fixture.hub.store.put_offers("a", &[offer]).await.unwrap();
+    fixture.accept_with(0, training_job, ("1", Some(hash.to_string())), 0).await;
     let frame = FromNode::Card(Card { dataset, card, signature });
-    let said = FromSession::Frame { id: 1, agency: "a".into(), frame };
-    scene.hub.on_session(said).await.unwrap();
-    scene.cancel("long").await;
-    let kept = scene.hub.store.sources("long").await.unwrap();
-    let cards: Vec<bool> = kept.iter().map(|kept| kept.text.contains("CUI//SP-PRVCY")).collect();
+    let reported = FromSession::Frame { id: 1, agency: "a".into(), frame };
+    fixture.hub.on_session(reported).await.unwrap();
+    fixture.cancel("long").await;
+    let stored = fixture.hub.store.sources("long").await.unwrap();
+    let cards: Vec<bool> =
+        stored.iter().map(|stored| stored.text.contains("CUI//SP-PRVCY")).collect();
     assert_eq!(cards, [false, true]);
 }
 
 #[tokio::test]
-async fn a_question_that_waits_for_people_holds_up_nobody() {
-    let (mut scene, long, short) = HubFixture::with_training_and_query().await;
-    scene.all_accept(long).await;
-    scene.refuse(2, short, RefusalCode::NotApproved).await;
-    assert_eq!(scene.take_frames(), [ReceivedFrame::Keys(long)]);
-    scene.all_accept(short).await;
-    assert_eq!(scene.take_frames(), [], "its turn comes when the keys of the other are agreed on");
+async fn query_awaiting_approval_does_not_block_training() {
+    let (mut fixture, training_job, query_job) = HubFixture::with_training_and_query().await;
+    fixture.all_accept(training_job).await;
+    fixture.refuse(2, query_job, RefusalCode::NotApproved).await;
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::Keys(training_job)]);
+    fixture.all_accept(query_job).await;
+    assert_eq!(
+        fixture.take_frames(),
+        [],
+        "its turn comes when the keys of the other are agreed on"
+    );
 }
 
 #[tokio::test]
-async fn a_question_that_waits_for_a_steward_makes_room_for_the_next_one_and_comes_back() {
-    let (mut scene, first, next) = HubFixture::waiting().await;
-    let said = scene.hub.store.job("short").await.unwrap().unwrap().progress;
-    assert!(said.contains("not yet: e (not-approved)"), "{said}");
-    scene.all_accept(next).await;
-    assert_eq!(scene.take_frames(), [ReceivedFrame::Keys(next)]);
+async fn query_awaiting_approval_yields_to_the_next_and_resumes() {
+    let (mut fixture, first, next) = HubFixture::with_query_awaiting_approval().await;
+    let reported = fixture.hub.store.job("short").await.unwrap().unwrap().progress;
+    assert!(reported.contains("not yet: e (not-approved)"), "{reported}");
+    fixture.all_accept(next).await;
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::Keys(next)]);
     // Approved while the other one is answered.
-    scene.answer(4, first, JobAnswer::Accepted).await;
-    scene.tick().await;
-    assert_eq!(scene.take_frames(), [], "one at a time");
-    scene.cancel("next").await;
-    scene.tick().await;
+    fixture.answer(4, first, JobDecision::Accepted).await;
+    fixture.tick().await;
+    assert_eq!(fixture.take_frames(), [], "one at a time");
+    fixture.cancel("next").await;
+    fixture.tick().await;
     assert_eq!(
-        scene.take_frames(),
+        fixture.take_frames(),
         [ReceivedFrame::End(next), ReceivedFrame::Keys(first)],
         "nobody is asked again"
     );
 }
 
 #[tokio::test]
-async fn a_question_that_waits_too_long_ends_with_the_reason() {
-    let (mut scene, first, next) = HubFixture::waiting().await;
-    scene.cancel("next").await;
+async fn unaccepted_query_times_out_with_a_reason() {
+    let (mut fixture, first, next) = HubFixture::with_query_awaiting_approval().await;
+    fixture.cancel("next").await;
     for _ in 0..3 {
-        scene.tick().await;
+        fixture.tick().await;
     }
-    assert_eq!(scene.take_frames(), [ReceivedFrame::End(next)], "no offer is repeated");
-    scene.hub.jobs[0].send(Command::AdvanceClock(Duration::from_secs(61)));
-    scene.tick().await;
-    assert_eq!(scene.take_frames(), [ReceivedFrame::End(first)]);
-    let (state, reason) = scene.state("short").await;
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::End(next)], "no offer is repeated");
+    fixture.hub.jobs[0].send(Command::AdvanceClock(Duration::from_secs(61)));
+    fixture.tick().await;
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::End(first)]);
+    let (state, reason) = fixture.state("short").await;
     let expected = "not every agency accepted in time; missing: e; not yet: e (not-approved)";
     assert_eq!((state, reason.as_str()), (JobState::Failed, expected));
-    let job = scene.hub.store.job("short").await.unwrap().unwrap();
+    let job = fixture.hub.store.job("short").await.unwrap().unwrap();
     assert_eq!(job.reason_code.as_deref(), Some(r#"{"code":"not-accepted","agencies":["e"]}"#));
     let progress: serde_json::Value = serde_json::from_str(&job.progress).unwrap();
     assert_eq!(progress["deferrals"][0]["refusal"], "not-approved");
 }
 
 #[tokio::test]
-async fn an_agency_that_says_nothing_holds_up_one_question() {
-    let (mut scene, first) = HubFixture::with_two_queries().await;
-    scene.tick().await;
-    assert_eq!(scene.take_frames(), [], "it has a moment");
-    scene.hub.timeouts.step = 0;
-    scene.tick().await;
-    let [ReceivedFrame::Offer(next)] = scene.take_frames()[..] else {
+async fn unresponsive_agency_delays_the_next_query_only_until_timeout() {
+    let (mut fixture, first) = HubFixture::with_two_queries().await;
+    fixture.tick().await;
+    assert_eq!(fixture.take_frames(), [], "it has a moment");
+    fixture.hub.timeouts.step = 0;
+    fixture.tick().await;
+    let [ReceivedFrame::Offer(next)] = fixture.take_frames()[..] else {
         panic!("one offer expected")
     };
     assert_ne!(first, next);
 }
 
 #[tokio::test]
-async fn whoever_was_busy_with_a_question_is_asked_about_the_others_when_it_is_over() {
-    let (mut scene, first, next) = HubFixture::waiting().await;
-    scene.all_accept(next).await;
-    assert_eq!(scene.take_frames(), [ReceivedFrame::Keys(next)]);
+async fn busy_agencies_are_reoffered_queries_when_a_query_ends() {
+    let (mut fixture, first, next) = HubFixture::with_query_awaiting_approval().await;
+    fixture.all_accept(next).await;
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::Keys(next)]);
     for agency in 0..AGENCIES.len() {
-        scene.refuse(agency, first, RefusalCode::Busy).await;
+        fixture.refuse(agency, first, RefusalCode::Busy).await;
     }
-    scene.cancel("next").await;
-    scene.tick().await;
-    assert_eq!(scene.take_frames(), [ReceivedFrame::End(next), ReceivedFrame::Offer(first)]);
+    fixture.cancel("next").await;
+    fixture.tick().await;
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::End(next), ReceivedFrame::Offer(first)]);
 }
 
 /// A busy node stays connected and does not report when it is free.
 #[tokio::test]
-async fn whoever_was_busy_is_asked_about_a_job_that_trains_again_without_a_new_session() {
-    let (mut scene, long, short) = HubFixture::with_training_and_query().await;
-    scene.cancel("short").await;
-    assert_eq!(scene.take_frames(), [ReceivedFrame::End(short)]);
+async fn busy_agencies_are_periodically_reoffered_a_training_job() {
+    let (mut fixture, training_job, query_job) = HubFixture::with_training_and_query().await;
+    fixture.cancel("short").await;
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::End(query_job)]);
     for agency in 0..AGENCIES.len() {
-        scene.refuse(agency, long, RefusalCode::Busy).await;
+        fixture.refuse(agency, training_job, RefusalCode::Busy).await;
     }
-    scene.tick().await;
-    assert_eq!(scene.take_frames(), [], "not with every tick");
-    scene.hub.last_busy_retry -= Duration::from_secs(61);
-    scene.tick().await;
-    assert_eq!(scene.take_frames(), [ReceivedFrame::Offer(long)]);
-    scene.all_accept(long).await;
-    assert_eq!(scene.take_frames(), [ReceivedFrame::Keys(long)]);
-    scene.hub.last_busy_retry -= Duration::from_secs(61);
-    scene.tick().await;
-    assert_eq!(scene.take_frames(), [], "nobody is busy any more");
+    fixture.tick().await;
+    assert_eq!(fixture.take_frames(), [], "not with every tick");
+    fixture.hub.last_busy_retry -= Duration::from_secs(61);
+    fixture.tick().await;
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::Offer(training_job)]);
+    fixture.all_accept(training_job).await;
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::Keys(training_job)]);
+    fixture.hub.last_busy_retry -= Duration::from_secs(61);
+    fixture.tick().await;
+    assert_eq!(fixture.take_frames(), [], "nobody is busy any more");
 }
 
 #[tokio::test]
-async fn a_restart_ends_the_question_and_not_the_training() {
-    let (mut scene, long, short) = HubFixture::with_training_and_query().await;
-    scene.all_accept(short).await;
-    scene.hub = hub(scene.hub.store.clone(), &scene.identity);
-    scene.tick().await;
-    let (state, reason) = scene.state("short").await;
+async fn restart_ends_a_running_query_but_not_training() {
+    let (mut fixture, training_job, query_job) = HubFixture::with_training_and_query().await;
+    fixture.all_accept(query_job).await;
+    fixture.hub = hub(fixture.hub.store.clone(), &fixture.identity);
+    fixture.tick().await;
+    let (state, reason) = fixture.state("short").await;
     assert!(state == JobState::Failed && reason.contains("ask again"), "{state} {reason}");
-    assert_eq!(scene.state("long").await.0, JobState::Training);
+    assert_eq!(fixture.state("long").await.0, JobState::Training);
     // The query's agencies are notified that it has ended.
-    scene.connect(&[short]).await;
-    assert_eq!(scene.take_frames(), [ReceivedFrame::End(short), ReceivedFrame::Offer(long)]);
+    fixture.connect(&[query_job]).await;
+    assert_eq!(
+        fixture.take_frames(),
+        [ReceivedFrame::End(query_job), ReceivedFrame::Offer(training_job)]
+    );
 }
 
 #[tokio::test]
-async fn questions_that_wait_for_a_steward_go_on_after_a_restart() {
-    let (mut scene, first, next) = HubFixture::waiting().await;
-    scene.hub = hub(scene.hub.store.clone(), &scene.identity);
-    scene.tick().await;
-    scene.connect(&[first, next]).await;
-    let told = scene.take_frames();
-    assert!(told.len() == 2 && told.contains(&ReceivedFrame::Offer(first)), "{told:?}");
-    assert!(told.contains(&ReceivedFrame::Offer(next)), "{told:?}");
-    scene.refuse(4, next, RefusalCode::NotApproved).await;
-    scene.all_accept(first).await;
-    scene.tick().await;
-    assert_eq!(scene.take_frames(), [ReceivedFrame::Keys(first)]);
-    assert_eq!(scene.state("next").await.0, JobState::Training);
+async fn queries_awaiting_approval_survive_a_restart() {
+    let (mut fixture, first, next) = HubFixture::with_query_awaiting_approval().await;
+    fixture.hub = hub(fixture.hub.store.clone(), &fixture.identity);
+    fixture.tick().await;
+    fixture.connect(&[first, next]).await;
+    let job_frames = fixture.take_frames();
+    assert!(
+        job_frames.len() == 2 && job_frames.contains(&ReceivedFrame::Offer(first)),
+        "{job_frames:?}"
+    );
+    assert!(job_frames.contains(&ReceivedFrame::Offer(next)), "{job_frames:?}");
+    fixture.refuse(4, next, RefusalCode::NotApproved).await;
+    fixture.all_accept(first).await;
+    fixture.tick().await;
+    assert_eq!(fixture.take_frames(), [ReceivedFrame::Keys(first)]);
+    assert_eq!(fixture.state("next").await.0, JobState::Training);
 }
 
 /// Agencies refuse further queries as busy.
 #[tokio::test]
-async fn no_more_questions_wait_after_a_restart_than_before() {
-    let (mut scene, _, mut newest) = HubFixture::waiting().await;
+async fn waiting_query_limit_holds_across_a_restart() {
+    let (mut fixture, _, mut newest) = HubFixture::with_query_awaiting_approval().await;
     for i in 1..MAX_WAITING_QUERIES {
-        scene.refuse(4, newest, RefusalCode::NotApproved).await;
-        let (store, id) = (&scene.hub.store, format!("question-{i}"));
-        store.submit(&id, "query-toy", QUESTION, "local", 4, None).await.unwrap();
-        scene.tick().await;
-        let [ReceivedFrame::Offer(next)] = scene.take_frames()[..] else {
+        fixture.refuse(4, newest, RefusalCode::NotApproved).await;
+        let (store, id) = (&fixture.hub.store, format!("question-{i}"));
+        store.submit(&id, "query-toy", QUERY, "local", 4, None).await.unwrap();
+        fixture.tick().await;
+        let [ReceivedFrame::Offer(next)] = fixture.take_frames()[..] else {
             panic!("one offer expected")
         };
         newest = next;
     }
-    scene.refuse(4, newest, RefusalCode::NotApproved).await;
-    scene.hub.store.submit("more", "query-toy", QUESTION, "local", 5, None).await.unwrap();
-    scene.tick().await;
-    assert_eq!(scene.take_frames(), []);
-    assert_eq!(scene.hub.jobs.len(), MAX_WAITING_QUERIES + 1);
-    scene.hub = hub(scene.hub.store.clone(), &scene.identity);
-    scene.tick().await;
-    assert_eq!(scene.hub.jobs.len(), MAX_WAITING_QUERIES + 1);
+    fixture.refuse(4, newest, RefusalCode::NotApproved).await;
+    fixture.hub.store.submit("more", "query-toy", QUERY, "local", 5, None).await.unwrap();
+    fixture.tick().await;
+    assert_eq!(fixture.take_frames(), []);
+    assert_eq!(fixture.hub.jobs.len(), MAX_WAITING_QUERIES + 1);
+    fixture.hub = hub(fixture.hub.store.clone(), &fixture.identity);
+    fixture.tick().await;
+    assert_eq!(fixture.hub.jobs.len(), MAX_WAITING_QUERIES + 1);
 }
 
 /// Otherwise the agency refuses the job, which ends it for all agencies.
 #[tokio::test]
-async fn an_agency_hears_of_a_study_before_the_job_that_names_it() {
-    let (mut scene, ..) = HubFixture::with_training_and_query().await;
+async fn study_is_offered_before_the_job_that_names_it() {
+    let (mut fixture, ..) = HubFixture::with_training_and_query().await;
     for job in ["long", "short"] {
-        scene.cancel(job).await;
+        fixture.cancel(job).await;
     }
-    scene.take_frames();
+    fixture.take_frames();
     let text = Study { dataset: "d".into(), ..study() }.to_canonical().unwrap();
     let hash = study_digest(text.as_bytes()).0;
     let stored =
         StoredStudy { hash, text, submitter: "researcher/ada".into(), at: 3, ended_at: None };
-    scene.hub.store.put_study(&stored).await.unwrap();
-    let job = format!("study = \"{}\"{QUESTION}", hex::encode(hash));
-    scene.hub.store.submit("next", "query-toy", &job, "local", 3, None).await.unwrap();
-    scene.tick().await;
+    fixture.hub.store.put_study(&stored).await.unwrap();
+    let job = format!("study = \"{}\"{QUERY}", hex::encode(hash));
+    fixture.hub.store.submit("next", "query-toy", &job, "local", 3, None).await.unwrap();
+    fixture.tick().await;
     // This includes agencies that were offline when access was requested.
-    for is_back in [false, true] {
-        if is_back {
-            scene.connect(&[]).await;
+    for reconnects in [false, true] {
+        if reconnects {
+            fixture.connect(&[]).await;
         }
-        for received in &mut scene.received {
+        for received in &mut fixture.received {
             let frames: Vec<_> = std::iter::from_fn(|| received.try_recv().ok()).collect();
             let at = |is_it: fn(&ToNode) -> bool| frames.iter().position(is_it).unwrap();
             let study = at(|frame| matches!(frame, ToNode::StudyOffer(_)));
@@ -556,39 +570,39 @@ async fn an_agency_hears_of_a_study_before_the_job_that_names_it() {
 /// A node may lack the memory or the budget for both.
 #[tokio::test]
 async fn a_job_waits_for_agencies_that_are_busy_with_an_older_one_however_long_that_takes() {
-    let (mut scene, long, _) = HubFixture::with_training_and_query().await;
-    scene.cancel("short").await;
-    scene.refuse(0, long, RefusalCode::NotApproved).await;
-    scene.take_frames();
-    scene.hub.store.submit("second", "toy", JOB, "local", 3, None).await.unwrap();
-    scene.tick().await;
-    let [ReceivedFrame::Offer(second)] = scene.take_frames()[..] else {
+    let (mut fixture, training_job, _) = HubFixture::with_training_and_query().await;
+    fixture.cancel("short").await;
+    fixture.refuse(0, training_job, RefusalCode::NotApproved).await;
+    fixture.take_frames();
+    fixture.hub.store.submit("second", "toy", JOB, "local", 3, None).await.unwrap();
+    fixture.tick().await;
+    let [ReceivedFrame::Offer(second)] = fixture.take_frames()[..] else {
         panic!("one offer expected")
     };
     for _ in 0..3 {
         for agency in 0..AGENCIES.len() {
-            scene.refuse(agency, second, RefusalCode::Busy).await;
+            fixture.refuse(agency, second, RefusalCode::Busy).await;
         }
-        scene.hub.jobs[1].send(Command::AdvanceClock(Duration::from_secs(40)));
-        scene.hub.last_busy_retry -= Duration::from_secs(61);
-        scene.tick().await;
-        assert_eq!(scene.take_frames(), [ReceivedFrame::Offer(second)]);
+        fixture.hub.jobs[1].send(Command::AdvanceClock(Duration::from_secs(40)));
+        fixture.hub.last_busy_retry -= Duration::from_secs(61);
+        fixture.tick().await;
+        assert_eq!(fixture.take_frames(), [ReceivedFrame::Offer(second)]);
     }
-    assert_eq!(scene.state("second").await.0, JobState::Training);
+    assert_eq!(fixture.state("second").await.0, JobState::Training);
 }
 
 #[tokio::test]
 async fn a_job_waits_until_its_estimated_memory_is_free() {
-    let (mut scene, long, _) = HubFixture::with_training_and_query().await;
-    scene.hub.limits = Limits::new(None, std::num::NonZeroU64::new(1));
-    scene.cancel("short").await;
-    scene.refuse(0, long, RefusalCode::NotApproved).await;
-    scene.take_frames();
+    let (mut fixture, training_job, _) = HubFixture::with_training_and_query().await;
+    fixture.hub.limits = Limits::new(None, std::num::NonZeroU64::new(1));
+    fixture.cancel("short").await;
+    fixture.refuse(0, training_job, RefusalCode::NotApproved).await;
+    fixture.take_frames();
     let large = JOB.replace("hidden = []", "hidden = [512, 512]");
-    scene.hub.store.submit("large", "toy", &large, "local", 3, None).await.unwrap();
-    scene.tick().await;
-    let (state, reason) = scene.state("large").await;
+    fixture.hub.store.submit("large", "toy", &large, "local", 3, None).await.unwrap();
+    fixture.tick().await;
+    let (state, reason) = fixture.state("large").await;
     assert!(state == JobState::Waiting && reason.contains("capacity.memory_mib"), "{reason}");
-    scene.cancel("long").await;
-    assert!(matches!(scene.take_frames()[..], [ReceivedFrame::End(_), ReceivedFrame::Offer(_)]));
+    fixture.cancel("long").await;
+    assert!(matches!(fixture.take_frames()[..], [ReceivedFrame::End(_), ReceivedFrame::Offer(_)]));
 }

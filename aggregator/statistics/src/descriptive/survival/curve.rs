@@ -1,13 +1,13 @@
 //! One group's Kaplan-Meier curve, with a band that covers sampling error and noise.
 //!
 //! The cumulative hazard `H = -ln S` is a smooth function of the cells. Its sampling variance and the variance of its
-//! noise both follow from its derivatives by the cells; without weights the first is Greenwood's formula.
+//! noise both follow from its derivatives with respect to the cells; without weights the first is Greenwood's formula.
 
 use serde::Serialize;
 use tributary_analyses::descriptive::CELLS_PER_INTERVAL;
 use tributary_analyses::distributions::Z_95;
 
-use crate::descriptive::display::tidy;
+use crate::descriptive::display::round_float_error;
 use crate::descriptive::totals::{Cell, MIN_COUNT_DEVIATIONS, score_interval};
 
 /// A curve ends where fewer records are at risk than this many standard deviations of the noise in their number.
@@ -105,35 +105,40 @@ pub(super) fn estimate_curve(intervals: &[Interval], ends: &[f64], noise: f64) -
     let mut points = Vec::new();
     let (mut hazards, mut lows, mut highs) = (Vec::new(), Vec::new(), Vec::new());
     let start = intervals.first().map(Interval::entering).unwrap_or_default();
-    // `by_later` is the derivative of the hazard by any cell of a later interval. The two variances are those that the
-    // cells up to this interval cause; the second is in units of the noise's variance.
-    let (mut hazard, mut by_later, mut past_sampling, mut past_noise) = (0.0, 0.0, 0.0, 0.0);
+    // `later_derivative` is the derivative of the hazard with respect to any cell of a later interval. The two
+    // variances are those that the cells up to this interval cause; the second is in units of the noise's variance.
+    let (mut hazard, mut later_derivative, mut past_sampling, mut past_noise) =
+        (0.0, 0.0, 0.0, 0.0);
     for (index, (interval, end)) in intervals.iter().zip(ends).enumerate() {
         if !interval.is_usable(noise) {
             break;
         }
         let (at_risk, survivors) = (interval.at_risk(), interval.survivors());
         hazard += (at_risk / survivors).ln();
-        let (by_unobserved, by_event) = (by_later, by_later + 1.0 / at_risk);
-        by_later = by_event - 1.0 / survivors;
+        let (unobserved_derivative, event_derivative) =
+            (later_derivative, later_derivative + 1.0 / at_risk);
+        later_derivative = event_derivative - 1.0 / survivors;
         for (cell, derivative) in [
-            (interval.events, by_event),
-            (interval.observed, by_later),
-            (interval.unobserved, by_unobserved),
+            (interval.events, event_derivative),
+            (interval.observed, later_derivative),
+            (interval.unobserved, unobserved_derivative),
         ] {
-            past_sampling += derivative * derivative * cell.squares;
+            past_sampling += derivative * derivative * cell.squared_weight_sum;
             past_noise += derivative * derivative;
         }
-        let sampling = (past_sampling + by_later * by_later * interval.later.squares).max(0.0);
-        let noise_variance =
-            noise * noise * (past_noise + by_later * by_later * interval.later_cells as f64);
+        let sampling = (past_sampling
+            + later_derivative * later_derivative * interval.later.squared_weight_sum)
+            .max(0.0);
+        let noise_variance = noise
+            * noise
+            * (past_noise + later_derivative * later_derivative * interval.later_cells as f64);
         let (low, high, variance) = if noise > 0.0 {
             // The sampling variance grows in proportion to the hazard. A hazard within its noise cannot give the factor.
-            let is_clear = hazard > 2.0 * noise_variance.sqrt();
-            let slope = if is_clear {
+            let exceeds_noise = hazard > 2.0 * noise_variance.sqrt();
+            let slope = if exceeds_noise {
                 sampling / hazard
             } else {
-                start.squares.max(0.0) / (start.sum.max(at_risk) * at_risk)
+                start.squared_weight_sum.max(0.0) / (start.sum.max(at_risk) * at_risk)
             };
             let (low, high) = score_interval(hazard, slope, noise_variance);
             (low, high, sampling + noise_variance)
@@ -147,10 +152,11 @@ pub(super) fn estimate_curve(intervals: &[Interval], ends: &[f64], noise: f64) -
         hazards.push(hazard);
         lows.push(low);
         highs.push(high);
-        let count =
-            |count: f64| if noise > 0.0 { tidy(count) } else { (count * 1e6).round() / 1e6 };
+        let count = |count: f64| {
+            if noise > 0.0 { round_float_error(count) } else { (count * 1e6).round() / 1e6 }
+        };
         points.push(Point {
-            time: tidy(*end),
+            time: round_float_error(*end),
             at_risk: count(interval.entering().sum),
             events: count(interval.events.sum),
             censored: count(interval.observed.sum + interval.unobserved.sum),
@@ -162,7 +168,8 @@ pub(super) fn estimate_curve(intervals: &[Interval], ends: &[f64], noise: f64) -
         });
     }
     if noise > 0.0 {
-        // Noise can make a curve rise. The projection keeps the order of the three, and moves none away from the truth.
+        // Noise can make a curve rise. Isotonic regression keeps the estimate between its bounds, and moves none of
+        // the three away from the true curve.
         [hazards, lows, highs] = [hazards, lows, highs].map(|values| non_decreasing(&values));
     }
     let survival = |hazard: f64| (-hazard.max(0.0)).exp();

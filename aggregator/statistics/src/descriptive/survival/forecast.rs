@@ -6,7 +6,7 @@ use tributary_analyses::descriptive::{Survival, count_groups};
 use tributary_render::{Section, Table};
 
 use super::curve::{Interval, estimate_curve};
-use crate::descriptive::display::{format_count, into_fields, tidy};
+use crate::descriptive::display::{format_count, into_fields, round_float_error};
 use crate::descriptive::groups::assumed_weight;
 use crate::descriptive::totals::Cell;
 use crate::{Forecast, Report};
@@ -18,7 +18,8 @@ pub(super) fn report(survival: &Survival, forecast: &Forecast) -> Result<Report>
     let noise = forecast.noise / survival.encoding(context)?.scale;
     let (weight, weight_note) = assumed_weight(survival.weight.as_deref(), context);
     let half_width = |records: f64, noise: f64| {
-        let cell = |count: f64| Cell { sum: count * weight, squares: count * weight * weight };
+        let cell =
+            |count: f64| Cell { sum: count * weight, squared_weight_sum: count * weight * weight };
         let censored = |index: usize| if index + 1 == ends.len() { records / 2.0 } else { 0.0 };
         let cells = (0..ends.len())
             .flat_map(|index| [records / 2.0 / ends.len() as f64, censored(index), 0.0].map(cell));
@@ -39,7 +40,7 @@ pub(super) fn report(survival: &Survival, forecast: &Forecast) -> Result<Report>
     let rows = widths
         .iter()
         .map(|(records, noisy, exact)| [format_count(*records), show(*noisy), show(*exact)]);
-    let last_end = tidy(ends.last().copied().unwrap_or_default());
+    let last_end = round_float_error(ends.last().copied().unwrap_or_default());
     let section = Section::new("Expected precision")
         .paragraph(format!("The curves have {} intervals up to {} = {last_end}.", ends.len(), survival.time))
         .table(Table::new_numeric("Half-width of the band", headings).rows(rows))

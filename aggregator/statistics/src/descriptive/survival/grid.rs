@@ -5,7 +5,7 @@ use tributary_analyses::descriptive::{
     CELLS_PER_INTERVAL, Intervals, MAX_EXACT_INTERVALS, MAX_NOISY_INTERVALS,
 };
 
-use crate::descriptive::display::tidy;
+use crate::descriptive::display::round_float_error;
 use crate::{ColumnKind, Schema};
 
 /// The most sums that the default grid takes without noise.
@@ -82,7 +82,7 @@ impl GridArgs {
             }
         };
         let limit = if schema.is_exact { MAX_EXACT_INTERVALS } else { MAX_NOISY_INTERVALS };
-        let ratio = tidy(end / width);
+        let ratio = round_float_error(end / width);
         ensure!(
             ratio <= limit as f64,
             "there would be too many intervals up to {time} = {end}: the limit is {limit}; choose wider ones, or an earlier --until"
@@ -95,7 +95,9 @@ impl GridArgs {
         if count as usize > MAX_NOISY_INTERVALS {
             return Ok(Intervals::Regular { width, count: count - 1 });
         }
-        Ok(Intervals::Ends((1..count).map(|k| tidy(f64::from(k) * width)).chain([end]).collect()))
+        Ok(Intervals::Ends(
+            (1..count).map(|k| round_float_error(f64::from(k) * width)).chain([end]).collect(),
+        ))
     }
 }
 
@@ -113,6 +115,9 @@ fn default_count(schema: &Schema, groups: usize, is_weighted: bool) -> f64 {
 /// Returns the least of 1, 2 or 5 times a power of ten that is at least `width`.
 fn round_width(width: f64) -> f64 {
     let power = 10_f64.powf(width.log10().floor());
-    let mut candidates = [1.0, 2.0, 5.0].into_iter().map(|mantissa| tidy(mantissa * power));
-    candidates.find(|candidate| *candidate >= tidy(width)).unwrap_or(tidy(10.0 * power))
+    let mut candidates =
+        [1.0, 2.0, 5.0].into_iter().map(|mantissa| round_float_error(mantissa * power));
+    candidates
+        .find(|candidate| *candidate >= round_float_error(width))
+        .unwrap_or(round_float_error(10.0 * power))
 }

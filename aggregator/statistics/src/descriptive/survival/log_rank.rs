@@ -1,8 +1,8 @@
 //! The log-rank test, with the noise in its covariance.
 //!
 //! A group's score is its observed minus its expected events. The scores' covariance is the sum of a sampling part and
-//! a noise part. The sampling part is hypergeometric, or with weights the infinitesimal jackknife. The noise part follows
-//! from the scores' derivatives by every cell.
+//! a noise part. The sampling part is hypergeometric, or with weights the infinitesimal jackknife. The noise part
+//! follows from the scores' derivatives with respect to every cell.
 
 use serde::Serialize;
 use tributary_analyses::distributions::chi_square_p_value;
@@ -22,8 +22,8 @@ pub(super) struct LogRank {
 pub(super) fn log_rank(groups: &[&[Interval]], noise: f64, is_weighted: bool) -> Option<LogRank> {
     let size = groups.len();
     let (mut scores, mut covariance) = (vec![0.0; size], Matrix::diagonal(size, 0.0));
-    // For each group, the scores' derivatives by any of its cells in a later interval.
-    let mut by_later = vec![vec![0.0; size]; size];
+    // For each group, the scores' derivatives with respect to any of its cells in a later interval.
+    let mut later_derivatives = vec![vec![0.0; size]; size];
     let mut has_ended = false;
     for index in 0..groups.first()?.len() {
         let intervals: Vec<&Interval> =
@@ -37,20 +37,22 @@ pub(super) fn log_rank(groups: &[&[Interval]], noise: f64, is_weighted: bool) ->
                 * (size as f64).sqrt();
         let shares: Vec<f64> =
             intervals.iter().map(|interval| interval.at_risk() / at_risk).collect();
-        let ties = if at_risk > 1.0 {
+        let tie_correction = if at_risk > 1.0 {
             ((at_risk - events) / (at_risk - 1.0)).clamp(0.0, 1.0)
         } else {
             1.0
         };
-        for (group, (interval, by_later)) in intervals.iter().zip(&mut by_later).enumerate() {
+        for (group, (interval, later_derivatives)) in
+            intervals.iter().zip(&mut later_derivatives).enumerate()
+        {
             let cell_variance =
                 |squares: f64| noise * noise + if is_weighted { squares } else { 0.0 };
             add_outer_product(
                 &mut covariance,
-                cell_variance(interval.unobserved.squares),
-                by_later,
+                cell_variance(interval.unobserved.squared_weight_sum),
+                later_derivatives,
             );
-            let mut by_event = by_later.clone();
+            let mut event_derivatives = later_derivatives.clone();
             if !has_ended && (events != 0.0 || noise > 0.0) {
                 let residual: Vec<f64> = shares
                     .iter()
@@ -58,30 +60,41 @@ pub(super) fn log_rank(groups: &[&[Interval]], noise: f64, is_weighted: bool) ->
                     .map(|(other, share)| f64::from(other == group) - share)
                     .collect();
                 add_scaled(&mut scores, interval.events.sum, &residual);
-                add_scaled(by_later, -events / at_risk, &residual);
-                add_scaled(&mut by_event, 1.0 - events / at_risk, &residual);
+                add_scaled(later_derivatives, -events / at_risk, &residual);
+                add_scaled(&mut event_derivatives, 1.0 - events / at_risk, &residual);
                 if !is_weighted {
                     add_outer_product(
                         &mut covariance,
-                        events * ties * interval.at_risk().max(0.0) / at_risk,
+                        events * tie_correction * interval.at_risk().max(0.0) / at_risk,
                         &residual,
                     );
                 }
             }
-            add_outer_product(&mut covariance, cell_variance(interval.observed.squares), by_later);
-            add_outer_product(&mut covariance, cell_variance(interval.events.squares), &by_event);
+            add_outer_product(
+                &mut covariance,
+                cell_variance(interval.observed.squared_weight_sum),
+                later_derivatives,
+            );
+            add_outer_product(
+                &mut covariance,
+                cell_variance(interval.events.squared_weight_sum),
+                &event_derivatives,
+            );
         }
     }
     // The scores add up to 0, so one informative group is redundant.
     let largest = (0..size).map(|group| covariance[(group, group)]).fold(0.0, f64::max);
-    let kept: Vec<usize> =
+    let informative_groups: Vec<usize> =
         (0..size).filter(|group| covariance[(*group, *group)] > 1e-12 * largest).skip(1).collect();
-    let original = |index: usize| kept.get(index).copied().unwrap_or_default();
-    let inverse =
-        Matrix::from_fn(kept.len(), |row, column| covariance[(original(row), original(column))])
-            .inverse()?;
-    let scores: Vec<f64> = kept.iter().filter_map(|group| scores.get(*group).copied()).collect();
-    let (statistic, degrees_of_freedom) = (dot(&scores, &inverse.apply(&scores)), kept.len());
+    let original = |index: usize| informative_groups.get(index).copied().unwrap_or_default();
+    let inverse = Matrix::from_fn(informative_groups.len(), |row, column| {
+        covariance[(original(row), original(column))]
+    })
+    .inverse()?;
+    let scores: Vec<f64> =
+        informative_groups.iter().filter_map(|group| scores.get(*group).copied()).collect();
+    let (statistic, degrees_of_freedom) =
+        (dot(&scores, &inverse.apply(&scores)), informative_groups.len());
     (degrees_of_freedom > 0 && statistic >= 0.0).then(|| LogRank {
         statistic,
         degrees_of_freedom,

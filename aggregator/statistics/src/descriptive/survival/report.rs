@@ -10,7 +10,7 @@ use tributary_render::{Section, Table};
 use super::curve::{Interval, Median, Point, estimate_curve, estimate_median};
 use super::log_rank::{LogRank, log_rank};
 use crate::descriptive::display::{
-    decimals_for, format_count, format_fixed, format_interval, into_fields, tidy,
+    decimals_for, format_count, format_fixed, format_interval, into_fields, round_float_error,
 };
 use crate::descriptive::groups::{GroupName, describe_counts, group_names};
 use crate::descriptive::totals::{MIN_COUNT_DEVIATIONS, Totals};
@@ -103,12 +103,12 @@ impl<'a> Estimates<'a> {
             points.retain(|point| !is_step || point.events != 0.0 || point.censored != 0.0);
             let records = intervals
                 .first()
-                .map(|interval| tidy(interval.entering().sum))
+                .map(|interval| round_float_error(interval.entering().sum))
                 .filter(|_| !points.is_empty());
             let events: f64 = intervals.iter().map(|interval| interval.events.sum).sum();
-            let is_clear = events >= MIN_COUNT_DEVIATIONS * noise * (ends.len() as f64).sqrt();
+            let exceeds_noise = events >= MIN_COUNT_DEVIATIONS * noise * (ends.len() as f64).sqrt();
             let (events, median) = (
-                records.filter(|_| is_clear).map(|_| tidy(events)),
+                records.filter(|_| exceeds_noise).map(|_| round_float_error(events)),
                 estimate_median(&points, is_step),
             );
             Curve { name, intervals, points, records, events, median }
@@ -134,12 +134,15 @@ impl<'a> Estimates<'a> {
         let times = if is_step {
             Scale::new((0.0, last_time), (0.0, 1.0)).ticks(LABELLED_TIMES)
         } else {
-            let later = ends.iter().copied().filter(|end| *end > 0.0 && tidy(*end) <= last_time);
+            let later = ends
+                .iter()
+                .copied()
+                .filter(|end| *end > 0.0 && round_float_error(*end) <= last_time);
             let stride = later.clone().count().div_ceil(LABELLED_TIMES).max(1);
             std::iter::once(0.0).chain(later).step_by(stride).collect()
         };
         let labelled_times =
-            times.into_iter().map(tidy).filter(|time| *time <= last_time).collect();
+            times.into_iter().map(round_float_error).filter(|time| *time <= last_time).collect();
         Self { survival, curves, test, is_step, labelled_times }
     }
 

@@ -20,7 +20,7 @@ const NO_VARIATION: &str = "the column does not vary within the groups";
 pub(super) type Difference = Result<[f64; 3], &'static str>;
 
 /// Returns the difference of the means, over the root of the mean of the two variances.
-pub(super) fn of_means(group: &Moments, reference: &Moments) -> Difference {
+pub(super) fn compare_means(group: &Moments, reference: &Moments) -> Difference {
     let pooled = f64::midpoint(group.variance, reference.variance);
     let pooled_noise =
         (sum_squares(group.variance_noise) + sum_squares(reference.variance_noise)).sqrt() / 2.0;
@@ -31,15 +31,17 @@ pub(super) fn of_means(group: &Moments, reference: &Moments) -> Difference {
         return Err(if pooled_noise > 0.0 { TOO_MUCH_NOISE } else { NO_VARIATION });
     }
     let estimate = (group.mean - reference.mean) / pooled.sqrt();
-    let by_variance = -estimate / (4.0 * pooled);
+    let variance_derivative = -estimate / (4.0 * pooled);
     let (mut sampling, mut noise) = (0.0, 0.0);
     for (moments, sign) in [(group, 1.0), (reference, -1.0)] {
         sampling += moments.mean_sampling / pooled
-            + 2.0 * sign * by_variance * moments.sampling_covariance / pooled.sqrt()
-            + by_variance * by_variance * moments.variance_sampling;
+            + 2.0 * sign * variance_derivative * moments.sampling_covariance / pooled.sqrt()
+            + variance_derivative * variance_derivative * moments.variance_sampling;
         let effects = moments.mean_noise.iter().zip(moments.variance_noise);
         noise += effects
-            .map(|(mean, variance)| (sign * mean / pooled.sqrt() + by_variance * variance).powi(2))
+            .map(|(mean, variance)| {
+                (sign * mean / pooled.sqrt() + variance_derivative * variance).powi(2)
+            })
             .sum::<f64>();
     }
     normal_interval(estimate, sampling, noise)
@@ -47,7 +49,7 @@ pub(super) fn of_means(group: &Moments, reference: &Moments) -> Difference {
 
 /// Returns the standardised difference of a categorical column, from the cells of its levels and of its unlisted values.
 /// With two levels it has the sign of the second level's difference; with more it is not negative.
-pub(super) fn of_categories(group: &[Cell], reference: &[Cell], noise: f64) -> Difference {
+pub(super) fn compare_categories(group: &[Cell], reference: &[Cell], noise: f64) -> Difference {
     // A level that noise dominates would divide by almost nothing. Such levels are merged, and dropped if still too rare.
     let is_common = |(a, b, variance): &(Cell, Cell, f64)| {
         a.sum + b.sum > MIN_COUNT_DEVIATIONS * (2.0 * variance).sqrt()
@@ -67,12 +69,12 @@ pub(super) fn of_categories(group: &[Cell], reference: &[Cell], noise: f64) -> D
     let (group, reference) = group.zip(reference).ok_or(TOO_FEW_RECORDS)?;
     match levels.len() {
         0 | 1 => Err(if noise > 0.0 { TOO_MUCH_NOISE } else { NO_VARIATION }),
-        _ if is_binary => of_two_levels(&group, &reference),
-        _ => of_many_levels(&group, &reference),
+        _ if is_binary => compare_two_levels(&group, &reference),
+        _ => compare_many_levels(&group, &reference),
     }
 }
 
-fn of_two_levels(group: &Shares, reference: &Shares) -> Difference {
+fn compare_two_levels(group: &Shares, reference: &Shares) -> Difference {
     let sides = [(group.share(1), 1.0), (reference.share(1), -1.0)];
     let pooled = sides.iter().map(|((share, _), _)| share * (1.0 - share) / 2.0).sum::<f64>();
     if pooled <= 0.0 {
@@ -93,9 +95,9 @@ fn of_two_levels(group: &Shares, reference: &Shares) -> Difference {
 ///
 /// The estimate of `Q` is a non-central quadratic form. Errors raise its mean by the trace of their covariance: the
 /// estimate is corrected for the noise's part of that, and the interval for all of it.
-fn of_many_levels(group: &Shares, reference: &Shares) -> Difference {
+fn compare_many_levels(group: &Shares, reference: &Shares) -> Difference {
     let (mut quadratic, mut trace, mut noise_trace, mut diagonal_squares) = (0.0, 0.0, 0.0, 0.0);
-    let (mut by_group, mut by_reference) = (Vec::new(), Vec::new());
+    let (mut group_derivatives, mut reference_derivatives) = (Vec::new(), Vec::new());
     for level in 0..group.levels.len() {
         let ((first, first_variance), (second, second_variance)) =
             (group.share(level), reference.share(level));
@@ -109,8 +111,8 @@ fn of_many_levels(group: &Shares, reference: &Shares) -> Difference {
         trace += variance;
         noise_trace += (first_variance.noise + second_variance.noise) / mean;
         diagonal_squares += variance * variance;
-        by_group.push(2.0 * ratio - ratio * ratio / 2.0);
-        by_reference.push(-2.0 * ratio - ratio * ratio / 2.0);
+        group_derivatives.push(2.0 * ratio - ratio * ratio / 2.0);
+        reference_derivatives.push(-2.0 * ratio - ratio * ratio / 2.0);
     }
     if noise_trace.sqrt() > MAX_NOISE {
         return Err(TOO_MUCH_NOISE);
@@ -119,7 +121,8 @@ fn of_many_levels(group: &Shares, reference: &Shares) -> Difference {
         return Err("the groups have no value in common");
     }
     let dimensions = (group.levels.len() - 1) as f64;
-    let linear_variance = group.variance_of(&by_group) + reference.variance_of(&by_reference);
+    let linear_variance =
+        group.variance_of(&group_derivatives) + reference.variance_of(&reference_derivatives);
     let slope =
         if quadratic > 0.0 { linear_variance / quadratic } else { 4.0 * trace / dimensions };
     let (low, high) = score_interval(

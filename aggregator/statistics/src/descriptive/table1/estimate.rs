@@ -33,12 +33,12 @@ pub(super) struct Moments {
     /// How one standard deviation of each of the three independent noises (in the sum, the squares and the count) moves
     /// the mean.
     pub(super) mean_noise: [f64; 3],
-    /// How they move the variance.
+    /// The effect of the same three noise terms on the variance.
     pub(super) variance_noise: [f64; 3],
 }
 
 impl Moments {
-    /// Estimates them from the group's count and the column's cells; `None` if there are too few records.
+    /// Estimates the moments from the group's count and the column's cells; `None` if there are too few records.
     pub(super) fn new(
         records: Cell,
         [first, second, missing, third, fourth]: [Cell; CELLS_PER_NUMBER],
@@ -47,7 +47,7 @@ impl Moments {
     ) -> Option<Self> {
         let (count, squares) = (
             records.sum - missing.sum / SQRT_2,
-            (records.squares - missing.squares / SQRT_2).max(0.0),
+            (records.squared_weight_sum - missing.squared_weight_sum / SQRT_2).max(0.0),
         );
         let count_noise = noise * 1.5_f64.sqrt();
         // Without noise, the count of a column that is always missing is a rounding error.
@@ -55,7 +55,8 @@ impl Moments {
             return None;
         }
         // The cells hold x in [-1, 1] and 2x² - 1.
-        let (mean, chebyshev, half) = (first.sum / count, second.sum / count, (max - min) / 2.0);
+        let (mean, chebyshev, half_range) =
+            (first.sum / count, second.sum / count, (max - min) / 2.0);
         let inverse_size = squares / (count * count);
         let bessel = if noise > 0.0 {
             1.0
@@ -67,7 +68,7 @@ impl Moments {
         let variance = (chebyshev + 1.0) / 2.0 - mean * mean;
         let [residual_squares, cubes, fourth_powers] = sum_central_powers(
             squares,
-            [first, second, third, fourth].map(|cell| cell.squares),
+            [first, second, third, fourth].map(|cell| cell.squared_weight_sum),
             mean,
         );
         let residual_squares = residual_squares.max(0.0);
@@ -78,7 +79,12 @@ impl Moments {
             let own =
                 (fourth_powers - variance * (2.0 * residual_squares - variance * squares)).max(0.0);
             let limit = (own * residual_squares).sqrt();
-            (own, (cubes - variance * (first.squares - mean * squares)).max(-limit).min(limit))
+            (
+                own,
+                (cubes - variance * (first.squared_weight_sum - mean * squares))
+                    .max(-limit)
+                    .min(limit),
+            )
         } else {
             // These are the values of a normal distribution.
             (2.0 * variance * variance * squares, 0.0)
@@ -86,17 +92,17 @@ impl Moments {
         let variance_by_count = (2.0 * mean * mean - chebyshev / 2.0) * count_noise;
         Some(Self {
             count: if noise > 0.0 { count } else { (count * 1e4).round() / 1e4 },
-            mean: min + half * (1.0 + mean.clamp(-1.0, 1.0)),
-            variance: half
-                * half
+            mean: min + half_range * (1.0 + mean.clamp(-1.0, 1.0)),
+            variance: half_range
+                * half_range
                 * bessel
                 * if noise > 0.0 || variance > ROUNDING_VARIANCE { variance } else { 0.0 },
-            mean_sampling: half * half * bessel * residual_squares / (count * count),
-            variance_sampling: half.powi(4) * bessel * variance_squares / (count * count),
-            sampling_covariance: half.powi(3) * bessel * products / (count * count),
-            mean_noise: [noise, 0.0, -mean * count_noise].map(|effect| effect * half / count),
+            mean_sampling: half_range * half_range * bessel * residual_squares / (count * count),
+            variance_sampling: half_range.powi(4) * bessel * variance_squares / (count * count),
+            sampling_covariance: half_range.powi(3) * bessel * products / (count * count),
+            mean_noise: [noise, 0.0, -mean * count_noise].map(|effect| effect * half_range / count),
             variance_noise: [-2.0 * mean * noise, noise / 2.0, variance_by_count]
-                .map(|effect| effect * half * half / count),
+                .map(|effect| effect * half_range * half_range / count),
         })
     }
 
@@ -153,7 +159,7 @@ impl Shares {
     /// Returns `None` if there are too few records.
     pub(super) fn new(levels: Vec<(Cell, f64)>) -> Option<Self> {
         let total: f64 = levels.iter().map(|(cell, _)| cell.sum).sum();
-        let total_squares = levels.iter().map(|(cell, _)| cell.squares).sum();
+        let total_squares = levels.iter().map(|(cell, _)| cell.squared_weight_sum).sum();
         let total_noise: f64 = levels.iter().map(|(_, noise)| noise).sum();
         (total > MIN_DENOMINATOR_DEVIATIONS * total_noise.sqrt()).then_some(Self {
             levels,
@@ -174,7 +180,7 @@ impl Shares {
         (
             share,
             Variance {
-                sampling: spread(cell.squares, self.total_squares),
+                sampling: spread(cell.squared_weight_sum, self.total_squares),
                 noise: spread(noise, self.total_noise),
             },
         )
@@ -202,7 +208,9 @@ impl Shares {
         let mean =
             terms().map(|((cell, _), derivative)| cell.sum * derivative).sum::<f64>() / self.total;
         let variance: f64 = terms()
-            .map(|((cell, noise), derivative)| (derivative - mean).powi(2) * (cell.squares + noise))
+            .map(|((cell, noise), derivative)| {
+                (derivative - mean).powi(2) * (cell.squared_weight_sum + noise)
+            })
             .sum();
         variance.max(0.0) / self.total.powi(2)
     }

@@ -21,7 +21,7 @@ pub(super) fn report(summary: &Summary, forecast: &Forecast) -> Result<Report> {
     let records = (forecast.rows as f64 / count_groups(&summary.groups, context)? as f64).round();
     let cell = |share: f64| Cell {
         sum: share * records * weight,
-        squares: share * records * weight * weight,
+        squared_weight_sum: share * records * weight * weight,
     };
     let mut margins = vec![("n", "count", Some(Z_95 * noise))];
     for characteristic in &summary.characteristics {

@@ -123,7 +123,7 @@ fn formatted_rows(figures: &Figures) -> Vec<Vec<String>> {
             .collect()
     };
     let labels = groups.iter().map(|group| group.name.label.clone()).collect();
-    let sizes = groups.iter().map(|group| format_clear_count(group.size, group)).collect();
+    let sizes = groups.iter().map(|group| format_count_or_bound(group.size, group)).collect();
     let count_noise_text = format!("±{}", format_count((Z_95 * count_noise).ceil()));
     let mut rows = vec![
         row(
@@ -175,7 +175,7 @@ fn formatted_rows(figures: &Figures) -> Vec<Vec<String>> {
             let cells = line
                 .iter()
                 .zip(groups)
-                .map(|(entry, group)| format_clear_count(entry.missing, group))
+                .map(|(entry, group)| format_count_or_bound(entry.missing, group))
                 .collect();
             rows.push(row("", "(missing)", cells, "", &count_noise_text));
         }
@@ -184,7 +184,7 @@ fn formatted_rows(figures: &Figures) -> Vec<Vec<String>> {
 }
 
 /// Writes a count, or the bound below which a withheld count lies in 39 of 40 cases.
-fn format_clear_count(count: Option<f64>, group: &Group) -> String {
+fn format_count_or_bound(count: Option<f64>, group: &Group) -> String {
     count.map_or_else(
         || format!("<{}", format_count(((MIN_COUNT_DEVIATIONS + Z_95) * group.noise).ceil())),
         format_count,
@@ -197,7 +197,7 @@ fn format_entry(entry: &Entry, group: &Group, decimals: usize) -> String {
         |value: Option<f64>| value.map_or(absent.to_owned(), |value| format_fixed(value, decimals));
     match (&entry.level, entry.count) {
         (Some(_), Some(count)) => format!("{} ({})", format_count(count), number(entry.percent)),
-        (Some(_), None) => format_clear_count(None, group),
+        (Some(_), None) => format_count_or_bound(None, group),
         (None, Some(_)) => format!("{} ({})", number(entry.mean), number(entry.sd)),
         (None, None) => absent.to_owned(),
     }

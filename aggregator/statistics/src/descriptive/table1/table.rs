@@ -9,7 +9,7 @@ use tributary_analyses::distributions::Z_95;
 
 use super::difference::{self, Difference, TOO_FEW_RECORDS};
 use super::estimate::{Moments, Shares, sum_squares};
-use crate::descriptive::display::tidy;
+use crate::descriptive::display::round_float_error;
 use crate::descriptive::groups::{GroupName, group_names, level_names};
 use crate::descriptive::totals::{Cell, MIN_COUNT_DEVIATIONS, Totals};
 
@@ -83,7 +83,8 @@ impl Figures {
             overall,
             totals.noise * (parts.len() as f64).sqrt(),
         )];
-        let last_size = parts.last().and_then(|part| clear_count(part.first()?.sum, totals.noise));
+        let last_size =
+            parts.last().and_then(|part| count_above_noise(part.first()?.sum, totals.noise));
         let ungrouped = last_size.filter(|size| *size > 0.0 && !names.is_empty());
         let listed = names
             .into_iter()
@@ -114,7 +115,7 @@ impl Group {
     fn new(name: GroupName, cells: Vec<Cell>, noise: f64) -> Self {
         Self {
             name,
-            size: cells.first().and_then(|cell| clear_count(cell.sum, noise)),
+            size: cells.first().and_then(|cell| count_above_noise(cell.sum, noise)),
             noise,
             cells,
         }
@@ -135,9 +136,9 @@ impl Group {
 }
 
 /// Returns a count, unless noise could account for it.
-fn clear_count(count: f64, noise: f64) -> Option<f64> {
+fn count_above_noise(count: f64, noise: f64) -> Option<f64> {
     (count >= MIN_COUNT_DEVIATIONS * noise)
-        .then(|| if noise > 0.0 { tidy(count) } else { (count * 1e4).round() / 1e4 })
+        .then(|| if noise > 0.0 { round_float_error(count) } else { (count * 1e4).round() / 1e4 })
 }
 
 /// Compares every pair of the groups that are shown.
@@ -170,8 +171,10 @@ fn numeric_block(column: &str, bounds: (f64, f64), groups: &[Group], offset: usi
     };
     let moments: Vec<Option<Moments>> = groups.iter().map(estimate).collect();
     let entries = groups.iter().zip(&moments).map(|(group, moments)| {
-        let entry = group
-            .entry(column, clear_count(group.cell(offset + 2).sum / SQRT_2, group.noise / SQRT_2));
+        let entry = group.entry(
+            column,
+            count_above_noise(group.cell(offset + 2).sum / SQRT_2, group.noise / SQRT_2),
+        );
         let Some(moments) = moments else {
             return Entry { withheld: Some(TOO_FEW_RECORDS), ..entry };
         };
@@ -194,7 +197,9 @@ fn numeric_block(column: &str, bounds: (f64, f64), groups: &[Group], offset: usi
     });
     let differences = compare_pairs(groups, |reference, group| {
         match (moments.get(group), moments.get(reference)) {
-            (Some(Some(group)), Some(Some(reference))) => difference::of_means(group, reference),
+            (Some(Some(group)), Some(Some(reference))) => {
+                difference::compare_means(group, reference)
+            }
             _ => Err(TOO_FEW_RECORDS),
         }
     });
@@ -206,7 +211,7 @@ fn category_block(column: &str, levels: &[String], groups: &[Group], offset: usi
         (0..=levels.len()).map(|level| group.cell(offset + level)).collect()
     };
     let has_others = groups.iter().any(|group| {
-        clear_count(group.cell(offset + levels.len()).sum, group.noise)
+        count_above_noise(group.cell(offset + levels.len()).sum, group.noise)
             .is_some_and(|count| count > 0.0)
     });
     let names: Vec<&str> =
@@ -223,8 +228,8 @@ fn category_block(column: &str, levels: &[String], groups: &[Group], offset: usi
     let shares: Vec<Option<Shares>> = groups.iter().map(shares).collect();
     let line = |(level, name): (usize, &&str)| {
         let entries = groups.iter().zip(&shares).map(|(group, shares)| {
-            let missing = clear_count(group.cell(offset + levels.len() + 1).sum, group.noise);
-            let count = clear_count(group.cell(offset + level).sum, group.noise);
+            let missing = count_above_noise(group.cell(offset + levels.len() + 1).sum, group.noise);
+            let count = count_above_noise(group.cell(offset + level).sum, group.noise);
             let entry =
                 Entry { level: Some((*name).to_owned()), count, ..group.entry(column, missing) };
             let Some(shares) = shares.as_ref().filter(|_| count.is_some()) else {
@@ -241,7 +246,7 @@ fn category_block(column: &str, levels: &[String], groups: &[Group], offset: usi
     let differences = compare_pairs(groups, |reference, group| {
         let (group, reference) =
             groups.get(group).zip(groups.get(reference)).ok_or(TOO_FEW_RECORDS)?;
-        difference::of_categories(&cells(group), &cells(reference), group.noise)
+        difference::compare_categories(&cells(group), &cells(reference), group.noise)
     });
     Block {
         column: column.to_owned(),

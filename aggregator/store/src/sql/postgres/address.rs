@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_server_on_this_machine_is_reached_in_the_clear() {
+    fn only_local_connections_skip_tls() {
         for (address, verified) in [
             ("postgres://u@db.example.gov/d", true),
             ("postgres://u@192.0.2.1:6432/d", true),
@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn mistakes_are_named_and_no_password_is_shown() {
-        for (address, words) in [
+        for (address, expected_text) in [
             ("postgres://u:hunter2@db.example.gov/d", "password_file"),
             ("postgres://u@db.example.gov/d?password=hunter2", "password_file"),
             ("postgres://u@db.example.gov/d?sslmode=disable", "verify-full"),
@@ -209,12 +209,15 @@ mod tests {
             ("host=db password=hunter2", "an address like"),
         ] {
             let error = Server::parse(address).unwrap_err();
-            assert!(error.contains(words) && !error.contains("hunter2"), "{address}: {error}");
+            assert!(
+                error.contains(expected_text) && !error.contains("hunter2"),
+                "{address}: {error}"
+            );
         }
     }
 
     #[test]
-    fn each_of_several_hosts_has_its_own_port_and_protection() {
+    fn each_host_has_its_own_port_and_tls_mode() {
         let address = "postgres://u@[::1]:1,db.example.gov/d?target_session_attrs=read-write";
         let server = Server::parse(address).unwrap();
         assert_eq!(format!("{server:?}"), "PostgreSQL database d at ::1:1,db.example.gov:5432");

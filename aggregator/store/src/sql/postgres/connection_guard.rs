@@ -23,7 +23,7 @@ pub(crate) struct ConnectionGuard {
     connection: Option<PoolConnection<Postgres>>,
     in_transaction: bool,
     /// The guard that allows this connection to request the write lock.
-    turn: Option<OwnedMutexGuard<()>>,
+    write_permit: Option<OwnedMutexGuard<()>>,
     name: Arc<str>,
 }
 
@@ -39,15 +39,15 @@ enum Request {
 
 impl ConnectionGuard {
     pub(super) fn new(connection: PoolConnection<Postgres>, name: Arc<str>) -> Self {
-        Self { connection: Some(connection), in_transaction: false, turn: None, name }
+        Self { connection: Some(connection), in_transaction: false, write_permit: None, name }
     }
 
     pub(super) async fn begin(
         &mut self,
         script: String,
-        turn: Option<OwnedMutexGuard<()>>,
+        write_permit: Option<OwnedMutexGuard<()>>,
     ) -> Result<(), StoreError> {
-        (self.in_transaction, self.turn) = (true, turn);
+        (self.in_transaction, self.write_permit) = (true, write_permit);
         self.round_trip(Request::Script(script)).await.map(drop)
     }
 
@@ -73,8 +73,8 @@ impl ConnectionGuard {
     }
 
     async fn round_trip(&mut self, request: Request) -> Result<StatementResult, StoreError> {
-        let mut busy = InFlightGuard(self.connection.take());
-        let answer = match &mut busy.0 {
+        let mut in_flight = InFlightGuard(self.connection.take());
+        let answer = match &mut in_flight.0 {
             Some(connection) => timeout(STATEMENT_TIMEOUT, send(connection, request)).await.ok(),
             None => None,
         };
@@ -85,7 +85,7 @@ impl ConnectionGuard {
             matches!(error.failure_cause(), FailureCause::Unreachable | FailureCause::ReadOnly)
         };
         if !answer.as_ref().is_err_and(is_lost) {
-            self.connection = busy.0.take();
+            self.connection = in_flight.0.take();
         }
         answer
     }
@@ -96,15 +96,16 @@ impl Drop for ConnectionGuard {
         if !self.in_transaction {
             return;
         }
-        let (mut busy, turn) = (InFlightGuard(self.connection.take()), self.turn.take());
+        let (mut in_flight, write_permit) =
+            (InFlightGuard(self.connection.take()), self.write_permit.take());
         let Ok(runtime) = Handle::try_current() else { return };
         runtime.spawn(async move {
-            let _turn = turn;
-            let Some(connection) = busy.connection() else { return };
-            let back =
+            let _write_permit = write_permit;
+            let Some(connection) = in_flight.connection() else { return };
+            let rollback =
                 timeout(CONNECT_TIMEOUT, send(connection, Request::Script("ROLLBACK".to_owned())));
-            if matches!(back.await, Ok(Ok(_))) {
-                drop(busy.0.take());
+            if matches!(rollback.await, Ok(Ok(_))) {
+                drop(in_flight.0.take());
             }
         });
     }

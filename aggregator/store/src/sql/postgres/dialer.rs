@@ -14,7 +14,7 @@ use crate::failure_cause::FailureCause;
 use crate::model::StoreError;
 
 /// Connection timeout per host, so that an unresponsive one leaves time for the next within [`CONNECT_TIMEOUT`].
-const CONNECT_TO_CANDIDATE: Duration = Duration::from_secs(4);
+const PER_HOST_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Connects outside the pool, which would keep retrying and not report the cause.
 pub(super) struct Dialer {
@@ -27,8 +27,8 @@ pub(super) struct Dialer {
 
 impl Dialer {
     pub(super) fn new(server: &Server) -> Self {
-        let own = RandomState::new().hash_one(std::process::id());
-        let application = format!("{APPLICATION} {own:016x}");
+        let instance_id = RandomState::new().hash_one(std::process::id());
+        let application = format!("{APPLICATION} {instance_id:016x}");
         Self { server: server.clone(), application, last_host: AtomicUsize::new(0) }
     }
 
@@ -74,7 +74,7 @@ impl Dialer {
             }
             Ok(connection)
         };
-        let limit = if has_choice { CONNECT_TO_CANDIDATE } else { CONNECT_TIMEOUT };
+        let limit = if has_choice { PER_HOST_TIMEOUT } else { CONNECT_TIMEOUT };
         timeout(limit, connecting).await.map_err(|_| errors::timeout_error())?
     }
 }

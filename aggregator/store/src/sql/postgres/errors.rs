@@ -63,7 +63,7 @@ fn classify_sqlstate(code: &str) -> FailureCause {
         ("25P03" | "25P04", _) | (_, "08" | "57") => FailureCause::Unreachable,
         // Rights, the password, no such database or schema.
         ("42501", _) | (_, "28" | "3D" | "3F") => FailureCause::Refused,
-        (_, "58") => FailureCause::Failing,
+        (_, "58") => FailureCause::Io,
         // A table is gone, or its data are damaged.
         ("42P01", _) | (_, "XX") => FailureCause::Damaged,
         _ => FailureCause::Operation,

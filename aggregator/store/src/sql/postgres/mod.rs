@@ -66,12 +66,12 @@ pub(crate) struct Connections {
     pool: PgPool,
     dialer: Dialer,
     /// Held while another host is looked for on behalf of a full pool.
-    search: Mutex<()>,
+    host_search: Mutex<()>,
     /// The database's display name.
     pub(crate) name: Arc<str>,
     /// Lets one connection at a time request the write lock. Otherwise a frozen process would acquire it once per
     /// connection.
-    turn: Arc<Mutex<()>>,
+    write_gate: Arc<Mutex<()>>,
 }
 
 impl Connections {
@@ -98,19 +98,19 @@ impl Connections {
         Ok(Self {
             pool: pool.connect_lazy_with(options),
             dialer,
-            search: Mutex::default(),
+            host_search: Mutex::default(),
             name,
-            turn: Arc::default(),
+            write_gate: Arc::default(),
         })
     }
 
     /// Runs the migrations under the write lock.
     pub(crate) async fn migrate(&self, mut steps: Migrator) -> Result<(), StoreError> {
         let failed = |error| errors::to_store_error(&self.name, error);
-        let mut own = self.acquire().await?.detach();
+        let mut migration_connection = self.acquire().await?.detach();
         let begin =
             format!("{BEGIN_WRITE}; SET LOCAL client_min_messages = 'warning'; {WRITE_LOCK}");
-        let mut tx = own.begin_with(AssertSqlSafe(begin)).await.map_err(failed)?;
+        let mut tx = migration_connection.begin_with(AssertSqlSafe(begin)).await.map_err(failed)?;
         // The migrator's own lock would outlast a frozen process's transaction.
         steps.set_locking(false);
         steps.run_direct(None, &mut *tx, false).await.map_err(|error| match error {
@@ -120,22 +120,23 @@ impl Connections {
             other => other.into(),
         })?;
         tx.commit().await.map_err(failed)?;
-        own.close().await.map_err(failed)
+        migration_connection.close().await.map_err(failed)
     }
 
-    pub(super) async fn begin(&self, how: Begin) -> Result<ConnectionGuard, StoreError> {
-        let (turn, begin) = match how {
+    pub(super) async fn begin(&self, mode: Begin) -> Result<ConnectionGuard, StoreError> {
+        let (write_permit, begin) = match mode {
             Begin::Locked => {
-                let turn = timeout(STATEMENT_TIMEOUT, self.turn.clone().lock_owned()).await;
-                let turn =
-                    turn.map_err(|_| errors::to_store_error(&self.name, errors::timeout_error()))?;
-                (Some(turn), format!("{BEGIN_WRITE}; {WRITE_LOCK}"))
+                let write_permit =
+                    timeout(STATEMENT_TIMEOUT, self.write_gate.clone().lock_owned()).await;
+                let write_permit = write_permit
+                    .map_err(|_| errors::to_store_error(&self.name, errors::timeout_error()))?;
+                (Some(write_permit), format!("{BEGIN_WRITE}; {WRITE_LOCK}"))
             }
             Begin::Rows => (None, BEGIN_WRITE.to_owned()),
             Begin::Reading => (None, BEGIN_READ.to_owned()),
         };
         let mut connection = self.check_out().await?;
-        connection.begin(begin, turn).await?;
+        connection.begin(begin, write_permit).await?;
         Ok(connection)
     }
 
@@ -185,7 +186,7 @@ impl Connections {
         }
         // A full pool is either busy or waiting for an unreachable host. One caller at a time checks which.
         if self.dialer.has_several_hosts()
-            && let Ok(_searching) = self.search.try_lock()
+            && let Ok(_searching) = self.host_search.try_lock()
         {
             let _ = self.renew_options().await;
         }

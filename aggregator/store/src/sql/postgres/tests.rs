@@ -31,13 +31,13 @@ fn restart_with(postgres: &Postgres, files: &[(&str, &str)]) {
     postgres.stop().unwrap();
     for (name, text) in files {
         let path = postgres.path(&format!("data/{name}"));
-        secret(&path, text);
+        write_secret(&path, text);
         Postgres::chown_to_server_user(&path).unwrap();
     }
     postgres.resume().unwrap();
 }
 
-fn secret(path: &Path, text: &str) {
+fn write_secret(path: &Path, text: &str) {
     tributary_files::save(path, text.as_bytes(), true).unwrap();
 }
 
@@ -51,7 +51,7 @@ fn parameters(common_name: &str, host: &str, is_ca: bool) -> CertificateParams {
 }
 
 #[tokio::test]
-async fn the_guides_set_up_needs_no_superuser_and_a_rotated_password_no_restart() {
+async fn documented_setup_needs_no_superuser_and_survives_password_rotation() {
     let Some((postgres, port)) = listening() else { return };
     let guide = include_str!("../../../../../docs/central/store.md");
     let set_up = guide.split("```sql\n").nth(1).unwrap().split("```").next().unwrap();
@@ -63,7 +63,7 @@ async fn the_guides_set_up_needs_no_superuser_and_a_rotated_password_no_restart(
 
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("password");
-    secret(&file, "PASSWORD\n");
+    write_secret(&file, "PASSWORD\n");
     let server =
         Server::parse(&format!("postgres://tributary@127.0.0.1:{port}/tributary")).unwrap();
     let store =
@@ -79,7 +79,7 @@ async fn the_guides_set_up_needs_no_superuser_and_a_rotated_password_no_restart(
         error.failure_cause().is_temporary() && error.to_string().contains(file.to_str().unwrap()),
         "{error}"
     );
-    secret(&file, "hunter2");
+    write_secret(&file, "hunter2");
     store.clock().await.unwrap();
 }
 
@@ -90,10 +90,10 @@ async fn a_client_certificate_replaces_the_password_and_certificate_errors_name_
     let authority =
         CertifiedIssuer::self_signed(parameters("ca", "127.0.0.1", true), key()).unwrap();
     let issue = |name: &str, host: &str| {
-        let own = key();
+        let key_pair = key();
         (
-            parameters(name, host, false).signed_by(&own, &authority).unwrap().pem(),
-            own.serialize_pem(),
+            parameters(name, host, false).signed_by(&key_pair, &authority).unwrap().pem(),
+            key_pair.serialize_pem(),
         )
     };
     let serve = |(certificate, key): (String, String)| {
@@ -111,18 +111,18 @@ async fn a_client_certificate_replaces_the_password_and_certificate_errors_name_
     let dir = tempfile::tempdir().unwrap();
     let [ca, client_cert, client_key] = ["ca", "cert", "key"].map(|name| dir.path().join(name));
     let identify = |(certificate, key): (String, String)| {
-        secret(&client_cert, &certificate);
-        secret(&client_key, &key);
+        write_secret(&client_cert, &certificate);
+        write_secret(&client_key, &key);
     };
-    secret(&ca, &authority.pem());
+    write_secret(&ca, &authority.pem());
     let plain = Server::parse(&format!("postgres://owner@127.0.0.1:{port}/postgres")).unwrap();
     let identified = plain.clone().with_client_certificate(client_cert.clone(), client_key.clone());
     let complete = identified.clone().with_authority(ca.clone());
-    let expect_refusal = async |server: &Server, words: &str| {
+    let expect_refusal = async |server: &Server, expected_text: &str| {
         let error = Store::create(server, dir.path(), &KEY).await.unwrap_err();
         assert_eq!(error.failure_cause(), FailureCause::Refused, "{error}");
         assert!(
-            error.to_string().contains(words) && !error.to_string().contains("Other("),
+            error.to_string().contains(expected_text) && !error.to_string().contains("Other("),
             "{error}"
         );
     };

@@ -22,7 +22,7 @@ const REMEDY: &str = "Correct `objects` under [store], or mount its folder. `agg
  the objects are permanently lost, `aggregator store adopt` continues without them";
 
 /// How the configured object store relates to the state.
-enum Finding {
+enum BindingStatus {
     /// It holds this marker and is the state's.
     Own(String),
     /// The state has no marker yet, and may adopt it.
@@ -62,8 +62,8 @@ impl Store {
             },
         };
         match finding {
-            Finding::Foreign(reason) => Err(foreign(objects, &reason)),
-            Finding::Own(_) | Finding::Adoptable => Ok(None),
+            BindingStatus::Foreign(reason) => Err(foreign(objects, &reason)),
+            BindingStatus::Own(_) | BindingStatus::Adoptable => Ok(None),
         }
     }
 
@@ -78,8 +78,8 @@ impl Store {
         };
         loop {
             let (marker, statement) = match self.examine(objects).await? {
-                Finding::Foreign(reason) => return Err(foreign(objects, &reason)),
-                Finding::Own(marker) => {
+                BindingStatus::Foreign(reason) => return Err(foreign(objects, &reason)),
+                BindingStatus::Own(marker) => {
                     let location = objects.location();
                     if self.binding().await?.is_some_and(|(_, known)| known != location) {
                         let update = query("UPDATE object_store SET location = $1").bind(location);
@@ -88,9 +88,9 @@ impl Store {
                     objects.set_marker(marker);
                     return Ok(());
                 }
-                Finding::Adoptable => new_binding(objects).await?,
+                BindingStatus::Adoptable => new_binding(objects).await?,
             };
-            // Otherwise another process was faster, and its marker counts.
+            // If no row was inserted, another process bound the store first. The next iteration checks its marker.
             if statement.execute(&self.pool).await?.rows_affected() > 0 {
                 objects.set_marker(marker);
                 return Ok(());
@@ -131,8 +131,8 @@ impl Store {
             return objects.require_marker().await;
         }
         match self.examine(objects).await? {
-            Finding::Foreign(reason) => Err(foreign(objects, &reason)),
-            Finding::Own(_) | Finding::Adoptable => Ok(()),
+            BindingStatus::Foreign(reason) => Err(foreign(objects, &reason)),
+            BindingStatus::Own(_) | BindingStatus::Adoptable => Ok(()),
         }
     }
 
@@ -150,27 +150,27 @@ impl Store {
         Self { objects, ..self }.check_objects().await
     }
 
-    async fn examine(&self, objects: &Objects) -> Result<Finding, StoreError> {
+    async fn examine(&self, objects: &Objects) -> Result<BindingStatus, StoreError> {
         let Some((marker, location)) = self.binding().await? else {
-            let (named, missing) = self.count_missing(objects).await?;
-            return Ok(if named > 0 && missing == named {
-                Finding::Foreign(format!("it holds none of the state's {named} objects"))
+            let (referenced, missing) = self.count_missing(objects).await?;
+            return Ok(if referenced > 0 && missing == referenced {
+                BindingStatus::Foreign(format!("it holds none of the state's {referenced} objects"))
             } else {
-                Finding::Adoptable
+                BindingStatus::Adoptable
             });
         };
         if !objects.has_marker(&marker).await? {
             let reason = format!("its marker file is missing; it was last seen in {location}");
-            return Ok(Finding::Foreign(reason));
+            return Ok(BindingStatus::Foreign(reason));
         }
         if location != objects.location()
-            && let (named, missing @ 1..) = self.count_missing(objects).await?
+            && let (referenced, missing @ 1..) = self.count_missing(objects).await?
         {
-            return Ok(Finding::Foreign(format!(
-                "it is an incomplete copy of {location}, without {missing} of {named} objects"
+            return Ok(BindingStatus::Foreign(format!(
+                "it is an incomplete copy of {location}, without {missing} of {referenced} objects"
             )));
         }
-        Ok(Finding::Own(marker))
+        Ok(BindingStatus::Own(marker))
     }
 
     /// The marker and the last location, if the state has an object store.
@@ -193,14 +193,14 @@ impl Store {
 
     /// How many intact objects the state names, and how many of those the store lacks.
     async fn count_missing(&self, objects: &Objects) -> Result<(usize, usize), StoreError> {
-        let named = self.intact_objects().await?;
-        if named.is_empty() {
+        let referenced = self.intact_objects().await?;
+        if referenced.is_empty() {
             return Ok((0, 0));
         }
         let listed = objects.list().await?;
         let is_missing =
             |name: &&Vec<u8>| listed.binary_search_by(|one| one[..].cmp(name)).is_err();
-        Ok((named.len(), named.iter().filter(is_missing).count()))
+        Ok((referenced.len(), referenced.iter().filter(is_missing).count()))
     }
 
     /// Checks the object store of the state in a file without migrating or changing it.

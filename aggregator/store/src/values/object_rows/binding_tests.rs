@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use super::*;
 use crate::Commit;
-use crate::testing::on_both;
+use crate::testing::on_sqlite_and_postgres;
 
 /// The same state in a new process with this folder.
-async fn using(store: &Store, folder: &Path) -> Store {
+async fn with_object_folder(store: &Store, folder: &Path) -> Store {
     store.clone().with_objects(Objects::folder(folder.to_owned())).await.unwrap()
 }
 
@@ -22,7 +22,7 @@ fn file(store: &Store, round: u8) -> PathBuf {
 
 /// A state with the sums of two rounds in the folder `right`.
 async fn with_two_sums(store: &Store, dir: &Path) -> Store {
-    let store = using(store, &dir.join("right")).await;
+    let store = with_object_folder(store, &dir.join("right")).await;
     store.submit("j", "toy", "spec", "local", 1, None).await.unwrap();
     for round in 0..2 {
         store.commit("j", &sum(round)).await.unwrap();
@@ -30,19 +30,19 @@ async fn with_two_sums(store: &Store, dir: &Path) -> Store {
     store
 }
 
-async fn assert_refused(store: &Store, words: &str) {
-    let said = store.check_objects().await.unwrap_err().to_string();
-    assert!(said.contains(words) && said.contains("store adopt"), "{said}");
+async fn assert_refused(store: &Store, expected_text: &str) {
+    let message = store.check_objects().await.unwrap_err().to_string();
+    assert!(message.contains(expected_text) && message.contains("store adopt"), "{message}");
 }
 
 #[tokio::test]
 async fn an_empty_omitted_or_outdated_store_is_refused_and_a_moved_one_is_not() {
-    on_both(async |without| {
+    on_sqlite_and_postgres(async |base_store| {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(without.check_objects().await.unwrap(), None);
-        let right = with_two_sums(&without, dir.path()).await;
-        assert_refused(&without, "`objects` is not set").await;
-        let wrong = using(&without, &dir.path().join("wrong")).await;
+        assert_eq!(base_store.check_objects().await.unwrap(), None);
+        let right = with_two_sums(&base_store, dir.path()).await;
+        assert_refused(&base_store, "`objects` is not set").await;
+        let wrong = with_object_folder(&base_store, &dir.path().join("wrong")).await;
         assert_refused(&wrong, "marker file is missing").await;
         wrong.commit("j", &sum(2)).await.unwrap_err();
         wrong.sweep_objects().await.unwrap_err();
@@ -56,14 +56,14 @@ async fn an_empty_omitted_or_outdated_store_is_refused_and_a_moved_one_is_not() 
         assert!(!dir.path().join("right").exists());
         assert_eq!(right.lost_objects().await.unwrap(), []);
 
-        let moved = using(&without, &dir.path().join("moved")).await;
+        let moved = with_object_folder(&base_store, &dir.path().join("moved")).await;
         fs::remove_file(file(&moved, 1)).unwrap();
         assert_refused(&moved, "without 1 of 2 objects").await;
         fs::write(file(&moved, 1), [1]).unwrap();
         moved.commit("j", &sum(2)).await.unwrap();
         // At the known location a missing object concerns only its job.
         fs::remove_file(file(&moved, 1)).unwrap();
-        let respelt = using(&without, &dir.path().join("moved/./")).await;
+        let respelt = with_object_folder(&base_store, &dir.path().join("moved/./")).await;
         assert_eq!(respelt.check_objects().await.unwrap(), None);
     })
     .await;
@@ -71,17 +71,17 @@ async fn an_empty_omitted_or_outdated_store_is_refused_and_a_moved_one_is_not() 
 
 #[tokio::test]
 async fn a_state_from_before_markers_adopts_only_a_store_with_its_objects() {
-    on_both(async |without| {
+    on_sqlite_and_postgres(async |base_store| {
         let dir = tempfile::tempdir().unwrap();
-        let right = with_two_sums(&without, dir.path()).await;
+        let right = with_two_sums(&base_store, dir.path()).await;
         query("DELETE FROM object_store").execute(&right.pool).await.unwrap();
         fs::remove_file(file(&right, 1)).unwrap();
-        assert_refused(&without, "`objects` is not set").await;
-        let wrong = using(&without, &dir.path().join("wrong")).await;
+        assert_refused(&base_store, "`objects` is not set").await;
+        let wrong = with_object_folder(&base_store, &dir.path().join("wrong")).await;
         assert_refused(&wrong, "none of the state's 2 objects").await;
         wrong.bind_objects().await.unwrap_err();
 
-        let upgraded = using(&without, &dir.path().join("right")).await;
+        let upgraded = with_object_folder(&base_store, &dir.path().join("right")).await;
         assert_eq!(upgraded.check_objects().await.unwrap(), None);
         upgraded.sweep_objects().await.unwrap();
         assert_eq!(upgraded.lost_objects().await.unwrap()[0].round, Some(1));
@@ -92,15 +92,16 @@ async fn a_state_from_before_markers_adopts_only_a_store_with_its_objects() {
 
 #[tokio::test]
 async fn adopting_a_store_records_what_it_lacks_and_retires_the_earlier_one() {
-    on_both(async |without| {
+    on_sqlite_and_postgres(async |base_store| {
         let dir = tempfile::tempdir().unwrap();
-        with_two_sums(&without, dir.path()).await;
-        without.adopt_objects().await.unwrap_err();
-        let new = using(&without, &dir.path().join("new")).await;
+        with_two_sums(&base_store, dir.path()).await;
+        base_store.adopt_objects().await.unwrap_err();
+        let new = with_object_folder(&base_store, &dir.path().join("new")).await;
         new.adopt_objects().await.unwrap();
         assert_eq!(new.lost_objects().await.unwrap().len(), 2);
         new.commit("j", &sum(2)).await.unwrap();
-        assert_refused(&using(&without, &dir.path().join("right")).await, "marker").await;
+        assert_refused(&with_object_folder(&base_store, &dir.path().join("right")).await, "marker")
+            .await;
 
         fs::write(file(&new, 0), [0]).unwrap();
         fs::write(file(&new, 2), [9]).unwrap();

@@ -5,7 +5,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
 
 use super::*;
-use crate::testing::on_both;
+use crate::testing::on_sqlite_and_postgres;
 use crate::{BucketAccess, Commit, Credentials};
 
 /// Returns a bucket that accepts all writes and lists nothing, and a channel that yields a status sender for each
@@ -13,10 +13,10 @@ use crate::{BucketAccess, Commit, Credentials};
 async fn bucket() -> (Objects, mpsc::Receiver<oneshot::Sender<u16>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = Some(format!("http://{}", listener.local_addr().unwrap()));
-    let (asks, deletions) = mpsc::channel(1);
+    let (deletion_sender, deletions) = mpsc::channel(1);
     tokio::spawn(async move {
         loop {
-            tokio::spawn(answer(listener.accept().await.unwrap().0, asks.clone()));
+            tokio::spawn(answer(listener.accept().await.unwrap().0, deletion_sender.clone()));
         }
     });
     let credentials = Credentials { key: "k".into(), secret: "s".to_owned().into(), token: None };
@@ -30,15 +30,15 @@ async fn bucket() -> (Objects, mpsc::Receiver<oneshot::Sender<u16>>) {
     (Objects::bucket("s3://b", access).unwrap(), deletions)
 }
 
-async fn answer(stream: TcpStream, asks: mpsc::Sender<oneshot::Sender<u16>>) {
+async fn answer(stream: TcpStream, deletion_sender: mpsc::Sender<oneshot::Sender<u16>>) {
     let (mut stream, mut head) = (BufReader::new(stream), String::new());
     while stream.read_line(&mut head).await.unwrap() > 2 {}
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
     let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
     stream.read_exact(&mut body).await.unwrap();
     let (status, body) = if head.starts_with("DELETE") {
-        let (tell, status) = oneshot::channel();
-        asks.send(tell).await.unwrap();
+        let (status_sender, status) = oneshot::channel();
+        deletion_sender.send(status_sender).await.unwrap();
         (status.await.unwrap(), "")
     } else {
         (200, "<ListBucketResult></ListBucketResult>")
@@ -51,15 +51,15 @@ async fn answer(stream: TcpStream, asks: mpsc::Sender<oneshot::Sender<u16>>) {
 }
 
 #[tokio::test]
-async fn nothing_is_written_that_a_deletion_may_still_hit_and_other_steps_go_on() {
-    on_both(async |store| {
+async fn pending_deletion_blocks_writes_of_that_object_only() {
+    on_sqlite_and_postgres(async |store| {
         let (objects, mut deletions) = bucket().await;
         let store = store.with_objects(objects).await.unwrap();
         store.submit("j", "toy", "spec", "local", 1, None).await.unwrap();
         let sum = |round, byte| Commit { sum: Some((round, vec![byte])), ..Commit::default() };
         for (byte, status) in [(0_u8, 204), (1, 403), (2, 504)] {
             let (same, other) = (sum(byte.into(), byte), sum(10 + u32::from(byte), 9));
-            let waits = async || {
+            let assert_blocked = async || {
                 let error = store.commit("j", &same).await.unwrap_err();
                 assert!(error.to_string().contains("is being deleted"), "{error}");
                 assert!(error.failure_cause().is_temporary());
@@ -68,7 +68,7 @@ async fn nothing_is_written_that_a_deletion_may_still_hit_and_other_steps_go_on(
             due.bind(object_name(&[byte])).execute(&store.pool).await.unwrap();
             let meanwhile = async {
                 let answer = deletions.recv().await.unwrap();
-                waits().await;
+                assert_blocked().await;
                 store.commit("j", &other).await.unwrap();
                 assert_eq!(store.sweep_objects().await.unwrap(), 0, "one deletion at a time");
                 answer.send(status).unwrap();
@@ -77,7 +77,7 @@ async fn nothing_is_written_that_a_deletion_may_still_hit_and_other_steps_go_on(
             assert_eq!(swept.ok(), (status == 204).then_some(1));
             if status == 504 {
                 assert!(deletions.try_recv().is_err(), "it is not tried again");
-                waits().await;
+                assert_blocked().await;
                 let later = "UPDATE unnamed_object SET deleting_since = deleting_since - 3600001";
                 query(later).execute(&store.pool).await.unwrap();
             }

@@ -71,7 +71,7 @@ impl Store {
         self.verify(&Object::from_rows(&select.fetch_all(&self.pool).await?)?).await
     }
 
-    /// An object's bytes, checked. If it is lost, that is recorded.
+    /// Reads and verifies an object, and records whether it is lost.
     pub(crate) async fn read_object(&self, object: &Object) -> Result<Vec<u8>, StoreError> {
         let read = self.fetch_object(object).await;
         let update = match &read {
@@ -107,7 +107,7 @@ impl Store {
         Ok(results)
     }
 
-    /// An object's bytes, checked, without writing to the database.
+    /// Reads and verifies an object without writing to the database.
     pub(crate) async fn fetch_object(&self, object: &Object) -> Result<Vec<u8>, StoreError> {
         let Some(objects) = &self.objects else {
             return Err(if object.is_lost {
@@ -151,14 +151,14 @@ impl Store {
 }
 
 impl Object {
-    /// The statement that lists it as lost.
+    /// Builds the statement that records this object as lost.
     pub(crate) fn record_loss(&self, fault: &str) -> Query {
         let insert =
             "INSERT INTO lost_object (sha256, is_changed) VALUES ($1, $2) ON CONFLICT DO NOTHING";
         query(insert).bind(self.name).bind(fault == CHANGED)
     }
 
-    /// The statement that removes it from that list.
+    /// Builds the statement that clears this object's lost status.
     pub(crate) fn forget_loss(&self) -> Query {
         query("DELETE FROM lost_object WHERE sha256 = $1").bind(self.name)
     }

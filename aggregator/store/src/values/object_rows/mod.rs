@@ -136,8 +136,9 @@ impl Store {
             "UPDATE unnamed_object SET deleting_since = {clock}
              WHERE sha256 = $1 AND since < $2 AND {is_free} AND NOT {IS_REFERENCED} RETURNING deleting_since"
         );
-        let taken = query_scalar::<i64>(take).bind(name).bind(before).fetch_optional(&self.pool);
-        let Some(taken) = taken.await? else { return Ok(false) };
+        let deletion_start =
+            query_scalar::<i64>(take).bind(name).bind(before).fetch_optional(&self.pool);
+        let Some(deletion_start) = deletion_start.await? else { return Ok(false) };
         // This process was suspended, and writers may soon stop waiting for the deletion.
         if began.elapsed().is_ok_and(|age| age > MAX_DELETION_DELAY / 2) {
             return Err(too_slow(objects, "deleting an object"));
@@ -150,7 +151,7 @@ impl Store {
             }
             Err(_) => return done.map(|()| false),
         };
-        query(clear).bind(name).bind(taken).execute(&self.pool).await?;
+        query(clear).bind(name).bind(deletion_start).execute(&self.pool).await?;
         done.map(|()| true)
     }
 
@@ -168,7 +169,7 @@ impl Store {
         }
         let take =
             format!("DELETE FROM unnamed_object WHERE sha256 = $1 AND {}", self.no_deletion());
-        let mut tx = self.pool.begin_rows().await?;
+        let mut tx = self.pool.begin_with_row_locks().await?;
         query(take).bind(name).execute(&mut tx).await?;
         if marked().fetch_optional(&mut tx).await?.is_none() {
             return tx.commit().await;
@@ -217,33 +218,33 @@ impl Object {
         Self { name: object_name(bytes), size: bytes.len() as u64, number: 0, is_lost: false }
     }
 
-    /// The statement that makes it a piece of a value.
-    pub(crate) fn insert(&self, (job, what): (&str, &str), number: i64) -> Query {
+    /// Builds the statement that records this object as a piece of a value.
+    pub(crate) fn insert(&self, (job, label): (&str, &str), number: i64) -> Query {
         let insert =
             "INSERT INTO object (job, what, number, sha256, size) VALUES ($1, $2, $3, $4, $5)";
-        query(insert).bind(job).bind(what).bind(number).bind(self.name).bind(self.size as i64)
+        query(insert).bind(job).bind(label).bind(number).bind(self.name).bind(self.size as i64)
     }
 
     /// A piece of a value; `None` if it lies in the database or does not exist.
     pub(crate) async fn find(
         tx: &mut Transaction,
-        (job, what): (&str, &str),
+        (job, label): (&str, &str),
         number: u32,
     ) -> Result<Option<Self>, StoreError> {
         let select =
             query(format!("{} WHERE job = $1 AND what = $2 AND number = $3", Self::SELECT));
-        let rows = select.bind(job).bind(what).bind(number).fetch_all(tx).await?;
+        let rows = select.bind(job).bind(label).bind(number).fetch_all(tx).await?;
         Ok(Self::from_rows(&rows)?.pop())
     }
 
     /// Returns a value's objects in order.
     pub(crate) async fn all(
         tx: &mut Transaction,
-        (job, what): (&str, &str),
+        (job, label): (&str, &str),
     ) -> Result<Vec<Self>, StoreError> {
         let select =
             query(format!("{} WHERE job = $1 AND what = $2 ORDER BY number", Self::SELECT));
-        Self::from_rows(&select.bind(job).bind(what).fetch_all(tx).await?)
+        Self::from_rows(&select.bind(job).bind(label).fetch_all(tx).await?)
     }
 
     pub(crate) fn from_rows(rows: &[Row]) -> Result<Vec<Self>, StoreError> {
@@ -253,8 +254,8 @@ impl Object {
     }
 }
 
-fn too_slow(objects: &Objects, what: &str) -> StoreError {
-    let problem = format!("{what} has taken too long; it will be retried");
+fn too_slow(objects: &Objects, label: &str) -> StoreError {
+    let problem = format!("{label} has taken too long; it will be retried");
     StoreError::Objects {
         place: objects.display_location(),
         cause: FailureCause::Unreachable,

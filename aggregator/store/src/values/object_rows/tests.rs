@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use tributary_launcher::S3;
 
 use super::*;
-use crate::testing::on_both;
+use crate::testing::on_sqlite_and_postgres;
 use crate::{BucketAccess, CertifiedState, Commit, Credentials, LargeValue, conformance};
 
 fn step(round: u32, state: &[u8]) -> Commit {
@@ -27,31 +27,32 @@ fn file(store: &Store, bytes: &[u8]) -> PathBuf {
     PathBuf::from(store.objects_location().unwrap()).join(hex::encode(object_name(bytes)))
 }
 
-async fn a_day_passes(store: &Store) {
+async fn age_marks_by_one_day(store: &Store) {
     let earlier = query("UPDATE unnamed_object SET since = since - 86400001");
     earlier.execute(&store.pool).await.unwrap();
 }
 
 #[tokio::test]
 async fn values_as_objects_pass_the_conformance_suite() {
-    on_both(async |store| {
+    on_sqlite_and_postgres(async |store| {
         let dir = tempfile::tempdir().unwrap();
         let objects = Objects::folder(dir.path().to_owned());
         let store = Store { piece_size: 1, ..store }.with_objects(objects).await.unwrap();
         conformance::suite(&store).await;
-        let inside = "SELECT (SELECT count(*) FROM piece) + (SELECT max(length(bytes)) FROM state)";
-        assert_eq!(query_scalar::<i64>(inside).fetch_one(&store.pool).await.unwrap(), 0);
+        let count_inline_data =
+            "SELECT (SELECT count(*) FROM piece) + (SELECT max(length(bytes)) FROM state)";
+        assert_eq!(query_scalar::<i64>(count_inline_data).fetch_one(&store.pool).await.unwrap(), 0);
     })
     .await;
 }
 
 #[tokio::test]
-async fn an_object_that_was_changed_or_is_missing_is_named_and_waited_for() {
-    on_both(async |store| {
+async fn changed_or_missing_object_gives_a_temporary_error_with_its_path() {
+    on_sqlite_and_postgres(async |store| {
         let (store, _dir) = in_folder(store).await;
         store.commit("j", &step(1, b"12345678abc")).await.unwrap();
         let second = file(&store, b"abc");
-        for (content, words) in
+        for (content, expected_text) in
             [(Some("abd"), "was changed"), (Some("abcd"), "was changed"), (None, "is missing")]
         {
             content
@@ -59,8 +60,11 @@ async fn an_object_that_was_changed_or_is_missing_is_named_and_waited_for() {
                 .unwrap();
             let part = store.part("j", LargeValue::State, 1).await.unwrap_err();
             for error in [part, store.state("j").await.unwrap_err()] {
-                let said = error.to_string();
-                assert!(said.contains(words) && said.contains(second.to_str().unwrap()), "{said}");
+                let message = error.to_string();
+                assert!(
+                    message.contains(expected_text) && message.contains(second.to_str().unwrap()),
+                    "{message}"
+                );
                 assert!(error.failure_cause().is_temporary());
             }
         }
@@ -68,7 +72,7 @@ async fn an_object_that_was_changed_or_is_missing_is_named_and_waited_for() {
         assert_eq!(store.state("j").await.unwrap().unwrap().bytes, b"12345678abc");
         let without = Store { objects: None, ..store.clone() };
         assert!(without.state("j").await.unwrap_err().to_string().contains("names none"));
-        // Each kind of value takes the place of the other.
+        // A value in the database can replace one in the object store, and vice versa.
         for (round, writer) in [(2, &without), (3, &store)] {
             let bytes = [round as u8; 10];
             writer.commit("j", &step(round, &bytes)).await.unwrap();
@@ -81,7 +85,7 @@ async fn an_object_that_was_changed_or_is_missing_is_named_and_waited_for() {
 
 #[tokio::test]
 async fn a_step_whose_objects_cannot_be_written_changes_nothing() {
-    on_both(async |store| {
+    on_sqlite_and_postgres(async |store| {
         let (store, dir) = in_folder(store).await;
         fs::write(dir.path().join("objects"), "a file in the folder's place").unwrap();
         let error = store.commit("j", &step(1, b"new")).await.unwrap_err();
@@ -95,8 +99,8 @@ async fn a_step_whose_objects_cannot_be_written_changes_nothing() {
 }
 
 #[tokio::test]
-async fn only_what_no_row_has_named_for_a_day_is_deleted() {
-    on_both(async |store| {
+async fn sweep_deletes_only_objects_unreferenced_for_a_day() {
+    on_sqlite_and_postgres(async |store| {
         let (store, _dir) = in_folder(store).await;
         for (round, state) in (1..).zip([b"old", b"two", b"new"]) {
             store.commit("j", &step(round, state)).await.unwrap();
@@ -104,15 +108,15 @@ async fn only_what_no_row_has_named_for_a_day_is_deleted() {
         let foreign = file(&store, b"").with_file_name("README");
         fs::write(&foreign, "").unwrap();
         assert_eq!(store.sweep_objects().await.unwrap(), 0);
-        a_day_passes(&store).await;
+        age_marks_by_one_day(&store).await;
         // Written again for a step that is not committed yet.
         store.put_objects(Some(&b"two".to_vec())).await.unwrap();
         assert_eq!(store.sweep_objects().await.unwrap(), 1);
-        let there = |bytes: &[u8; 3]| file(&store, bytes).exists();
-        assert_eq!([b"old", b"two", b"new"].map(there), [false, true, true]);
-        a_day_passes(&store).await;
+        let exists = |bytes: &[u8; 3]| file(&store, bytes).exists();
+        assert_eq!([b"old", b"two", b"new"].map(exists), [false, true, true]);
+        age_marks_by_one_day(&store).await;
         assert_eq!(store.sweep_objects().await.unwrap(), 1);
-        assert!(there(b"new") && !there(b"two") && foreign.exists());
+        assert!(exists(b"new") && !exists(b"two") && foreign.exists());
     })
     .await;
 }
@@ -138,32 +142,35 @@ async fn a_real_bucket_passes_the_conformance_suite_and_refuses_a_wrong_key() {
     };
     let objects = bucket("s3://tributary/a/prefix", S3::SECRET).unwrap();
     objects.probe().await.unwrap();
-    on_both(async |store| {
+    on_sqlite_and_postgres(async |store| {
         let store = Store { piece_size: 1, ..store }.with_objects(objects.clone()).await.unwrap();
         conformance::suite(&store).await;
-        let own = store.objects.as_ref().unwrap();
+        let state_objects = store.objects.as_ref().unwrap();
         assert_eq!(store.sweep_objects().await.unwrap(), 0);
-        a_day_passes(&store).await;
+        age_marks_by_one_day(&store).await;
         assert!(store.sweep_objects().await.unwrap() > 0);
         let named = query_scalar::<Vec<u8>>("SELECT DISTINCT sha256 FROM object ORDER BY 1");
-        assert_eq!(named.fetch_all(&store.pool).await.unwrap(), own.list().await.unwrap());
+        assert_eq!(
+            named.fetch_all(&store.pool).await.unwrap(),
+            state_objects.list().await.unwrap()
+        );
 
         let (store, large) =
             (Store { piece_size: piecewise::MAX_PIECE_BYTES, ..store.clone() }, vec![5; 5 << 20]);
         store.commit("b", &step(9, &large)).await.unwrap();
         assert!(store.state("b").await.unwrap().unwrap().bytes == large);
         let first = object_name(&large[..store.object_size()]);
-        own.put(&first, b"other".to_vec()).await.unwrap();
+        state_objects.put(&first, b"other".to_vec()).await.unwrap();
         assert!(store.state("b").await.unwrap_err().to_string().contains("was changed"));
-        own.delete(&first).await.unwrap();
+        state_objects.delete(&first).await.unwrap();
         assert!(store.state("b").await.unwrap_err().to_string().contains("is missing"));
     })
     .await;
     let refused = bucket("s3://tributary", "hunter2").unwrap().probe().await.unwrap_err();
-    let said = format!("{refused} {refused:?}");
-    assert!(said.contains("SignatureDoesNotMatch") && !said.contains("hunter2"), "{said}");
+    let message = format!("{refused} {refused:?}");
+    assert!(message.contains("SignatureDoesNotMatch") && !message.contains("hunter2"), "{message}");
     assert!(bucket("s3://", "x").is_err() && bucket("s3://tributary", "").is_err());
     server.stop();
-    let away = objects.probe().await.unwrap_err();
-    assert_eq!(away.failure_cause(), FailureCause::Unreachable, "{away}");
+    let unreachable = objects.probe().await.unwrap_err();
+    assert_eq!(unreachable.failure_cause(), FailureCause::Unreachable, "{unreachable}");
 }

@@ -20,9 +20,9 @@ impl Folder {
     /// The absolute path with links resolved, as far as the folder exists.
     pub(super) fn real_path(&self) -> PathBuf {
         let path = std::path::absolute(&self.0).unwrap_or_else(|_| self.0.clone());
-        let resolve = |above: &Path| {
-            let rest = path.strip_prefix(above).ok()?;
-            Some(above.canonicalize().ok()?.components().chain(rest.components()).collect())
+        let resolve = |ancestor: &Path| {
+            let rest = path.strip_prefix(ancestor).ok()?;
+            Some(ancestor.canonicalize().ok()?.components().chain(rest.components()).collect())
         };
         path.ancestors().find_map(resolve).unwrap_or_else(|| path.clone())
     }
@@ -77,17 +77,17 @@ impl Folder {
     async fn run_blocking<T: Send + 'static>(
         &self,
         key: &str,
-        act: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+        operation: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
     ) -> Result<T, Failure> {
         let path = self.0.join(key);
-        let done = tokio::task::spawn_blocking(move || act(&path)).await;
+        let done = tokio::task::spawn_blocking(move || operation(&path)).await;
         done.unwrap_or_else(|ended| Err(io::Error::other(ended))).map_err(|error| {
             let cause = match error.kind() {
                 ErrorKind::StorageFull | ErrorKind::QuotaExceeded => FailureCause::Full,
                 ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {
                     FailureCause::ReadOnly
                 }
-                _ => FailureCause::Failing,
+                _ => FailureCause::Io,
             };
             (cause, format!("{error}. {}", cause.advice()))
         })
@@ -99,8 +99,8 @@ fn create(folder: &Path) -> io::Result<()> {
     if folder.as_os_str().is_empty() || folder.is_dir() {
         return Ok(());
     }
-    let above = folder.parent().unwrap_or(Path::new(""));
-    create(above)?;
+    let ancestor = folder.parent().unwrap_or(Path::new(""));
+    create(ancestor)?;
     tributary_files::create_folder(folder).map_err(io::Error::other)?;
-    sync_folder(above)
+    sync_folder(ancestor)
 }

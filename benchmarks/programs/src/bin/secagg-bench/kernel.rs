@@ -71,7 +71,8 @@ fn measure<L: Lane>(which: Kernel, args: &KernelArgs) -> Value {
     };
     once();
     let times: Vec<f64> = (0..REPETITIONS).map(|_| once()).collect();
-    let per = output::median(&times) / (args.dim.max(1) * masks.len().max(1)) as f64;
+    let seconds_per_lane_and_mask =
+        output::median(&times) / (args.dim.max(1) * masks.len().max(1)) as f64;
     json!({
         "bench": "mask",
         "kernel": which.name(),
@@ -79,8 +80,8 @@ fn measure<L: Lane>(which: Kernel, args: &KernelArgs) -> Value {
         "bits": L::BYTES * 8,
         "d": args.dim,
         "masks": args.masks,
-        "ns_per_parameter_and_mask": per * 1e9,
-        "gb_per_s": L::BYTES as f64 / per / 1e9,
+        "ns_per_parameter_and_mask": seconds_per_lane_and_mask * 1e9,
+        "gb_per_s": L::BYTES as f64 / seconds_per_lane_and_mask / 1e9,
         "repetitions": REPETITIONS,
     })
 }

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_openssl_signs_is_believed_and_its_form_of_the_key_is_ours() {
+    fn openssl_signature_verifies_and_pem_encoding_matches() {
         assert_eq!(verify_release(PUBLIC, b"tributary", SIGNATURE), Ok(()));
         let der = SubjectPublicKeyInfoDer::from_pem_slice(PUBLIC.as_bytes()).unwrap();
         assert_eq!(*encode_pem("PUBLIC KEY", der.as_ref()), PUBLIC);
@@ -165,7 +165,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn a_key_that_others_may_read_is_refused_and_so_is_another_kind() {
+    fn exposed_key_file_and_wrong_key_type_are_refused() {
         use std::os::unix::fs::PermissionsExt as _;
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("release-key.pem");

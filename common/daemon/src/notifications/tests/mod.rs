@@ -21,7 +21,7 @@ const KINDS: [&str; 2] = ["waits", "failed"];
 struct LogState {
     chain: Chain,
     lines: Vec<String>,
-    places: BTreeMap<String, u64>,
+    cursors: BTreeMap<String, u64>,
     /// The lowest cursor from which the log was read.
     first_read: Option<u64>,
 }
@@ -35,9 +35,9 @@ impl InMemoryLog {
     }
 
     fn add_at(&self, at: &str, kind: &str, text: &str) {
-        let mut kept = self.0.lock().unwrap();
-        let entry = kept.chain.append(at, kind, text.into(), |_| [0; 64]);
-        kept.lines.push(entry.unwrap().to_line().unwrap());
+        let mut state = self.0.lock().unwrap();
+        let entry = state.chain.append(at, kind, text.into(), |_| [0; 64]);
+        state.lines.push(entry.unwrap().to_line().unwrap());
     }
 
     async fn follow(&self, dir: &Path, configs: Value, metrics: &FollowMetrics) -> Follower {
@@ -47,8 +47,8 @@ impl InMemoryLog {
             .unwrap()
     }
 
-    fn place(&self, name: &str) -> Option<u64> {
-        self.0.lock().unwrap().places.get(name).copied()
+    fn cursor(&self, name: &str) -> Option<u64> {
+        self.0.lock().unwrap().cursors.get(name).copied()
     }
 }
 
@@ -57,20 +57,20 @@ impl Source for InMemoryLog {
         Ok(self.0.lock().unwrap().lines.len() as u64)
     }
 
-    async fn lines(&self, first: u64, most: u32) -> anyhow::Result<Vec<String>> {
-        let mut kept = self.0.lock().unwrap();
-        kept.first_read = Some(kept.first_read.map_or(first, |known| known.min(first)));
-        Ok(kept.lines.iter().skip(first as usize).take(most as usize).cloned().collect())
+    async fn lines(&self, first: u64, limit: u32) -> anyhow::Result<Vec<String>> {
+        let mut state = self.0.lock().unwrap();
+        state.first_read = Some(state.first_read.map_or(first, |known| known.min(first)));
+        Ok(state.lines.iter().skip(first as usize).take(limit as usize).cloned().collect())
     }
 
     async fn cursors(&self) -> anyhow::Result<BTreeMap<String, u64>> {
-        Ok(self.0.lock().unwrap().places.clone())
+        Ok(self.0.lock().unwrap().cursors.clone())
     }
 
-    async fn save_cursor(&self, name: &str, place: Option<u64>) -> anyhow::Result<()> {
-        let mut kept = self.0.lock().unwrap();
-        kept.places.remove(name);
-        kept.places.extend(place.map(|place| (name.to_owned(), place)));
+    async fn save_cursor(&self, name: &str, cursor: Option<u64>) -> anyhow::Result<()> {
+        let mut state = self.0.lock().unwrap();
+        state.cursors.remove(name);
+        state.cursors.extend(cursor.map(|cursor| (name.to_owned(), cursor)));
         Ok(())
     }
 
@@ -84,9 +84,9 @@ fn targets(configs: Value, dir: &Path) -> Result<Vec<Target>, String> {
     Target::parse_all(&serde_json::from_value::<Vec<FollowConfig>>(configs).unwrap(), &KINDS, dir)
 }
 
-async fn wait_until(what: &str, is_so: impl Fn() -> bool) {
+async fn wait_until(what: &str, condition: impl Fn() -> bool) {
     let end = Instant::now() + Duration::from_secs(60);
-    while !is_so() {
+    while !condition() {
         assert!(Instant::now() < end, "not in time: {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -97,45 +97,43 @@ fn lines(file: &Path) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_copy_gets_the_history_a_new_target_does_not_and_both_go_on_from_their_places() {
-    let (dir, record) = (tempfile::tempdir().unwrap(), InMemoryLog::default());
+async fn only_whole_log_targets_get_history_and_all_resume_from_cursors() {
+    let (dir, log) = (tempfile::tempdir().unwrap(), InMemoryLog::default());
     let (dir, metrics) = (dir.path(), FollowMetrics::default());
-    (0..600).for_each(|_| record.add("failed", "long ago"));
+    (0..600).for_each(|_| log.add("failed", "long ago"));
     let both = json!([{ "to": "file:copy" }, { "to": "file:news", "only": ["failed"] }]);
-    let follower = record.follow(dir, both.clone(), &metrics).await;
-    record.add("waits", "not wanted");
-    record.add("failed", "one\nline\u{202e}");
+    let follower = log.follow(dir, both.clone(), &metrics).await;
+    log.add("waits", "not wanted");
+    log.add("failed", "one\nline\u{202e}");
     wait_until("both are told", || {
-        [record.place("file:copy (whole record)"), record.place("file:news")] == [Some(602); 2]
+        [log.cursor("file:copy (whole record)"), log.cursor("file:news")] == [Some(602); 2]
     })
     .await;
     drop(follower);
     std::fs::rename(dir.join("copy"), dir.join("copy.1")).unwrap();
-    record.add("failed", "meanwhile");
-    record.0.lock().unwrap().first_read = None;
-    let follower = record.follow(dir, both, &metrics).await;
+    log.add("failed", "meanwhile");
+    log.0.lock().unwrap().first_read = None;
+    let follower = log.follow(dir, both, &metrics).await;
     wait_until("both go on", || {
         lines(&dir.join("news")).len() + lines(&dir.join("copy")).len() == 3
     })
     .await;
     drop(follower);
-    assert_eq!(record.0.lock().unwrap().first_read, Some(602), "nothing is read again");
+    assert_eq!(log.0.lock().unwrap().first_read, Some(602), "nothing is read again");
     let copy = [lines(&dir.join("copy.1")), lines(&dir.join("copy"))].concat();
-    assert_eq!(copy, record.0.lock().unwrap().lines);
+    assert_eq!(copy, log.0.lock().unwrap().lines);
     let text = |line: &String| serde_json::from_str::<Value>(line).unwrap()["text"].clone();
-    let news: Vec<Value> = lines(&dir.join("news")).iter().map(text).collect();
-    assert_eq!(news, ["one line ", "meanwhile"]);
+    let notifications: Vec<Value> = lines(&dir.join("news")).iter().map(text).collect();
+    assert_eq!(notifications, ["one line ", "meanwhile"]);
     // The target is removed from the settings.
-    drop(record.follow(dir, json!([]), &metrics).await);
-    assert!(
-        record.place("file:news").is_none() && record.place("file:copy (whole record)").is_some()
-    );
+    drop(log.follow(dir, json!([]), &metrics).await);
+    assert!(log.cursor("file:news").is_none() && log.cursor("file:copy (whole record)").is_some());
 }
 
 #[cfg(unix)]
 #[tokio::test]
 async fn a_target_that_fails_or_hangs_holds_up_no_other_and_misses_nothing() {
-    let (dir, record) = (tempfile::tempdir().unwrap(), InMemoryLog::default());
+    let (dir, log) = (tempfile::tempdir().unwrap(), InMemoryLog::default());
     let (dir, mut set) = (dir.path(), MetricSet::new("t"));
     let metrics = FollowMetrics::new(&mut set);
     let program = |name: &str, script: &str| {
@@ -145,9 +143,9 @@ async fn a_target_that_fails_or_hangs_holds_up_no_other_and_misses_nothing() {
     };
     let hangs = program("hangs", "while [ -d \"$0\" ] && [ ! -e mended ]; do sleep 0.05; done");
     let all = json!([hangs, program("fails", "[ -e mended ]"), program("works", "cat > input")]);
-    let _follower = record.follow(dir, all, &metrics).await;
+    let _follower = log.follow(dir, all, &metrics).await;
     let texts = ["$(touch shell) `touch shell`; *", "second"];
-    texts.iter().for_each(|text| record.add("waits", text));
+    texts.iter().for_each(|text| log.add("waits", text));
     wait_until("one is told", || lines(&dir.join("works")) == texts).await;
     wait_until("one fails", || set.encode_text().contains("t_follow_failing{target=\"fails\"} 1"))
         .await;
@@ -156,7 +154,7 @@ async fn a_target_that_fails_or_hangs_holds_up_no_other_and_misses_nothing() {
         "{}",
         set.encode_text()
     );
-    assert_eq!([record.place("fails"), record.place("hangs")], [Some(0); 2]);
+    assert_eq!([log.cursor("fails"), log.cursor("hangs")], [Some(0); 2]);
     std::fs::write(dir.join("mended"), "").unwrap();
     wait_until("all are told", || {
         ["fails", "hangs"].map(|name| lines(&dir.join(name))) == [texts; 2]
@@ -176,7 +174,7 @@ fn settings_that_cannot_work_or_would_leak_are_refused_without_their_secrets() {
         all.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
         all
     };
-    for (config, says) in [
+    for (config, expected_text) in [
         (json!({ "to": "ftp://x.example/SECRET" }), "must begin with file:"),
         (json!({ "to": "http://x.example/SECRET" }), "https"),
         (json!({ "to": "http://localhost.x.example/SECRET" }), "https"),
@@ -204,7 +202,7 @@ fn settings_that_cannot_work_or_would_leak_are_refused_without_their_secrets() {
         (json!({ "to": "syslog:socket", "format": "json" }), "rfc5424 or rfc3164"),
     ] {
         let error = targets(json!([config]), Path::new("")).unwrap_err();
-        assert!(error.contains(says) && !error.contains("SECRET"), "{error}");
+        assert!(error.contains(expected_text) && !error.contains("SECRET"), "{error}");
     }
     let twice = json!([{ "to": "https://x.example/SECRET" }, { "to": "https://x.example/other" }]);
     let error = targets(twice, Path::new("")).unwrap_err();
@@ -214,24 +212,24 @@ fn settings_that_cannot_work_or_would_leak_are_refused_without_their_secrets() {
     );
     let dir = tempfile::tempdir().unwrap();
     tributary_files::save(&dir.path().join("path"), b"//y.example/SECRET\n", true).unwrap();
-    let unwise = json!([
+    let questionable = json!([
         mail(json!({})),
         { "to": "http://127.0.0.1", "path_file": "path" },
         { "to": "http://[::1]", "token_file": "gone" },
         { "to": "file:no/folder" },
         { "to": "file:fine" },
     ]);
-    let warnings = check(&targets(unwise, dir.path()).unwrap());
+    let warnings = check(&targets(questionable, dir.path()).unwrap());
     assert_eq!(warnings.len(), 4, "{warnings:?}");
-    for (warning, says) in
+    for (warning, expected_text) in
         warnings.iter().zip(["is unencrypted", "must hold a path", "gone", "no folder"])
     {
-        assert!(warning.contains(says) && !warning.contains("SECRET"), "{warning}");
+        assert!(warning.contains(expected_text) && !warning.contains("SECRET"), "{warning}");
     }
 }
 
 #[test]
-fn a_certificate_ends_soon_when_its_renewal_is_overdue() {
+fn certificate_expires_soon_when_renewal_is_overdue() {
     let day = |days: u64| std::time::UNIX_EPOCH + Duration::from_secs(days * 24 * 3600);
     for (ends, now, expected) in
         [(365, 357, false), (365, 359, true), (365, 366, false), (12, 8, false), (12, 10, true)]
@@ -241,22 +239,22 @@ fn a_certificate_ends_soon_when_its_renewal_is_overdue() {
 }
 
 #[tokio::test]
-async fn an_address_is_no_link_in_a_notice_and_stays_as_it_is_in_the_record() {
-    let (dir, record) = (tempfile::tempdir().unwrap(), InMemoryLog::default());
+async fn urls_are_defanged_in_notifications_but_not_in_log_entries() {
+    let (dir, log) = (tempfile::tempdir().unwrap(), InMemoryLog::default());
     let (dir, metrics) = (dir.path(), FollowMetrics::default());
     let both = json!([{ "to": "file:copy" }, { "to": "file:news", "only": ["failed"] }]);
-    let _follower = record.follow(dir, both, &metrics).await;
+    let _follower = log.follow(dir, both, &metrics).await;
     let words = "epsilon 0.5: sign in at https://a.example/x or WWW.b.example";
-    record.add("failed", words);
+    log.add("failed", words);
     wait_until("both are told", || {
-        [record.place("file:copy (whole record)"), record.place("file:news")] == [Some(1); 2]
+        [log.cursor("file:copy (whole record)"), log.cursor("file:news")] == [Some(1); 2]
     })
     .await;
-    let news: Value = serde_json::from_str(&lines(&dir.join("news"))[0]).unwrap();
+    let notifications: Value = serde_json::from_str(&lines(&dir.join("news"))[0]).unwrap();
     assert_eq!(
-        news["text"],
+        notifications["text"],
         "epsilon 0.5: sign in at https[:]//a[.]example/x or WWW[.]b[.]example"
     );
-    assert_eq!(news["entry"]["body"], words);
-    assert_eq!(lines(&dir.join("copy")), record.0.lock().unwrap().lines);
+    assert_eq!(notifications["entry"]["body"], words);
+    assert_eq!(lines(&dir.join("copy")), log.0.lock().unwrap().lines);
 }

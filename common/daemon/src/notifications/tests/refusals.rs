@@ -11,31 +11,31 @@ use crate::notifications::notice::Notification;
 
 /// A follower with one target, `t`, that gets every entry of kind `waits` from the first on.
 struct Fixture {
-    record: InMemoryLog,
-    set: MetricSet,
+    log: InMemoryLog,
+    metrics: MetricSet,
     _follower: Follower,
 }
 
 impl Fixture {
     async fn start(config: Value, texts: &[&str]) -> Self {
-        let record = InMemoryLog::default();
-        texts.iter().for_each(|text| record.add("waits", text));
-        Self::with_record(config, record).await
+        let log = InMemoryLog::default();
+        texts.iter().for_each(|text| log.add("waits", text));
+        Self::with_log(config, log).await
     }
 
-    async fn with_record(mut config: Value, record: InMemoryLog) -> Self {
+    async fn with_log(mut config: Value, log: InMemoryLog) -> Self {
         (config["name"], config["only"]) = ("t".into(), json!(["waits"]));
-        record.save_cursor("t", Some(0)).await.unwrap();
+        log.save_cursor("t", Some(0)).await.unwrap();
         let mut set = MetricSet::new("t");
         let metrics = FollowMetrics::new(&mut set);
-        let follower = record.follow(Path::new(""), json!([config]), &metrics).await;
-        Self { record, set, _follower: follower }
+        let follower = log.follow(Path::new(""), json!([config]), &metrics).await;
+        Self { log, metrics: set, _follower: follower }
     }
 
     /// Waits until the target's cursor reaches the end of the log, and returns the number of dropped entries.
     async fn finish(&self) -> u64 {
-        let length = self.record.length().await.unwrap();
-        wait_until("the place is at the end", || self.record.place("t") == Some(length)).await;
+        let length = self.log.length().await.unwrap();
+        wait_until("the place is at the end", || self.log.cursor("t") == Some(length)).await;
         self.metric("dropped_entries_total")
     }
 
@@ -44,7 +44,8 @@ impl Fixture {
     }
 
     fn metric(&self, name: &str) -> u64 {
-        let (text, prefix) = (self.set.encode_text(), format!("t_follow_{name}{{target=\"t\"}} "));
+        let (text, prefix) =
+            (self.metrics.encode_text(), format!("t_follow_{name}{{target=\"t\"}} "));
         text.lines().find_map(|line| line.strip_prefix(&prefix)).unwrap().parse().unwrap()
     }
 }
@@ -79,7 +80,7 @@ fn accepted(server: &Mock<Request>) -> Vec<Value> {
 
 fn log_records(body: &Value) -> Vec<&str> {
     let records = body["resourceLogs"][0]["scopeLogs"][0]["logRecords"].as_array().unwrap();
-    records.iter().map(|record| record["body"]["stringValue"].as_str().unwrap()).collect()
+    records.iter().map(|log| log["body"]["stringValue"].as_str().unwrap()).collect()
 }
 
 #[tokio::test]
@@ -92,14 +93,14 @@ async fn an_unknown_recipient_or_a_full_mailbox_keeps_no_mail_from_other_recipie
         _ => None,
     });
     let config = mail(&server, "left@x.example,full@x.example,ada@x.example");
-    let scene = Fixture::start(config, &["notice-1"]).await;
-    scene.wait_for_failure().await;
-    (0..300).for_each(|_| scene.record.add("failed", "not wanted"));
-    scene.record.add("waits", "notice-2");
+    let fixture = Fixture::start(config, &["notice-1"]).await;
+    fixture.wait_for_failure().await;
+    (0..300).for_each(|_| fixture.log.add("failed", "not wanted"));
+    fixture.log.add("waits", "notice-2");
     wait_until("ada has both", || mailbox(&server, "ada@x.example").len() == 2).await;
-    assert_eq!(scene.record.place("t"), Some(0), "a restart must not lose the deferred mail");
+    assert_eq!(fixture.log.cursor("t"), Some(0), "a restart must not lose the deferred mail");
     is_full.store(false, Ordering::SeqCst);
-    assert_eq!(scene.finish().await, 2);
+    assert_eq!(fixture.finish().await, 2);
     for recipient in ["ada@x.example", "full@x.example"] {
         assert_eq!(mailbox(&server, recipient), ["notice-1", "notice-2"], "{recipient}");
     }
@@ -109,9 +110,9 @@ async fn an_unknown_recipient_or_a_full_mailbox_keeps_no_mail_from_other_recipie
 async fn a_message_that_a_filter_refuses_costs_only_the_offending_notice() {
     let is_spam = |command: &str| command.starts_with("DATA") && command.contains("notice-2");
     let server = mocks::smtp(move |command| is_spam(command).then_some("554 5.7.1 spam"));
-    let scene =
+    let fixture =
         Fixture::start(mail(&server, "ada@x.example"), &["notice-1", "notice-2", "notice-3"]).await;
-    assert_eq!(scene.finish().await, 1);
+    assert_eq!(fixture.finish().await, 1);
     assert_eq!(mailbox(&server, "ada@x.example"), ["notice-1", "notice-3"]);
 }
 
@@ -131,12 +132,12 @@ async fn mail_is_kept_while_the_server_refuses_the_sender() {
     ] {
         let server = mocks::smtp(move |line| line.starts_with(command).then_some(reply));
         let config = mail(&server, "ada@x.example,bob@x.example");
-        let scene = Fixture::start(config, &["notice-1", "notice-2"]).await;
+        let fixture = Fixture::start(config, &["notice-1", "notice-2"]).await;
         if is_kept {
-            scene.wait_for_failure().await;
-            assert_eq!(scene.record.place("t"), Some(0), "{reply}");
+            fixture.wait_for_failure().await;
+            assert_eq!(fixture.log.cursor("t"), Some(0), "{reply}");
         } else {
-            assert_eq!(scene.finish().await, 2, "{reply}");
+            assert_eq!(fixture.finish().await, 2, "{reply}");
         }
     }
 }
@@ -147,8 +148,8 @@ async fn a_recipient_that_is_deferred_and_then_refused_by_policy_blocks_nothing(
     let server = mocks::smtp(move |command| {
         (command == "RCPT TO:<bob@x.example>").then(|| replies.next().unwrap_or("550 5.7.1 denied"))
     });
-    let scene = Fixture::start(mail(&server, "ada@x.example,bob@x.example"), &["notice-1"]).await;
-    assert_eq!(scene.finish().await, 1);
+    let fixture = Fixture::start(mail(&server, "ada@x.example,bob@x.example"), &["notice-1"]).await;
+    assert_eq!(fixture.finish().await, 1);
     assert_eq!(mailbox(&server, "ada@x.example"), ["notice-1"]);
 }
 
@@ -160,9 +161,9 @@ async fn a_long_run_of_refused_entries_does_not_block_a_web_hook() {
             (if body["entry"]["body"] == "bad" { 403 } else { 200 }, "", String::new())
         });
         let texts = [vec!["bad"; count], vec!["a", "b"]].concat();
-        let scene =
+        let fixture =
             Fixture::start(json!({ "to": format!("http://{}", server.address) }), &texts).await;
-        assert_eq!(scene.finish().await, count as u64);
+        assert_eq!(fixture.finish().await, count as u64);
         let mut texts = accepted(&server);
         if count > 9 {
             // The newest entry is the probe for each nine refused ones.
@@ -178,8 +179,8 @@ async fn a_collector_behind_a_firewall_loses_only_the_offending_records() {
         (if log_records(body).contains(&"bad") { 403 } else { 200 }, "", String::new())
     });
     let config = json!({ "to": format!("otlp+http://{}", server.address) });
-    let scene = Fixture::start(config, &["bad", "bad", "a", "bad", "b", "bad", "c", "d"]).await;
-    assert_eq!(scene.finish().await, 4);
+    let fixture = Fixture::start(config, &["bad", "bad", "a", "bad", "b", "bad", "c", "d"]).await;
+    assert_eq!(fixture.finish().await, 4);
     let requests = server.received();
     let accepted = requests.iter().filter(|request| request.status == 200);
     let mut records: Vec<&str> = accepted.flat_map(|request| log_records(&request.body)).collect();
@@ -212,8 +213,9 @@ async fn a_web_hook_that_refuses_some_entries_gets_the_later_ones_in_order() {
         (body["entry"]["body"].as_str().unwrap()[..3].parse().unwrap(), "", String::new())
     });
     let texts = ["400", "200 a", "413", "422", "403", "404", "200 b", "200 c"];
-    let scene = Fixture::start(json!({ "to": format!("http://{}", server.address) }), &texts).await;
-    assert_eq!(scene.finish().await, 5);
+    let fixture =
+        Fixture::start(json!({ "to": format!("http://{}", server.address) }), &texts).await;
+    assert_eq!(fixture.finish().await, 5);
     assert_eq!(accepted(&server), ["200 a", "200 b", "200 c"]);
 }
 
@@ -226,10 +228,10 @@ async fn a_web_hook_that_refuses_every_call_loses_nothing() {
             failures -= 1;
             (if failures < 0 { 200 } else { status }, "", String::new())
         });
-        let scene =
+        let fixture =
             Fixture::start(json!({ "to": format!("http://{}", server.address) }), &["a", "b", "c"])
                 .await;
-        assert_eq!(scene.finish().await, 0, "{status}");
+        assert_eq!(fixture.finish().await, 0, "{status}");
         assert_eq!(accepted(&server), ["a", "b", "c"], "{status}");
     };
     tokio::join!(
@@ -244,15 +246,15 @@ async fn a_web_hook_that_refuses_every_call_loses_nothing() {
 }
 
 #[tokio::test]
-async fn a_failure_has_the_servers_pause_and_reason_without_secrets() {
+async fn failure_keeps_retry_after_and_reason_and_redacts_secrets() {
     let hook = |server: &Mock<Request>| json!({ "to": format!("http://{}/hooks/SECRET-PATH?key=SECRET-KEY", server.address) });
-    for (header, least) in
+    for (header, min_seconds) in
         [("retry-after: 120\r\n", 120), ("retry-after: Fri, 01 Jan 2100 00:00:00 GMT\r\n", 3600)]
     {
         let server = mocks::http(move |_, _| (429, header, String::new()));
         let kind = call(hook(&server), Path::new(""), "a").await.0.unwrap_err().kind;
         assert!(
-            matches!(kind, FailureKind::Temporary { retry_after } if retry_after.as_secs() >= least),
+            matches!(kind, FailureKind::Temporary { retry_after } if retry_after.as_secs() >= min_seconds),
             "{kind:?}"
         );
     }
@@ -272,14 +274,14 @@ async fn a_collector_gets_no_refused_record_again_and_rejections_are_counted() {
         };
         (status, "", response.to_string())
     });
-    let record = InMemoryLog::default();
+    let log = InMemoryLog::default();
     for (hour, text) in
         [(1, "old"), (1, "old"), (2, "large"), (2, "large"), (3, "quota"), (3, "new")]
     {
-        record.add_at(&format!("2026-01-01T0{hour}:00:00Z"), "waits", text);
+        log.add_at(&format!("2026-01-01T0{hour}:00:00Z"), "waits", text);
     }
     let config = json!({ "to": format!("otlp+http://{}", server.address) });
-    assert_eq!(Fixture::with_record(config, record).await.finish().await, 3);
+    assert_eq!(Fixture::with_log(config, log).await.finish().await, 3);
     let requests: Vec<String> =
         server.received().iter().map(|request| log_records(&request.body).join(" ")).collect();
     assert_eq!(requests, ["old old", "large large", "large", "large", "quota new"]);
@@ -334,7 +336,7 @@ async fn a_command_refuses_a_notice_with_exit_status_65() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn a_syslog_socket_gets_journalds_header_and_skips_what_no_datagram_holds() {
+async fn syslog_socket_uses_rfc3164_and_drops_oversized_messages() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("systemd/journal/dev-log");
     std::fs::create_dir_all(path.parent().unwrap()).unwrap();

@@ -86,8 +86,8 @@ pub(super) fn release_loss(
     let (up, down) = (exp_m1(step), -exp_m1(-step));
     let mut mass = Vec::with_capacity(heights.len());
     let mut before = None;
-    for (index, (place, height)) in (first..).zip(heights.iter().enumerate()) {
-        let rise = heights.get(place + 1).map_or(0.0, |next| (next - height) / up);
+    for (index, (position, height)) in (first..).zip(heights.iter().enumerate()) {
+        let rise = heights.get(position + 1).map_or(0.0, |next| (next - height) / up);
         // Below the first point the chord ends where the other neighbour has no mass.
         let fall = before.map_or(*height, |before: f64| (height - before) / down);
         let kink = if index == 0 { 1.0 } else { 0.0 };
@@ -139,12 +139,12 @@ pub(super) fn coarsen(pld: &LossGrid) -> LossGrid {
     let first = pld.first.div_euclid(2);
     let mut mass = vec![0.0; pld.mass.len() / 2 + 2];
     for (index, m) in (pld.first..).zip(&pld.mass) {
-        let place = (index.div_euclid(2) - first) as usize;
+        let position = (index.div_euclid(2) - first) as usize;
         if index.rem_euclid(2) == 0 {
-            mass[place] += m;
+            mass[position] += m;
         } else {
-            mass[place] += m * (1.0 - up);
-            mass[place + 1] += m * up;
+            mass[position] += m * (1.0 - up);
+            mass[position + 1] += m * up;
         }
     }
     LossGrid { step: 2.0 * pld.step, first, mass, infinity: pld.infinity }
@@ -181,13 +181,13 @@ fn truncate_tails(mut pld: LossGrid) -> LossGrid {
         pld.mass.pop();
     }
     pld.infinity += beyond;
-    let (mut below, mut gone) = (0.0, 0);
-    while let Some(next) = pld.mass.get(gone).filter(|next| below + **next <= allowance) {
+    let (mut below, mut dropped) = (0.0, 0);
+    while let Some(next) = pld.mass.get(dropped).filter(|next| below + **next <= allowance) {
         below += next;
-        gone += 1;
+        dropped += 1;
     }
-    pld.mass.drain(..gone);
-    pld.first += gone as i64;
+    pld.mass.drain(..dropped);
+    pld.first += dropped as i64;
     if let Some(lowest) = pld.mass.first_mut() {
         *lowest += below;
     }
@@ -200,18 +200,18 @@ mod tests {
     use super::super::super::mechanism::LossMechanism;
     use super::*;
 
-    fn coin(step: f64) -> LossGrid {
+    fn two_point_loss(step: f64) -> LossGrid {
         LossGrid { step, first: -1, mass: vec![0.25, 0.0, 0.75], infinity: 1e-12 }
     }
 
     /// Probability under the other data set.
-    fn other(pld: &LossGrid) -> f64 {
+    fn neighbour_mass(pld: &LossGrid) -> f64 {
         let part = |(index, m): (i64, &f64)| m * (-(index as f64) * pld.step).exp();
         (pld.first..).zip(&pld.mass).map(part).sum()
     }
 
     /// Returns the hockey-stick divergence of a loss distribution.
-    fn stick(pld: &LossGrid, epsilon: f64) -> f64 {
+    fn hockey_stick_divergence(pld: &LossGrid, epsilon: f64) -> f64 {
         let part =
             |(index, m): (i64, &f64)| m * -(epsilon - index as f64 * pld.step).min(0.0).exp_m1();
         pld.infinity + (pld.first..).zip(&pld.mass).map(part).sum::<f64>()
@@ -219,7 +219,7 @@ mod tests {
 
     /// The same release by numerical integration, on a fine grid.
     #[test]
-    fn a_release_has_the_loss_of_its_noise() {
+    fn release_loss_matches_numerical_integration() {
         for (sampling_rate, noise_multiplier) in [(0.04, 2.0), (0.3, 0.9), (0.001, 0.7)] {
             let noise = SampledNoise { sampling_rate, noise_multiplier };
             let mechanism = LossMechanism::SampledGaussian { sampling_rate, noise_multiplier };
@@ -227,12 +227,15 @@ mod tests {
                 let pld = release_loss(&noise, direction, (1e-13, 1e-2), PRICE_RESOLUTION);
                 let resolution = discretise(&mechanism, direction, 1e-18, pld.step / 8.0);
                 let mass: f64 = pld.mass.iter().sum();
-                assert!((mass - 1.0).abs() < 1e-9 && other(&pld) < 1.0 + 1e-9);
+                assert!((mass - 1.0).abs() < 1e-9 && neighbour_mass(&pld) < 1.0 + 1e-9);
                 for epsilon in (-8..=40).map(|i| f64::from(i) * pld.step) {
-                    let (found, exact) = (stick(&pld, epsilon), stick(&resolution, epsilon));
-                    let about = (found - exact).abs() < 0.02 * exact + 2e-13;
+                    let (found, exact) = (
+                        hockey_stick_divergence(&pld, epsilon),
+                        hockey_stick_divergence(&resolution, epsilon),
+                    );
+                    let is_close = (found - exact).abs() < 0.02 * exact + 2e-13;
                     assert!(
-                        found >= exact * 0.995 && about,
+                        found >= exact * 0.995 && is_close,
                         "{noise:?} {epsilon}: {found} {exact}"
                     );
                 }
@@ -241,8 +244,8 @@ mod tests {
     }
 
     #[test]
-    fn three_coins() {
-        let three = self_compose(&coin(1.0), 3, PRICE_RESOLUTION);
+    fn composing_a_two_point_loss_gives_binomial_masses() {
+        let three = self_compose(&two_point_loss(1.0), 3, PRICE_RESOLUTION);
         let expected = [1.0, 0.0, 9.0, 0.0, 27.0, 0.0, 27.0].map(|m: f64| m / 64.0);
         assert_eq!((three.first, three.mass.len()), (-3, 7));
         for (found, expected) in three.mass.iter().zip(expected) {
@@ -254,22 +257,24 @@ mod tests {
     #[test]
     fn coarser_grids_keep_the_mass_under_both_data_sets() {
         for first in [-4, -3, 0, 5] {
-            let pld = LossGrid { first, ..self_compose(&coin(0.01), 5, PRICE_RESOLUTION) };
+            let pld =
+                LossGrid { first, ..self_compose(&two_point_loss(0.01), 5, PRICE_RESOLUTION) };
             let wide = coarsen(&pld);
             let mass = |pld: &LossGrid| pld.mass.iter().sum::<f64>();
             assert_eq!(wide.step, 0.02);
             assert!((mass(&wide) - mass(&pld)).abs() < 1e-14, "{first}");
-            assert!((other(&wide) - other(&pld)).abs() < 1e-14, "{first}");
+            assert!((neighbour_mass(&wide) - neighbour_mass(&pld)).abs() < 1e-14, "{first}");
         }
     }
 
     #[test]
     fn many_releases_fit_the_grid_and_keep_their_moments() {
-        let one = coin(1e-3);
+        let one = two_point_loss(1e-3);
         let many = self_compose(&one, 100_000, PRICE_RESOLUTION);
         assert!(many.mass.len() as f64 <= 2.0 * PRICE_RESOLUTION.points);
-        let ([_, mean, variance], [_, of_one, its]) = (many.cumulant(0.0), one.cumulant(0.0));
-        assert!((mean / (1e5 * of_one) - 1.0).abs() < 1e-3, "{mean}");
-        assert!((variance / (1e5 * its) - 1.0).abs() < 0.01, "{variance}");
+        let ([_, mean, variance], [_, single_mean, single_variance]) =
+            (many.cumulant(0.0), one.cumulant(0.0));
+        assert!((mean / (1e5 * single_mean) - 1.0).abs() < 1e-3, "{mean}");
+        assert!((variance / (1e5 * single_variance) - 1.0).abs() < 0.01, "{variance}");
     }
 }

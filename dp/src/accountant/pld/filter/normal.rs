@@ -10,7 +10,7 @@ use crate::accountant::functions::{exp, exp_m1, ln};
 
 /// Allowance for rounding in a hockey-stick divergence, relative to the first of its two tails. Measured against
 /// 40-digit arithmetic, the error is below 2e-13 wherever that tail is above 1e-290.
-const ERROR: f64 = 1e-12;
+const RELATIVE_ERROR: f64 = 1e-12;
 
 /// Distance h of the points of the trapezoidal rule.
 const SPACING: f64 = 0.5;
@@ -72,7 +72,7 @@ impl Tails {
     }
 
     fn difference(&self) -> Bounds {
-        let (value, error) = (self.above - self.discounted, ERROR * self.above);
+        let (value, error) = (self.above - self.discounted, RELATIVE_ERROR * self.above);
         Bounds { low: (value - error).max(0.0), high: (value + error).min(1.0) }
     }
 }
@@ -124,11 +124,11 @@ impl PrivacyProfile {
         let more = self.jump_excess_bounds(&tails, epsilon);
         let several = self.several * exp((self.chernoff - 0.75 * self.decay * epsilon).min(0.0));
         let Bounds { low, high } = tails.difference();
-        let with = |stick: f64| stick + (1.0 - stick) * self.infinite_mass;
+        let with = |divergence: f64| divergence + (1.0 - divergence) * self.infinite_mass;
         Bounds {
-            low: with(low + self.jump_probability * more.low) * (1.0 - ERROR),
+            low: with(low + self.jump_probability * more.low) * (1.0 - RELATIVE_ERROR),
             high: with((high + self.jump_probability * more.high + several).min(1.0))
-                * (1.0 + ERROR),
+                * (1.0 + RELATIVE_ERROR),
         }
     }
 
@@ -199,7 +199,11 @@ mod tests {
     #[test]
     fn tails_are_those_of_the_normal_distribution() {
         for (x, exact) in TAILS {
-            assert!((normal_tail(x) / exact - 1.0).abs() < ERROR, "{x}: {}", normal_tail(x));
+            assert!(
+                (normal_tail(x) / exact - 1.0).abs() < RELATIVE_ERROR,
+                "{x}: {}",
+                normal_tail(x)
+            );
         }
     }
 
@@ -224,26 +228,26 @@ mod tests {
     }
 
     #[test]
-    fn a_further_loss_adds_what_summation_says() {
+    fn jump_excess_bounds_contain_the_numerical_integral() {
         for epsilon in [-1.0, 0.0, 0.7, 2.5] {
             let plain = |e: f64| hockey_stick(0.8_f64.sqrt(), e).high;
             let exact = after_jump(3.0, |loss| plain(epsilon - loss)) - plain(epsilon);
-            let all = PrivacyProfile::new(&LIMIT, 0.8);
+            let profile = PrivacyProfile::new(&LIMIT, 0.8);
             let Bounds { low, high } =
-                all.jump_excess_bounds(&Tails::new(all.mu, epsilon), epsilon);
+                profile.jump_excess_bounds(&Tails::new(profile.mu, epsilon), epsilon);
             assert!(low <= exact + 1e-7 && exact <= high + 1e-7, "{epsilon}: {low} {exact} {high}");
             assert!(epsilon < 2.0 || low > 0.7 * high, "{epsilon}: {low} {high}");
         }
     }
 
     #[test]
-    fn two_amounts_of_the_currency_make_their_sum() {
+    fn composed_profiles_equal_the_profile_of_the_sum() {
         let (first, second) = (0.3, 0.8);
         let (rate, d) = (LIMIT.leak * first, LIMIT.decay);
         let failed = PrivacyProfile::new(&LIMIT, first).infinite_mass;
         let [low, high] = [|b: Bounds| b.low, |b: Bounds| b.high];
         for epsilon in [0.0, 0.7, 2.5] {
-            // The first amount's noise with none, one and several further losses.
+            // Compose with the first amount's Gaussian noise and zero or one jump. The tolerance covers several jumps.
             let both = |side: fn(Bounds) -> f64| {
                 let rest = |e: f64| side(PrivacyProfile::new(&LIMIT, second).at(e));
                 let none = after_noise(first, |loss| rest(epsilon - loss));
@@ -263,19 +267,19 @@ mod tests {
     }
 
     #[test]
-    fn ends_and_order() {
+    fn profile_is_monotone_with_correct_limits() {
         assert_eq!(hockey_stick(0.0, 1.0).high, 0.0);
         assert!((hockey_stick(0.0, -1.0).low - (1.0 - (-1.0_f64).exp())).abs() < 1e-12);
         assert_eq!(PrivacyProfile::new(&LIMIT, 0.0).at(1.0).high, 0.0);
-        let (all, mut last) = (PrivacyProfile::new(&LIMIT, 2.0), 1.1);
+        let (profile, mut last) = (PrivacyProfile::new(&LIMIT, 2.0), 1.1);
         for epsilon in (-400..400).map(|i| f64::from(i) / 4.0) {
             let Bounds { low, high } = hockey_stick(2_f64.sqrt(), epsilon);
             assert!((0.0..=1.0).contains(&low) && low <= high, "{epsilon}");
-            let Bounds { low, high } = all.at(epsilon);
+            let Bounds { low, high } = profile.at(epsilon);
             assert!(low <= high && high <= last, "{epsilon}");
             last = high;
         }
         assert!(hockey_stick(30.0, 1e4).high < 1e-200);
-        assert!((last / all.infinite_mass - 1.0).abs() < 1e-9);
+        assert!((last / profile.infinite_mass - 1.0).abs() < 1e-9);
     }
 }

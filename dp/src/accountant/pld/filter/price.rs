@@ -63,29 +63,30 @@ pub(super) fn compute_price(
 
     // The per-step charge is the slope of the price from half of the job to all of it, so that the curve of all prices
     // lies below the line.
-    let all = estimate_price(limit, &blocks, steps)?;
-    let half = if steps > 1 { estimate_price(limit, &blocks, steps / 2)? } else { 0.0 };
-    let maximum = MAX_REFUNDABLE_SHARE * all / f64::from(steps);
-    let each = ((all - half) / f64::from(steps - steps / 2)).clamp(maximum / 8.0, maximum);
+    let full_price = estimate_price(limit, &blocks, steps)?;
+    let half_price = if steps > 1 { estimate_price(limit, &blocks, steps / 2)? } else { 0.0 };
+    let maximum = MAX_REFUNDABLE_SHARE * full_price / f64::from(steps);
+    let each =
+        ((full_price - half_price) / f64::from(steps - steps / 2)).clamp(maximum / 8.0, maximum);
 
-    let (low, high) = (-3.0 * all.sqrt() - all, epsilon_cutoff(limit, all));
-    let grid = (RELATIVE_SPACING * all.sqrt()).max((high - low) / MAX_GRID_POINTS);
+    let (low, high) = (-3.0 * full_price.sqrt() - full_price, epsilon_cutoff(limit, full_price));
+    let grid = (RELATIVE_SPACING * full_price.sqrt()).max((high - low) / MAX_GRID_POINTS);
     let [with, without] = blocks.map(|block| coarsen_up_to(block, grid));
     let grid = with.step.max(without.step);
     let blocks = [with, without].map(|block| coarsen_up_to(block, grid));
     let window = Window::new(grid, low, high);
-    let nothing = window.curve(|epsilon| hockey_stick(0.0, epsilon).high);
-    let mut promise = [nothing.clone(), nothing];
+    let zero_loss_curve = window.curve(|epsilon| hockey_stick(0.0, epsilon).high);
+    let mut guarantee = [zero_loss_curve.clone(), zero_loss_curve];
     let mut released = Vec::new();
     for done in 1..=steps {
-        let [with, without] = &promise;
+        let [with, without] = &guarantee;
         let one_more =
             [window.prepend_release(&blocks[0], with), window.prepend_release(&blocks[1], without)];
-        promise = one_more.clone();
+        guarantee = one_more.clone();
         released.push(one_more);
         let unused = PrivacyProfile::new(limit, f64::from(done) * each);
         let refunded = window.curve(|epsilon| unused.at(epsilon).high);
-        for side in &mut promise {
+        for side in &mut guarantee {
             side.iter_mut().zip(&refunded).for_each(|(value, other)| *value = value.max(*other));
         }
     }
@@ -93,7 +94,7 @@ pub(super) fn compute_price(
     let rounding = exp(ROUNDING * releases);
     released.iter_mut().flatten().flatten().for_each(|value| *value *= rounding);
     let (positive, start) = window.positive_part();
-    let mut first = (all - f64::from(steps) * each).max(0.0);
+    let mut first = (full_price - f64::from(steps) * each).max(0.0);
     for (done, sides) in (1..steps + 1).zip(&released).rev() {
         let covers = |first: f64| {
             let paid = PrivacyProfile::new(limit, first + f64::from(done) * each);
@@ -103,7 +104,7 @@ pub(super) fn compute_price(
             };
             sides.iter().all(below)
         };
-        first = search(covers, first, PRECISION * all, MAX_PRICE_SHARE * limit.mu_squared)?;
+        first = search(covers, first, PRECISION * full_price, MAX_PRICE_SHARE * limit.mu_squared)?;
     }
     Some(Price { first, step, each })
 }
@@ -136,9 +137,11 @@ fn estimate_price(limit: &GaussianLimit, blocks: &[LossGrid; 2], times: u32) -> 
         let pld = self_compose(block, times, PRICE_RESOLUTION);
         let highest = (pld.first + pld.mass.len() as i64) as f64 * pld.step;
         let window = Window::new(pld.step, 0.0, highest.max(0.0));
-        let nothing = window.curve(|epsilon| hockey_stick(0.0, epsilon).high);
-        let curve =
-            window.curve(|epsilon| epsilon).into_iter().zip(window.prepend_release(&pld, &nothing));
+        let zero_loss_curve = window.curve(|epsilon| hockey_stick(0.0, epsilon).high);
+        let curve = window
+            .curve(|epsilon| epsilon)
+            .into_iter()
+            .zip(window.prepend_release(&pld, &zero_loss_curve));
         curve.skip(2).step_by((pld.mass.len() / 32).max(1)).collect::<Vec<_>>()
     });
     let covers = |amount: f64| {
@@ -158,10 +161,10 @@ fn estimate_price(limit: &GaussianLimit, blocks: &[LossGrid; 2], times: u32) -> 
 /// Returns an epsilon beyond which an amount's privacy profile barely exceeds its infinite-loss probability.
 fn epsilon_cutoff(limit: &GaussianLimit, amount: f64) -> f64 {
     let paid = PrivacyProfile::new(limit, amount);
-    let little =
+    let is_negligible =
         |epsilon: f64| paid.at(epsilon).high <= (1.0 + TRUNCATION_SHARE) * paid.infinite_mass;
     let mut far = amount.sqrt();
-    while !little(far) {
+    while !is_negligible(far) {
         far *= 1.2;
     }
     far

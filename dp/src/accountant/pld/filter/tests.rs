@@ -6,7 +6,7 @@ use super::super::pld_epsilon;
 use super::*;
 
 /// Maximum ratio of a composition's estimate to its true value.
-const ESTIMATE: f64 = 1.003;
+const MAX_ESTIMATE_RATIO: f64 = 1.003;
 
 fn noise(sampling_rate: f64, noise_multiplier: f64) -> SampledNoise {
     SampledNoise { sampling_rate, noise_multiplier }
@@ -24,8 +24,8 @@ fn composed(releases: &[(SampledNoise, u32)], delta: f64) -> f64 {
     pld_epsilon(&uses, delta).unwrap()
 }
 
-/// (sampling rate, noise multiplier, releases, delta, epsilon, how far above it the account of epsilon 4 may be),
-/// epsilon from dp-accounting 0.6 (`from_gaussian_mechanism`, connected dots, interval 1e-4, composed).
+/// (sampling rate, noise multiplier, releases, delta, epsilon, maximum ratio of the priced epsilon to it in an account
+/// of epsilon 4), epsilon from dp-accounting 0.6 (`from_gaussian_mechanism`, connected dots, interval 1e-4, composed).
 const ORACLE: [(f64, f64, u32, f64, f64, f64); 10] = [
     (1.0, 10.0, 1, 1e-6, 0.396857, 1.03),
     (0.1, 4.0, 200, 1e-6, 1.624252, 1.015),
@@ -40,19 +40,19 @@ const ORACLE: [(f64, f64, u32, f64, f64, f64); 10] = [
 ];
 
 #[test]
-fn a_job_costs_what_its_loss_distribution_says_and_little_more() {
-    for (rate, z, releases, delta, exact, most) in ORACLE {
+fn price_is_a_tight_upper_bound_on_the_exact_epsilon() {
+    for (rate, z, releases, delta, exact, max_ratio) in ORACLE {
         let limit = GaussianLimit::new(4.0, delta).unwrap();
         let price = limit.price(&noise(rate, z), releases).unwrap();
         let ratio = limit.epsilon(price.total_for(releases), delta) / exact;
-        assert!(price.is_valid() && (1.0..most).contains(&ratio), "q={rate} z={z}: {ratio}");
+        assert!(price.is_valid() && (1.0..max_ratio).contains(&ratio), "q={rate} z={z}: {ratio}");
     }
 }
 
 /// If a job ends early, its payment covers its releases, both in its own account and in an account the size of that
 /// payment.
 #[test]
-fn what_is_paid_covers_what_was_released_wherever_a_job_ends() {
+fn payment_covers_the_releases_of_a_job_that_stops_early() {
     let delta = 1e-6;
     let limit = GaussianLimit::new(4.0, delta).unwrap();
     let jobs = [(0.1, 3.0, 200), (0.3, 5.0, 7), (0.01, 1.0, 600), (0.045, 0.79, 6)];
@@ -63,7 +63,10 @@ fn what_is_paid_covers_what_was_released_wherever_a_job_ends() {
             let paid = price.total_for(released);
             let epsilon = limit.epsilon(paid, delta);
             let needed = composed(&[(noise, released)], delta);
-            assert!(paid >= last && epsilon * ESTIMATE >= needed, "{rate} {released}: {epsilon}");
+            assert!(
+                paid >= last && epsilon * MAX_ESTIMATE_RATIO >= needed,
+                "{rate} {released}: {epsilon}"
+            );
             let lower = limit.tightened(epsilon, delta).unwrap();
             assert!((lower.mu_squared / paid - 1.0).abs() < 1e-6, "{rate} {released}");
             last = paid;
@@ -78,19 +81,23 @@ fn what_is_paid_covers_what_was_released_wherever_a_job_ends() {
 #[test]
 fn prices_fall_with_noise_and_rise_with_rate_and_rounds() {
     let limit = GaussianLimit::new(4.0, 1e-6).unwrap();
-    let of =
+    let total_price =
         |rate, z, releases| limit.price(&noise(rate, z), releases).unwrap().total_for(releases);
-    let base = of(0.05, 2.0, 64);
-    for cheaper in [of(0.05, 2.2, 64), of(0.045, 2.0, 64), of(0.05, 2.0, 32)] {
+    let base = total_price(0.05, 2.0, 64);
+    for cheaper in
+        [total_price(0.05, 2.2, 64), total_price(0.045, 2.0, 64), total_price(0.05, 2.0, 32)]
+    {
         assert!(cheaper < base, "{cheaper} {base}");
     }
-    for dearer in [of(0.05, 1.8, 64), of(0.055, 2.0, 64), of(0.05, 2.0, 128)] {
+    for dearer in
+        [total_price(0.05, 1.8, 64), total_price(0.055, 2.0, 64), total_price(0.05, 2.0, 128)]
+    {
         assert!(dearer > base, "{dearer} {base}");
     }
 }
 
 #[test]
-fn the_limit_is_its_epsilon_and_a_lower_one_is_less() {
+fn limit_converts_back_to_its_epsilon_and_can_only_be_tightened() {
     for (epsilon, delta) in [(0.1, 1e-9), (1.0, 1e-6), (4.0, 1e-5), (25.0, 1e-6)] {
         let limit = GaussianLimit::new(epsilon, delta).unwrap();
         assert!((limit.epsilon(limit.mu_squared, delta) / epsilon - 1.0).abs() < 1e-9);
@@ -110,7 +117,7 @@ fn the_limit_is_its_epsilon_and_a_lower_one_is_less() {
 
 /// Amounts spent in two accounts remain upper bounds under their joint terms.
 #[test]
-fn terms_that_cover_two_accounts_disclose_as_much_everywhere() {
+fn covering_terms_dominate_both_privacy_profiles() {
     let new = |epsilon, delta| GaussianLimit::new(epsilon, delta).unwrap();
     for (one, two) in [
         (new(4.0, 1e-6), new(4.0, 1e-6)),
@@ -134,39 +141,39 @@ fn terms_that_cover_two_accounts_disclose_as_much_everywhere() {
     }
 }
 
-/// Two hundred agencies of a simulation begin together.
+/// All agencies of a simulation request the same price at the same time.
 #[test]
-fn a_price_is_computed_once_however_many_ask() {
+fn concurrent_callers_share_one_cached_price() {
     let limit = GaussianLimit::new(4.0, 1.1e-6).unwrap();
     let (noise, releases) = (noise(0.07, 2.5), 40);
     assert!(limit.cache_entry(&noise, releases).get().is_none());
     let ask = || limit.price(&noise, releases).unwrap();
     let prices = std::thread::scope(|scope| {
-        let asked: Vec<_> = (0..8).map(|_| scope.spawn(ask)).collect();
-        asked.into_iter().map(|price| price.join().unwrap()).collect::<Vec<_>>()
+        let threads: Vec<_> = (0..8).map(|_| scope.spawn(ask)).collect();
+        threads.into_iter().map(|price| price.join().unwrap()).collect::<Vec<_>>()
     });
     let known = limit.cache_entry(&noise, releases);
     assert!(prices.iter().all(|price| Some(price) == known.get()));
     // An empty budget needs no search for a price.
-    let nothing = GaussianLimit { mu_squared: 0.0, ..limit };
-    assert!(nothing.price(&noise, releases).unwrap().total_for(1) > 1e5);
+    let empty_budget = GaussianLimit { mu_squared: 0.0, ..limit };
+    assert!(empty_budget.price(&noise, releases).unwrap().total_for(1) > 1e5);
 }
 
 /// Pricing takes bounded time for any job, and the price is either sufficient or unaffordable.
 #[test]
-fn extremes_have_prices_and_nonsense_has_none() {
+fn extreme_parameters_are_priced_and_invalid_ones_rejected() {
     let limit = GaussianLimit::new(4.0, 1e-6).unwrap();
-    let of = |rate, z, releases: u32| {
+    let total_price = |rate, z, releases: u32| {
         let price = limit.price(&noise(rate, z), releases).unwrap();
         assert!(price.is_valid(), "{rate} {z} {releases}: {price:?}");
         price.total_for(releases) / limit.mu_squared
     };
     for (rate, z, releases) in [(0.5, 0.01, 3), (0.9, 0.6, 65_000), (0.1, 4.0, u32::MAX)] {
-        assert!(of(rate, z, releases) > 1e3);
+        assert!(total_price(rate, z, releases) > 1e3);
     }
     for (rate, z, releases) in [(1e-6, 1e3, 2), (1e-300, 0.01, 1), (0.5, 1e9, 1), (1e-12, 1.0, 100)]
     {
-        assert!((1e-9..1e-4).contains(&of(rate, z, releases)), "{rate} {z}");
+        assert!((1e-9..1e-4).contains(&total_price(rate, z, releases)), "{rate} {z}");
     }
     for (rate, z) in [(0.0, 1.0), (1.5, 1.0), (0.1, 0.0), (f64::NAN, 1.0)] {
         assert!(limit.price(&noise(rate, z), 1).is_err());
@@ -191,6 +198,6 @@ proptest! {
             released.push((noise, count));
         }
         let (epsilon, needed) = (limit.epsilon(paid, delta), composed(&released, delta));
-        prop_assert!(epsilon * ESTIMATE >= needed, "{epsilon} {needed}");
+        prop_assert!(epsilon * MAX_ESTIMATE_RATIO >= needed, "{epsilon} {needed}");
     }
 }

@@ -121,14 +121,14 @@ impl JobLoss {
 
     /// The loss of all sampled releases against one neighbour, if there are any.
     fn loss_distribution(&self, direction: Direction) -> Option<LossGrid> {
-        let of_kind = |(noise, count): &(SampledNoise, u32)| {
+        let compose_series = |(noise, count): &(SampledNoise, u32)| {
             self_compose(
                 &release_loss(noise, direction, (self.rare, 1.0), JOB_RESOLUTION),
                 *count,
                 JOB_RESOLUTION,
             )
         };
-        self.sampled.iter().map(of_kind).reduce(|a, b| {
+        self.sampled.iter().map(compose_series).reduce(|a, b| {
             let (a, b) = (coarsen_to(a.clone(), b.step), coarsen_to(b, a.step));
             compose_losses(&a, &b)
         })
@@ -163,7 +163,8 @@ mod tests {
         JobLoss::new(releases, delta).unwrap().epsilon(delta).unwrap()
     }
 
-    /// (sampling rate, noise multiplier, releases, delta, epsilon, how far above it), epsilon from dp-accounting 0.6.
+    /// (sampling rate, noise multiplier, releases, delta, epsilon, maximum ratio of the bound to it), epsilon from
+    /// dp-accounting 0.6.
     const ORACLE: [(f64, f64, u32, f64, f64, f64); 12] = [
         (1.0, 1.0, 1, 1e-5, 4.3771781, 1.0001),
         (1.0, 50.0, 1000, 1e-6, 2.9216006, 1.0001),
@@ -180,15 +181,15 @@ mod tests {
     ];
 
     #[test]
-    fn epsilon_is_that_of_another_accountant_and_never_less() {
-        for (rate, z, releases, delta, exact, most) in ORACLE {
+    fn epsilon_is_a_tight_upper_bound_on_dp_accounting() {
+        for (rate, z, releases, delta, exact, max_ratio) in ORACLE {
             let ratio = epsilon(&[(noise(rate, z), releases)], delta) / exact;
-            assert!((0.9999999..most).contains(&ratio), "q={rate} z={z}: {ratio}");
+            assert!((0.9999999..max_ratio).contains(&ratio), "q={rate} z={z}: {ratio}");
         }
     }
 
     #[test]
-    fn kinds_compose_whatever_their_order_and_nothing_costs_nothing() {
+    fn composition_ignores_order_and_is_zero_without_releases() {
         let kinds = [(noise(0.1, 2.0), 45), (noise(1.0, 20.0), 3), (noise(0.4, 9.0), 6)];
         let all = epsilon(&kinds, 1e-6);
         let uses: Vec<_> = kinds
@@ -208,10 +209,10 @@ mod tests {
     }
 
     #[test]
-    fn a_known_epsilon_is_that_of_the_same_releases_and_delta() {
+    fn epsilon_cache_is_keyed_by_releases_and_delta() {
         let usual = [(noise(0.1, 2.0), 10), (noise(1.0, 20.0), 3)];
         let [sampled, all] = usual;
-        for (releases, planned, asked) in [
+        for (releases, planned_delta, queried_delta) in [
             (usual, 1e-6, 1e-6),
             (usual, 1e-6, 1e-7),
             (usual, 1e-4, 1e-6),
@@ -220,13 +221,16 @@ mod tests {
             ([(noise(0.1, 2.0), 11), all], 1e-6, 1e-6),
             ([sampled, (noise(1.0, 20.0), 4)], 1e-6, 1e-6),
         ] {
-            let loss = JobLoss::new(&releases, planned).unwrap();
-            assert_eq!([loss.epsilon(asked), loss.epsilon(asked)], [loss.search(asked); 2]);
+            let loss = JobLoss::new(&releases, planned_delta).unwrap();
+            assert_eq!(
+                [loss.epsilon(queried_delta), loss.epsilon(queried_delta)],
+                [loss.search(queried_delta); 2]
+            );
         }
     }
 
     #[test]
-    fn what_no_grid_holds_has_no_epsilon_and_nonsense_is_refused() {
+    fn huge_losses_give_no_epsilon_and_invalid_noise_is_rejected() {
         let huge = JobLoss::new(&[(noise(0.5, 0.05), 200)], 1e-6).unwrap();
         assert_eq!(huge.epsilon(1e-6), None);
         for bad in [noise(0.0, 1.0), noise(0.1, 0.0), noise(1.0, f64::NAN)] {

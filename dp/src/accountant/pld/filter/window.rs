@@ -65,8 +65,8 @@ impl Window {
     pub fn stays_below(self, values: &[f64], limit: &[Bounds], limit_floor: f64) -> bool {
         // Distances in exp(e), relative to the current point: to the previous point, to the next, and from the next to
         // the one after it.
-        let (back, on) = (-exp_m1(-self.step), exp_m1(self.step));
-        let further = on * exp(self.step);
+        let (back, forward) = (-exp_m1(-self.step), exp_m1(self.step));
+        let further = forward * exp(self.step);
         let mut intervals = limit.windows(4).zip(values.windows(4));
         let below = |(limit, values): (&[Bounds], &[f64])| {
             let ([before, here, after, next], [_, value, following, _]) = (limit, values) else {
@@ -80,9 +80,9 @@ impl Window {
             if right <= left {
                 return true;
             }
-            let crossing = (here.low - after.low + right * on) / (right - left);
-            let crossing = crossing.clamp(0.0, on);
-            value + (following - value) / on * crossing <= here.low + left * crossing
+            let crossing = (here.low - after.low + right * forward) / (right - left);
+            let crossing = crossing.clamp(0.0, forward);
+            value + (following - value) / forward * crossing <= here.low + left * crossing
         };
         let end = values.len().checked_sub(2).and_then(|end| values.get(end));
         end.is_some_and(|end| *end <= limit_floor) && intervals.all(below)
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn before_a_release_is_the_mean_over_its_loss() {
+    fn prepend_release_averages_the_curve_over_the_loss() {
         let window = Window::new(0.5, -2.0, 3.0);
         let after = window.curve(|epsilon| hockey_stick(1.0, epsilon).high);
         let pld = LossGrid { step: 0.5, first: -1, mass: vec![0.3, 0.0, 0.0, 0.6], infinity: 0.1 };
@@ -124,9 +124,9 @@ mod tests {
         for step in [0.3, 0.01] {
             let (window, start) = Window::new(step, -1.0, 6.0).positive_part();
             assert!(start > 0 && window.curve(|epsilon| epsilon)[1] == 0.0);
-            let most = window.curve(|epsilon| all.at(epsilon));
+            let limit_curve = window.curve(|epsilon| all.at(epsilon));
             let scaled = |factor: f64| window.curve(|epsilon| less.at(epsilon).low * factor);
-            let below = |factor, end| window.stays_below(&scaled(factor), &most, end);
+            let below = |factor, end| window.stays_below(&scaled(factor), &limit_curve, end);
             // The curve is below the limit at the grid points, but its chords are not.
             assert!(!below(1.0, 0.4e-6), "{step}");
             let low = if step < 0.1 { 0.98 } else { 0.02 };
@@ -136,8 +136,8 @@ mod tests {
         // A line is its own chord.
         let (window, _) = Window::new(0.1, 0.0, 1.0).positive_part();
         let line = |epsilon: f64| 0.9 - 0.1 * epsilon.exp();
-        let most = window.curve(|epsilon| exactly(line(epsilon)));
+        let limit_curve = window.curve(|epsilon| exactly(line(epsilon)));
         let values = window.curve(|epsilon| line(epsilon) - 1e-12);
-        assert!(window.stays_below(&values, &most, 1.0));
+        assert!(window.stays_below(&values, &limit_curve, 1.0));
     }
 }

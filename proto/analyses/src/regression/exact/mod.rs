@@ -230,7 +230,7 @@ impl Iteration {
         (evaluation, Vec::new())
     }
 
-    /// Takes in one round: shortens the last step if it made the fit worse, and takes a new one otherwise.
+    /// Processes one round: shortens the last step if it made the fit worse, and takes a new one otherwise.
     fn advance(&mut self, design: &Design, values: &[f64]) -> Result<(), AnalysisError> {
         let (evaluation, risk_sets) = self.evaluate(design, values);
         let records = self.records();
@@ -324,7 +324,7 @@ impl Iteration {
         }
     }
 
-    /// Explains an iteration that cannot go on.
+    /// Builds the error for an iteration that cannot continue.
     fn failure(&self, design: &Design) -> AnalysisError {
         match &self.accepted {
             Some(best) if self.stalled_steps > 0 => diagnosis::separation(design, &best.step),

@@ -181,9 +181,9 @@ impl RiskRound {
             event_means.push(
                 extend(Exposure { hazard: 0.0, mean_terms: vec![0.0; size] }, mean).mean_terms,
             );
-            let of_events = extend(before.clone(), partial);
+            let event_exposure = extend(before.clone(), partial);
             before = extend(before, whole);
-            exposures.push([before.clone(), of_events]);
+            exposures.push([before.clone(), event_exposure]);
         }
         Self {
             design: design.clone(),

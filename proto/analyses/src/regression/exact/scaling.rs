@@ -19,13 +19,13 @@ const RESOLUTION: f64 = 1e-5;
 /// The numbers of units, of usable rows and of other rows. Two moments follow for each column.
 const HEADER: usize = 3;
 
-/// The columns behind the terms: outcome, duration and weight.
+/// The number of columns after the terms: outcome, duration and weight.
 const OTHER_COLUMNS: usize = 3;
 
 #[derive(Debug, Clone)]
 pub(super) struct Scaling {
     design: Design,
-    /// For the terms and the other columns.
+    /// Centres and scale factors of the terms and the other columns.
     scales: Standardisation,
     is_resolved: Vec<bool>,
     rounds: usize,
@@ -62,7 +62,7 @@ impl Scaling {
         histogram_start(design) + histogram
     }
 
-    /// Takes in a round, and returns whether the scales are final.
+    /// Processes a round and returns whether the scales are final.
     pub fn update(&mut self, values: &[f64]) -> bool {
         self.rounds += 1;
         let records = values[1].round();
@@ -83,7 +83,7 @@ impl Scaling {
                 (square - mean * mean, RESOLUTION / records + 1e-11 * square.abs());
             *is_resolved = variance > 100.0 * floor;
             *centre += mean / *factor;
-            // The last bits of a constant must not pass for a spread.
+            // Rounding error in a constant column must not be mistaken for variance.
             *factor = 1.0 / (variance.max(floor).sqrt() / *factor).max(1e-9 * centre.abs());
         }
         let count = self.design.terms.len();
@@ -103,7 +103,7 @@ impl Scaling {
         is_final
     }
 
-    /// Returns the mean and the standard deviation of a term, or of the columns behind the terms. A constant has none.
+    /// Returns the mean and standard deviation of a term or other column. The deviation is `None` for a constant.
     pub fn moments(&self, column: usize) -> (f64, Option<f64>) {
         (
             self.scales.centres[column],

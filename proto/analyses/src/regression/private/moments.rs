@@ -14,7 +14,7 @@ const UNUSABLE: usize = 1;
 /// A positive quantity is measured twice: over its whole range, and over this share of it, in case the bound is generous.
 const FINE_RANGE: f64 = 1.0 / 32.0;
 
-/// The most rows of a person that the mean number of rows counts.
+/// Cap on a person's row count when estimating the mean number of rows.
 const MAX_COUNTED_ROWS: u32 = 256;
 
 /// Where each block begins. A number has two values in [-1, 1], and a category has one indicator for each level.
@@ -36,7 +36,7 @@ pub(super) struct Moments {
     pub unusable_units: f64,
     inputs: Vec<InputMoments>,
     pub outcome_mean: f64,
-    /// Only linear models measure it.
+    /// The outcome's variance; measured only for linear models.
     pub outcome_variance: f64,
     pub exposure_mean: f64,
     pub weight_mean: f64,

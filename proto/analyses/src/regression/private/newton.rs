@@ -225,8 +225,9 @@ impl Newton {
         if shares.dispersion > 0.0 {
             let ratio =
                 values[scores::DISPERSION].max(2.0 * noise) / (factors.dispersion * self.units);
-            let least = if self.family == Family::Linear { f64::MIN_POSITIVE } else { 1.0 };
-            self.dispersion = (self.dispersion * ratio.max(0.01)).max(least);
+            let min_dispersion =
+                if self.family == Family::Linear { f64::MIN_POSITIVE } else { 1.0 };
+            self.dispersion = (self.dispersion * ratio.max(0.01)).max(min_dispersion);
         }
         let mut information = self.point.whitening.sandwich(&self.information);
         let mut information_noise = noise * self.trace_clip / (shares.matrix.sqrt() * self.units);

@@ -33,28 +33,28 @@ use CodeOutcome::{Ask, No, Yes};
 /// Checks a study against a dataset's terms.
 #[must_use]
 pub fn fit(terms: &Terms, study: &Study) -> Fit {
-    let (mut ask, mut no) = (Vec::new(), Vec::new());
+    let (mut to_review, mut excluding) = (Vec::new(), Vec::new());
     let mut codes = terms.uses().into_iter();
     let permission = codes.next().map(|code| (check_permission(&code.code, study), code));
     let modifiers = codes.map(|code| (check_modifier(&code.code, study), code));
     for (outcome, UseTerm { code, words, .. }) in permission.into_iter().chain(modifiers) {
         match outcome {
             Yes => {}
-            Ask => ask.push(format!("{code}: {words}")),
-            No => no.push(format!("{code}: {words}")),
+            Ask => to_review.push(format!("{code}: {words}")),
+            No => excluding.push(format!("{code}: {words}")),
         }
     }
-    match (no.is_empty(), ask.is_empty()) {
-        (false, _) => Fit::Excluded(no),
-        (true, false) => Fit::NeedsReview(ask),
+    match (excluding.is_empty(), to_review.is_empty()) {
+        (false, _) => Fit::Excluded(excluding),
+        (true, false) => Fit::NeedsReview(to_review),
         (true, true) => Fit::Fits,
     }
 }
 
 /// Checks the permission code.
-fn check_permission(written: &str, study: &Study) -> CodeOutcome {
+fn check_permission(full_code: &str, study: &Study) -> CodeOutcome {
     let Some(research) = study.kind() else { return No };
-    match (split_code(written), research) {
+    match (split_code(full_code), research) {
         (("NRES" | "GRU", _), _) => Yes,
         (("HMB", _), Research::Health | Research::Disease(_)) => Yes,
         (("DS", Some(disease)), Research::Disease(other)) if disease == other => Yes,
@@ -68,10 +68,10 @@ fn check_permission(written: &str, study: &Study) -> CodeOutcome {
 }
 
 /// Checks a modifier code.
-fn check_modifier(written: &str, study: &Study) -> CodeOutcome {
+fn check_modifier(full_code: &str, study: &Study) -> CodeOutcome {
     let no_if = |excluded: bool| if excluded { No } else { Yes };
     let research = study.kind();
-    match split_code(written) {
+    match split_code(full_code) {
         ("NCU", _) => no_if(study.commercial),
         // Non-profit status needs human review.
         ("NPUNCU" | "NPU", _) => {
@@ -132,22 +132,22 @@ impl InheritedTerms {
         let mut months: Option<u32> = None;
         for terms in all {
             permissions.insert(terms.permission.clone());
-            for written in &terms.modifiers {
-                match split_code(written) {
+            for full_code in &terms.modifiers {
+                match split_code(full_code) {
                     ("TS", Some(limit)) => {
                         let limit = limit.parse().unwrap_or(0);
                         months = Some(months.map_or(limit, |least| least.min(limit)));
                     }
-                    _ => drop(modifiers.insert(written.clone())),
+                    _ => drop(modifiers.insert(full_code.clone())),
                 }
             }
         }
         modifiers.extend(months.map(|months| format!("TS:{months}")));
         // Drop permissions that a narrower one implies.
-        let has = |code: &str| permissions.iter().any(|written| split_code(written).0 == code);
+        let has = |code: &str| permissions.iter().any(|full_code| split_code(full_code).0 == code);
         let (disease, health, ancestry) = (has("DS"), has("HMB"), has("POA"));
         let general = has("GRU");
-        permissions.retain(|written| match written.as_str() {
+        permissions.retain(|full_code| match full_code.as_str() {
             "NRES" => !(general || health || disease || ancestry),
             "GRU" => !(health || disease || ancestry),
             "HMB" => !disease,

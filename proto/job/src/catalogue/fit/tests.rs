@@ -28,7 +28,7 @@ fn terms(permission: &str, modifiers: &[&str]) -> Terms {
     Terms { permission: permission.into(), modifiers }
 }
 
-fn word(fit: &Fit) -> &'static str {
+fn outcome_label(fit: &Fit) -> &'static str {
     match fit {
         Fit::Fits => "fits",
         Fit::NeedsReview(_) => "person",
@@ -37,7 +37,7 @@ fn word(fit: &Fit) -> &'static str {
 }
 
 #[test]
-fn each_permission_is_held_against_each_kind_of_research() {
+fn each_permission_is_checked_against_each_research_kind() {
     let kinds = ["general", "health", "disease:MONDO:1", "disease:MONDO:2", "ancestry", "methods"];
     for (permission, expected) in [
         ("NRES", ["fits"; 6]),
@@ -46,13 +46,13 @@ fn each_permission_is_held_against_each_kind_of_research() {
         ("DS:MONDO:1", ["no", "no", "fits", "person", "no", "person"]),
         ("POA", ["no", "no", "no", "no", "fits", "person"]),
     ] {
-        let found = kinds.map(|kind| word(&fit(&terms(permission, &[]), &study(kind))));
+        let found = kinds.map(|kind| outcome_label(&fit(&terms(permission, &[]), &study(kind))));
         assert_eq!(found, expected, "{permission}");
     }
 }
 
 #[test]
-fn each_condition_is_held_against_what_it_speaks_of() {
+fn each_modifier_is_checked_against_its_study_field() {
     let commercial = Study { commercial: true, ..study("general") };
     let approved = Study { ethics: "IRB 2026-114".into(), ..study("general") };
     for (code, study, expected) in [
@@ -72,7 +72,7 @@ fn each_condition_is_held_against_what_it_speaks_of() {
         ("COL:NIH", &study("general"), "person"),
         ("PUB", &study("general"), "person"),
     ] {
-        assert_eq!(word(&fit(&terms("GRU", &[code]), study)), expected, "{code}");
+        assert_eq!(outcome_label(&fit(&terms("GRU", &[code]), study)), expected, "{code}");
     }
     // Only the term that excludes the study is reported.
     let both = fit(&terms("GRU", &["PUB", "NCU"]), &commercial);
@@ -81,20 +81,21 @@ fn each_condition_is_held_against_what_it_speaks_of() {
 
 #[test]
 fn a_model_inherits_the_narrowest_permission_and_every_condition() {
-    let of = |all: &[Terms]| InheritedTerms::combine(all);
-    let some = of(&[
+    let combine = |all: &[Terms]| InheritedTerms::combine(all);
+    let inherited = combine(&[
         terms("NRES", &[]),
         terms("GRU", &["NCU", "TS:12"]),
         terms("HMB", &["NCU", "TS:6", "IRB"]),
     ]);
-    assert_eq!(some.permissions, ["HMB"]);
-    assert_eq!(some.modifiers, ["IRB", "NCU", "TS:6"]);
+    assert_eq!(inherited.permissions, ["HMB"]);
+    assert_eq!(inherited.modifiers, ["IRB", "NCU", "TS:6"]);
     assert_eq!(
-        some.describe(),
+        inherited.describe(),
         "health, medical and biomedical research; with an ethics committee's approval; no commercial use; for 6 months"
     );
-    let diseases = of(&[terms("DS:MONDO:1", &[]), terms("DS:MONDO:2", &[]), terms("HMB", &[])]);
+    let diseases =
+        combine(&[terms("DS:MONDO:1", &[]), terms("DS:MONDO:2", &[]), terms("HMB", &[])]);
     assert_eq!(diseases.permissions, ["DS:MONDO:1", "DS:MONDO:2"], "a use has to fit both");
-    assert_eq!(of(&[terms("NRES", &[])]).describe(), "no restriction");
-    assert_eq!(of(&[]), InheritedTerms::default());
+    assert_eq!(combine(&[terms("NRES", &[])]).describe(), "no restriction");
+    assert_eq!(combine(&[]), InheritedTerms::default());
 }

@@ -92,8 +92,8 @@ impl Direction {
                 *to += weight * one * same;
             }
             // Each off-diagonal value represents two matrix entries.
-            let twice = SQRT_2 * weight * one;
-            values.for_each(|(to, other)| *to += twice * other);
+            let off_diagonal_weight = SQRT_2 * weight * one;
+            values.for_each(|(to, other)| *to += off_diagonal_weight * other);
             rest = further;
         }
     }
@@ -144,10 +144,10 @@ impl Direction {
         }
         let trace = trace.max(1.0);
         // The matrix is that of all records, and the model was trained on those that are not held out.
-        let each = self.holdout
+        let gradient_scale = self.holdout
             / ((1.0 - self.holdout) * self.gap.smaller_group_size())
             / SECONDARY_WEIGHT;
-        let gradient: Vec<f64> = gradient.iter().map(|value| value * each).collect();
+        let gradient: Vec<f64> = gradient.iter().map(|value| value * gradient_scale).collect();
         let noise = sigma / PRIMARY_WEIGHT * ((2.0 * self.width as f64).sqrt() + RIDGE_MARGIN);
         let mut ridge = noise.max(MIN_RIDGE * trace);
         let largest = self.clipping.map_or(MAX_SCORE, |clipping| clipping.max_score());
@@ -168,8 +168,9 @@ impl Direction {
 fn solve_refined(matrix: &[Vec<f64>], ridge: f64, right: &[f64]) -> Option<Vec<f64>> {
     let factor = Cholesky::factorise(matrix, ridge)?;
     let first = factor.solve(right)?;
-    let left = right.iter().zip(product(matrix, &first)).map(|(right, product)| right - product);
-    let second = factor.solve(&left.collect::<Vec<f64>>())?;
+    let residual =
+        right.iter().zip(product(matrix, &first)).map(|(right, product)| right - product);
+    let second = factor.solve(&residual.collect::<Vec<f64>>())?;
     Some(first.iter().zip(second).map(|(first, second)| first + second).collect())
 }
 

@@ -21,13 +21,13 @@ fn direction(records: [f64; 2]) -> Direction {
 const CLIPPING: Option<Clipping> = Some(Clipping { norm: 1.0, features: 3 });
 
 #[test]
-fn no_record_adds_more_than_the_release_counts_on() {
+fn record_contribution_stays_within_the_planned_clip_norm() {
     let planned = job("attribution = true\n").plan().clone();
     let round = planned.releases().find(|planned| planned.operation.name() == "direction");
     assert_eq!(round.unwrap().clip_norm(), 1.0);
-    let whole = direction([300.0, 1000.0]);
-    let clipped = Direction { clipping: CLIPPING, ..whole.clone() };
-    for direction in [whole, clipped] {
+    let unclipped = direction([300.0, 1000.0]);
+    let clipped = Direction { clipping: CLIPPING, ..unclipped.clone() };
+    for direction in [unclipped, clipped] {
         let largest = largest_norm(&direction);
         assert!(largest > 0.999 && largest <= 1.0 + 1e-12, "{direction:?}: {largest}");
     }
@@ -36,11 +36,11 @@ fn no_record_adds_more_than_the_release_counts_on() {
 /// The largest contribution over random and extreme records, all groups and both labels.
 fn largest_norm(direction: &Direction) -> f64 {
     let mut uniform = uniform(3);
-    let odd = [0.0, f32::MAX, -f32::MAX, 1e-30, f32::NAN, f32::INFINITY];
+    let extremes = [0.0, f32::MAX, -f32::MAX, 1e-30, f32::NAN, f32::INFINITY];
     let mut largest = 0.0_f64;
     for i in 0..2000 {
         let mut input = |at: usize| match i % 3 {
-            0 => odd[(i / 3 + at * (i / 18)) % odd.len()],
+            0 => extremes[(i / 3 + at * (i / 18)) % extremes.len()],
             _ => (uniform() * 20.0 - 10.0) as f32,
         };
         let x = [0, 1, 2].map(&mut input);
@@ -57,20 +57,21 @@ fn largest_norm(direction: &Direction) -> f64 {
 
 /// With a gradient of length 1.6 for one label, and of 0.4 for the other.
 #[test]
-fn a_record_that_training_clips_does_not_bend_the_loss_and_still_moves_the_gap() {
+fn clipped_record_adds_to_the_gap_gradient_but_not_the_hessian() {
     let clipped = Direction { clipping: CLIPPING, ..direction([40.0, 60.0]) };
     let (x, p) = ([1.0, -1.0, 1.0], 0.8);
     for (label, is_left_out) in [(false, true), (true, false)] {
-        let (mut sum, mut whole) = (vec![0.0; triangle_len(4) + 4], vec![0.0; triangle_len(4) + 4]);
+        let (mut sum, mut unclipped) =
+            (vec![0.0; triangle_len(4) + 4], vec![0.0; triangle_len(4) + 4]);
         clipped.add_training(label, &x, p, &mut sum);
-        direction([40.0, 60.0]).add_training(label, &x, p, &mut whole);
-        assert!(whole.iter().any(|value| *value != 0.0));
+        direction([40.0, 60.0]).add_training(label, &x, p, &mut unclipped);
+        assert!(unclipped.iter().any(|value| *value != 0.0));
         assert_eq!(sum.iter().all(|value| *value == 0.0), is_left_out, "{label}");
-        assert!(is_left_out || sum == whole);
+        assert!(is_left_out || sum == unclipped);
     }
     let mut sum = vec![0.0; triangle_len(4) + 4];
-    let far = Direction { gap: Gap { label: None, ..clipped.gap }, ..clipped };
-    far.add_held_out(&[1], false, &x, p, &mut sum);
+    let any_label = Direction { gap: Gap { label: None, ..clipped.gap }, ..clipped };
+    any_label.add_held_out(&[1], false, &x, p, &mut sum);
     // 0.6 * 4 p (1 - p) / 2 in each input, for a group that is the smaller one.
     let wanted = [0.192, -0.192, 0.192, 0.192];
     let gradient = sum.iter().skip(triangle_len(4));
@@ -92,7 +93,7 @@ fn plain_solve(mut matrix: Vec<Vec<f64>>, mut right: Vec<f64>) -> Vec<f64> {
 }
 
 #[test]
-fn the_direction_of_a_table_is_that_of_a_plain_solve() {
+fn direction_matches_gaussian_elimination() {
     let (direction, mut uniform) = (direction([40.0, 60.0]), uniform(5));
     let mut sum = vec![0.0; triangle_len(4) + 4];
     let (mut matrix, mut gradient) = (vec![vec![0.0; 4]; 4], vec![0.0; 4]);
@@ -105,7 +106,7 @@ fn the_direction_of_a_table_is_that_of_a_plain_solve() {
         let length = x.iter().map(|v| v * v).sum::<f64>().sqrt();
         let x = x.map(|v| v / length);
         // 75 % of the records are used for training, three times as many as are held out.
-        let each = match (group, label) {
+        let weight = match (group, label) {
             (1, true) => 1.0 / (40.0 * 3.0),
             (0, true) => -1.0 / (60.0 * 3.0),
             _ => 0.0,
@@ -113,7 +114,7 @@ fn the_direction_of_a_table_is_that_of_a_plain_solve() {
         for (a, row) in x.iter().zip(&mut matrix) {
             x.iter().zip(row).for_each(|(b, to)| *to += p * (1.0 - p) * a * b);
         }
-        x.iter().zip(&mut gradient).for_each(|(a, to)| *to += each * p * (1.0 - p) * a);
+        x.iter().zip(&mut gradient).for_each(|(a, to)| *to += weight * p * (1.0 - p) * a);
     }
     let found = direction.solve(&sum, 0.0).unwrap();
     let wanted = plain_solve(matrix, gradient);
@@ -122,9 +123,9 @@ fn the_direction_of_a_table_is_that_of_a_plain_solve() {
     }
     // With noise, the same sum gives a weaker but still valid direction.
     let noisy = direction.solve(&sum, 50.0).unwrap();
-    let length = |along: &Influence| along.direction.iter().map(|v| v * v).sum::<f64>();
+    let length = |influence: &Influence| influence.direction.iter().map(|v| v * v).sum::<f64>();
     assert!(length(&noisy) < length(&found) && noisy.max_score > 0.0);
-    // 2 / sqrt(1 + 3) in the place of 1.5.
+    // With clipping, the factor of the score bound is 2 / sqrt(1 + 3) instead of 1.5.
     let clipped = Direction { clipping: CLIPPING, ..direction.clone() }.solve(&sum, 0.0).unwrap();
     assert!(
         (clipped.max_score * 1.5 / found.max_score - 1.0).abs() < 1e-12

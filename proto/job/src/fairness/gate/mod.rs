@@ -86,32 +86,40 @@ impl Gate {
     #[must_use]
     pub fn evaluate(&self, sum: &[i64]) -> GateResult {
         let records = self.in_records(sum);
-        let lines = self.lines(&records);
-        let to_result = |line: &Criterion<'_>| {
-            let names = line.groups.names();
+        let lines = self.evaluate_criteria(&records);
+        let to_result = |criterion: &Criterion<'_>| {
+            let names = criterion.groups.names();
             let name = |group: usize| names.get(group).cloned().unwrap_or_default();
             GateLine {
-                line: line.spec.clone(),
-                verdict: line.verdict(),
-                value: line.worst.map(|pair| pair.interval),
-                groups: line.worst.map(|pair| (name(pair.low), name(pair.high))),
-                why: explanation::explain_verdict(line, &name, self.spec.noise_multiplier),
+                line: criterion.spec.clone(),
+                verdict: criterion.verdict(),
+                value: criterion.worst.map(|pair| pair.interval),
+                groups: criterion.worst.map(|pair| (name(pair.low), name(pair.high))),
+                why: explanation::explain_verdict(criterion, &name, self.spec.noise_multiplier),
             }
         };
         let verdict = lines.iter().map(Criterion::verdict).max();
         GateResult {
             verdict: verdict.unwrap_or(Verdict::Inconclusive),
             lines: lines.iter().map(to_result).collect(),
-            figures: figures(&self.groups, &self.cells(), &records, &self.source(z_score(1))),
+            figures: figures(
+                &self.groups,
+                &self.cells(),
+                &records,
+                &self.rate_parameters(z_score(1)),
+            ),
         }
     }
 
     /// Returns, for each criterion, the minimum number of relevant held-out records per group. No model passes if any
     /// group has fewer.
     pub fn min_records(&self) -> impl Iterator<Item = (&GateSpec, f64)> {
-        let source = self.source(z_score(1));
+        let source = self.rate_parameters(z_score(1));
         let shortfall = move |metric| Rate::from_counts(metric, &Counts::default(), &source).err();
-        self.spec.gate.iter().filter_map(move |line| Some((line, shortfall(line.metric)?.needed)))
+        self.spec
+            .gate
+            .iter()
+            .filter_map(move |criterion| Some((criterion, shortfall(criterion.metric)?.needed)))
     }
 
     /// Whether there is a gap to explain after this sum: see [`Self::gap`].
@@ -122,11 +130,13 @@ impl Gate {
     /// Returns the gap of the first criterion with a failed or inconclusive pair; `None` if there is no such pair.
     pub(super) fn gap(&self, sum: &[i64]) -> Option<Gap> {
         let records = self.in_records(sum);
-        let lines = self.lines(&records);
-        let apart =
-            |line: &&Criterion<'_>| line.worst.is_some_and(|pair| pair.verdict != Verdict::Pass);
-        let line = lines.iter().find(apart)?;
-        let (column, pair, label) = (line.column, line.worst?, line.spec.metric.label());
+        let lines = self.evaluate_criteria(&records);
+        let is_not_passing = |criterion: &&Criterion<'_>| {
+            criterion.worst.is_some_and(|pair| pair.verdict != Verdict::Pass)
+        };
+        let criterion = lines.iter().find(is_not_passing)?;
+        let (column, pair, label) =
+            (criterion.column, criterion.worst?, criterion.spec.metric.label());
         // Over all records, the group with the higher accuracy or selection rate may have the lower mean probability.
         let cells = self.cells();
         let mean = |group: usize| {
@@ -147,24 +157,28 @@ impl Gate {
         Cells::new(self.spec.threshold, &self.groups)
     }
 
-    fn source(&self, deviations: f64) -> RateParameters {
+    fn rate_parameters(&self, deviations: f64) -> RateParameters {
         let (sigma, weight, threshold) = (self.sigma, self.weight, self.spec.threshold);
         RateParameters { sigma, weight, threshold, deviations }
     }
 
     /// Evaluates every criterion. Validation ensures that each names a known column.
-    fn lines(&self, records: &[f64]) -> Vec<Criterion<'_>> {
-        let column = |line: &GateSpec| {
-            self.groups.iter().enumerate().find(|(_, groups)| groups.column == line.by)
+    fn evaluate_criteria(&self, records: &[f64]) -> Vec<Criterion<'_>> {
+        let column = |criterion: &GateSpec| {
+            self.groups.iter().enumerate().find(|(_, groups)| groups.column == criterion.by)
         };
-        let columns: Vec<(&GateSpec, (usize, &GroupSpec))> =
-            self.spec.gate.iter().filter_map(|line| Some((line, column(line)?))).collect();
+        let columns: Vec<(&GateSpec, (usize, &GroupSpec))> = self
+            .spec
+            .gate
+            .iter()
+            .filter_map(|criterion| Some((criterion, column(criterion)?)))
+            .collect();
         let pairs =
             columns.iter().map(|(_, (_, groups))| groups.count() * (groups.count() - 1) / 2);
-        let source = self.source(z_score_with(pairs.sum::<usize>() as u32, exp));
+        let source = self.rate_parameters(z_score_with(pairs.sum::<usize>() as u32, exp));
         let cells = self.cells();
-        let line = |(spec, column)| Criterion::new(spec, column, &cells, records, &source);
-        columns.into_iter().map(line).collect()
+        let criterion = |(spec, column)| Criterion::new(spec, column, &cells, records, &source);
+        columns.into_iter().map(criterion).collect()
     }
 }
 

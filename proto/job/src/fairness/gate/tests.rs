@@ -4,7 +4,7 @@ use super::*;
 use crate::fairness::Metric;
 use crate::fairness::cells::Counts;
 
-fn line(metric: Metric, difference: Option<f64>, ratio: Option<f64>) -> GateSpec {
+fn criterion(metric: Metric, difference: Option<f64>, ratio: Option<f64>) -> GateSpec {
     GateSpec { metric, by: "sex".into(), difference, ratio }
 }
 
@@ -31,56 +31,56 @@ fn counts(records: [[f64; 2]; 2], predicted: f64) -> Counts {
 }
 
 #[test]
-fn the_worst_line_decides_and_each_says_why() {
+fn worst_criterion_sets_the_verdict_and_each_is_explained() {
     let lines = vec![
-        line(Metric::SelectionRate, Some(0.1), None),
-        line(Metric::TruePositiveRate, None, Some(0.8)),
+        criterion(Metric::SelectionRate, Some(0.1), None),
+        criterion(Metric::TruePositiveRate, None, Some(0.8)),
     ];
     let gate = gate(lines, 10.0);
     let women = counts([[3500.0, 1500.0], [1500.0, 1500.0]], 3000.0);
     let men = counts([[4100.0, 900.0], [900.0, 2100.0]], 3000.0);
-    let judged = gate.evaluate(&sum(&gate, &[women, men, men]));
-    let verdicts: Vec<Verdict> = judged.lines.iter().map(|line| line.verdict).collect();
+    let result = gate.evaluate(&sum(&gate, &[women, men, men]));
+    let verdicts: Vec<Verdict> = result.lines.iter().map(|line| line.verdict).collect();
     assert_eq!(
-        (judged.verdict, &verdicts[..]),
+        (result.verdict, &verdicts[..]),
         (Verdict::Fail, &[Verdict::Pass, Verdict::Fail][..])
     );
-    let failed = &judged.lines[1];
+    let failed = &result.lines[1];
     assert_eq!(failed.groups.as_ref().map(|(low, _)| low.as_str()), Some("female"));
     assert!((failed.value.unwrap().value - 5.0 / 7.0).abs() < 0.01);
     assert!(failed.why.contains("too far apart"), "{}", failed.why);
-    let groups = &judged.figures[0].groups;
+    let groups = &result.figures[0].groups;
     let names: Vec<&str> = groups.iter().map(|group| group.name.as_str()).collect();
     assert_eq!(names, ["female", "male", "x", crate::fairness::OTHER]);
     assert!((groups[0].figures[&Metric::Accuracy].value - 5.0 / 8.0).abs() < 1e-9);
     assert!(groups[3].figures.is_empty());
-    let json = serde_json::to_string(&judged).unwrap();
-    assert_eq!(serde_json::from_str::<GateResult>(&json).unwrap(), judged);
+    let json = serde_json::to_string(&result).unwrap();
+    assert_eq!(serde_json::from_str::<GateResult>(&json).unwrap(), result);
     // A small group does not hide a failure, but prevents the model from passing.
     let few = counts([[20.0, 5.0], [5.0, 10.0]], 15.0);
     assert_eq!(gate.evaluate(&sum(&gate, &[women, men, few])).verdict, Verdict::Fail);
-    let judged = gate.evaluate(&sum(&gate, &[men, men, few]));
-    assert_eq!(judged.verdict, Verdict::Inconclusive);
-    assert!(judged.lines[0].why.contains("too few records of x (about 40, 100 are needed)"));
+    let result = gate.evaluate(&sum(&gate, &[men, men, few]));
+    assert_eq!(result.verdict, Verdict::Inconclusive);
+    assert!(result.lines[0].why.contains("too few records of x (about 40, 100 are needed)"));
     let positive = "too few positive records of x (about 15, 71 are needed)";
-    assert!(judged.lines[1].why.contains(positive), "{}", judged.lines[1].why);
+    assert!(result.lines[1].why.contains(positive), "{}", result.lines[1].why);
     assert!(gate.gap(&sum(&gate, &[men, men, few])).is_none());
     // The required group sizes can be computed in advance.
     let needed: Vec<f64> = gate.min_records().map(|(_, records)| records.ceil()).collect();
     assert_eq!(needed, [100.0, 71.0]);
     // Just below the bound.
     let near = counts([[4100.0, 900.0], [1250.0, 1750.0]], 3000.0);
-    let judged = gate.evaluate(&sum(&gate, &[near, men, men]));
-    assert_eq!(judged.lines[1].verdict, Verdict::Inconclusive);
-    assert!(judged.lines[1].why.contains("times as many held-out records"), "{judged:?}");
+    let result = gate.evaluate(&sum(&gate, &[near, men, men]));
+    assert_eq!(result.lines[1].verdict, Verdict::Inconclusive);
+    assert!(result.lines[1].why.contains("times as many held-out records"), "{result:?}");
 }
 
 #[test]
-fn the_gap_is_that_of_the_first_line_that_does_not_hold() {
+fn gap_comes_from_the_first_criterion_that_does_not_pass() {
     let lines = vec![
-        line(Metric::FalsePositiveRate, Some(0.3), None),
-        line(Metric::Accuracy, Some(0.05), None),
-        line(Metric::TruePositiveRate, Some(0.05), None),
+        criterion(Metric::FalsePositiveRate, Some(0.3), None),
+        criterion(Metric::Accuracy, Some(0.05), None),
+        criterion(Metric::TruePositiveRate, Some(0.05), None),
     ];
     let gate = gate(lines, 1.0);
     let women = counts([[4000.0, 1000.0], [600.0, 2400.0]], 3500.0);
@@ -93,7 +93,7 @@ fn the_gap_is_that_of_the_first_line_that_does_not_hold() {
 }
 
 #[test]
-fn deviations_are_those_of_evaluations_without_a_library() {
+fn portable_exp_gives_the_same_z_scores() {
     for x in [0.0, -0.1, -3.0, -50.0, -700.0_f64] {
         assert!((exp(x) / x.exp() - 1.0).abs() < 1e-11, "{x}");
     }
@@ -105,7 +105,7 @@ fn deviations_are_those_of_evaluations_without_a_library() {
 
 /// Over repeated draws of records and noise, the simultaneous intervals reach their nominal coverage.
 #[test]
-fn intervals_hold_as_often_as_they_say() {
+fn intervals_reach_their_nominal_coverage() {
     let mut state = 7_u64;
     let mut uniform = move || {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
@@ -115,23 +115,23 @@ fn intervals_hold_as_often_as_they_say() {
     let groups = [(0.4, [0.2, 0.6]), (0.5, [0.2, 0.8])];
     let truth = [0.2, 0.0, 0.08, 0.03, 0.72];
     let lines = vec![
-        line(Metric::TruePositiveRate, Some(0.1), None),
-        line(Metric::FalsePositiveRate, Some(0.1), None),
-        line(Metric::Accuracy, Some(0.1), None),
-        line(Metric::Calibration, Some(0.1), None),
-        line(Metric::SelectionRate, None, Some(0.8)),
+        criterion(Metric::TruePositiveRate, Some(0.1), None),
+        criterion(Metric::FalsePositiveRate, Some(0.1), None),
+        criterion(Metric::Accuracy, Some(0.1), None),
+        criterion(Metric::Calibration, Some(0.1), None),
+        criterion(Metric::SelectionRate, None, Some(0.8)),
     ];
     let mut gate = gate(lines, 6.0);
     gate.groups[0].values.pop();
     let (trials, mut missed) = (1000, 0);
     for _ in 0..trials {
-        let drawn = groups.map(|(positive, chosen)| {
+        let drawn = groups.map(|(positive, positive_rates)| {
             let mut group = Counts::default();
             for _ in 0..1000 {
                 let label = usize::from(uniform() < positive);
-                let is_chosen = uniform() < chosen[label];
-                group.records[label][usize::from(is_chosen)] += 1.0;
-                group.predicted += if is_chosen { 0.8 } else { 0.3 };
+                let is_predicted_positive = uniform() < positive_rates[label];
+                group.records[label][usize::from(is_predicted_positive)] += 1.0;
+                group.predicted += if is_predicted_positive { 0.8 } else { 0.3 };
             }
             group
         });
@@ -140,12 +140,12 @@ fn intervals_hold_as_often_as_they_say() {
             let normal = (-2.0 * uniform().ln()).sqrt() * (std::f64::consts::TAU * uniform()).cos();
             *value += (gate.sigma * gate.scale * normal).round() as i64;
         }
-        let judged = gate.evaluate(&noisy);
+        let result = gate.evaluate(&noisy);
         let holds = |(line, truth): (&GateLine, f64)| {
             let Interval { low, high, .. } = line.value.unwrap();
             low <= truth && truth <= high
         };
-        missed += i32::from(!judged.lines.iter().zip(truth).all(holds));
+        missed += i32::from(!result.lines.iter().zip(truth).all(holds));
     }
     // The limit is 5 % plus three binomial standard deviations.
     assert!((5..=71).contains(&missed), "{missed} of {trials}");

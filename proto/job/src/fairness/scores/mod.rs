@@ -134,12 +134,12 @@ impl Attribution {
         let Scores { direction, influence } = Scores::from_state(spec, plan, state)?;
         let (max_score, gap) = (influence?.max_score, direction.gap);
         let (sum, sigma) = plan.attribution_sum(state)?;
-        let own = spec
+        let agency_sums = spec
             .agencies
             .iter()
             .zip(sum.chunks_exact(COORDINATES_PER_AGENCY))
             .filter_map(AgencySums::new);
-        let own: Vec<AgencySums<'_>> = own.collect();
+        let agency_sums: Vec<AgencySums<'_>> = agency_sums.collect();
         let groups = spec.data.groups.get(gap.column)?;
         let names = groups.names();
         let layer = spec.model.family().last_layer(spec.data.input_width())?;
@@ -151,7 +151,7 @@ impl Attribution {
             groups: gap.groups.map(|group| names.get(group).cloned().unwrap_or_default()),
             label: gap.label,
             is_ranked_only: !layer.is_whole,
-            agencies: agency_parts(&own, max_score, sigma, relative_error),
+            agencies: agency_parts(&agency_sums, max_score, sigma, relative_error),
         })
     }
 }
@@ -160,12 +160,13 @@ impl Attribution {
 pub(crate) fn mean_score(spec: &JobSpec, plan: &Plan, state: &ModelState) -> Option<(f64, f64)> {
     let max_score = Scores::from_state(spec, plan, state)?.influence?.max_score;
     let (sum, sigma) = plan.attribution_sum(state)?;
-    let own = spec
+    let agency_sums = spec
         .agencies
         .iter()
         .zip(sum.chunks_exact(COORDINATES_PER_AGENCY))
         .filter_map(AgencySums::new);
-    let (records, pull) = total(&own.collect::<Vec<AgencySums<'_>>>(), sigma / SECONDARY_WEIGHT);
+    let (records, pull) =
+        total(&agency_sums.collect::<Vec<AgencySums<'_>>>(), sigma / SECONDARY_WEIGHT);
     (records > 0.0).then_some((max_score * pull / records, records))
 }
 
@@ -187,8 +188,12 @@ impl<'a> AgencySums<'a> {
 /// Sums records and scores over agencies, skipping those whose count is within the noise and which may not have taken
 /// part.
 fn total(all: &[AgencySums<'_>], noise: f64) -> (f64, f64) {
-    let present = all.iter().filter(|own| exceeds_noise(own.records(), noise, own.counts.len()));
-    present.fold((0.0, 0.0), |(records, scores), own| (records + own.records(), scores + own.score))
+    let present = all.iter().filter(|agency_sums| {
+        exceeds_noise(agency_sums.records(), noise, agency_sums.counts.len())
+    });
+    present.fold((0.0, 0.0), |(records, scores), agency_sums| {
+        (records + agency_sums.records(), scores + agency_sums.score)
+    })
 }
 
 /// Computes each agency's result relative to the [`total`]. `relative_error` is the relative standard deviation of the
@@ -200,28 +205,31 @@ fn agency_parts(
     relative_error: f64,
 ) -> Vec<AgencyPart> {
     let (deviations, noise) = (z_score(all.len() as u32), sigma / SECONDARY_WEIGHT);
-    let is_present = |own: &&AgencySums<'_>| exceeds_noise(own.records(), noise, own.counts.len());
+    let is_present = |agency_sums: &&AgencySums<'_>| {
+        exceeds_noise(agency_sums.records(), noise, agency_sums.counts.len())
+    };
     let present = || all.iter().filter(is_present);
     // A model away from its optimum, through noise or too few rounds, shifts all scores equally; subtract that shift.
     let (records, pull) = total(all, noise);
     let others = present().count() as f64 - 1.0;
-    let part = |own: &AgencySums<'_>| {
-        let share = own.records() / records;
+    let part = |agency_sums: &AgencySums<'_>| {
+        let share = agency_sums.records() / records;
         // Removing the agency gives the remaining records more weight.
-        let left = 1.0 - share;
-        let value = max_score * (own.score - share * pull) / left;
-        let moved = (left * left + share * share * others).sqrt() / left;
+        let remaining_share = 1.0 - share;
+        let value = max_score * (agency_sums.score - share * pull) / remaining_share;
+        let moved =
+            (remaining_share * remaining_share + share * share * others).sqrt() / remaining_share;
         let (by_noise, by_model) = (
             deviations * max_score * moved * sigma / PRIMARY_WEIGHT,
             deviations * relative_error * value,
         );
         let margin = (by_noise * by_noise + by_model * by_model).sqrt();
         let change = Interval { value, low: value - margin, high: value + margin };
-        let [high_negative, high_positive, low_negative, low_positive, _] = own.counts;
+        let [high_negative, high_positive, low_negative, low_positive, _] = agency_sums.counts;
         let pairs = [(high_negative, high_positive), (low_negative, low_positive)];
         AgencyPart {
-            agency: own.agency.clone(),
-            change: (is_present(&own) && left > 0.0).then_some(change),
+            agency: agency_sums.agency.clone(),
+            change: (is_present(&agency_sums) && remaining_share > 0.0).then_some(change),
             positives: pairs.map(|pair| positives(pair, noise, deviations)),
         }
     };

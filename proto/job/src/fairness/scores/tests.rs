@@ -90,13 +90,13 @@ fn gap(model: &Model, table: &[Record]) -> f64 {
 
 /// This also holds when training clips 28 % of the records, where unclipped gradients would be off by 0.005.
 #[test]
-fn what_is_predicted_is_what_training_without_an_agency_does() {
+fn attribution_matches_retraining_without_the_agency() {
     for clip_norm in [100.0, 1.0] {
-        check_what_is_predicted(clip_norm);
+        check_attribution_against_retraining(clip_norm);
     }
 }
 
-fn check_what_is_predicted(clip_norm: f64) {
+fn check_attribution_against_retraining(clip_norm: f64) {
     // The noise is negligible.
     let text = text("attribution = true\nnoise_multiplier = 0.01\n")
         .replace("epsilon = 2.0", "noise_multiplier = 1.0")
@@ -146,8 +146,8 @@ fn check_what_is_predicted(clip_norm: f64) {
     );
     assert_eq!(found.agencies[0].agency, "c");
     for part in &found.agencies {
-        let place = job.spec().agencies.iter().position(|agency| *agency == part.agency);
-        let without = trained_on().filter(|record| Some(record.agency) != place);
+        let agency_index = job.spec().agencies.iter().position(|agency| *agency == part.agency);
+        let without = trained_on().filter(|record| Some(record.agency) != agency_index);
         let without = trained(without, clip_norm);
         let (change, real) = (part.change.unwrap(), gap(&without, &table) - gap(&model, &table));
         assert!((change.value - real).abs() < 0.003, "{}: {change:?} {real}", part.agency);
@@ -160,38 +160,43 @@ fn check_what_is_predicted(clip_norm: f64) {
     let own = || trained_on().filter(|record| record.agency == 2);
     let score = |r: &Record| scores.score(&r.x, predicted(&model, &r.x), r.label) - mean;
     let change = own().map(score).sum::<f64>() / (1.0 - own().count() as f64 / all);
-    let said = found.agencies[0].change.unwrap().value;
-    assert!(said < -0.01 && (change / said - 1.0).abs() < 0.01, "{change} {said}");
+    let reported = found.agencies[0].change.unwrap().value;
+    assert!(reported < -0.01 && (change / reported - 1.0).abs() < 0.01, "{change} {reported}");
     let json = serde_json::to_string(&found).unwrap();
     assert_eq!(serde_json::from_str::<Attribution>(&json).unwrap(), found);
 }
 
-/// Two agencies with as many records each, whose scores are -30 and 10 over a largest one of 0.01.
+/// Two agencies of equal size have score sums of -30 and 10, in units of the score bound 0.01.
 #[test]
-fn an_interval_is_from_the_noise_and_from_what_a_prediction_is_off_by() {
+fn interval_combines_noise_and_approximation_error() {
     let names = ["a", "b"].map(str::to_owned);
-    let own = |place: usize, score| AgencySums {
-        agency: &names[place],
+    let own = |agency_index: usize, score| AgencySums {
+        agency: &names[agency_index],
         score,
         counts: [200.0; COORDINATES_PER_AGENCY - 1],
     };
     let all = [own(0, -30.0), own(1, 10.0)];
     // Noise of 0.01 * sqrt(0.5^2 + 0.5^2) / 0.5 * 4 / 0.8, and a tenth of the change.
-    for (off, deviation) in [(0.0, 0.005_f64.sqrt()), (0.1, (0.005_f64 + 0.04 * 0.04).sqrt())] {
-        let parts = agency_parts(&all, 0.01, 4.0, off);
+    for (relative_error, deviation) in
+        [(0.0, 0.005_f64.sqrt()), (0.1, (0.005_f64 + 0.04 * 0.04).sqrt())]
+    {
+        let parts = agency_parts(&all, 0.01, 4.0, relative_error);
         for (part, (agency, value)) in parts.iter().zip([("a", -0.4), ("b", 0.4)]) {
             let (change, within) = (part.change.unwrap(), z_score(2) * deviation);
             let found = [change.value, change.low, change.high];
             let wanted = [value, value - within, value + within];
             let is_close =
                 found.iter().zip(wanted).all(|(found, wanted)| (found - wanted).abs() < 1e-12);
-            assert!(part.agency == agency && is_close, "{off}: {part:?}, not {wanted:?}");
+            assert!(
+                part.agency == agency && is_close,
+                "{relative_error}: {part:?}, not {wanted:?}"
+            );
         }
     }
 }
 
 #[test]
-fn a_clipped_record_counts_with_what_is_left_of_its_gradient() {
+fn score_uses_the_clipped_gradient_from_version_8() {
     let text = text("attribution = true\n")
         .replace("epsilon = 2.0", "noise_multiplier = 1.0")
         .replace("hidden = [4]", "hidden = []");
@@ -199,9 +204,10 @@ fn a_clipped_record_counts_with_what_is_left_of_its_gradient() {
     for (version, clipped) in [(7, 0.8), (8, 0.5)] {
         let job = Job::new(crate::Manifest { version, ..manifest.clone() }).unwrap();
         let state = before_attribution(&job);
-        let along = Influence { direction: vec![0.0, 0.0, 0.0, 2.0], max_score: 10.0 };
-        let scores = Scores { influence: Some(along), ..Scores::from_job(&job, &state).unwrap() };
-        // Of the length 2 the last input is half; gradients have lengths 1.6 and 0.4.
+        let influence = Influence { direction: vec![0.0, 0.0, 0.0, 2.0], max_score: 10.0 };
+        let scores =
+            Scores { influence: Some(influence), ..Scores::from_job(&job, &state).unwrap() };
+        // The input has norm 2, so its trailing 1 is normalised to 0.5. The gradients have norms 1.6 and 0.4.
         let found = [false, true].map(|label| scores.score(&x, 0.8, label));
         let wanted = [clipped, -0.2];
         let is_close =
@@ -227,7 +233,7 @@ fn before_attribution(job: &Job) -> ModelState {
 }
 
 #[test]
-fn no_record_adds_more_than_the_release_counts_on() {
+fn record_contribution_stays_within_the_planned_clip_norm() {
     let job = job(&text("attribution = true\n"));
     let round = job.plan().releases().find(|planned| planned.operation.is_by_agency()).unwrap();
     assert_eq!((round.clip_norm(), round.vector_len as usize), (1.0, Scores::coordinates(5)));
@@ -235,9 +241,10 @@ fn no_record_adds_more_than_the_release_counts_on() {
     // A zero sum gives no direction; other sums can give any direction.
     let mut scores = Scores::from_job(&job, &state).unwrap();
     assert!(scores.influence.is_none() && scores.score(&[1.0; 4], 0.5, true) == 0.0);
-    let along = |direction| Some(Influence { direction, max_score: 0.1 });
-    for along in [None, along(vec![3.0, -2.0, 0.0, 1e9, 5.0]), along(vec![f64::MAX; 5])] {
-        scores.influence = along;
+    let influence = |direction| Some(Influence { direction, max_score: 0.1 });
+    for influence in [None, influence(vec![3.0, -2.0, 0.0, 1e9, 5.0]), influence(vec![f64::MAX; 5])]
+    {
+        scores.influence = influence;
         for (i, p) in [0.0, 0.1, 0.5, 1.0, f64::NAN].into_iter().enumerate() {
             for x in [[0.0, 0.0, 0.0, 0.0], [1.0, -1.0, 9.0, 0.1], [f32::MAX; 4], [f32::NAN; 4]] {
                 for label in [false, true] {

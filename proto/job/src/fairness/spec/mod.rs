@@ -158,7 +158,7 @@ impl GateSpec {
 
 /// Validates both sections against the rest of a job whose data and model are valid.
 pub(crate) fn check(job: &JobSpec) -> Result<(), SpecError> {
-    let mut found = Mistakes::default();
+    let mut mistakes = Mistakes::default();
     let binary = matches!(job.data.label.values, LabelValues::Binary { .. });
     let binary = binary && job.data.label.duration.is_none();
     let label = if job.data.label.is_number() {
@@ -167,80 +167,84 @@ pub(crate) fn check(job: &JobSpec) -> Result<(), SpecError> {
         "needs a label of two values, and no time to an event"
     };
     if let Some(fairness) = &job.fairness {
-        found.require(binary, "fairness", label);
-        fairness.check(job, &mut found);
+        mistakes.require(binary, "fairness", label);
+        fairness.check(job, &mut mistakes);
     }
     if let Some(repair) = &job.repair {
-        found.require(binary, "repair", label);
-        repair.check(job, &mut found);
+        mistakes.require(binary, "repair", label);
+        repair.check(job, &mut mistakes);
     }
     let used = job.fairness.is_some() || job.repair.is_some();
     let problem = "nothing uses them: add [fairness] or [repair], or leave them out";
-    found.require(used || job.data.groups.is_empty(), "data.groups", problem);
-    found.into_result()
+    mistakes.require(used || job.data.groups.is_empty(), "data.groups", problem);
+    mistakes.into_result()
 }
 
 impl FairnessSpec {
-    fn check(&self, job: &JobSpec, found: &mut Mistakes) {
+    fn check(&self, job: &JobSpec, mistakes: &mut Mistakes) {
         let noise = self.noise_multiplier.is_finite() && self.noise_multiplier > 0.0;
-        found.require(noise, "fairness.noise_multiplier", "must be finite and positive");
+        mistakes.require(noise, "fairness.noise_multiplier", "must be finite and positive");
         let threshold = self.threshold > 0.0 && self.threshold < 1.0;
-        found.require(threshold, "fairness.threshold", "must be in (0, 1)");
+        mistakes.require(threshold, "fairness.threshold", "must be in (0, 1)");
         let lines = (1..=MAX_CRITERIA).contains(&self.gate.len());
-        found.require(lines, "fairness.gate", "needs 1 to 16 lines");
-        for line in &self.gate {
-            if let Some(problem) = line.problem(&job.data.groups) {
-                let (metric, by) = (line.metric.name(), &line.by);
-                found.report("fairness.gate", format!("{metric} by {by}: {problem}"));
+        mistakes.require(lines, "fairness.gate", "needs 1 to 16 lines");
+        for criterion in &self.gate {
+            if let Some(problem) = criterion.problem(&job.data.groups) {
+                let (metric, by) = (criterion.metric.name(), &criterion.by);
+                mistakes.report("fairness.gate", format!("{metric} by {by}: {problem}"));
             }
         }
         let problem = "counts held-out records: add [evaluation]";
-        found.require(job.evaluation.is_some(), "fairness", problem);
+        mistakes.require(job.evaluation.is_some(), "fairness", problem);
         let stops = job.evaluation.is_some_and(|evaluation| evaluation.stopping.is_some());
         let problem = "a job with [fairness] runs all its rounds of training: leave it out";
-        found.require(!stops, "evaluation.stopping", problem);
+        mistakes.require(!stops, "evaluation.stopping", problem);
         let problem = "mode \"silo\" protects agencies as a whole, and what they count by group is clipped as one record";
-        found.require(job.privacy.mode != PrivacyMode::Silo, "fairness", problem);
+        mistakes.require(job.privacy.mode != PrivacyMode::Silo, "fairness", problem);
         let problem =
             "evaluates a single model, but with training.personal every agency has its own";
-        found.require(job.training.personal.is_empty(), "fairness", problem);
+        mistakes.require(job.training.personal.is_empty(), "fairness", problem);
         if self.attribution {
             let layer = job.model.family().last_layer(job.data.input_width());
             let inputs = layer.map(|layer| layer.inputs);
             let problem = "needs the model family \"mlp\" or \"trees\": other families do not expose their last layer";
-            found.require(inputs.is_some(), "fairness.attribution", problem);
+            mistakes.require(inputs.is_some(), "fairness.attribution", problem);
             let problem = "reveals per-agency figures, and mode \"none\" adds no noise to protect the records in them";
-            found.require(job.privacy.mode.is_private(), "fairness.attribution", problem);
+            mistakes.require(job.privacy.mode.is_private(), "fairness.attribution", problem);
             if let Some(inputs) = inputs.filter(|inputs| *inputs >= MAX_WIDTH) {
                 let limit = MAX_WIDTH - 1;
                 let problem =
                     format!("the last layer has {inputs} inputs, at most {limit} are possible");
-                found.report("fairness.attribution", problem);
+                mistakes.report("fairness.attribution", problem);
             }
         }
     }
 }
 
 impl RepairSpec {
-    fn check(&self, job: &JobSpec, found: &mut Mistakes) {
+    fn check(&self, job: &JobSpec, mistakes: &mut Mistakes) {
         let rates = || self.keep.iter().flatten().copied();
         let is_share = |share: f64| share > 0.0 && share <= 1.0;
         match job.data.groups.iter().find(|groups| groups.column == self.by) {
-            None => found.report("repair.by", "data.groups has no such column"),
+            None => mistakes.report("repair.by", "data.groups has no such column"),
             Some(groups) if groups.count() != self.keep.len() => {
                 let (rows, count) = (self.keep.len(), groups.count());
                 let problem = format!("{rows} rows for the {count} groups of {}", self.by);
-                found.report("repair.keep", problem);
+                mistakes.report("repair.keep", problem);
             }
             Some(_) => {
-                found.require(rates().all(is_share), "repair.keep", "each share must be in (0, 1]");
+                mistakes.require(
+                    rates().all(is_share),
+                    "repair.keep",
+                    "each share must be in (0, 1]",
+                );
             }
         }
         // An average cannot be below the smallest rate.
         let is_valid = is_share(self.share) && self.share >= rates().fold(1.0, f64::min);
-        found.require(is_valid, "repair.share", "must be an average of what is kept, at most 1");
+        mistakes.require(is_valid, "repair.share", "must be an average of what is kept, at most 1");
         let problem = "subsamples batches, which training.local does not use";
-        found.require(job.training.local.is_none(), "repair", problem);
+        mistakes.require(job.training.local.is_none(), "repair", problem);
     }
 }
 

@@ -6,16 +6,16 @@ use crate::plan::tests::{JOB, plan};
 
 const REPAIR: &str = "\n[repair]\nby = \"sex\"\nkeep = [[0.31, 1.0], [0.55, 0.4]]\nshare = 0.6\n";
 
-fn refused(text: &str, says: &str) {
+fn assert_rejected(text: &str, expected: &str) {
     let error = JobSpec::from_toml(text).unwrap_err().to_string();
-    assert!(error.contains(says), "{says}: {error}");
+    assert!(error.contains(expected), "{expected}: {error}");
 }
 
 #[test]
-fn what_does_not_fit_together_is_named() {
+fn invalid_fairness_settings_give_specific_errors() {
     let fair = text("attribution = true\n");
     assert!(JobSpec::from_toml(&fair).is_ok());
-    for (from, to, says) in [
+    for (from, to, expected) in [
         ("difference = 0.1", "difference = 1.0", "must be in (0, 1)"),
         ("difference = 0.1", "difference = 0.1, ratio = 0.8", "either difference or ratio"),
         (", difference = 0.1", "", "either difference or ratio"),
@@ -41,17 +41,17 @@ fn what_does_not_fit_together_is_named() {
     ] {
         let changed = fair.replace(from, to);
         assert_ne!(changed, fair, "{from}");
-        refused(&changed, says);
+        assert_rejected(&changed, expected);
     }
     let (unused, _) = fair.split_once("[fairness]").unwrap();
-    refused(unused, "nothing uses them");
+    assert_rejected(unused, "nothing uses them");
     let empty =
         fair.replace("{ metric = \"true_positive_rate\", by = \"sex\", difference = 0.1 }", "");
-    refused(&empty, "fairness.gate");
+    assert_rejected(&empty, "fairness.gate");
 }
 
 #[test]
-fn a_job_without_groups_is_written_as_it_always_was() {
+fn job_without_groups_serialises_no_fairness_keys() {
     let plain = JobSpec::from_toml(JOB).unwrap();
     let json = serde_json::to_string(&plain).unwrap();
     assert!(!["groups", "fairness", "repair"].iter().any(|key| json.contains(key)), "{json}");
@@ -62,10 +62,10 @@ fn a_job_without_groups_is_written_as_it_always_was() {
 }
 
 #[test]
-fn records_that_are_left_out_leave_a_smaller_batch() {
+fn repair_shrinks_the_batch_and_validates_its_settings() {
     let text = text(REPAIR);
     assert!((plan(&text).batch - 0.6 * plan(&self::text("")).batch).abs() < 1e-9);
-    for (from, to, says) in [
+    for (from, to, expected) in [
         ("by = \"sex\"\nkeep", "by = \"race\"\nkeep", "repair.by"),
         ("[[0.31, 1.0], [0.55, 0.4]]", "[[0.31, 1.0]]", "1 rows for the 2 groups of sex"),
         ("0.31", "0.0", "repair.keep"),
@@ -74,6 +74,6 @@ fn records_that_are_left_out_leave_a_smaller_batch() {
     ] {
         let changed = text.replace(from, to);
         assert_ne!(changed, text, "{from}");
-        refused(&changed, says);
+        assert_rejected(&changed, expected);
     }
 }

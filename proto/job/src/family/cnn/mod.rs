@@ -156,14 +156,14 @@ mod tests {
     }
 
     #[test]
-    fn sizes_that_do_not_fit_have_no_tensors_and_no_number() {
+    fn invalid_dimensions_give_no_layout_or_parameter_count() {
         let model = cnn([4, 4, 1], &[2], 5);
         assert_eq!(model.parameters(16, 2), None);
         assert_eq!(model.layout(16, 2).total(), 0);
     }
 
     #[test]
-    fn the_features_are_the_points() {
+    fn features_must_be_exactly_the_pixels() {
         let digits = cnn([28, 28, 1], &[4], 3);
         let block = |count| FeatureSpec::Block { prefix: "p".into(), count, min: 0.0, max: 255.0 };
         let data = |features| DataSpec::new(LabelSpec::binary("y", "1", "0"), features);

@@ -87,12 +87,12 @@ impl CnnShape {
         let problem = format!("{} blocks: between 1 and {MAX_BLOCKS}", channels.len());
         require((1..=MAX_BLOCKS).contains(&channels.len()), "model.channels", problem)?;
         let (kernel, pool) = (u64::from(kernel), u64::from(pool));
-        let (mut inputs, mut seen) =
+        let (mut inputs, mut input_size) =
             (u64::from(image.channels), [u64::from(image.height), u64::from(image.width)]);
         let mut blocks = Vec::with_capacity(channels.len());
         for (number, filters) in (1..).zip(channels) {
             check_bounded("model.channels", *filters, 4096)?;
-            let [height, width] = seen;
+            let [height, width] = input_size;
             if kernel > height.min(width) {
                 let problem = format!(
                     "a kernel of {kernel} x {kernel} does not fit into the {height} x {width} pixels \
@@ -100,7 +100,7 @@ impl CnnShape {
                 );
                 return Err(SpecError::new("model.kernel", problem));
             }
-            let convolved = seen.map(|side| side - kernel + 1);
+            let convolved = input_size.map(|side| side - kernel + 1);
             let pooled = convolved.map(|side| side / pool);
             if pooled.contains(&0) {
                 let [height, width] = convolved;
@@ -112,9 +112,9 @@ impl CnnShape {
             }
             let filters = u64::from(*filters);
             blocks.push(CnnBlock { inputs, filters, convolved, pooled });
-            (inputs, seen) = (filters, pooled);
+            (inputs, input_size) = (filters, pooled);
         }
-        Ok(Self { blocks, head_inputs: inputs * seen[0] * seen[1] })
+        Ok(Self { blocks, head_inputs: inputs * input_size[0] * input_size[1] })
     }
 
     /// Parameters with a head of `outputs` logits; `None` beyond u64.
@@ -177,7 +177,7 @@ mod tests {
     const DIGIT: ImageShape = ImageShape { height: 28, width: 28, channels: 1 };
 
     #[test]
-    fn a_small_network_for_digits_by_hand() {
+    fn digit_network_has_the_expected_shapes_and_parameters() {
         let shape = CnnShape::new(DIGIT, &[8, 16], 5, 2).unwrap();
         let sides: Vec<_> = shape.blocks.iter().map(|b| (b.convolved, b.pooled)).collect();
         assert_eq!(sides, [([24, 24], [12, 12]), ([8, 8], [4, 4])]);
@@ -189,7 +189,7 @@ mod tests {
 
     /// A 1 x 1 kernel has tiny patches but can have a large output.
     #[test]
-    fn what_a_convolution_gives_takes_memory() {
+    fn memory_estimate_includes_convolution_outputs() {
         let image = ImageShape { height: 300, width: 300, channels: 1 };
         let shape = CnnShape::new(image, &[4096], 1, 16).unwrap();
         assert!(shape.check_memory(1, 1).is_ok());
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_is_named_with_its_block() {
+    fn shape_errors_name_the_field_and_block() {
         let refused = |image, channels: &[u32], kernel, pool| {
             let error = CnnShape::new(image, channels, kernel, pool).unwrap_err();
             (error.field, error.problem)

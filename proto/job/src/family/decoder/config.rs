@@ -30,7 +30,7 @@ pub(super) fn build_config(model: &Decoder, text: &TextSpec) -> Value {
         "bos_token_id": separator,
         "eos_token_id": separator,
     });
-    let own = match model.norm {
+    let architecture_fields = match model.norm {
         NormKind::Rms => json!({
             "architectures": ["LlamaForCausalLM"],
             "model_type": "llama",
@@ -48,8 +48,10 @@ pub(super) fn build_config(model: &Decoder, text: &TextSpec) -> Value {
             "use_parallel_residual": false,
         }),
     };
-    if let (Some(all), Value::Object(own)) = (config.as_object_mut(), own) {
-        all.extend(own);
+    if let (Some(all), Value::Object(architecture_fields)) =
+        (config.as_object_mut(), architecture_fields)
+    {
+        all.extend(architecture_fields);
     }
     config
 }
@@ -60,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_class_follows_from_the_normalisation() {
+    fn normalisation_selects_llama_or_stablelm() {
         let tokenizer = TokenizerSpec::Characters { characters: "ab\n".into() };
         let text = TextSpec {
             column: "t".into(),

@@ -76,7 +76,7 @@ impl Family for Decoder {
 
     fn validate(&self) -> Result<(), SpecError> {
         let Self { width, heads, .. } = *self;
-        let mut found = check_all_bounded([
+        let mut mistakes = check_all_bounded([
             ("model.layers", self.layers, 96),
             ("model.width", width, 16_384),
             ("model.heads", heads, 256),
@@ -85,15 +85,15 @@ impl Family for Decoder {
         ]);
         // Evaluated lazily, to avoid dividing by zero heads.
         let even = || width.is_multiple_of(heads) && (width / heads).is_multiple_of(2);
-        if found.is_empty() && !even() {
+        if mistakes.is_empty() && !even() {
             let problem = format!(
                 "a width of {width} over {heads} heads: each head needs the same, even width"
             );
-            found.report("model.heads", problem);
+            mistakes.report("model.heads", problem);
         }
         let base = (100.0..=1e9).contains(&self.rotary_base);
-        found.require(base, "model.rotary_base", "between 100 and 1e9");
-        found.into_result()
+        mistakes.require(base, "model.rotary_base", "between 100 and 1e9");
+        mistakes.into_result()
     }
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
@@ -124,25 +124,29 @@ impl Family for Decoder {
     fn layout(&self, _: usize, tokens: usize) -> ParameterLayout {
         let (width, hidden, norm) = (self.width as usize, self.hidden as usize, self.norm);
         let mut layout = ParameterLayout::empty();
-        let deep = 2 * self.layers as usize;
-        let map = |layout: &mut ParameterLayout, name: String, out: usize, fan_in: usize, share| {
+        let depth_factor = 2 * self.layers as usize;
+        let push_weight = |layout: &mut ParameterLayout,
+                           name: String,
+                           out: usize,
+                           fan_in: usize,
+                           fan_in_factor| {
             let (name, initial) = (format!("{name}.weight"), Initial::Uniform);
-            layout.push(name, vec![out, fan_in], fan_in * share, initial);
+            layout.push(name, vec![out, fan_in], fan_in * fan_in_factor, initial);
         };
-        map(&mut layout, "model.embed_tokens".into(), tokens, width, 1);
+        push_weight(&mut layout, "model.embed_tokens".into(), tokens, width, 1);
         for i in 0..self.layers {
             let name = |part: &str| format!("model.layers.{i}.{part}");
-            normalisation(&mut layout, name("input_layernorm"), width, norm);
+            push_norm(&mut layout, name("input_layernorm"), width, norm);
             for part in ["q_proj", "k_proj", "v_proj"] {
-                map(&mut layout, name(&format!("self_attn.{part}")), width, width, 1);
+                push_weight(&mut layout, name(&format!("self_attn.{part}")), width, width, 1);
             }
-            map(&mut layout, name("self_attn.o_proj"), width, width, deep);
-            normalisation(&mut layout, name("post_attention_layernorm"), width, norm);
-            map(&mut layout, name("mlp.gate_proj"), hidden, width, 1);
-            map(&mut layout, name("mlp.up_proj"), hidden, width, 1);
-            map(&mut layout, name("mlp.down_proj"), width, hidden, deep);
+            push_weight(&mut layout, name("self_attn.o_proj"), width, width, depth_factor);
+            push_norm(&mut layout, name("post_attention_layernorm"), width, norm);
+            push_weight(&mut layout, name("mlp.gate_proj"), hidden, width, 1);
+            push_weight(&mut layout, name("mlp.up_proj"), hidden, width, 1);
+            push_weight(&mut layout, name("mlp.down_proj"), width, hidden, depth_factor);
         }
-        normalisation(&mut layout, "model.norm".into(), width, norm);
+        push_norm(&mut layout, "model.norm".into(), width, norm);
         layout
     }
 
@@ -171,7 +175,7 @@ impl Family for Decoder {
     }
 }
 
-fn normalisation(layout: &mut ParameterLayout, name: String, width: usize, norm: NormKind) {
+fn push_norm(layout: &mut ParameterLayout, name: String, width: usize, norm: NormKind) {
     layout.push(format!("{name}.weight"), vec![width], width, Initial::Constant(1.0));
     if norm == NormKind::Layer {
         layout.push(format!("{name}.bias"), vec![width], width, Initial::Constant(0.0));
@@ -205,18 +209,18 @@ mod tests {
         ] {
             assert_eq!(decoder(width, heads).validate().unwrap_err().field, field);
         }
-        let wild = Decoder { rotary_base: f64::NAN, ..decoder(8, 2) };
-        assert_eq!(wild.validate().unwrap_err().field, "model.rotary_base");
+        let invalid = Decoder { rotary_base: f64::NAN, ..decoder(8, 2) };
+        assert_eq!(invalid.validate().unwrap_err().field, "model.rotary_base");
     }
 
     #[test]
-    fn sizes_that_overflow_have_no_number() {
-        let most = Decoder { layers: u32::MAX, hidden: u32::MAX, ..decoder(u32::MAX, 1) };
-        assert_eq!(most.parameters(1, u64::MAX), None);
+    fn parameter_count_is_none_on_overflow() {
+        let largest = Decoder { layers: u32::MAX, hidden: u32::MAX, ..decoder(u32::MAX, 1) };
+        assert_eq!(largest.parameters(1, u64::MAX), None);
     }
 
     #[test]
-    fn tensors_are_those_of_the_field_and_as_many_as_the_specification_says() {
+    fn layout_has_hugging_face_names_and_the_expected_size() {
         for (norm, norms) in [(NormKind::Rms, 1), (NormKind::Layer, 2)] {
             let model = Decoder { norm, ..decoder(8, 2) };
             let layout = model.layout(17, 13);
@@ -232,15 +236,17 @@ mod tests {
             let values = layout.initial_parameters(1);
             assert_eq!(values.len(), layout.total());
             for tensor in layout.tensors() {
-                let here = &values[tensor.offset..tensor.offset + tensor.len()];
+                let tensor_values = &values[tensor.offset..tensor.offset + tensor.len()];
                 match tensor.name.as_str() {
                     name if name.ends_with("norm.weight") => {
-                        assert!(here.iter().all(|v| *v == 1.0))
+                        assert!(tensor_values.iter().all(|v| *v == 1.0))
                     }
-                    name if name.ends_with(".bias") => assert!(here.iter().all(|v| *v == 0.0)),
+                    name if name.ends_with(".bias") => {
+                        assert!(tensor_values.iter().all(|v| *v == 0.0))
+                    }
                     _ => {
                         let bound = 1.0 / (tensor.fan_in as f32).sqrt();
-                        let largest = here.iter().fold(0.0f32, |m, v| m.max(v.abs()));
+                        let largest = tensor_values.iter().fold(0.0f32, |m, v| m.max(v.abs()));
                         assert!(largest <= bound && largest > 0.8 * bound, "{}", tensor.name);
                     }
                 }

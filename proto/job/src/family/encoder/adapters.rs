@@ -108,8 +108,8 @@ pub(super) fn parameters(base: &Encoder, lora: &LoraSpec, logits: u64) -> Option
     let sides = sides.fold(0u64, u64::saturating_add);
     let adapters = u64::from(lora.rank).checked_mul(sides)?;
     let adapters = adapters.checked_mul(lora.blocks(base.layers).len() as u64)?;
-    let read = if base.pairs { 1 } else { u64::from(base.width) };
-    logits.checked_mul(read + 1)?.checked_add(adapters)
+    let head_inputs = if base.pairs { 1 } else { u64::from(base.width) };
+    logits.checked_mul(head_inputs + 1)?.checked_add(adapters)
 }
 
 /// Lays out the adapters and a head with `logits` outputs. Both start with zero output (Hu et al. 2022, section 4.1),
@@ -119,20 +119,21 @@ pub(super) fn layout(base: &Encoder, lora: &LoraSpec, logits: usize) -> Paramete
     let (width, rank) = (base.width as usize, lora.rank as usize);
     for i in lora.blocks(base.layers) {
         for target in &lora.targets {
-            let (map, inputs, out) = target.linear_layer(width, base.hidden as usize);
-            let name = format!("{PREFIX}.{}", base.kind.name(&format!("encoder.layer.{i}.{map}")));
+            let (layer_name, inputs, out) = target.linear_layer(width, base.hidden as usize);
+            let name =
+                format!("{PREFIX}.{}", base.kind.name(&format!("encoder.layer.{i}.{layer_name}")));
             layout.push_adapter(&name, inputs, out, rank);
         }
     }
     let head = format!("{PREFIX}.classifier");
-    let (read, [weight, bias]) = if base.pairs {
+    let (head_inputs, [weight, bias]) = if base.pairs {
         // Initially, texts count as similar from a cosine of 0.4.
         (1, [Initial::Constant(10.0), Initial::Constant(-4.0)])
     } else {
         (width, [Initial::Constant(0.0); 2])
     };
-    layout.push(format!("{head}.weight"), vec![logits, read], read, weight);
-    layout.push(format!("{head}.bias"), vec![logits], read, bias);
+    layout.push(format!("{head}.weight"), vec![logits, head_inputs], head_inputs, weight);
+    layout.push(format!("{head}.bias"), vec![logits], head_inputs, bias);
     layout
 }
 
@@ -166,12 +167,12 @@ pub(super) fn memory(base: &Encoder, lora: &LoraSpec, microbatch: u64, data: &Da
     let [layers, width, hidden, vocabulary, positions] =
         [layers, width, hidden, vocabulary, positions].map(u64::from);
     let block = width.saturating_mul(4 * width + 2 * hidden);
-    let tables = width.saturating_mul(vocabulary + positions);
+    let embeddings = width.saturating_mul(vocabulary + positions);
     let context = data.text.as_ref().map_or(0, |text| text.context);
     // Each block's weights are stored both plain and transposed, and loading holds two copies of everything. The
     // allowance for adapted layers is a margin: no trainer copies them.
-    let numbers = block.saturating_mul(2 * layers).saturating_add(tables);
-    let numbers = numbers.saturating_add(tables.max(2 * adapted));
+    let numbers = block.saturating_mul(2 * layers).saturating_add(embeddings);
+    let numbers = numbers.saturating_add(embeddings.max(2 * adapted));
     Memory {
         microbatch: Some(microbatch.max(base.bytes_per_text(context))),
         frozen: numbers.saturating_mul(4),
@@ -190,7 +191,7 @@ mod tests {
     use crate::spec::{LabelSpec, TextSpec, TokenizerSpec};
 
     #[test]
-    fn only_adapters_and_the_head_travel() {
+    fn layout_contains_only_adapters_and_head() {
         let targets = vec![LoraTarget::Query, LoraTarget::Down];
         let lora = LoraSpec { rank: 3, alpha: 6.0, targets, layers: None };
         let layout = layout(&encoder(None), &lora, 1);
@@ -209,9 +210,10 @@ mod tests {
         assert!(last.tensors()[0].name.contains("layer.1.attention.self.query"));
     }
 
-    /// A base's file does not say how many heads it has.
+    /// The job chooses the number of heads, which the base model's file does not fix, so the estimate must depend on
+    /// it.
     #[test]
-    fn heads_and_adapted_maps_take_memory() {
+    fn memory_grows_with_attention_heads_and_adapted_layers() {
         let tokenizer = TokenizerSpec::Bytes;
         let text = TextSpec {
             column: "t".into(),
@@ -242,8 +244,8 @@ mod tests {
             base.memory(&data)
         };
         let (few, many) = (memory(12, &[LoraTarget::Up]), memory(256, &[LoraTarget::Up]));
-        let shares = 12 * 244 * 2 * 512 * 512 * 4;
-        assert!(many.microbatch.unwrap() - few.microbatch.unwrap() > shares);
+        let attention_bytes = 12 * 244 * 2 * 512 * 512 * 4;
+        assert!(many.microbatch.unwrap() - few.microbatch.unwrap() > attention_bytes);
         // Each weight is stored twice (plain and transposed), at four bytes per value.
         let more = memory(12, &[LoraTarget::Up, LoraTarget::Down]).frozen - few.frozen;
         assert_eq!(more, 12 * 768 * 3072 * 2 * 4);

@@ -41,9 +41,11 @@ impl EncoderKind {
     pub fn name(self, bert: &str) -> String {
         match self {
             Self::Bert | Self::Roberta => bert.to_owned(),
-            Self::Distilbert => DISTILBERT
-                .iter()
-                .fold(bert.to_owned(), |name, (bert_part, own)| name.replace(bert_part, own)),
+            Self::Distilbert => {
+                DISTILBERT.iter().fold(bert.to_owned(), |name, (bert_part, distilbert)| {
+                    name.replace(bert_part, distilbert)
+                })
+            }
         }
     }
 
@@ -86,10 +88,10 @@ impl EncoderKind {
 mod tests {
     use super::*;
 
-    /// As `distilbert-base-uncased` has them.
+    /// The expected names are those of `distilbert-base-uncased`.
     #[test]
-    fn names_of_distilbert_are_its_own() {
-        for (bert, own) in [
+    fn bert_names_translate_to_distilbert_names() {
+        for (bert, distilbert) in [
             ("embeddings.LayerNorm.weight", "embeddings.LayerNorm.weight"),
             (
                 "encoder.layer.3.attention.self.query.weight",
@@ -110,7 +112,7 @@ mod tests {
                 "transformer.layer.3.output_layer_norm.weight",
             ),
         ] {
-            assert_eq!(EncoderKind::Distilbert.name(bert), own);
+            assert_eq!(EncoderKind::Distilbert.name(bert), distilbert);
             assert_eq!(EncoderKind::Roberta.name(bert), bert);
         }
     }

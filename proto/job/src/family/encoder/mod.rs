@@ -109,7 +109,7 @@ impl Family for Encoder {
 
     fn validate(&self) -> Result<(), SpecError> {
         let Self { width, heads, .. } = *self;
-        let mut found = check_all_bounded([
+        let mut mistakes = check_all_bounded([
             ("model.layers", self.layers, 96),
             ("model.width", width, 16_384),
             ("model.heads", heads, 256),
@@ -118,11 +118,11 @@ impl Family for Encoder {
             ("model.positions", self.positions, MAX_CONTEXT),
             ("model.microbatch", self.microbatch, 256),
         ]);
-        if found.is_empty() && !width.is_multiple_of(heads) {
-            found.report("model.heads", format!("a width of {width} over {heads} heads"));
+        if mistakes.is_empty() && !width.is_multiple_of(heads) {
+            mistakes.report("model.heads", format!("a width of {width} over {heads} heads"));
         }
-        found.check(self.check_parts());
-        found.into_result()
+        mistakes.check(self.check_parts());
+        mistakes.into_result()
     }
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {
@@ -247,9 +247,9 @@ mod tests {
     }
 
     #[test]
-    fn at_least_one_token_is_hidden_and_never_more_than_there_are() {
-        let of = |tokens| masked_token_count(0.15, tokens);
-        assert_eq!([0, 1, 3, 10, 32, 128].map(of), [0, 1, 1, 2, 5, 19]);
+    fn masked_token_count_is_between_one_and_all() {
+        let count = |tokens| masked_token_count(0.15, tokens);
+        assert_eq!([0, 1, 3, 10, 32, 128].map(count), [0, 1, 1, 2, 5, 19]);
         assert_eq!(masked_token_count(f64::NAN, 4), 1);
         assert_eq!(masked_token_count(1e9, 4), 4);
     }

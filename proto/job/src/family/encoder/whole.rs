@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tensors_are_those_of_the_field_and_as_many_as_the_specification_says() {
+    fn layout_has_hugging_face_names_and_the_expected_size() {
         for (masking, logits) in [(Some(0.15), None), (None, Some(1)), (None, Some(5))] {
             let model = encoder(masking);
             let layout = layout(&model, logits);
@@ -117,12 +117,12 @@ mod tests {
             assert!(!names.contains(&"cls.predictions.decoder.weight"), "tied");
             let values = layout.initial_parameters(1);
             for tensor in layout.tensors() {
-                let here = &values[tensor.offset..tensor.offset + tensor.len()];
-                let all = |value: f32| here.iter().all(|v| *v == value);
+                let tensor_values = &values[tensor.offset..tensor.offset + tensor.len()];
+                let all = |value: f32| tensor_values.iter().all(|v| *v == value);
                 let right = match tensor.name.as_str() {
                     name if name.ends_with("LayerNorm.weight") => all(1.0),
                     name if name.ends_with("bias") => all(0.0),
-                    _ => !all(0.0) && here.iter().all(|v| v.abs() <= 0.36),
+                    _ => !all(0.0) && tensor_values.iter().all(|v| v.abs() <= 0.36),
                 };
                 assert!(right, "{}", tensor.name);
             }
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn the_class_follows_from_what_is_learned() {
+    fn task_selects_the_transformers_class() {
         let bert = config(&encoder(Some(0.15)));
         assert_eq!(
             (&bert["architectures"][0], &bert["vocab_size"]),
@@ -140,9 +140,9 @@ mod tests {
     }
 
     #[test]
-    fn sizes_that_overflow_have_no_number() {
-        let (most, small) = (u32::MAX, encoder(None));
-        let wide = Encoder { layers: most, width: most, hidden: most, ..small.clone() };
+    fn parameter_count_is_none_on_overflow() {
+        let (max, small) = (u32::MAX, encoder(None));
+        let wide = Encoder { layers: max, width: max, hidden: max, ..small.clone() };
         assert_eq!(parameters(&wide, None), None);
         assert_eq!(parameters(&small, Some(u64::MAX)), None);
     }

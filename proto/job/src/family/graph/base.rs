@@ -149,7 +149,7 @@ mod tests {
     use super::super::tests::network;
     use super::*;
 
-    /// A frozen map, a function, a head: `[1, 3]` to `[1, 4]` to `[1, 2]`.
+    /// A network with a frozen linear layer, a ReLU and a trained head: `[1, 3]` to `[1, 4]` to `[1, 2]`.
     fn tuned() -> Graph {
         let steps = json!([
             { "op": "linear", "x": 0, "weight": "body" },
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn what_frozen_tensors_make_of_a_record_is_kept_at_its_end() {
+    fn only_the_output_of_the_frozen_part_is_cached() {
         use crate::family::Family as _;
         let network = tuned();
         network.validate().unwrap();
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn another_file_is_another_network() {
+    fn network_hash_depends_on_base_content_not_name() {
         let (one, mut other) = (tuned(), tuned());
         other.base.as_mut().unwrap().file.sha256 = "1".repeat(64);
         assert_ne!(one.hash(), other.hash());
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn bases_that_do_not_fit_are_named() {
+    fn invalid_base_settings_give_specific_errors() {
         use crate::family::Family as _;
         let refused = |change: &dyn Fn(&mut Graph)| {
             let mut network = tuned();
@@ -204,36 +204,36 @@ mod tests {
         let base = |network: &mut Graph| network.base.take().unwrap();
         assert!(refused(&|network| drop(base(network))).contains("there is no tensor \"body\""));
         let unread = refused(&|network| {
-            let mut own = base(network);
-            own.frozen.push(FrozenTensor { name: "x".into(), shape: vec![1], from: None });
-            network.base = Some(own);
+            let mut changed = base(network);
+            changed.frozen.push(FrozenTensor { name: "x".into(), shape: vec![1], from: None });
+            network.base = Some(changed);
         });
         assert!(unread.contains("no step reads it"), "{unread}");
         let twice = refused(&|network| {
-            let mut own = base(network);
-            own.frozen[0].name = "head".into();
-            network.base = Some(own);
+            let mut changed = base(network);
+            changed.frozen[0].name = "head".into();
+            network.base = Some(changed);
         });
         assert!(twice.contains("\"head\" is listed twice"), "{twice}");
         let foreign = refused(&|network| {
             network.base.as_mut().unwrap().file.name = "../model.safetensors".into();
         });
         assert!(foreign.contains("is not a valid file name"), "{foreign}");
-        let idle = refused(&|network| {
-            let mut own = base(network);
-            own.frozen.clear();
+        let unused_base = refused(&|network| {
+            let mut changed = base(network);
+            changed.frozen.clear();
             network.tensors.push(GraphTensor {
                 name: "body".into(),
                 shape: vec![4, 3],
                 ..network.tensors[0].clone()
             });
-            network.base = Some(own);
+            network.base = Some(changed);
         });
-        assert!(idle.contains("no tensor comes from it"), "{idle}");
-        let nothing = refused(&|network| {
+        assert!(unused_base.contains("no tensor comes from it"), "{unused_base}");
+        let missing_base = refused(&|network| {
             base(network);
             network.tensors[0].base = Some("x".into());
         });
-        assert!(nothing.contains("model.base"), "{nothing}");
+        assert!(missing_base.contains("model.base"), "{missing_base}");
     }
 }

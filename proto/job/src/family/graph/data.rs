@@ -12,25 +12,28 @@ impl Graph {
         let tokens = data.text.as_ref().map_or(0, |text| u64::from(text.vocabulary()));
         let shapes = self.shapes_for(tokens)?;
         let (read, width) = (self.input_len(), data.input_width() as u64);
-        let learns_others = self.target == Some(Target::Features);
-        let fits =
-            if learns_others { read.is_some_and(|read| read < width) } else { read == Some(width) };
+        let predicts_features = self.target == Some(Target::Features);
+        let fits = if predicts_features {
+            read.is_some_and(|read| read < width)
+        } else {
+            read == Some(width)
+        };
         if !fits {
             let read = read.map_or("too many".to_owned(), |read| read.to_string());
-            let what = if learns_others {
+            let hint = if predicts_features {
                 "with `target = \"features\"` the remaining features are the targets, and at least one is needed"
             } else {
                 "a column is one number, a category one for each value, a text one for each token"
             };
             let problem =
-                format!("they take {read} numbers of a record, the data have {width}: {what}");
+                format!("they take {read} numbers of a record, the data have {width}: {hint}");
             return Err(SpecError::new("model.inputs", problem));
         }
         self.check_indices(data, &shapes)?;
-        let answer = shapes.last().map_or(&[][..], Vec::as_slice);
+        let output_shape = shapes.last().map_or(&[][..], Vec::as_slice);
         match self.target {
-            Some(target) => self.check_target(target, data, answer),
-            None => self.check_logits(data, answer),
+            Some(target) => self.check_target(target, data, output_shape),
+            None => self.check_logits(data, output_shape),
         }
     }
 
@@ -62,21 +65,21 @@ impl Graph {
     }
 
     /// Checks that the output has one value per class or interval.
-    fn check_logits(&self, data: &DataSpec, answer: &[u64]) -> Result<(), SpecError> {
+    fn check_logits(&self, data: &DataSpec, output_shape: &[u64]) -> Result<(), SpecError> {
         let outputs = match self.intervals.len() {
             0 => data.output_width(),
             intervals => intervals,
         };
-        if answer == [1, outputs as u64] {
+        if output_shape == [1, outputs as u64] {
             return Ok(());
         }
-        let what = match (self.intervals.len(), outputs) {
+        let hint = match (self.intervals.len(), outputs) {
             (0, 1) => "one for a label of two values",
             (0, _) => "one for each class",
             _ => "one for each interval",
         };
         let problem = format!(
-            "the last step gives {answer:?}, but the output must be [1, {outputs}]: {what}"
+            "the last step gives {output_shape:?}, but the output must be [1, {outputs}]: {hint}"
         );
         Err(SpecError::new("model.steps", problem))
     }
@@ -105,9 +108,10 @@ impl Graph {
                 let last = f64::from(count.saturating_sub(1));
                 let mut before = 0u64;
                 for feature in &data.features {
-                    let (first, behind) = (before, before.saturating_add(feature.width() as u64));
-                    before = behind;
-                    let is_read = first < end && start < behind;
+                    let (first, feature_end) =
+                        (before, before.saturating_add(feature.width() as u64));
+                    before = feature_end;
+                    let is_read = first < end && start < feature_end;
                     let fits = matches!(feature, FeatureSpec::Block { min, max, .. } if *min == 0.0 && *max == last);
                     if is_read && !fits {
                         let column = feature.columns().next().unwrap_or_default();

@@ -55,10 +55,10 @@ impl Graph {
         let (mut counted, mut functions) = (Vec::<(&str, &str, usize)>::new(), Vec::new());
         for step in &self.steps {
             match describe_step(step) {
-                StepDescription::Counted(one, several) => {
-                    match counted.iter_mut().find(|(known, ..)| *known == one) {
+                StepDescription::Counted(singular, plural) => {
+                    match counted.iter_mut().find(|(known, ..)| *known == singular) {
                         Some((.., count)) => *count += 1,
-                        None => counted.push((one, several, 1)),
+                        None => counted.push((singular, plural, 1)),
                     }
                 }
                 StepDescription::Function(name) if !functions.contains(&name) => {
@@ -67,9 +67,9 @@ impl Graph {
                 StepDescription::Function(_) | StepDescription::Nothing => {}
             }
         }
-        let counted = counted.into_iter().map(|(one, several, count)| match count {
-            1 => format!("1 {one}"),
-            n => format!("{n} {several}"),
+        let counted = counted.into_iter().map(|(singular, plural, count)| match count {
+            1 => format!("1 {singular}"),
+            n => format!("{n} {plural}"),
         });
         let counted: Vec<String> = counted.collect();
         let parts = match (counted.join(", "), functions.join(", ")) {
@@ -80,7 +80,7 @@ impl Graph {
             (counted, functions) if counted.is_empty() => format!("functions: {functions}"),
             (counted, functions) => format!("{counted}; functions: {functions}"),
         };
-        let learns = match self.target {
+        let target_clause = match self.target {
             Some(Target::Inputs) => {
                 "; it learns to reconstruct its inputs, and can repeat records that it was trained on"
             }
@@ -91,11 +91,14 @@ impl Graph {
             }
             None => "",
         };
-        let begins = self.base.as_ref().map_or(String::new(), |base| {
+        let base_clause = self.base.as_ref().map_or(String::new(), |base| {
             let model = describe_base(&base.name, &base.file.sha256);
             format!("; it begins with the public weights of {model}, which this agency holds")
         });
-        format!("a network of the researcher's own: {parts}{begins}{learns}; graph {}", self.hash())
+        format!(
+            "a network of the researcher's own: {parts}{base_clause}{target_clause}; graph {}",
+            self.hash()
+        )
     }
 }
 

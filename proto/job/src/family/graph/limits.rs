@@ -31,7 +31,7 @@ const OPERATIONS_PER_TIME_STEP: u64 = 16;
 
 /// The memory and compute cost of one record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Effort {
+pub struct RecordCost {
     /// Elements of all activations and of the intermediates kept for the gradient.
     pub numbers: u64,
     /// Multiply-adds of the forward pass, plus the elements read by pooling windows.
@@ -66,8 +66,8 @@ impl Graph {
     }
 
     /// Returns the per-record cost of the trained part (every round) and of the frozen part (once).
-    pub fn efforts(&self) -> [Effort; 2] {
-        let max = Effort { numbers: u64::MAX, multiply_adds: u64::MAX, operations: u64::MAX };
+    pub fn record_costs(&self) -> [RecordCost; 2] {
+        let max = RecordCost { numbers: u64::MAX, multiply_adds: u64::MAX, operations: u64::MAX };
         let Ok(shapes) = self.shapes() else { return [max; 2] };
         let tensors = self
             .tensor_shapes()
@@ -76,12 +76,12 @@ impl Graph {
         let output = shapes.iter().skip(self.inputs.len());
         let steps = self.steps.iter().zip(output);
         let steps = steps.map(|(step, output)| read.step_cost(step, output).unwrap_or(max));
-        let zero = Effort { numbers: 0, multiply_adds: 0, operations: 0 };
+        let zero = RecordCost { numbers: 0, multiply_adds: 0, operations: 0 };
         let inputs = shapes
             .iter()
             .take(self.inputs.len())
-            .map(|shape| Effort { numbers: element_count(shape).unwrap_or(u64::MAX), ..zero });
-        let add = |all: Effort, one: Effort| Effort {
+            .map(|shape| RecordCost { numbers: element_count(shape).unwrap_or(u64::MAX), ..zero });
+        let add = |all: RecordCost, one: RecordCost| RecordCost {
             numbers: all.numbers.saturating_add(one.numbers),
             multiply_adds: all.multiply_adds.saturating_add(one.multiply_adds),
             operations: all.operations.saturating_add(one.operations),
@@ -101,7 +101,7 @@ struct CostEstimator<'a> {
 
 impl CostEstimator<'_> {
     /// Returns the cost of a step with the given output shape; `None` on overflow.
-    fn step_cost(&self, step: &Step, output: &[u64]) -> Option<Effort> {
+    fn step_cost(&self, step: &Step, output: &[u64]) -> Option<RecordCost> {
         let (size, mut operations) = (element_count(output)?, 1);
         let (saved, multiply_adds) = match step {
             Step::Linear(Linear { x, .. }) | Step::Matmul(Matmul { x, .. }) => {
@@ -118,8 +118,8 @@ impl CostEstimator<'_> {
                 // half the memory of an activation.
                 let windows = multiply_adds.checked_div(*weight.first()?)?;
                 let windows = windows.checked_mul(u64::from(*groups))?;
-                let own = if *groups > 1 { element_count(weight)? } else { 0 };
-                (windows.checked_add(own)?.div_ceil(2), multiply_adds)
+                let weight_gradient = if *groups > 1 { element_count(weight)? } else { 0 };
+                (windows.checked_add(weight_gradient)?.div_ceil(2), multiply_adds)
             }
             Step::Pool(Pool { size: window, to, .. }) if to.is_empty() => {
                 let mut sides = window.iter().copied().map(u64::from);
@@ -152,7 +152,7 @@ impl CostEstimator<'_> {
             }
             _ => (0, 0),
         };
-        Some(Effort { numbers: size.checked_add(saved)?, multiply_adds, operations })
+        Some(RecordCost { numbers: size.checked_add(saved)?, multiply_adds, operations })
     }
 
     fn value(&self, value: Value) -> Option<&[u64]> {

@@ -23,7 +23,7 @@ use crate::serde_defaults::{is_default, is_number, number};
 use crate::spec::{DataSpec, SpecError, require};
 
 pub use base::{FrozenTensor, GraphBase};
-pub use limits::Effort;
+pub use limits::RecordCost;
 pub use step::*;
 pub use target::Target;
 
@@ -194,22 +194,23 @@ impl Family for Graph {
     }
 
     fn memory(&self, _: &DataSpec) -> Memory {
-        let [trained, fixed] = self.efforts();
+        let [trained, fixed] = self.record_costs();
         let numbers = trained.numbers.saturating_mul(self.microbatch.into());
         // The frozen part runs one record at a time without gradients. A microbatch holds each record's inputs and
         // cached values.
-        let kept = self.cached_bytes();
-        let read = match &self.base {
+        let cached_bytes = self.cached_bytes();
+        let input_bytes = match &self.base {
             Some(_) => self.input_len().unwrap_or(u64::MAX).saturating_mul(4),
             None => 0,
         };
-        let entering = kept.saturating_add(read).saturating_mul(self.microbatch.into());
-        let once = fixed.numbers.saturating_mul(4).saturating_add(entering);
+        let microbatch_input_bytes =
+            cached_bytes.saturating_add(input_bytes).saturating_mul(self.microbatch.into());
+        let fixed_bytes = fixed.numbers.saturating_mul(4).saturating_add(microbatch_input_bytes);
         Memory {
-            microbatch: Some(numbers.saturating_mul(BYTES_PER_NUMBER).saturating_add(once)),
+            microbatch: Some(numbers.saturating_mul(BYTES_PER_NUMBER).saturating_add(fixed_bytes)),
             // Loading the file holds two copies of each tensor.
             frozen: self.base_bytes().saturating_mul(2),
-            cached_per_record: kept,
+            cached_per_record: cached_bytes,
         }
     }
 

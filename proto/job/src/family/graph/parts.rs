@@ -23,52 +23,52 @@ const MAX_INITIAL: f64 = 1e30;
 impl Graph {
     /// Checks inputs and tensors.
     pub(super) fn check_parts(&self) -> Result<(), SpecError> {
-        let mut found = Mistakes::default();
+        let mut mistakes = Mistakes::default();
         for (number, input) in self.inputs.iter().enumerate() {
             if let Some(problem) = input.problem() {
-                found.report("model.inputs", format!("value {number}: {problem}"));
+                mistakes.report("model.inputs", format!("value {number}: {problem}"));
             }
         }
         let mut names = BTreeSet::new();
         for tensor in &self.tensors {
             let named = [&tensor.name].into_iter().chain(&tensor.also);
-            if !named.clone().all(|name| found.check(check_name(name))) {
+            if !named.clone().all(|name| mistakes.check(check_name(name))) {
                 continue;
             }
             for name in named.filter(|name| !names.insert(*name)) {
-                found.report("model.tensors", format!("{name:?} is listed twice"));
+                mistakes.report("model.tensors", format!("{name:?} is listed twice"));
             }
             if !tensor.has_valid_initial() {
                 let problem = format!(
                     "{:?}: `initial` is between 0 and {MAX_INITIAL:e}, of `fill` also below 0",
                     tensor.name
                 );
-                found.report("model.tensors", problem);
+                mistakes.report("model.tensors", problem);
             }
             if let Some(from) = &tensor.base {
-                found.check(check_name(from));
+                mistakes.check(check_name(from));
                 let problem = "is missing: a tensor takes its initial weights from this file";
-                found.require(self.base.is_some(), "model.base", problem);
+                mistakes.require(self.base.is_some(), "model.base", problem);
             }
         }
         for tensor in self.base.iter().flat_map(|base| &base.frozen) {
             let named = [Some(&tensor.name), tensor.from.as_ref()];
-            if named.into_iter().flatten().all(|name| found.check(check_name(name)))
+            if named.into_iter().flatten().all(|name| mistakes.check(check_name(name)))
                 && !names.insert(&tensor.name)
             {
-                found.report("model.base.frozen", format!("{:?} is listed twice", tensor.name));
+                mistakes.report("model.base.frozen", format!("{:?} is listed twice", tensor.name));
             }
         }
         let normal = |tensor: &&GraphTensor| matches!(tensor.initial, GraphInitial::Normal(_));
-        let drawn = self.tensors.iter().filter(normal);
-        let drawn = drawn.map(|tensor| tensor.parameters().unwrap_or(u64::MAX));
-        let drawn = drawn.fold(0, u64::saturating_add);
+        let normal_values = self.tensors.iter().filter(normal);
+        let normal_values = normal_values.map(|tensor| tensor.parameters().unwrap_or(u64::MAX));
+        let normal_values = normal_values.fold(0, u64::saturating_add);
         let problem = format!(
-            "{drawn} values are initialised as `normal`, at most {MAX_NORMAL} are allowed: initialise the largest \
+            "{normal_values} values are initialised as `normal`, at most {MAX_NORMAL} are allowed: initialise the largest \
              tensors as `uniform`"
         );
-        found.require(drawn <= MAX_NORMAL, "model.tensors", &problem);
-        found.into_result()
+        mistakes.require(normal_values <= MAX_NORMAL, "model.tensors", &problem);
+        mistakes.into_result()
     }
 }
 

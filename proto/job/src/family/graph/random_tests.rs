@@ -62,7 +62,7 @@ fn numbers_of(json: &mut Json) -> Vec<&mut Json> {
 }
 
 #[test]
-fn a_step_of_every_kind_fits() {
+fn network_with_every_step_kind_validates() {
     let network = every_step();
     network.validate().unwrap();
     assert_eq!(network.shapes().unwrap().last().unwrap(), &[1, 9]);
@@ -93,7 +93,7 @@ proptest! {
             *numbers[at] = json!(to);
         }
         let network: Graph = serde_json::from_value(json).unwrap();
-        let (valid, effort) = (network.validate().is_ok(), network.efforts()[0]);
+        let (valid, effort) = (network.validate().is_ok(), network.record_costs()[0]);
         let Ok(shapes) = network.shapes() else {
             prop_assert!(!valid && effort.numbers == u64::MAX);
             return Ok(());

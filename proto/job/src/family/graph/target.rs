@@ -29,7 +29,7 @@ impl Graph {
         &self,
         target: Target,
         data: &DataSpec,
-        answer: &[u64],
+        output_shape: &[u64],
     ) -> Result<(), SpecError> {
         let width = data.input_width() as u64;
         let wanted = match target {
@@ -43,11 +43,11 @@ impl Graph {
                 width.saturating_sub(read)
             }
         };
-        if element_count(answer) == Some(wanted) {
+        if element_count(output_shape) == Some(wanted) {
             return Ok(());
         }
         let problem = format!(
-            "the last step gives {answer:?}, but the output must have one number per target, in any shape: {wanted}"
+            "the last step gives {output_shape:?}, but the output must have one number per target, in any shape: {wanted}"
         );
         Err(SpecError::new("model.steps", problem))
     }

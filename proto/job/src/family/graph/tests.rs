@@ -110,14 +110,14 @@ fn usual_networks_have_the_shapes_of_pytorch() {
 
 #[test]
 fn a_network_has_to_fit_the_data() {
-    let says = |text: &str, from: &str, to: &str, wanted: &str| {
+    let assert_message = |text: &str, from: &str, to: &str, wanted: &str| {
         let error = refused(text, from, to);
         assert!(error.contains(wanted), "{wanted}\n{error}");
     };
     let taken = "they take 784 numbers of a record, the data have 783";
-    says(DIGITS, "count = 784", "count = 783", taken);
-    let answer = "gives [1, 10], but the output must be [1, 9]: one for each class";
-    says(DIGITS, "\"8\", \"9\"]", "\"8\"]", answer);
+    assert_message(DIGITS, "count = 784", "count = 783", taken);
+    let output_error = "gives [1, 10], but the output must be [1, 9]: one for each class";
+    assert_message(DIGITS, "\"8\", \"9\"]", "\"8\"]", output_error);
     let pixels = |count: u32| {
         format!(
             "features = [{{ kind = \"block\", prefix = \"p\", count = {count}, min = 0, max = 255 }}]"
@@ -129,78 +129,84 @@ fn a_network_has_to_fit_the_data() {
         )
     };
     let tokens = "value 0: a text gives tokens: kind = \"token\"";
-    says(DIGITS, &pixels(784), &text("t", 784), tokens);
+    assert_message(DIGITS, &pixels(784), &text("t", 784), tokens);
     let no_text = "value 0: tokens are those of a text, and there is no [data.text]";
-    says(TEXT, &text("message", 20), &pixels(20), no_text);
+    assert_message(TEXT, &text("message", 20), &pixels(20), no_text);
     let rows = "step 1 (embedding): its table has 255 rows, 256 are needed";
-    says(TEXT, "[256, 8]", "[255, 8]", rows);
+    assert_message(TEXT, "[256, 8]", "[255, 8]", rows);
     let label = "label = { column = \"complaint\", positive = \"yes\", negative = \"no\" }\n";
-    says(TEXT, label, "", "data.label: is missing: a custom network needs a label");
+    assert_message(TEXT, label, "", "data.label: is missing: a custom network needs a label");
     let block = "value 0 stands for 8 rows of a table, and code0 is read there: needs a feature";
-    says(TABLE, "max = 7 }", "max = 8 }", block);
-    says(TABLE, "count = 8 }", "count = 9 }", "its table has 8 rows, 9 are needed");
+    assert_message(TABLE, "max = 7 }", "max = 8 }", block);
+    assert_message(TABLE, "count = 8 }", "count = 9 }", "its table has 8 rows, 9 are needed");
     let count = "value 0: `count` must be the number of rows in its embedding table, 2 to 1048576";
-    says(TABLE, ", count = 8 }", " }", count);
+    assert_message(TABLE, ", count = 8 }", " }", count);
     let other = "`count` is for the kind \"index\": leave it out";
-    says(TABLE, "[1, 5] }", "[1, 5], count = 8 }", other);
+    assert_message(TABLE, "[1, 5] }", "[1, 5], count = 8 }", other);
 }
 
 #[test]
-fn numbers_are_learned_where_there_is_no_label() {
+fn numeric_targets_replace_the_label_and_are_validated() {
     let (job, network) = forecast();
     assert!(job.data.learns_numbers() && !job.data.has_label() && !job.data.is_language_model());
     assert_eq!((job.data.input_width(), job.data.output_width()), (10, 0));
     assert_eq!((network.input_len(), job.model.parameters(10, 0)), (Some(7), Some(24)));
-    let read_all = FORECAST
+    let autoencoder = FORECAST
         .replace("\"features\"", "\"inputs\"")
         .replace("shape = [1, 7]", "shape = [1, 10]")
         .replace("shape = [3, 7]", "shape = [10, 10]")
         .replace("shape = [3]", "shape = [10]");
-    assert_eq!(sample(&read_all).1.target, Some(Target::Inputs));
-    // In any shape.
-    let apart = ", bias = \"b\" }, { op = \"reshape\", x = 1, to = [1, 5, 2] }]";
-    sample(&read_all.replace(", bias = \"b\" }]", apart));
+    assert_eq!(sample(&autoencoder).1.target, Some(Target::Inputs));
+    // The output may have any shape with the right number of elements.
+    let with_reshape = ", bias = \"b\" }, { op = \"reshape\", x = 1, to = [1, 5, 2] }]";
+    sample(&autoencoder.replace(", bias = \"b\" }]", with_reshape));
     let category = "{ kind = \"category\", column = \"cost\", values = [\"low\"] }";
     let cost = "{ kind = \"numeric\", column = \"cost\", min = 0, max = 1000 }";
-    sample(&read_all.replace(cost, category));
+    sample(&autoencoder.replace(cost, category));
 
-    let says = |text: &str, from: &str, to: &str, wanted: &str| {
+    let assert_message = |text: &str, from: &str, to: &str, wanted: &str| {
         let error = refused(text, from, to);
         assert!(error.contains(wanted), "{wanted}\n{error}");
     };
-    says(
+    assert_message(
         FORECAST,
         cost,
         category,
         "data.features: cost is a category, which cannot be a regression target",
     );
     let missing = "data.label: is missing: specify the column to predict; for numbers there is `model.target`";
-    says(FORECAST, "target = \"features\"\n", "", missing);
+    assert_message(FORECAST, "target = \"features\"\n", "", missing);
     let label = "[data]\nlabel = { column = \"y\", positive = \"1\", negative = \"0\" }";
-    says(FORECAST, "[data]", label, "data.label: cannot be combined with `model.target`");
+    assert_message(FORECAST, "[data]", label, "data.label: cannot be combined with `model.target`");
     let times = "intervals = [1.0]\ninputs";
-    says(FORECAST, "inputs", times, "model.target: cannot be combined with `intervals`");
-    let answer = "gives [1, 3], but the output must have one number per target, in any shape: 4";
+    assert_message(FORECAST, "inputs", times, "model.target: cannot be combined with `intervals`");
+    let output_error =
+        "gives [1, 3], but the output must have one number per target, in any shape: 4";
     let narrow = FORECAST.replace("shape = [3, 7]", "shape = [3, 6]");
-    says(&narrow, "[1, 7]", "[1, 6]", answer);
+    assert_message(&narrow, "[1, 7]", "[1, 6]", output_error);
     let wide = FORECAST.replace("shape = [3, 7]", "shape = [3, 10]");
-    says(
+    assert_message(
         &wide,
         "[1, 7]",
         "[1, 10]",
         "the remaining features are the targets, and at least one is needed",
     );
     let evaluation = "[evaluation]\nbins = 4\n\n[training]";
-    says(FORECAST, "[training]", evaluation, "evaluation.bins: numeric targets are evaluated");
+    assert_message(
+        FORECAST,
+        "[training]",
+        evaluation,
+        "evaluation.bins: numeric targets are evaluated",
+    );
     let groups = "[[data.groups]]\ncolumn = \"sex\"\nvalues = [\"f\", \"m\"]\n\n[evaluation]\n\n[fairness]\n\
                   gate = [{ metric = \"accuracy\", by = \"sex\", difference = 0.1 }]\n\n[training]";
-    says(FORECAST, "[training]", groups, "fairness: needs a label of two values");
+    assert_message(FORECAST, "[training]", groups, "fairness: needs a label of two values");
     let text = "text = { column = \"t\", context = 10, tokenizer = { kind = \"bytes\" } }\n";
     let features =
         &FORECAST[FORECAST.find("features = [").unwrap()..FORECAST.find("\n[model]").unwrap()];
-    says(FORECAST, features, text, "model.target: is for numbers, and tokens cannot");
+    assert_message(FORECAST, features, text, "model.target: is for numbers, and tokens cannot");
     let rows = "shape = [1, 10], kind = \"index\", count = 8";
-    let looked_up = read_all.replace(
+    let looked_up = autoencoder.replace(
         "op = \"linear\", x = 0, weight = \"w\", bias = \"b\"",
         "op = \"embedding\", x = 0, weight = \"w\"",
     );
@@ -208,7 +214,7 @@ fn numbers_are_learned_where_there_is_no_label() {
         looked_up.replace("  { name = \"b\", shape = [10], initial = { fill = 0.0 } },\n", "");
     let codes = "features = [{ kind = \"block\", prefix = \"c\", count = 10, min = 0, max = 7 }]\n";
     let looked_up = looked_up.replace(features, codes);
-    says(
+    assert_message(
         &looked_up,
         "shape = [1, 10]",
         rows,
@@ -217,7 +223,7 @@ fn numbers_are_learned_where_there_is_no_label() {
 }
 
 #[test]
-fn what_is_learned_belongs_to_a_networks_name() {
+fn target_is_part_of_the_network_hash_and_description() {
     let (_, forecast) = forecast();
     let plain = Graph { target: None, ..forecast.clone() };
     assert_ne!(plain.hash(), forecast.hash());
@@ -252,22 +258,26 @@ fn times_to_an_event_need_their_intervals() {
 }
 
 #[test]
-fn names_and_first_values_of_tensors_are_checked() {
-    let says = |from: &str, to: &str, wanted: &str| {
+fn tensor_names_and_initialisation_are_validated() {
+    let assert_message = |from: &str, to: &str, wanted: &str| {
         let error = refused(DIGITS, from, to);
         assert!(error.contains(wanted), "{wanted}\n{error}");
     };
     let first = "name = \"body.0.weight\"";
-    says(first, "name = \"\"", "\"\" is not a valid tensor name");
-    says(first, "name = \"__metadata__\"", "is not a valid tensor name");
-    says(first, "name = \"a\\u001bb\"", "at most 256 printable characters on one line");
-    says(first, "name = \"body.0.bias\"", "\"body.0.bias\" is listed twice");
-    says(first, &format!("{first}, also = [\"body.0.bias\"]"), "\"body.0.bias\" is listed twice");
+    assert_message(first, "name = \"\"", "\"\" is not a valid tensor name");
+    assert_message(first, "name = \"__metadata__\"", "is not a valid tensor name");
+    assert_message(first, "name = \"a\\u001bb\"", "at most 256 printable characters on one line");
+    assert_message(first, "name = \"body.0.bias\"", "\"body.0.bias\" is listed twice");
+    assert_message(
+        first,
+        &format!("{first}, also = [\"body.0.bias\"]"),
+        "\"body.0.bias\" is listed twice",
+    );
     let initial = "\"body.0.weight\": `initial` is between 0 and 1e30, of `fill` also below 0";
-    says("{ uniform = 0.3333 }", "{ uniform = -1.0 }", initial);
-    says("{ uniform = 0.3333 }", "{ normal = inf }", "normal: must be a finite number");
-    says("{ uniform = 0.3333 }", "{ fill = nan }", "fill: must be a finite number");
-    says(
+    assert_message("{ uniform = 0.3333 }", "{ uniform = -1.0 }", initial);
+    assert_message("{ uniform = 0.3333 }", "{ normal = inf }", "normal: must be a finite number");
+    assert_message("{ uniform = 0.3333 }", "{ fill = nan }", "fill: must be a finite number");
+    assert_message(
         "inputs = [",
         "microbatch = 257\ninputs = [",
         "model.microbatch: 257: must be between 1 and",
@@ -275,7 +285,7 @@ fn names_and_first_values_of_tensors_are_checked() {
 }
 
 #[test]
-fn every_limit_holds() {
+fn network_size_limits_are_enforced() {
     let refused = |network: Graph| network.validate().unwrap_err().to_string();
     let (_, digits) = sample(DIGITS);
     let many = Graph { inputs: vec![digits.inputs[0].clone(); 257], ..digits.clone() };
@@ -312,7 +322,7 @@ fn memory_and_time_follow_from_the_steps() {
     let numbers = 784 + 3 * wide + 32 * 14 * 14 + 3 * narrow + 64 + 2 * 64 + 10 + windows;
     let pools = 32 * 14 * 14 * 4 + 64 * 16 * 16;
     let multiply_adds = wide * 9 + narrow * 32 * 9 + 640 + pools;
-    assert_eq!(digits.efforts()[0], Effort { numbers, multiply_adds, operations: 11 });
+    assert_eq!(digits.record_costs()[0], RecordCost { numbers, multiply_adds, operations: 11 });
     let memory = job.model.family().memory(&job.data).microbatch;
     assert_eq!(memory, Some(4 * 4 * 32 * numbers));
 
@@ -320,7 +330,10 @@ fn memory_and_time_follow_from_the_steps() {
     // Four gates beside each state.
     let numbers = 20 + 20 * 8 + 5 * 20 * 16 + 16 + 16 + 1;
     let multiply_adds = 20 * 64 * (8 + 16) + 16;
-    assert_eq!(text.efforts()[0], Effort { numbers, multiply_adds, operations: 20 * 16 + 4 });
+    assert_eq!(
+        text.record_costs()[0],
+        RecordCost { numbers, multiply_adds, operations: 20 * 16 + 4 }
+    );
 
     let inputs = json!([{ "shape": [1, 2, 7, 4] }, { "shape": [1, 2, 9, 4] }]);
     let steps = json!([
@@ -331,18 +344,18 @@ fn memory_and_time_follow_from_the_steps() {
     let scores = 2 * 7 * 9;
     let numbers = 2 * 7 * 4 + 2 * 9 * 4 + scores + 2 * 7 * 4 + 3 * 8 * 5 + 7 * 4 * 12 / 2;
     let multiply_adds = scores * 8 + 2 * 7 * 4 * 12;
-    assert_eq!(network.efforts()[0], Effort { numbers, multiply_adds, operations: 2 });
+    assert_eq!(network.record_costs()[0], RecordCost { numbers, multiply_adds, operations: 2 });
     let broken = Graph { steps: Vec::new(), ..network };
-    assert_eq!(broken.efforts()[0].multiply_adds, u64::MAX);
+    assert_eq!(broken.record_costs()[0].multiply_adds, u64::MAX);
 }
 
 /// Stewards rely on the cost estimate, so every step must count.
 #[test]
-fn steps_without_tensors_take_time_too() {
+fn pooling_counts_towards_the_compute_estimate() {
     let pool = |how: Json| {
         let mut pool = json!({ "op": "pool", "x": 0, "f": "mean" });
         pool.as_object_mut().unwrap().extend(how.as_object().unwrap().clone());
-        network(json!([{ "shape": [1, 3, 900, 900] }]), &[], json!([pool])).efforts()[0]
+        network(json!([{ "shape": [1, 3, 900, 900] }]), &[], json!([pool])).record_costs()[0]
     };
     let moving = pool(json!({ "size": [401, 401], "stride": [1, 1] }));
     assert_eq!(moving.multiply_adds, 3 * 500 * 500 * 401 * 401);
@@ -352,13 +365,13 @@ fn steps_without_tensors_take_time_too() {
 }
 
 #[test]
-fn a_hash_names_what_is_computed_and_what_it_begins_with() {
-    let of = |from: &str, to: &str| sample(&DIGITS.replacen(from, to, 1)).1.hash();
+fn network_hash_covers_steps_and_initialisation() {
+    let hash_with = |from: &str, to: &str| sample(&DIGITS.replacen(from, to, 1)).1.hash();
     let digits = sample(DIGITS).1;
     let hash = digits.hash();
     assert_eq!(hash.len(), 64);
     for (from, to) in [("inputs = [", "microbatch = 8\ninputs = ["), ("seed = 1", "seed = 2")] {
-        assert_eq!(of(from, to), hash, "{to}");
+        assert_eq!(hash_with(from, to), hash, "{to}");
     }
     for (from, to) in [
         ("f = \"relu\"", "f = \"gelu\""),
@@ -367,7 +380,7 @@ fn a_hash_names_what_is_computed_and_what_it_begins_with() {
         ("{ uniform = 0.3333 }", "{ uniform = 0.5 }"),
         ("{ uniform = 0.3333 }", "{ fill = 0.3333 }"),
     ] {
-        assert_ne!(of(from, to), hash, "{to}");
+        assert_ne!(hash_with(from, to), hash, "{to}");
     }
     let renamed = DIGITS.replace("body.10", "head");
     assert_ne!(sample(&renamed).1.hash(), hash);
@@ -375,11 +388,11 @@ fn a_hash_names_what_is_computed_and_what_it_begins_with() {
     let kinds = "a network of the researcher's own: 2 convolutions, 2 norms, 2 poolings, 1 linear map; \
                  functions: relu, dropout; graph ";
     assert_eq!(words, format!("{kinds}{hash}"));
-    let says = |step: Json, wanted: &str| {
+    let assert_message = |step: Json, wanted: &str| {
         let words = network(json!([{ "shape": [1, 2] }]), &[], json!([step])).describe(1);
         assert!(words.contains(&format!("own: {wanted}; graph")), "{words}");
     };
-    says(json!({ "op": "constant", "shape": [1], "values": [1] }), "1 constant");
-    says(json!({ "op": "combine", "x": 0, "f": "lt", "number": 0.5 }), "functions: lt");
-    says(json!({ "op": "reshape", "x": 0, "to": [2] }), "nothing is computed");
+    assert_message(json!({ "op": "constant", "shape": [1], "values": [1] }), "1 constant");
+    assert_message(json!({ "op": "combine", "x": 0, "f": "lt", "number": 0.5 }), "functions: lt");
+    assert_message(json!({ "op": "reshape", "x": 0, "to": [2] }), "nothing is computed");
 }

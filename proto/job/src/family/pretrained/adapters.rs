@@ -24,10 +24,10 @@ pub struct AdaptedMap {
 impl DecoderNetwork {
     /// Returns the layers of a block that the targets select, without duplicates and in forward order.
     pub fn adapted_layers(&self, block: u32, targets: &[LoraTarget]) -> Vec<AdaptedMap> {
-        let [width, hidden, heads, shared, head_width] =
+        let [width, hidden, heads, key_value_heads, head_width] =
             [self.width, self.hidden, self.heads, self.key_value_heads, self.head_width]
                 .map(|size| size as usize);
-        let (queries, keys) = (heads * head_width, shared * head_width);
+        let (queries, keys) = (heads * head_width, key_value_heads * head_width);
         let maps = match self.kind {
             // Query, key and value are one fused layer.
             DecoderKind::Gpt2 => vec![
@@ -78,12 +78,12 @@ impl DecoderNetwork {
 
 /// Counts the adapter parameters; `None` on overflow.
 pub(super) fn parameters(network: &DecoderNetwork, lora: &LoraSpec) -> Option<u64> {
-    let sides = network
+    let widths = network
         .adapted_layers(0, &lora.targets)
         .into_iter()
         .map(|map| (map.inputs + map.outputs) as u64);
-    let of_block = u64::from(lora.rank).checked_mul(sides.sum())?;
-    of_block.checked_mul(lora.blocks(network.layers).len() as u64)
+    let per_block = u64::from(lora.rank).checked_mul(widths.sum())?;
+    per_block.checked_mul(lora.blocks(network.layers).len() as u64)
 }
 
 /// Lays out the adapters. They start with zero output (Hu et al. 2022, section 4.1), so training starts from the

@@ -150,16 +150,16 @@ pub(super) fn check_files(
     revision: Option<&str>,
     licence: Option<&str>,
 ) -> Result<(), SpecError> {
-    let is_whole =
+    let is_complete =
         files.iter().any(PublicFile::is_weights) && files.iter().any(PublicFile::is_config);
     let problem = format!("needs config.json and weights, at most {MAX_FILES} files in all");
-    require(is_whole && files.len() <= MAX_FILES, "model.resolved", problem)?;
+    require(is_complete && files.len() <= MAX_FILES, "model.resolved", problem)?;
     check_model_origin("model.resolved", "", revision, licence)?;
     for file in files {
-        let is_once = files.iter().filter(|other| other.name == file.name).count() == 1;
+        let is_unique = files.iter().filter(|other| other.name == file.name).count() == 1;
         let problem =
             format!("{:?} is neither config.json nor weights, or is listed twice", file.name);
-        require((file.is_config() || file.is_weights()) && is_once, "model.resolved", problem)?;
+        require((file.is_config() || file.is_weights()) && is_unique, "model.resolved", problem)?;
         file.check("model.resolved.files")?;
     }
     Ok(())
@@ -184,18 +184,19 @@ impl Family for Pretrained {
     }
 
     fn validate(&self) -> Result<(), SpecError> {
-        let mut found = Mistakes::default();
-        found.check(check_line("model.base", &self.base, 256));
-        if found.check(self.resolved.check()) {
-            found.check(self.lora.validate(self.resolved.network.layers));
+        let mut mistakes = Mistakes::default();
+        mistakes.check(check_line("model.base", &self.base, 256));
+        if mistakes.check(self.resolved.check()) {
+            mistakes.check(self.lora.validate(self.resolved.network.layers));
             let problem = "0 leaves nothing to train";
-            found.require(self.lora.layers != Some(0), "model.lora.layers", problem);
+            mistakes.require(self.lora.layers != Some(0), "model.lora.layers", problem);
             let targets = self.resolved.network.check_targets(&self.lora.targets);
-            found.check(targets.map_err(|problem| SpecError::new("model.lora.targets", problem)));
+            mistakes
+                .check(targets.map_err(|problem| SpecError::new("model.lora.targets", problem)));
         }
-        let is_few = self.microbatch.is_none_or(|rows| (1..=256).contains(&rows));
-        found.require(is_few, "model.microbatch", "between 1 and 256");
-        found.into_result()
+        let is_in_range = self.microbatch.is_none_or(|rows| (1..=256).contains(&rows));
+        mistakes.require(is_in_range, "model.microbatch", "between 1 and 256");
+        mistakes.into_result()
     }
 
     fn validate_for(&self, data: &DataSpec) -> Result<(), SpecError> {

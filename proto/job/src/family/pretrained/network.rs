@@ -158,7 +158,7 @@ impl DecoderNetwork {
     /// Returns the approximate number of parameters.
     pub fn parameter_count(&self) -> u64 {
         let Self { layers, width, heads, key_value_heads, head_width, hidden, .. } = *self;
-        let [layers, width, heads, shared, own, hidden, vocabulary, positions] = [
+        let [layers, width, heads, kv_heads, head_size, hidden, vocabulary, positions] = [
             layers,
             width,
             heads,
@@ -169,18 +169,20 @@ impl DecoderNetwork {
             self.positions,
         ]
         .map(u64::from);
-        let (attention, maps) = (
-            2 * width * own * (heads + shared),
+        let (attention, feed_forward_layers) = (
+            2 * width * head_size * (heads + kv_heads),
             match self.kind {
                 DecoderKind::Gpt2 => 2,
                 DecoderKind::Llama => 3,
             },
         );
         // Biases and normalisation weights are about a thousandth of the total.
-        let block = attention + maps * width * hidden + 8 * width + 2 * hidden;
-        let learned = if self.rotary_base.is_none() { positions } else { 0 };
-        let tables = if self.tied { 1 } else { 2 };
-        layers.saturating_mul(block).saturating_add(width * (tables * vocabulary + learned))
+        let block = attention + feed_forward_layers * width * hidden + 8 * width + 2 * hidden;
+        let learned_positions = if self.rotary_base.is_none() { positions } else { 0 };
+        let embedding_tables = if self.tied { 1 } else { 2 };
+        layers
+            .saturating_mul(block)
+            .saturating_add(width * (embedding_tables * vocabulary + learned_positions))
     }
 }
 
@@ -314,7 +316,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn files_of_every_age_are_read_and_what_is_not_known_is_named() {
+    fn old_and_new_configs_parse_and_unsupported_settings_are_named() {
         let gpt2 = json!({"model_type": "gpt2", "n_embd": 768, "n_head": 12, "n_layer": 6, "n_positions": 1024,
             "vocab_size": 50257, "layer_norm_epsilon": 1e-5, "activation_function": "gelu_new", "n_inner": null});
         let found = DecoderNetwork::from_config(&gpt2).unwrap();
@@ -338,7 +340,7 @@ mod tests {
             with("rope_parameters", json!({"rope_theta": 5e5, "rope_type": "default"})).unwrap();
         assert_eq!((newer.rotary_base, newer.rotary_scaling), (Some(5e5), None));
         assert_eq!(with("sliding_window", json!(4096)).unwrap().positions, 4096);
-        for (field, value, said) in [
+        for (field, value, expected) in [
             ("model_type", json!("mamba"), "mamba"),
             ("hidden_act", json!("relu"), "hidden_act is \"relu\""),
             ("num_attention_heads", json!(10), "10 heads share 3"),
@@ -347,7 +349,7 @@ mod tests {
             ("hidden_size", Value::Null, "hidden_size is missing"),
         ] {
             let refused = with(field, value).unwrap_err();
-            assert!(refused.contains(said), "{refused}");
+            assert!(refused.contains(expected), "{refused}");
         }
     }
 }

@@ -105,7 +105,7 @@ fn is_plain(name: &str) -> bool {
 }
 
 impl Architecture {
-    /// The maps that these adapters are on.
+    /// Returns the linear layers that the LoRA settings select.
     pub(super) fn select_maps(&self, lora: &LoraSpec) -> Vec<AdaptedMap> {
         let (blocks, wants_all) =
             (lora.blocks(self.layers), lora.targets.len() == LoraTarget::ALL.len());

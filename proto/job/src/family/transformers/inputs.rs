@@ -60,20 +60,20 @@ pub(super) fn check(model: &Transformers, data: &DataSpec) -> Result<(), SpecErr
 
 fn check_tokens(model: &Transformers, text: &TextSpec) -> Result<(), SpecError> {
     let (architecture, alphabet) = (&model.resolved.architecture, &model.resolved.alphabet);
-    let most = architecture.positions.saturating_sub(if alphabet.is_some() { 2 } else { 0 });
-    let problem = format!("{}: the base reads {most} tokens at most", text.context);
-    require(text.context <= most, "data.text.context", problem)?;
-    let (tokens, known) = (text.tokenizer.vocabulary(), architecture.vocabulary);
+    let max_context = architecture.positions.saturating_sub(if alphabet.is_some() { 2 } else { 0 });
+    let problem = format!("{}: the base reads {max_context} tokens at most", text.context);
+    require(text.context <= max_context, "data.text.context", problem)?;
+    let (tokens, base_vocabulary) = (text.tokenizer.vocabulary(), architecture.vocabulary);
     let Some(alphabet) = alphabet else {
-        let problem = format!("{tokens} tokens, the base has embeddings for {known}");
-        return require(tokens <= known, "data.text.tokenizer.vocabulary", problem);
+        let problem = format!("{tokens} tokens, the base has embeddings for {base_vocabulary}");
+        return require(tokens <= base_vocabulary, "data.text.tokenizer.vocabulary", problem);
     };
     let mut numbers = alphabet.tokens.iter().map(|token| i64::from(*token));
     let fits = matches!(text.tokenizer, TokenizerSpec::Characters { .. })
         && model.task() == Task::TextClassification
         && alphabet.tokens.len() == tokens as usize
-        && alphabet.first.max(alphabet.last) < known
-        && numbers.all(|token| (-1..i64::from(known)).contains(&token));
+        && alphabet.first.max(alphabet.last) < base_vocabulary
+        && numbers.all(|token| (-1..i64::from(base_vocabulary)).contains(&token));
     let problem = "does not fit the job's characters or the base: pin the original job again";
     require(fits, "model.resolved.alphabet", problem)
 }

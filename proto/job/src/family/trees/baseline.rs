@@ -14,23 +14,25 @@ pub(super) const INITIAL_HAZARD: f32 = 0.1;
 /// number of records last observed at each end point, starting at time 0, followed by the events per interval. `noise`
 /// is the standard deviation of each value.
 pub(super) fn estimate(sums: &[f64], noise: f64, baseline: &mut [f32]) -> f32 {
-    let (seen, events) = sums.split_at(baseline.len() + 1);
+    let (last_observed, events) = sums.split_at(baseline.len() + 1);
     // A record last observed at or after an end point was at risk throughout the preceding interval.
-    let mut followed: Vec<f64> = seen.iter().skip(1).rev().fold(Vec::new(), |mut sums, seen| {
-        sums.push(sums.last().copied().unwrap_or(0.0) + seen);
-        sums
-    });
-    followed.reverse();
-    let [records, all, time] = [seen, events, &followed[..]].map(|sums| sums.iter().sum::<f64>());
+    let mut at_risk: Vec<f64> =
+        last_observed.iter().skip(1).rev().fold(Vec::new(), |mut sums, last_observed| {
+            sums.push(sums.last().copied().unwrap_or(0.0) + last_observed);
+            sums
+        });
+    at_risk.reverse();
+    let [records, total_events, time] =
+        [last_observed, events, &at_risk[..]].map(|sums| sums.iter().sum::<f64>());
     let min_events = MIN_SHARE * records.max(1.0);
-    let rate = all.max(min_events) / time.max(records.max(1.0));
+    let rate = total_events.max(min_events) / time.max(records.max(1.0));
     // Shrink towards the overall rate if records are few or the noise is large.
     let prior_weight = PRIOR.0 + PRIOR.1 * noise;
-    for (expected, (events, followed)) in baseline.iter_mut().zip(events.iter().zip(&followed)) {
+    for (expected, (events, at_risk)) in baseline.iter_mut().zip(events.iter().zip(&at_risk)) {
         *expected =
-            ((events.max(0.0) + rate * prior_weight) / (followed.max(0.0) + prior_weight)) as f32;
+            ((events.max(0.0) + rate * prior_weight) / (at_risk.max(0.0) + prior_weight)) as f32;
     }
-    (all.max(min_events) / records.max(1.0)).min(1.0) as f32
+    (total_events.max(min_events) / records.max(1.0)).min(1.0) as f32
 }
 
 #[cfg(test)]
@@ -38,12 +40,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_over_the_time_that_was_followed() {
+    fn baseline_hazard_is_events_divided_by_exposure() {
         let mut baseline = [0.0; 2];
         // Of 100,000 records 10,000 had the event at the end of the first interval, and 20,000 in the middle of the second.
-        let seen = [0.0, 10_000.0 + 10_000.0, 80_000.0];
+        let last_observed = [0.0, 10_000.0 + 10_000.0, 80_000.0];
         let events = [10_000.0, 20_000.0];
-        let share = estimate(&[&seen[..], &events].concat(), 0.0, &mut baseline);
+        let share = estimate(&[&last_observed[..], &events].concat(), 0.0, &mut baseline);
         assert!((share - 0.3).abs() < 1e-6);
         for (found, wanted) in baseline.iter().zip([0.1, 0.25]) {
             assert!((found - wanted).abs() < 1e-4, "{baseline:?}");
@@ -51,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_noise_does_a_baseline_is_positive() {
+    fn baseline_hazard_is_positive_under_any_noise() {
         for sums in [[-5.0; 5], [0.0; 5], [1e9, -1e9, 3.0, -4.0, 1e12]] {
             let mut baseline = [f32::NAN; 2];
             let share = estimate(&sums, 100.0, &mut baseline);

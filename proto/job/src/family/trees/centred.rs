@@ -8,7 +8,7 @@
 //! The sum is `[tree][feature][output]`, followed by the intercepts `[output]`. Only `+ - * / sqrt` on f64 in a fixed
 //! order.
 
-use super::contrasts::Contrast;
+use super::contrasts::LeafContrast;
 use super::forest::{Forest, Split};
 
 /// Share of the squared norm that the intercept takes.
@@ -33,12 +33,13 @@ impl CentredContrasts {
     #[must_use]
     pub fn new(forest: &Forest<'_>) -> Self {
         let shape = forest.shape();
-        let (contrasts, leaves) = (Contrast::for_depth(shape.depth()), shape.leaves());
+        let (contrasts, leaves) = (LeafContrast::for_depth(shape.depth()), shape.leaves());
         let splits: Vec<_> =
             (0..shape.candidate_count()).map(|tree| forest.candidate(tree)).collect();
         let mut features = Vec::with_capacity(splits.len() * leaves * contrasts.len());
         let mut expected_square = 0.0;
-        let weight = |c: &Contrast| if c.level().is_some() { 1.0 } else { forest.pair_weight() };
+        let weight =
+            |c: &LeafContrast| if c.level().is_some() { 1.0 } else { forest.pair_weight() };
         for tree in &splits {
             // Indexed by the bits of a leaf's number: the root is the highest.
             let shares: Vec<f64> = tree.iter().rev().map(|s| right_share(forest, s)).collect();
@@ -48,7 +49,7 @@ impl CentredContrasts {
             }
             for leaf in 0..leaves {
                 let level = |bit: usize| 2.0 * ((leaf >> bit & 1) as f64 - shares[bit]);
-                let feature = |c: &Contrast| weight(c) * c.bits().map(level).product::<f64>();
+                let feature = |c: &LeafContrast| weight(c) * c.bits().map(level).product::<f64>();
                 features.extend(contrasts.iter().map(feature));
             }
         }
@@ -80,8 +81,10 @@ impl CentredContrasts {
             let add = |sums: &mut [f64], feature: f64| {
                 sums.iter_mut().zip(gradients).for_each(|(sum, g)| *sum += feature * g);
             };
-            let own = trees[tree * per_tree..].chunks_exact_mut(outputs);
-            own.zip(self.features(tree, leaf)).for_each(|(sums, feature)| add(sums, *feature));
+            let tree_sums = trees[tree * per_tree..].chunks_exact_mut(outputs);
+            tree_sums
+                .zip(self.features(tree, leaf))
+                .for_each(|(sums, feature)| add(sums, *feature));
             // Every record is in exactly one leaf of the first tree.
             if tree == 0 {
                 add(intercepts, Self::intercept());
@@ -92,11 +95,14 @@ impl CentredContrasts {
 
     /// The transpose of [`Self::project`] for one tree: a step on the round's sum as leaf values, `[leaf][output]`.
     pub(super) fn leaf_values(&self, tree: usize, sums: &[f64], outputs: usize) -> Vec<f64> {
-        let (own, intercepts) = (&sums[tree * self.per_leaf * outputs..], sums.len() - outputs);
+        let (tree_sums, intercepts) =
+            (&sums[tree * self.per_leaf * outputs..], sums.len() - outputs);
         let value = |at: usize| {
             let (leaf, output) = (at / outputs, at % outputs);
-            let parts =
-                self.features(tree, leaf).iter().zip(own.iter().skip(output).step_by(outputs));
+            let parts = self
+                .features(tree, leaf)
+                .iter()
+                .zip(tree_sums.iter().skip(output).step_by(outputs));
             let intercept =
                 if tree == 0 { Self::intercept() * sums[intercepts + output] } else { 0.0 };
             parts.map(|(feature, sum)| feature * sum).sum::<f64>() + intercept

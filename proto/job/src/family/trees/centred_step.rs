@@ -5,7 +5,7 @@
 //! fixed order, so that every party has the same bits.
 
 use super::centred::CentredContrasts;
-use super::contrasts::Contrast;
+use super::contrasts::LeafContrast;
 use super::draw::{mean_excess, probabilities_from_evidence};
 use super::forest::{FEATURE_STATS_LEN, Forest, MOMENTUM, SPLIT_LEN};
 use super::grow::{ForestGrower, Step};
@@ -90,7 +90,7 @@ impl ForestGrower {
     /// gives them one sign, so it shows in their total much sooner than in their squares.
     fn record_trends(&self, parameters: &mut [f32], sums: &[f64], noise: f64) {
         let (depth, outputs) = (self.shape.depth(), self.shape.outputs());
-        let contrasts = Contrast::for_depth(depth);
+        let contrasts = LeafContrast::for_depth(depth);
         let trees = sums.chunks_exact(contrasts.len() * outputs).take(self.shape.candidate_count());
         for (number, tree) in trees.enumerate().filter(|_| noise > 0.0) {
             for (contrast, sums) in contrasts.iter().zip(tree.chunks_exact(outputs)) {
@@ -121,7 +121,7 @@ impl ForestGrower {
             mean_excess(statistics, outputs).max(excess / evaluations)
         };
         let evaluations: f32 = statistics.clone().map(|column| column[0]).sum();
-        let is_known = evaluations >= MIN_EVALUATIONS * self.trees.columns.len() as f32;
-        probabilities_from_evidence(statistics.zip(trends).map(evidence), is_known)
+        let has_enough_evidence = evaluations >= MIN_EVALUATIONS * self.trees.columns.len() as f32;
+        probabilities_from_evidence(statistics.zip(trends).map(evidence), has_enough_evidence)
     }
 }

@@ -12,51 +12,56 @@ const MAX_LEAVES: u64 = 1 << 18;
 /// All mistakes.
 pub(crate) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
     let (training, privacy) = (&spec.training, &spec.privacy);
-    let mut found = Mistakes::default();
+    let mut mistakes = Mistakes::default();
     let summed =
         if trees.method == Method::Greedy { 1 } else { Shape::new(trees, 1).candidate_count() };
     let leaves = (summed as u64) << trees.depth.min(MAX_DEPTH);
-    let few = leaves.saturating_mul(spec.data.output_width().max(1) as u64) <= MAX_LEAVES;
+    let is_valid = leaves.saturating_mul(spec.data.output_width().max(1) as u64) <= MAX_LEAVES;
     let too_many =
         "too many leaves a round for so many classes: fewer trees or levels, or family \"mlp\"";
-    found.require(few, "model.candidates", too_many);
+    mistakes.require(is_valid, "model.candidates", too_many);
     let grown = u64::from(training.rounds) * u64::from(trees.trees_per_round);
     if grown > trees.trees.into() {
         let (rounds, trees) = (training.rounds, trees.trees);
-        found.report("model.trees", format!("{trees}: {rounds} rounds add {grown}"));
+        mistakes.report("model.trees", format!("{trees}: {rounds} rounds add {grown}"));
     }
     let is_private = privacy.mode.is_private();
     let (field, drawn_are_added) = ("model.method", trees.candidates == trees.trees_per_round);
     match trees.method {
         Method::Random => {}
         Method::Centred => {
-            found.require(
+            mistakes.require(
                 is_private,
                 field,
                 "\"centred\" is for private modes: use \"greedy\" in mode \"none\"",
             );
         }
         Method::Greedy => {
-            found.require(
+            mistakes.require(
                 !is_private,
                 field,
                 "\"greedy\" needs exact sums: use \"centred\" in private modes",
             );
-            found.require(
+            mistakes.require(
                 trees.trees_per_round == 1,
                 "model.trees_per_round",
                 "must be 1 with method \"greedy\"",
             );
             let fits = trees.candidates as usize <= trees.columns.len();
-            found.require(fits, "model.candidates", "is more than the columns that the job reads");
+            mistakes.require(
+                fits,
+                "model.candidates",
+                "is more than the columns that the job reads",
+            );
         }
     }
-    let few = !is_private || trees.sum_kind() == SumKind::Histograms || drawn_are_added;
-    let chosen = "private modes add every drawn tree, because all share the noise: leave it out, or use mode \"none\"";
-    found.require(few, "model.candidates", chosen);
+    let is_valid = !is_private || trees.sum_kind() == SumKind::Histograms || drawn_are_added;
+    let candidates_problem = "private modes add every drawn tree, because all share the noise: leave it out, or use mode \"none\"";
+    mistakes.require(is_valid, "model.candidates", candidates_problem);
     let plain = training.optimiser == OptimiserKind::Sgd && training.momentum == 0.0;
-    let no_steps = "has no meaning with trees, whose leaves follow from the sums: leave it out";
-    for (field, fine) in [
+    let unsupported_problem =
+        "has no meaning with trees, whose leaves follow from the sums: leave it out";
+    for (field, is_unset) in [
         ("training.optimiser", plain),
         ("training.server", training.server.is_none()),
         ("training.local", training.local.is_none()),
@@ -64,10 +69,10 @@ pub(crate) fn check(spec: &JobSpec, trees: &Trees) -> Result<(), SpecError> {
         ("privacy.adaptive_clip", privacy.adaptive_clip.is_none()),
         ("privacy.compact", privacy.compact.is_none()),
     ] {
-        found.require(fine, field, no_steps);
+        mistakes.require(is_unset, field, unsupported_problem);
     }
-    let agencies = "\"silo\" protects updates from local training, which trees do not use: use \"record\" or \"person\", or another \
+    let silo_problem = "\"silo\" protects updates from local training, which trees do not use: use \"record\" or \"person\", or another \
      family";
-    found.require(privacy.mode != PrivacyMode::Silo, "privacy.mode", agencies);
-    found.into_result()
+    mistakes.require(privacy.mode != PrivacyMode::Silo, "privacy.mode", silo_problem);
+    mistakes.into_result()
 }

@@ -22,7 +22,7 @@ impl ForestGrower {
         step: &Step,
     ) -> Vec<(usize, Vec<f32>)> {
         let settings = SETTINGS_BY_SIZE.iter().find(|(below, ..)| information < *below);
-        let (_, levels, rate, prior) =
+        let (_, levels, rate, l2_penalty) =
             settings.copied().unwrap_or(SETTINGS_BY_SIZE[SETTINGS_BY_SIZE.len() - 1]);
         let rate =
             rate * f64::from(step.learning_rate) / self.shape.trees_per_round().max(1) as f64;
@@ -33,17 +33,17 @@ impl ForestGrower {
             for group in sums.chunks(merged_leaves * 2 * outputs) {
                 let total =
                     |at: usize| group.chunks_exact(2 * outputs).map(|leaf| leaf[at]).sum::<f64>();
-                let mut own = Vec::with_capacity(outputs);
+                let mut leaf_values = Vec::with_capacity(outputs);
                 for output in 0..outputs {
                     let (gradient, curvature) = (total(output), total(outputs + output));
-                    let denominator = curvature.max(0.0) + prior;
+                    let denominator = curvature.max(0.0) + l2_penalty;
                     gain += gradient * gradient / denominator;
-                    own.push(
+                    leaf_values.push(
                         (-rate * (gradient / denominator).clamp(-MAX_LEAF_VALUE, MAX_LEAF_VALUE))
                             as f32,
                     );
                 }
-                (0..merged_leaves).for_each(|_| values.extend_from_slice(&own));
+                (0..merged_leaves).for_each(|_| values.extend_from_slice(&leaf_values));
             }
             (gain, values)
         };

@@ -10,16 +10,17 @@ use super::MAX_DEPTH;
 /// Weight of two-level contrasts, which carry less signal than single-level ones.
 const PAIR_WEIGHT: f64 = std::f64::consts::FRAC_1_SQRT_2;
 
-/// A contrast that is summed.
+/// A signed combination of a tree's leaves (a Walsh basis vector), onto which a round projects the per-leaf gradient
+/// sums.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Contrast {
+pub struct LeafContrast {
     /// The levels, as bits of a leaf's number.
     levels: usize,
     /// The factor applied to every gradient.
     pub weight: f64,
 }
 
-impl Contrast {
+impl LeafContrast {
     /// Returns the summed contrasts for a tree of the given depth.
     #[must_use]
     pub fn for_depth(depth: usize) -> Vec<Self> {
@@ -55,8 +56,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn they_are_orthogonal_and_leave_out_the_mean() {
-        let all = Contrast::for_depth(4);
+    fn contrasts_are_orthogonal_and_sum_to_zero() {
+        let all = LeafContrast::for_depth(4);
         assert_eq!(all.len(), 10);
         for (i, a) in all.iter().enumerate() {
             assert_eq!((0..16).map(|leaf| a.sign(leaf)).sum::<f64>(), 0.0);

@@ -3,7 +3,7 @@
 //!
 //! Only `+ - * / sqrt` on f64 in a fixed order, so that every party has the same bits.
 
-use super::contrasts::Contrast;
+use super::contrasts::LeafContrast;
 use super::forest::{FEATURE_STATS_LEN, MOMENTUM};
 use super::grow::{ForestGrower, Step};
 
@@ -23,7 +23,7 @@ impl ForestGrower {
         information: f64,
         step: &Step,
     ) -> Vec<(usize, Vec<f32>)> {
-        let contrasts = Contrast::for_depth(self.shape.depth());
+        let contrasts = LeafContrast::for_depth(self.shape.depth());
         let (outputs, leaves) = (self.shape.outputs(), self.shape.leaves());
         let norm = self.trees.squared_norm_factor();
         let rounds = f64::from(self.rounds.max(1));
@@ -42,7 +42,7 @@ impl ForestGrower {
             for leaf in 0..leaves {
                 for output in 0..outputs {
                     let parts = contrasts.iter().zip(sums.chunks_exact(outputs));
-                    let part = |(contrast, sums): (&Contrast, &[f64])| {
+                    let part = |(contrast, sums): (&LeafContrast, &[f64])| {
                         contrast.weight * contrast.sign(leaf) * sums[output]
                     };
                     values.push((-rate * parts.map(part).sum::<f64>()) as f32);
@@ -59,7 +59,7 @@ impl ForestGrower {
             return;
         }
         let (depth, outputs) = (self.shape.depth(), self.shape.outputs());
-        let contrasts = Contrast::for_depth(depth);
+        let contrasts = LeafContrast::for_depth(depth);
         let trees = sums.chunks_exact(contrasts.len() * outputs).take(self.shape.candidate_count());
         for (number, tree) in trees.enumerate() {
             for (contrast, sums) in contrasts.iter().zip(tree.chunks_exact(outputs)) {

@@ -61,9 +61,9 @@ impl SplitRng {
         let column = chosen.unwrap_or_else(|| self.below(columns.len()));
         let (kind, at) = (self.below(10), self.below(CUTS));
         let ordered = kind < trees.sum_kind().ranked_splits_in_ten();
-        let coin = -((self.word() % (MAX_EXACT_INTEGER - 1) + 1) as f32);
+        let subset_seed = -((self.word() % (MAX_EXACT_INTEGER - 1) + 1) as f32);
         let is_number = columns.get(column).is_none_or(|values| *values == 0);
-        let cut = if is_number || ordered { cuts[column * CUTS + at] } else { coin };
+        let cut = if is_number || ordered { cuts[column * CUTS + at] } else { subset_seed };
         [column as f32, cut, (self.word() % 2) as f32]
     }
 }
@@ -96,14 +96,14 @@ pub(super) fn probabilities_from_evidence(
     is_known: bool,
 ) -> Vec<f64> {
     let roots: Vec<f64> = evidence.map(|excess| excess.max(0.0).sqrt()).collect();
-    let (all, even) = (roots.iter().sum::<f64>(), 1.0 / roots.len().max(1) as f64);
+    let (all, uniform) = (roots.iter().sum::<f64>(), 1.0 / roots.len().max(1) as f64);
     if all > 0.0 && is_known {
         roots
             .iter()
-            .map(|root| EVIDENCE_SHARE * root / all + (1.0 - EVIDENCE_SHARE) * even)
+            .map(|root| EVIDENCE_SHARE * root / all + (1.0 - EVIDENCE_SHARE) * uniform)
             .collect()
     } else {
-        vec![even; roots.len()]
+        vec![uniform; roots.len()]
     }
 }
 
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_that_told_something_come_more_often_and_none_dies() {
+    fn informative_columns_are_drawn_more_often_and_none_is_excluded() {
         assert_eq!(column_probabilities(&[1.0, 50.0, 1.0, 0.0]), [0.5, 0.5], "too early to say");
         let chances = column_probabilities(&[40.0, 400.0, 40.0, 0.0, 40.0, -30.0]);
         assert!((chances.iter().sum::<f64>() - 1.0).abs() < 1e-12);
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_coin_parts_every_category() {
+    fn random_subset_is_never_empty_or_full() {
         for values in [1, 2, 3, 300] {
             for number in 1..50u8 {
                 let sides = random_subset(number.into(), values);

@@ -33,7 +33,8 @@ pub const CUTS: usize = 127;
 /// that goes right or, if negative, the seed of a random subset.
 pub(super) const SPLIT_LEN: usize = 3;
 
-/// In place of the side of missing cells, in greedy trees: only the value whose rank is the cut goes right.
+/// Marks a one-versus-rest split of greedy trees, in which only the value whose rank equals the cut goes right. It is
+/// stored instead of the side of missing values.
 pub(super) const ONE_VALUE: f32 = 2.0;
 
 /// Values per query of greedy trees: the column, and the offset of its quantiles.
@@ -186,12 +187,12 @@ impl Shape {
         self.depth * SPLIT_LEN + self.leaves() * self.outputs
     }
 
-    pub(crate) fn start(&self) -> Range<usize> {
+    pub(crate) fn intercepts(&self) -> Range<usize> {
         1..1 + self.outputs
     }
 
     pub(super) fn curvature(&self) -> usize {
-        self.start().end
+        self.intercepts().end
     }
 
     pub(super) fn feature_stats(&self) -> Range<usize> {
@@ -287,8 +288,8 @@ impl<'a> Forest<'a> {
 
     /// Returns the intercept of each output.
     #[must_use]
-    pub fn start(&self) -> &'a [f32] {
-        &self.parameters[self.shape.start()]
+    pub fn intercepts(&self) -> &'a [f32] {
+        &self.parameters[self.shape.intercepts()]
     }
 
     /// Returns the cumulative hazard per interval for a score of 0; empty unless the model predicts time to event.
@@ -321,8 +322,8 @@ impl<'a> Forest<'a> {
     pub fn weight(&self, number: usize) -> f32 {
         let rounds = self.rounds().saturating_sub(number / self.shape.trees_per_round.max(1));
         let momentum = f64::from(self.momentum());
-        let left = (0..rounds).fold(1.0, |left, _| left * momentum);
-        ((1.0 - left) / (1.0 - momentum)) as f32
+        let decay = (0..rounds).fold(1.0, |decay, _| decay * momentum);
+        ((1.0 - decay) / (1.0 - momentum)) as f32
     }
 
     /// Bytes that the splits of a tree take at most, as [`Forest::tree`] gives them.
@@ -332,8 +333,8 @@ impl<'a> Forest<'a> {
         self.shape.depth * widest
     }
 
-    /// A tree: its splits from the root down, and the values of its leaves, by leaf and then by output. Going right counts
-    /// 1 in the leaf's number, the root's in the highest bit.
+    /// Returns a tree's splits from the root down, and its leaf values as `[leaf][output]`. Each level contributes one
+    /// bit to a leaf's index: 1 for the right side, with the root in the highest bit.
     #[must_use]
     pub fn tree(&self, number: usize) -> (Vec<Split>, &'a [f32]) {
         let (splits, leaves) = self.shape.tree(number);
@@ -352,7 +353,7 @@ impl<'a> Forest<'a> {
 
     fn split(&self, numbers: &[f32]) -> Split {
         let (column, cut) = (self.column(numbers[0]), numbers[1]);
-        let values = self.values(column);
+        let values = self.category_count(column);
         if values > 1 && self.trees.method == Method::Greedy && numbers[2] == ONE_VALUE {
             let right = self.ranks(column).iter().map(|rank| *rank == cut).chain([false]);
             return Split { column, right: right.collect() };
@@ -368,18 +369,18 @@ impl<'a> Forest<'a> {
         Split { column, right }
     }
 
-    /// The gradient of a record that fills the clip norm, of centred trees.
+    /// For centred trees, returns the gradient magnitude at which a record's contribution reaches the clip norm.
     #[must_use]
     pub fn gradient_scale(&self) -> f64 {
         self.tuning(0)
     }
 
-    /// The weight of a pair of levels relative to a single level, of centred trees.
+    /// For centred trees, returns the weight of a two-level contrast relative to a single-level one.
     pub(super) fn pair_weight(&self) -> f64 {
         self.tuning(1)
     }
 
-    /// A setting in `[0.01, 1]`, whatever the parameters hold.
+    /// Returns an entry of the `tuning` tensor, or 1 if the stored value is outside `[0.01, 1]`.
     fn tuning(&self, at: usize) -> f64 {
         let stored = self.parameters[self.shape.tuning()].get(at);
         stored.filter(|value| (0.01..=1.0).contains(*value)).map_or(1.0, |value| f64::from(*value))
@@ -389,7 +390,7 @@ impl<'a> Forest<'a> {
     pub(super) fn marginal(&self, column: usize) -> &'a [f32] {
         let before: usize = self.trees.columns[..column].iter().map(|values| bins(*values)).sum();
         let all = &self.parameters[self.shape.marginals()];
-        all.get(before..before + bins(self.values(column))).unwrap_or_default()
+        all.get(before..before + bins(self.category_count(column))).unwrap_or_default()
     }
 
     pub(super) fn parameters(&self) -> &'a [f32] {
@@ -402,7 +403,7 @@ impl<'a> Forest<'a> {
     }
 
     /// The number of values of a category; 0 for a numeric column.
-    pub(super) fn values(&self, column: usize) -> u32 {
+    pub(super) fn category_count(&self, column: usize) -> u32 {
         self.trees.columns.get(column).copied().unwrap_or(0)
     }
 

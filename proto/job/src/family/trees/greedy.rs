@@ -27,7 +27,7 @@ const GAIN_UPDATE: f32 = 0.3;
 
 /// A split as the parameters store it, with the loss that it saves.
 #[derive(Debug, Clone, Copy)]
-struct Choice {
+struct SplitChoice {
     split: [f32; SPLIT_LEN],
     gain: f64,
 }
@@ -41,12 +41,12 @@ impl ForestGrower {
         let (layout, grown) = (Histograms::new(&self.trees, self.shape.outputs()), forest.grown());
         // Rounding to integers must not decide a leaf that has few records.
         let (penalty, depth) = (PENALTY + 4.0 * step.rounding, self.shape.depth());
-        let choose = |stage: usize| -> Vec<Choice> {
+        let choose = |stage: usize| -> Vec<SplitChoice> {
             let queries = forest.queries(stage).into_iter().enumerate();
             let histogram = |at: usize| (&sums[layout.histogram(stage, at)], layout.width());
             queries.map(|(at, query)| best_split(&forest, &query, histogram(at), penalty)).collect()
         };
-        let choices: Vec<Vec<Choice>> = (0..depth).map(choose).collect();
+        let choices: Vec<Vec<SplitChoice>> = (0..depth).map(choose).collect();
         if grown < self.trees.trees as usize {
             let (splits, leaves) = self.shape.tree(grown);
             let rate = SHRINKAGE * f64::from(step.learning_rate);
@@ -58,12 +58,12 @@ impl ForestGrower {
             parameters.copy_within(self.shape.candidate(depth), splits.start);
             parameters[0] = (grown + 1) as f32;
         }
-        let mut draws = SplitRng::new(!self.seed, grown);
+        let mut rng = SplitRng::new(!self.seed, grown);
         for (stage, choices) in choices.iter().enumerate().rev() {
             let mut best = (f64::NEG_INFINITY, [0.0; SPLIT_LEN]);
             for choice in choices {
                 self.record_gain(parameters, choice, stage);
-                let gain = choice.gain * (1.0 - GAIN_JITTER * draws.unit());
+                let gain = choice.gain * (1.0 - GAIN_JITTER * rng.unit());
                 if gain > best.0 {
                     best = (gain, choice.split);
                 }
@@ -72,12 +72,12 @@ impl ForestGrower {
             parameters.copy_within(self.shape.candidate(stage), next);
             parameters[next + stage * SPLIT_LEN..][..SPLIT_LEN].copy_from_slice(&best.1);
         }
-        self.draw_queries(parameters, &mut draws);
+        self.draw_queries(parameters, &mut rng);
     }
 
     /// Chooses the columns that each stage examines next. On a wide table half of them have the highest gains so far, and
     /// the others are random. Columns that were never examined come first.
-    pub(super) fn draw_queries(&self, parameters: &mut [f32], draws: &mut SplitRng) {
+    pub(super) fn draw_queries(&self, parameters: &mut [f32], rng: &mut SplitRng) {
         let statistics = &parameters[self.shape.feature_stats()];
         let priority = |column: usize| {
             if statistics[column * FEATURE_STATS_LEN] > 0.0 {
@@ -95,18 +95,18 @@ impl ForestGrower {
             // Each stage begins with other unseen columns.
             order[..unseen].rotate_left(stage * by_gain % unseen.max(1));
             for at in by_gain..wanted {
-                let other = at + draws.below(order.len() - at);
+                let other = at + rng.below(order.len() - at);
                 order.swap(at, other);
             }
             let queries = parameters[self.shape.queries(stage)].chunks_exact_mut(QUERY_LEN);
             for (query, column) in queries.zip(order) {
-                query.copy_from_slice(&[column as f32, draws.below(CUTS) as f32]);
+                query.copy_from_slice(&[column as f32, rng.below(CUTS) as f32]);
             }
         }
     }
 
     /// Updates a column's number of examinations and its running mean of the gain per leaf.
-    fn record_gain(&self, parameters: &mut [f32], choice: &Choice, stage: usize) {
+    fn record_gain(&self, parameters: &mut [f32], choice: &SplitChoice, stage: usize) {
         let at = self.shape.feature_stats().start + FEATURE_STATS_LEN * choice.split[0] as usize;
         let weight = if parameters[at] > 0.0 { GAIN_UPDATE } else { 1.0 };
         let gain = (choice.gain / f64::from(1 << stage)) as f32;
@@ -131,12 +131,12 @@ fn best_split(
     query: &Query,
     (histogram, width): (&[f64], usize),
     penalty: f64,
-) -> Choice {
+) -> SplitChoice {
     let score = |sums: &[f64]| {
         let (gradients, curvature) = sums.split_at(width - 1);
         gradients.iter().map(|g| g * g).sum::<f64>() / (curvature[0].max(0.0) + penalty)
     };
-    let (values, used) = (forest.values(query.column), query.thresholds.len() + 1);
+    let (values, used) = (forest.category_count(query.column), query.thresholds.len() + 1);
     let tries_single_values = values > 2 && forest.is_small_category(query.column);
     // For each bucket the gains with missing cells left, with missing cells right, and of that bucket alone.
     let mut gains = vec![[0.0; 3]; used];
@@ -163,7 +163,7 @@ fn best_split(
     }
     // After the last bucket only missing cells can go right.
     let end = bins(values) as u32 - 1;
-    let mut best = Choice { split: [query.column as f32, 0.0, 0.0], gain: f64::NEG_INFINITY };
+    let mut best = SplitChoice { split: [query.column as f32, 0.0, 0.0], gain: f64::NEG_INFINITY };
     for (bucket, gains) in gains.iter().enumerate() {
         let threshold = query.thresholds.get(bucket).copied().unwrap_or(end);
         let cut = threshold.saturating_sub(u32::from(values == 0)) as f32;
@@ -172,7 +172,7 @@ fn best_split(
         for kind in tried {
             if gains[kind] > best.gain {
                 let split = [query.column as f32, splits[kind].0, splits[kind].1];
-                best = Choice { split, gain: gains[kind] };
+                best = SplitChoice { split, gain: gains[kind] };
             }
         }
     }

@@ -122,8 +122,8 @@ impl ForestGrower {
         }
         self.draw_candidates(parameters);
         let Outcomes::Times(_) = self.outcomes else { return moments };
-        let spread = baseline::estimate(moments, noise, &mut parameters[self.shape.baseline()]);
-        parameters[self.shape.curvature()] = spread * self.trees.sum_kind().unit_curvature();
+        let curvature = baseline::estimate(moments, noise, &mut parameters[self.shape.baseline()]);
+        parameters[self.shape.curvature()] = curvature * self.trees.sum_kind().unit_curvature();
         &[]
     }
 
@@ -134,8 +134,8 @@ impl ForestGrower {
 
     /// Adds the trees fitted to a training round's sum.
     pub(crate) fn add_trees(&self, parameters: &mut [f32], sums: &[f64], step: &Step) {
-        let spread = f64::from(parameters[self.shape.curvature()]);
-        let information = (step.records * spread).max(1.0);
+        let curvature = f64::from(parameters[self.shape.curvature()]);
+        let information = (step.records * curvature).max(1.0);
         let grown = parameters[0] as usize;
         let trees = match self.trees.sum_kind() {
             SumKind::Histograms => return self.add_greedy(parameters, sums, step),
@@ -160,20 +160,20 @@ impl ForestGrower {
     /// Draws the trees of the next round. Greedy trees begin with these in their pipeline, so that the first rounds add
     /// trees, too.
     fn draw_candidates(&self, parameters: &mut [f32]) {
-        let mut draws = SplitRng::new(self.seed, parameters[0] as usize);
-        let chances = match self.trees.sum_kind() {
+        let mut rng = SplitRng::new(self.seed, parameters[0] as usize);
+        let probabilities = match self.trees.sum_kind() {
             SumKind::Centred => self.centred_column_probabilities(parameters),
             _ => column_probabilities(&parameters[self.shape.feature_stats()]),
         };
         if self.trees.sum_kind() == SumKind::Histograms {
-            self.draw_queries(parameters, &mut draws);
+            self.draw_queries(parameters, &mut rng);
         }
         let (known, next) = parameters.split_at_mut(self.shape.ranks().end);
         let cuts = &known[self.shape.cuts()];
         for number in 0..self.shape.candidate_count() {
             let at = self.shape.candidate(number);
             for split in next[at.start - known.len()..at.end - known.len()].chunks_exact_mut(3) {
-                split.copy_from_slice(&draws.split(&chances, &self.trees, cuts));
+                split.copy_from_slice(&rng.split(&probabilities, &self.trees, cuts));
             }
         }
     }

@@ -99,7 +99,7 @@ impl Forest<'_> {
     #[must_use]
     pub fn buckets(&self, query: &Query) -> Vec<u8> {
         let bucket = |position: u32| query.thresholds.partition_point(|t| *t <= position) as u8;
-        let mut buckets: Vec<u8> = match self.values(query.column) {
+        let mut buckets: Vec<u8> = match self.category_count(query.column) {
             0 => (0..bins(0) as u32 - 1).map(bucket).collect(),
             _ => self.ranks(query.column).iter().map(|rank| bucket(*rank as u32)).collect(),
         };
@@ -109,12 +109,12 @@ impl Forest<'_> {
 
     /// Whether each value of a column has a bucket of its own.
     pub(super) fn is_small_category(&self, column: usize) -> bool {
-        (1..BUCKETS as u32).contains(&self.values(column))
+        (1..BUCKETS as u32).contains(&self.category_count(column))
     }
 
     /// All distinct cuts if they fit, otherwise evenly spaced quantiles that begin at `offset`, in `0..CUTS`.
     fn query(&self, column: usize, offset: f32) -> Query {
-        let values = self.values(column);
+        let values = self.category_count(column);
         if self.is_small_category(column) {
             return Query { column, thresholds: (1..values).collect() };
         }

@@ -74,11 +74,11 @@ impl Trees {
     /// and outcome of each category.
     #[must_use]
     pub fn statistics_counts(&self, outcomes: Outcomes) -> usize {
-        let own = |values: &u32| match values {
+        let column_counts = |values: &u32| match values {
             0 => self.numeric_column_counts(),
             _ => bins(*values) * outcomes.count(),
         };
-        outcomes.count() + self.columns.iter().map(own).sum::<usize>()
+        outcomes.count() + self.columns.iter().map(column_counts).sum::<usize>()
     }
 }
 
@@ -94,7 +94,7 @@ pub(super) fn learn(
     let outcomes = kind.count();
     let (totals, mut counts) = counts.split_at(outcomes);
     let shares = shares(totals);
-    let starts = &mut parameters[shape.start()];
+    let starts = &mut parameters[shape.intercepts()];
     match starts {
         // Numeric labels are centred, so their intercept stays 0.
         _ if kind.moments() > 0 => {}
@@ -109,10 +109,10 @@ pub(super) fn learn(
     parameters[shape.curvature()] = curvature as f32;
     let (mut rank, mut marginal) = (shape.ranks().start, shape.marginals().start);
     for (column, values) in trees.columns.iter().enumerate() {
-        let each = if *values == 0 { 1 } else { outcomes };
-        let (own, rest) = counts.split_at(bins(*values) * each);
+        let counts_per_bin = if *values == 0 { 1 } else { outcomes };
+        let (column_counts, rest) = counts.split_at(bins(*values) * counts_per_bin);
         counts = rest;
-        let listed = &own[..own.len() - each];
+        let listed = &column_counts[..column_counts.len() - counts_per_bin];
         let at = shape.cuts().start + column * CUTS;
         let cuts = if *values == 0 {
             quantile_cuts(listed.iter().map(|count| (count - noise).max(0.0)))
@@ -123,7 +123,9 @@ pub(super) fn learn(
             };
             let ranks = &mut parameters[rank..rank + order.len()];
             order.iter().enumerate().for_each(|(place, value)| ranks[*value] = place as f32);
-            let count = |value: &usize| listed[value * each..(value + 1) * each].iter().sum();
+            let count = |value: &usize| {
+                listed[value * counts_per_bin..(value + 1) * counts_per_bin].iter().sum()
+            };
             let all: f64 = totals.iter().sum();
             let floor = 0.001 * all.max(0.0) / order.len() as f64;
             // Values from the next rank onwards go right.
@@ -135,7 +137,9 @@ pub(super) fn learn(
         parameters[at..at + CUTS].copy_from_slice(&cuts);
         rank += *values as usize;
         if trees.method != Method::Random {
-            let sizes = own.chunks_exact(each).map(|bin| bin.iter().sum::<f64>().max(0.0));
+            let sizes = column_counts
+                .chunks_exact(counts_per_bin)
+                .map(|bin| bin.iter().sum::<f64>().max(0.0));
             write_rounded_shares(sizes, &mut parameters[marginal..]);
             marginal += bins(*values);
         }
@@ -225,8 +229,9 @@ pub(super) fn quantile_cuts(counts: impl Iterator<Item = f64>) -> [f32; CUTS] {
         let wanted = total * (at + 1) as f64 / (CUTS + 1) as f64;
         let next = below.partition_point(|sum| *sum < wanted);
         let nearer = |a: usize, b: usize| {
-            let far = |at: usize| below.get(at).map_or(f64::INFINITY, |sum| (sum - wanted).abs());
-            if far(a) <= far(b) { a } else { b }
+            let distance =
+                |at: usize| below.get(at).map_or(f64::INFINITY, |sum| (sum - wanted).abs());
+            if distance(a) <= distance(b) { a } else { b }
         };
         let nearest = next.checked_sub(1).map_or(next, |before| nearer(before, next));
         nearest.min(below.len().saturating_sub(1)) as f32
@@ -243,14 +248,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn categories_stand_in_the_order_of_their_outcomes() {
+    fn categories_are_ordered_by_outcome_rate() {
         // Negative and positive records of four values.
         let counts = [500.0, 500.0, 900.0, 100.0, 10.0, 990.0, 700.0, 300.0];
         assert_eq!(order_by_outcome(&counts, 2, 0.47, 0.0), [1, 3, 0, 2]);
     }
 
     #[test]
-    fn with_several_classes_similar_values_stand_together() {
+    fn multiclass_ordering_keeps_similar_values_adjacent() {
         // The last class is equally common everywhere; values 0 and 2 favour the first class.
         let counts = [80.0, 10.0, 10.0, 10.0, 80.0, 10.0, 70.0, 20.0, 10.0, 20.0, 70.0, 10.0];
         assert_eq!(order_by_main_direction(&counts, &[0.45, 0.45, 0.1], 0.0), [1, 3, 2, 0]);
@@ -264,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn cuts_part_records_evenly() {
+    fn quantile_cuts_divide_records_evenly() {
         let cuts = quantile_cuts([1000.0; 4].into_iter());
         assert_eq!((cuts[0], cuts[CUTS / 2], cuts[CUTS - 1]), (0.0, 1.0, 2.0));
         // Almost all records are in one bin, so every cut is adjacent to it.

@@ -60,7 +60,7 @@ pub(super) fn learn(
     let mut curvature = 1.0;
     if let Outcomes::Classes(_) = kind {
         let reference = if shape.outputs() == 1 { totals[0] } else { records };
-        let starts = parameters[shape.start()].iter_mut().rev().zip(totals.iter().rev());
+        let starts = parameters[shape.intercepts()].iter_mut().rev().zip(totals.iter().rev());
         starts.for_each(|(start, total)| *start = ln_ratio(*total, reference) as f32);
         // The curvature of the normalised loss, for the class where it is largest.
         curvature = shares.iter().map(|share| share.min(1.0 - share)).fold(0.0, f64::max);
@@ -71,16 +71,17 @@ pub(super) fn learn(
     for (column, values) in trees.columns.iter().enumerate() {
         let length =
             if *values == 0 { trees.numeric_column_counts() } else { bins(*values) * outcomes };
-        let own: Vec<f64> = counts[..length].iter().map(|count| count / weight).collect();
+        let column_counts: Vec<f64> = counts[..length].iter().map(|count| count / weight).collect();
         counts = &counts[length..];
         let (sizes, cuts) = if *values == 0 {
-            let sizes = fine_bins(&own, trees.bins_per_count(), noise);
+            let sizes = fine_bins(&column_counts, trees.bins_per_count(), noise);
             let cuts = quantile_cuts(sizes[..sizes.len() - 1].iter().copied());
             (sizes, cuts)
         } else {
-            let order = order_by_main_direction(&own[..length - outcomes], &shares, noise);
+            let order =
+                order_by_main_direction(&column_counts[..length - outcomes], &shares, noise);
             order.iter().enumerate().for_each(|(at, value)| parameters[rank + value] = at as f32);
-            let sizes = category_sizes(&own, outcomes, records, noise);
+            let sizes = category_sizes(&column_counts, outcomes, records, noise);
             let cuts = quantile_cuts(order.iter().map(|value| sizes[*value])).map(|cut| cut + 1.0);
             (sizes, cuts)
         };
@@ -120,7 +121,10 @@ fn category_sizes(counts: &[f64], outcomes: usize, records: f64, noise: f64) -> 
     let values = sizes.len().max(1) as f64;
     let (mean, even) = (sizes.iter().sum::<f64>() / values, (records - missing).max(1.0) / values);
     let variance = sizes.iter().map(|size| (size - mean) * (size - mean)).sum::<f64>() / values;
-    let kept = if variance > noise * noise { 1.0 - noise * noise / variance } else { 0.0 };
-    let shrunk = |size: f64| (even + kept * (size - mean)).max(0.0) + 0.001 * even + 0.05 * noise;
+    let shrinkage_factor =
+        if variance > noise * noise { 1.0 - noise * noise / variance } else { 0.0 };
+    let shrunk = |size: f64| {
+        (even + shrinkage_factor * (size - mean)).max(0.0) + 0.001 * even + 0.05 * noise
+    };
     sizes.into_iter().map(shrunk).chain([missing]).collect()
 }

@@ -35,7 +35,7 @@ use crate::spec::{DataSpec, FeatureSpec, SpecError, require};
 pub use bins::{bin, bins, edges};
 pub use centred::CentredContrasts;
 pub(crate) use check::check;
-pub use contrasts::Contrast;
+pub use contrasts::LeafContrast;
 pub use forest::{Forest, Shape, Split};
 pub(crate) use grow::{ForestGrower, Step};
 pub use histograms::{BUCKETS, Histograms, Query};
@@ -111,7 +111,7 @@ impl Trees {
     #[must_use]
     pub fn sum_len(&self, outputs: usize) -> usize {
         let (drawn, outputs) = (self.candidates as usize, outputs.max(1));
-        let contrasts = || drawn * Contrast::for_depth(self.depth as usize).len();
+        let contrasts = || drawn * LeafContrast::for_depth(self.depth as usize).len();
         match self.sum_kind() {
             SumKind::Leaves => drawn * (2 << self.depth.min(MAX_DEPTH)) * outputs,
             SumKind::Contrasts => contrasts() * outputs,
@@ -124,15 +124,16 @@ impl Trees {
     /// centred trees.
     #[must_use]
     pub fn squared_norm_factor(&self) -> f64 {
-        let each: f64 = match self.sum_kind() {
+        let per_tree: f64 = match self.sum_kind() {
             SumKind::Centred => return 1.0,
             SumKind::Histograms => return (Histograms::new(self, 1).per_record() + 1) as f64,
             SumKind::Leaves => 1.0,
-            SumKind::Contrasts => {
-                Contrast::for_depth(self.depth as usize).iter().map(|c| c.weight * c.weight).sum()
-            }
+            SumKind::Contrasts => LeafContrast::for_depth(self.depth as usize)
+                .iter()
+                .map(|c| c.weight * c.weight)
+                .sum(),
         };
-        f64::from(self.candidates) * each
+        f64::from(self.candidates) * per_tree
     }
 
     /// Returns the default clip norm. With method `random` no record exceeds it: the gradient's norm is at most 1 for

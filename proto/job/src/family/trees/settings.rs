@@ -12,9 +12,9 @@ const MIN_HISTOGRAM_BINS: f64 = 6.0;
 /// standard deviations.
 pub(crate) fn default_statistics_noise(privacy: &PrivacySpec, method: Method) -> f64 {
     let epsilon = privacy.epsilon.unwrap_or(1.0);
-    let all = epsilon / (2.0 * (1.0 / privacy.delta).ln()).sqrt();
+    let mu = epsilon / (2.0 * (1.0 / privacy.delta).ln()).sqrt();
     let squared: f64 = if method == Method::Centred { 22.0 } else { 60.0 };
-    if all.is_finite() && all > 0.0 { (squared.sqrt() / all).clamp(1.0, 1000.0) } else { 20.0 }
+    if mu.is_finite() && mu > 0.0 { (squared.sqrt() / mu).clamp(1.0, 1000.0) } else { 20.0 }
 }
 
 /// Fills in the model settings that are 0 with defaults for the given number of records.
@@ -33,27 +33,32 @@ pub(crate) fn fill_defaults(spec: &mut JobSpec, records: u64) {
             let inputs = u32::try_from(trees.inputs()).unwrap_or(u32::MAX);
             let limit = (1 << 14) / spec.data.output_width().max(1) as u32;
             // A file that sets `trees` may count on the 20 trees a round of the method `random`.
-            let room = trees.trees.checked_div(spec.training.rounds).filter(|_| trees.trees > 0);
-            let limit = limit.min(room.map_or(u32::MAX, |room| room.max(20)));
+            let capacity_per_round =
+                trees.trees.checked_div(spec.training.rounds).filter(|_| trees.trees > 0);
+            let limit = limit.min(
+                capacity_per_round
+                    .map_or(u32::MAX, |capacity_per_round| capacity_per_round.max(20)),
+            );
             (4, (columns / 4).max(inputs / 200).clamp(12, 48).min(limit.max(1)))
         }
         Method::Greedy => (6, 1),
     };
-    let or = |value: &mut u32, default: u32| *value = if *value == 0 { default } else { *value };
-    or(&mut trees.depth, depth);
-    or(&mut trees.trees_per_round, trees_per_round);
+    let set_if_zero =
+        |value: &mut u32, default: u32| *value = if *value == 0 { default } else { *value };
+    set_if_zero(&mut trees.depth, depth);
+    set_if_zero(&mut trees.trees_per_round, trees_per_round);
     let candidates = match trees.method {
         Method::Greedy => (columns / 32).clamp(16, 64).min(columns),
         // All trees that are drawn share the noise, so none is drawn in vain.
         _ if is_private => trees.trees_per_round,
         _ => trees.trees_per_round.max(40),
     };
-    or(&mut trees.candidates, candidates);
-    or(&mut trees.trees, spec.training.rounds.saturating_mul(trees.trees_per_round));
+    set_if_zero(&mut trees.candidates, candidates);
+    set_if_zero(&mut trees.trees, spec.training.rounds.saturating_mul(trees.trees_per_round));
     if trees.method == Method::Centred {
         // Choose the number of bins so that an average bin's count equals its noise.
         let noise = 1.5 * spec.privacy.statistics_noise_multiplier * f64::from(columns).sqrt();
         let wanted = (records as f64 / noise).clamp(MIN_HISTOGRAM_BINS, (bins(0) - 1) as f64);
-        or(&mut trees.histogram_bins, wanted as u32);
+        set_if_zero(&mut trees.histogram_bins, wanted as u32);
     }
 }

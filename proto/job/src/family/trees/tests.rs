@@ -15,7 +15,7 @@ pub(crate) fn text() -> String {
 }
 
 #[test]
-fn a_depth_that_nobody_can_compute_is_refused_at_once() {
+fn excessive_depth_is_rejected_during_parsing() {
     for depth in [9, 40, 64, u32::MAX] {
         let deep = text().replace("\"trees\"", &format!("\"trees\"\ndepth = {depth}"));
         let error = JobSpec::from_toml(&deep).unwrap_err().to_string();
@@ -25,15 +25,15 @@ fn a_depth_that_nobody_can_compute_is_refused_at_once() {
 
 #[test]
 fn held_out_records_are_in_no_sum_that_the_model_learns_from() {
-    let held = |text: &str| {
+    let holdouts = |text: &str| {
         let spec = JobSpec::from_toml(&format!("{text}\n[evaluation]\nholdout = 0.25\n")).unwrap();
         let plan = Plan::expected(&spec, &[1000; 5], false).unwrap();
         [Operation::Statistics, Operation::Training]
             .map(|kind| plan.for_operation(kind).unwrap().holdout)
     };
-    assert_eq!(held(&text()), [0.25, 0.25]);
-    // Means and variances are no part of what is learned of labels.
-    assert_eq!(held(JOB), [0.0, 0.25]);
+    assert_eq!(holdouts(&text()), [0.25, 0.25]);
+    // A network's statistics round estimates only feature means and variances, so it may use held-out records.
+    assert_eq!(holdouts(JOB), [0.0, 0.25]);
 }
 
 /// Parameters may come from another job's state, which only that job's agencies have signed.
@@ -51,8 +51,8 @@ fn no_parameter_makes_reading_a_forest_panic() {
             assert_eq!((splits.len(), leaves.len()), (trees.depth as usize, 1 << trees.depth));
             assert!(splits.iter().all(|split| split.column < trees.columns.len()));
         }
-        let growth = ForestGrower::new(trees, &spec.data, &spec.training);
-        let _ = growth.continue_from(&parameters, &mut vec![0.0; total]);
+        let grower = ForestGrower::new(trees, &spec.data, &spec.training);
+        let _ = grower.continue_from(&parameters, &mut vec![0.0; total]);
     }
     assert!(Forest::new(trees, 1, &vec![0.0; total - 1]).is_none());
     assert!(Forest::new(trees, 1, &vec![1e9; total]).is_none());

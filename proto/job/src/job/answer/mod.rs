@@ -13,8 +13,8 @@ impl Job {
     pub fn answer(&self, sum: &[u8], summands: impl Into<Summands>) -> Result<Answer, SpecError> {
         let Summands { kind, survivors } = summands.into();
         let operation = self.plan.main().for_attempt(kind, survivors);
-        let asked = self.spec().query.as_ref().zip(operation.release());
-        let (query, release) = asked
+        let query_and_release = self.spec().query.as_ref().zip(operation.release());
+        let (query, release) = query_and_release
             .ok_or_else(|| SpecError::new("query", "this job trains a model and is not a query"))?;
         let lanes = operation.unpack(sum).ok_or_else(|| {
             let (bytes, sums) = (sum.len(), operation.vector_len);

@@ -9,15 +9,15 @@ use crate::query::{AnswerValue, Figure};
 use crate::spec::JobSpec;
 use crate::version::Version;
 
-fn asking() -> Job {
+fn query_job() -> Job {
     let manifest = manifest(JOB);
     let spec = JobSpec::from_query(query(), "d", &manifest.spec.agencies, 1e-6).unwrap();
     Job::new(Manifest { spec, ..manifest }).unwrap()
 }
 
 #[test]
-fn a_question_is_one_round_and_every_attempt_is_paid_for() {
-    let job = asking();
+fn query_has_one_round_and_reserves_every_attempt() {
+    let job = query_job();
     let (plan, operation) = (job.plan(), job.plan().main());
     assert_eq!((plan.rounds, plan.releases().count()), (1, 1));
     assert_eq!((operation.operation, operation.vector_len), (Operation::Query, 3));
@@ -33,8 +33,8 @@ fn a_question_is_one_round_and_every_attempt_is_paid_for() {
 }
 
 #[test]
-fn its_state_is_empty_and_its_sum_says_the_answer() {
-    let job = asking();
+fn query_has_no_parameters_and_its_sum_decodes_to_the_answer() {
+    let job = query_job();
     let (first, operation) = (job.initial_state(), job.plan().main());
     assert!(first.parameters.is_empty());
     let scale = operation.scale() as i64;
@@ -42,7 +42,7 @@ fn its_state_is_empty_and_its_sum_says_the_answer() {
     let sum = [4000 * scale, 100 * scale, 10 * scale];
     let last = job.apply(&first, &sum, 5).unwrap();
     assert_eq!(last.completed, 1);
-    assert!(job.plan().next(&last).is_none() && job.plan().choice(&last).trained == 0);
+    assert!(job.plan().next(&last).is_none() && job.plan().model_selection(&last).trained == 0);
     assert_eq!(job.plan().read_state(&last.encode()).unwrap(), last);
     let packed = operation.pack(&operation.to_lanes(&sum));
     let answer = job.answer(&packed, 5).unwrap();

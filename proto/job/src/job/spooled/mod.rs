@@ -123,11 +123,11 @@ impl Job {
     ) -> Result<SpooledState, StepError> {
         let operation = self.next_operation(&state.outline, sum.shape().length)?;
         let integers = || operation.from_lanes(&sum.unpack());
-        let reach = match operation.operation.state_access(&self.plan) {
+        let access = match operation.operation.state_access(&self.plan) {
             StateAccess::Coordinates if summands.kind == AttemptKind::Empty => StateAccess::Outline,
-            reach => reach,
+            access => access,
         };
-        let mut next = match reach {
+        let mut next = match access {
             StateAccess::Whole => {
                 let next = self.apply(&state.load()?, &integers(), summands)?;
                 return Ok(self.spool(next, scratch));

@@ -7,31 +7,32 @@ use crate::plan::Operation;
 use crate::plan::tests::{JOB, job};
 
 /// Runs a job both ways with synthetic sums; returns its final state and operations.
-fn both_ways(text: &str) -> (ModelState, Vec<Operation>) {
+fn compare_spooled_with_in_memory(text: &str) -> (ModelState, Vec<Operation>) {
     let (job, scratch) = (job(text), Scratch::new(0, || Ok(Cursor::new(Vec::new()))));
-    let (mut whole, mut kinds) = (job.initial_state(), Vec::new());
-    let mut spooled = job.spool(whole.clone(), &scratch);
-    while let Some(operation) = job.plan().next(&whole) {
-        let value = |i: u32| i64::from((i + whole.completed + 1).wrapping_mul(2_654_435_761) >> 22);
+    let (mut in_memory, mut kinds) = (job.initial_state(), Vec::new());
+    let mut spooled = job.spool(in_memory.clone(), &scratch);
+    while let Some(operation) = job.plan().next(&in_memory) {
+        let value =
+            |i: u32| i64::from((i + in_memory.completed + 1).wrapping_mul(2_654_435_761) >> 22);
         let unit =
             if operation.operation == Operation::Training { 1 } else { operation.scale() as i64 };
         let shift = if operation.operation == Operation::Training { 500 } else { 0 };
         let values: Vec<i64> = (0..operation.vector_len).map(|i| value(i) * unit - shift).collect();
         let sum = PackedSum::from_lanes(operation.lanes(), &operation.to_lanes(&values));
-        let is_empty = whole.completed == 2 && job.plan().pays_once(operation);
+        let is_empty = in_memory.completed == 2 && job.plan().pays_once(operation);
         let kind = if is_empty { AttemptKind::Empty } else { AttemptKind::Tolerant };
         let summands = Summands { kind, survivors: 4 };
         let next = job.apply_spooled(&spooled, &sum, summands, &scratch).unwrap();
-        assert!(spooled.load().unwrap() == whole, "the state before it stays as it is");
-        whole = job.apply(&whole, &operation.from_lanes(&sum.unpack()), summands).unwrap();
+        assert!(spooled.load().unwrap() == in_memory, "the state before it stays as it is");
+        in_memory = job.apply(&in_memory, &operation.from_lanes(&sum.unpack()), summands).unwrap();
         spooled = next;
-        let bytes = whole.encode();
+        let bytes = in_memory.encode();
         assert!(spooled.bytes().to_vec().unwrap() == bytes, "round {}", kinds.len());
         let hash = tributary_secagg::hash("tributary/state/v1", &[&job.hash().0, &bytes]);
-        assert_eq!((spooled.hash(), whole.hash(&job.hash())), (hash, hash));
-        assert_eq!(spooled.completed, whole.completed);
+        assert_eq!((spooled.hash(), in_memory.hash(&job.hash())), (hash, hash));
+        assert_eq!(spooled.completed, in_memory.completed);
         // As after a restart.
-        assert_eq!(job.spool(whole.clone(), &scratch).bytes(), spooled.bytes());
+        assert_eq!(job.spool(in_memory.clone(), &scratch).bytes(), spooled.bytes());
         kinds.push(operation.operation);
     }
     let sum = PackedSum::from_lanes(job.plan().main().lanes(), &job.plan().main().to_lanes(&[1]));
@@ -39,7 +40,7 @@ fn both_ways(text: &str) -> (ModelState, Vec<Operation>) {
         job.apply_spooled(&spooled, &sum, 4.into(), &scratch),
         Err(StepError::Plan(_))
     ));
-    (whole, kinds)
+    (in_memory, kinds)
 }
 
 /// A model of more than one chunk, with these lines in `[training]` and `[privacy]`.
@@ -50,36 +51,41 @@ fn large(training: &str, privacy: &str) -> String {
 }
 
 #[test]
-fn every_rule_of_the_server_moves_the_same_bits() {
+fn spooled_step_is_bit_identical_for_every_optimiser() {
     for training in ["momentum = 0.9", "optimiser = \"adam\"", "server = { rule = \"yogi\" }"] {
-        let (state, kinds) = both_ways(&large(training, ""));
+        let (state, kinds) = compare_spooled_with_in_memory(&large(training, ""));
         assert!(state.parameters.len() > CHUNK_LANES);
         assert_eq!(kinds, [Operation::Statistics, Operation::Training, Operation::Training]);
     }
 }
 
 #[test]
-fn so_do_a_clip_norm_that_moves_a_rotation_and_a_control_variate() {
-    assert!(both_ways(&large("", "adaptive_clip = {}")).0.clip_factor.is_some());
+fn spooled_step_matches_with_adaptive_clip_rotation_and_scaffold() {
+    assert!(
+        compare_spooled_with_in_memory(&large("", "adaptive_clip = {}")).0.clip_factor.is_some()
+    );
     let compact = large("", "compact = { resolution = 4.0 }");
     assert!(job(&compact).plan().main().rotation(1).is_some());
-    both_ways(&compact);
+    compare_spooled_with_in_memory(&compact);
     let scaffold =
         crate::model::scaffold::tests::job().replace("hidden = [4]", "hidden = [256, 300]");
-    let control = both_ways(&scaffold).0.control.unwrap();
+    let control = compare_spooled_with_in_memory(&scaffold).0.control.unwrap();
     assert!(control[CHUNK_LANES..].iter().any(|value| *value != 0.0));
 }
 
 #[test]
-fn the_best_parameters_are_those_that_were_measured() {
-    let (state, _) = both_ways(&format!("{JOB}\n[evaluation]\nevery = 2\nkeep = \"best\"\n"));
+fn spooled_state_keeps_the_best_parameters() {
+    let (state, _) = compare_spooled_with_in_memory(&format!(
+        "{JOB}\n[evaluation]\nevery = 2\nkeep = \"best\"\n"
+    ));
     let best = state.evaluations.unwrap().best.unwrap();
     assert_eq!(best.parameters.len(), state.parameters.len());
 }
 
 #[test]
-fn trees_and_groups_come_to_the_same_state() {
-    both_ways(&crate::family::trees::tests::text());
-    let (_, kinds) = both_ways(&crate::fairness::tests::text("attribution = true\n"));
+fn spooled_step_matches_for_trees_and_fairness() {
+    compare_spooled_with_in_memory(&crate::family::trees::tests::text());
+    let (_, kinds) =
+        compare_spooled_with_in_memory(&crate::fairness::tests::text("attribution = true\n"));
     assert!(kinds.contains(&Operation::Fairness));
 }

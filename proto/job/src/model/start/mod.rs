@@ -119,14 +119,14 @@ pub fn check_continuation(manifest: &Manifest, new: &JobSpec) -> Result<(), Star
         ),
         ("training.personal", old.training.personal == new.training.personal),
     ];
-    let other: Vec<&str> =
+    let differing: Vec<&str> =
         sections.into_iter().filter(|(_, same)| !same).map(|(name, _)| name).collect();
-    if other.is_empty() {
+    if differing.is_empty() {
         check_tree_capacity(old, new)?;
         return check_holdout_subset(manifest, new);
     }
     if let (["model"], Some(previous), Some(current)) =
-        (other.as_slice(), old.model.family().forest(), new.model.family().forest())
+        (differing.as_slice(), old.model.family().forest(), new.model.family().forest())
         && previous.method != current.method
     {
         return Err(StartError(format!(
@@ -138,7 +138,7 @@ pub fn check_continuation(manifest: &Manifest, new: &JobSpec) -> Result<(), Star
     Err(StartError(format!(
         "{} must be as in job {}, or its parameters would mean something else; copy that setting, or submit this job \
          as a new one",
-        other.join(" and "),
+        differing.join(" and "),
         old.name
     )))
 }
@@ -168,21 +168,21 @@ fn check_holdout_subset(old: &Manifest, new: &JobSpec) -> Result<(), StartError>
     let share = |spec: &JobSpec| spec.evaluation.map_or(0.0, |evaluation| evaluation.holdout);
     let (previous, current) = (&old.spec.data, &new.data);
     let by_content = Version::new(old.version).is_some_and(Version::numbers_equal_records);
-    let alike = previous.person_column == current.person_column
+    let same_selection = previous.person_column == current.person_column
         && (current.person_column.is_some() || by_content);
     let same_groups = current.person_column.is_some() || previous.groups == current.groups;
-    let held = if alike { share(&old.spec) } else { 0.0 };
-    let max_holdout = if same_groups { held } else { 0.0 };
+    let old_holdout = if same_selection { share(&old.spec) } else { 0.0 };
+    let max_holdout = if same_groups { old_holdout } else { 0.0 };
     if share(new) <= max_holdout {
         return Ok(());
     }
-    let instead = match (held > 0.0, same_groups) {
-        (true, true) => format!("set evaluation.holdout to {held} at most"),
+    let remedy = match (old_holdout > 0.0, same_groups) {
+        (true, true) => format!("set evaluation.holdout to {old_holdout} at most"),
         (true, false) => "copy its data.groups, or leave out [evaluation]".to_owned(),
         (false, _) => "leave out [evaluation]".to_owned(),
     };
     Err(StartError(format!(
-        "job {} has trained its model on records that this one would hold out to measure it; {instead}, or submit this \
+        "job {} has trained its model on records that this one would hold out to measure it; {remedy}, or submit this \
          job as a new one",
         old.spec.name
     )))
@@ -219,14 +219,14 @@ impl Job {
             }
             (Some(_), None) => return Err(StartError("the manifest names none".to_owned())),
         };
-        let is_forest = self.plan().growth.is_some();
+        let is_forest = self.plan().forest_grower.is_some();
         if !is_forest && parameters.len() != fresh.parameters.len()
             || normalisation.mean.len() != fresh.normalisation.mean.len()
         {
             return Err(StartError("its model has a different shape".to_owned()));
         }
         let mut state = ModelState { normalisation, ..fresh };
-        match &self.plan().growth {
+        match &self.plan().forest_grower {
             Some(growth) => {
                 growth.continue_from(&parameters, &mut state.parameters).map_err(StartError)?;
             }

@@ -14,13 +14,13 @@ fn identities(first: u8) -> Vec<Identity> {
 }
 
 /// The old job of these agencies, after some rounds, and the certificate of its state.
-struct Old {
+struct PredecessorFixture {
     job: Job,
     state: ModelState,
     certificate: Vec<u8>,
 }
 
-fn old(job: &str) -> Old {
+fn old(job: &str) -> PredecessorFixture {
     let members = identities(1);
     let mut manifest = Manifest { version: FRESH_VERSION, ..manifest(job) };
     manifest.spec.assume_sequential_composition();
@@ -34,7 +34,7 @@ fn old(job: &str) -> Old {
     state.momentum[0] = 2.5;
     state.normalisation = Normalisation { mean: vec![0.25], inverse_sd: vec![4.0] };
     let certificate = certified(&job, &state, &members);
-    Old { job, state, certificate }
+    PredecessorFixture { job, state, certificate }
 }
 
 /// Returns a certificate signed by a quorum.
@@ -60,7 +60,7 @@ fn certified(job: &Job, state: &ModelState, members: &[Identity]) -> Vec<u8> {
     certificate.encode()
 }
 
-impl Old {
+impl PredecessorFixture {
     /// Builds the manifest of a job that continues this one.
     fn next(&self, job: &str) -> Manifest {
         let start = Some(Start::from_certificate(&self.job, &self.certificate).unwrap());
@@ -77,7 +77,7 @@ impl Old {
 }
 
 #[test]
-fn the_released_model_is_taken_over_and_everything_else_begins_afresh() {
+fn continuation_keeps_the_model_and_resets_the_optimiser() {
     let old = old(JOB);
     // Other agencies, rounds, noise, rates and rules at the server.
     let job = JOB
@@ -85,23 +85,23 @@ fn the_released_model_is_taken_over_and_everything_else_begins_afresh() {
         .replace("rounds = 10", "rounds = 4\noptimiser = \"adam\"")
         .replace("epsilon = 2.0", "epsilon = 1.5");
     let next = Job::new(old.next(&job)).unwrap();
-    let origin = Predecessor::verify(next.manifest(), old.bytes(), &old.certificate).unwrap();
-    assert_eq!(origin.job().hash(), old.job.hash());
+    let predecessor = Predecessor::verify(next.manifest(), old.bytes(), &old.certificate).unwrap();
+    assert_eq!(predecessor.job().hash(), old.job.hash());
     let state = old.state.encode();
-    assert_eq!(origin.job().state_bytes(), (state.len(), state.len()));
-    let first = next.first_state(Some(origin.model(&state).unwrap())).unwrap();
+    assert_eq!(predecessor.job().state_bytes(), (state.len(), state.len()));
+    let first = next.first_state(Some(predecessor.model(&state).unwrap())).unwrap();
     assert_eq!(first.parameters, old.state.parameters);
     assert_eq!(first.normalisation, old.state.normalisation);
     assert_eq!((first.completed, first.clip_factor), (0, None));
     let zeros = vec![0.0; first.parameters.len()];
     assert_eq!((&first.momentum, first.second_moment.as_ref()), (&zeros, Some(&zeros)));
     assert!(next.first_state(None).is_err(), "it never begins from the seed");
-    let start = origin.model(&state).unwrap();
+    let start = predecessor.model(&state).unwrap();
     assert!(tests::job(JOB).first_state(Some(start)).is_err());
 }
 
 #[test]
-fn the_best_evaluation_is_gone_on_from_where_the_old_job_keeps_it() {
+fn continuation_starts_from_the_predecessors_best_model() {
     let evaluated = format!("{JOB}\n[evaluation]\nevery = 4\nkeep = \"best\"\n");
     let mut old = old(&evaluated);
     let length = old.job.plan().evaluation().unwrap().vector_len as usize;
@@ -112,14 +112,14 @@ fn the_best_evaluation_is_gone_on_from_where_the_old_job_keeps_it() {
     });
     old.certificate = certified(&old.job, &old.state, &identities(1));
     let next = Job::new(old.next(&evaluated)).unwrap();
-    let origin = Predecessor::verify(next.manifest(), old.bytes(), &old.certificate).unwrap();
-    let first = next.first_state(Some(origin.model(&old.state.encode()).unwrap())).unwrap();
+    let predecessor = Predecessor::verify(next.manifest(), old.bytes(), &old.certificate).unwrap();
+    let first = next.first_state(Some(predecessor.model(&old.state.encode()).unwrap())).unwrap();
     assert_eq!(first.parameters, best);
     assert_eq!(first.evaluations, Some(Evaluations::default()), "its own evaluations are to come");
 }
 
 #[test]
-fn there_is_no_statistics_round_and_nothing_is_paid_for_one() {
+fn continuation_has_no_statistics_round_or_charge() {
     let job = JOB.replace("epsilon = 2.0", "noise_multiplier = 2.0");
     let (fresh, next) = (manifest(&job), old(JOB).next(&job));
     let [fresh, next] = [fresh, next].map(|manifest| Job::new(manifest).unwrap().plan().clone());
@@ -132,7 +132,7 @@ fn there_is_no_statistics_round_and_nothing_is_paid_for_one() {
 }
 
 #[test]
-fn what_would_give_parameters_another_meaning_is_refused_by_its_section() {
+fn incompatible_model_or_data_section_is_named() {
     let old = old(JOB);
     for (from, to, section) in [
         ("hidden = [4]", "hidden = [5]", "model"),
@@ -158,21 +158,21 @@ fn what_would_give_parameters_another_meaning_is_refused_by_its_section() {
 }
 
 #[test]
-fn no_record_measures_the_new_job_that_the_old_one_trained_on() {
-    let holding = |share: &str| format!("{JOB}\n[evaluation]\nholdout = {share}\n");
-    let (none, some) = (old(JOB), old(&holding("0.2")));
-    let error = none.refused(&none.next(&holding("0.1")));
+fn holdout_must_exclude_the_predecessors_training_records() {
+    let job_with_holdout = |share: &str| format!("{JOB}\n[evaluation]\nholdout = {share}\n");
+    let (without_holdout, with_holdout) = (old(JOB), old(&job_with_holdout("0.2")));
+    let error = without_holdout.refused(&without_holdout.next(&job_with_holdout("0.1")));
     assert!(error.contains("leave out [evaluation]"), "{error}");
-    let error = some.refused(&some.next(&holding("0.5")));
+    let error = with_holdout.refused(&with_holdout.next(&job_with_holdout("0.5")));
     assert!(error.contains("evaluation.holdout to 0.2 at most"), "{error}");
-    let next = some.next(&holding("0.2")).spec;
-    assert_eq!(check_continuation(some.job.manifest(), &next), Ok(()));
+    let next = with_holdout.next(&job_with_holdout("0.2")).spec;
+    assert_eq!(check_continuation(with_holdout.job.manifest(), &next), Ok(()));
     // The held-out set differs when identical records, or a person's records, are kept together.
-    let first = Manifest { version: 1, ..some.job.manifest().clone() };
+    let first = Manifest { version: 1, ..with_holdout.job.manifest().clone() };
     assert!(check_continuation(&first, &next).is_err());
     let mut persons = next.clone();
     persons.data.person_column = Some("who".into());
-    assert!(check_continuation(some.job.manifest(), &persons).is_err());
+    assert!(check_continuation(with_holdout.job.manifest(), &persons).is_err());
     let first = Manifest { spec: persons.clone(), ..first };
     assert_eq!(
         check_continuation(&first, &persons),
@@ -184,9 +184,9 @@ fn no_record_measures_the_new_job_that_the_old_one_trained_on() {
     let groups = vec![GroupSpec { column: "sex".into(), values, edges: Vec::new() }];
     let mut fair = next.clone();
     fair.data.groups.clone_from(&groups);
-    let error = check_continuation(some.job.manifest(), &fair).unwrap_err().to_string();
+    let error = check_continuation(with_holdout.job.manifest(), &fair).unwrap_err().to_string();
     assert!(error.contains("copy its data.groups"), "{error}");
-    let compares = Manifest { spec: fair.clone(), ..some.job.manifest().clone() };
+    let compares = Manifest { spec: fair.clone(), ..with_holdout.job.manifest().clone() };
     assert_eq!(check_continuation(&compares, &fair), Ok(()));
     persons.data.groups = groups;
     assert_eq!(check_continuation(&first, &persons), Ok(()));
@@ -194,21 +194,23 @@ fn no_record_measures_the_new_job_that_the_old_one_trained_on() {
 
 /// A record's groups are part of the content that determines whether it is held out.
 #[test]
-fn other_groups_of_people_are_other_records_held_out() {
-    let some = old(&format!("{JOB}\n[evaluation]\nholdout = 0.2\n"));
+fn changed_groups_invalidate_the_predecessors_holdout() {
+    let with_holdout = old(&format!("{JOB}\n[evaluation]\nholdout = 0.2\n"));
     let groups = |values: [&str; 2]| {
-        let mut spec = some.job.spec().clone();
+        let mut spec = with_holdout.job.spec().clone();
         let values = values.map(str::to_owned).to_vec();
         spec.data.groups = vec![GroupSpec { column: "sex".into(), values, edges: Vec::new() }];
         spec
     };
     let (one, other) = (groups(["f", "m"]), groups(["m", "f"]));
-    let said = |was: &JobSpec, is: &JobSpec| {
-        let manifest = Manifest { spec: was.clone(), ..some.job.manifest().clone() };
-        check_continuation(&manifest, is).map_err(|error| error.0)
+    let said = |previous: &JobSpec, current: &JobSpec| {
+        let manifest = Manifest { spec: previous.clone(), ..with_holdout.job.manifest().clone() };
+        check_continuation(&manifest, current).map_err(|error| error.0)
     };
-    for (was, is) in [(some.job.spec(), &one), (&one, &other), (&one, some.job.spec())] {
-        let error = said(was, is).unwrap_err();
+    for (previous, current) in
+        [(with_holdout.job.spec(), &one), (&one, &other), (&one, with_holdout.job.spec())]
+    {
+        let error = said(previous, current).unwrap_err();
         assert!(error.contains("copy its data.groups, or leave out [evaluation]"), "{error}");
     }
     assert_eq!(said(&one, &one), Ok(()));
@@ -242,10 +244,10 @@ fn another_job_state_or_quorum_is_refused() {
     assert!(error.contains("forged"), "{error}");
     assert!(Predecessor::verify(&next, old.bytes(), &[]).is_err());
 
-    let origin = Predecessor::verify(&next, old.bytes(), &old.certificate).unwrap();
-    let error = origin.model(&later.encode()).unwrap_err().to_string();
+    let predecessor = Predecessor::verify(&next, old.bytes(), &old.certificate).unwrap();
+    let error = predecessor.model(&later.encode()).unwrap_err().to_string();
     assert!(error.contains("not its certified state"), "{error}");
-    assert!(origin.model(&old.state.encode()[1..]).is_err());
+    assert!(predecessor.model(&old.state.encode()[1..]).is_err());
 }
 
 #[test]
@@ -264,14 +266,15 @@ fn a_state_is_read_with_its_own_certificate_alone() {
 }
 
 #[test]
-fn a_certified_model_that_no_rounds_can_lead_to_is_refused() {
+fn certified_model_with_impossible_values_is_rejected() {
     let refused = |change: fn(&mut ModelState)| {
-        let mut wild = old(JOB);
-        change(&mut wild.state);
-        wild.certificate = certified(&wild.job, &wild.state, &identities(1));
-        let next = wild.next(JOB);
-        let origin = Predecessor::verify(&next, wild.bytes(), &wild.certificate).unwrap();
-        origin.model(&wild.state.encode()).unwrap_err().to_string()
+        let mut tampered = old(JOB);
+        change(&mut tampered.state);
+        tampered.certificate = certified(&tampered.job, &tampered.state, &identities(1));
+        let next = tampered.next(JOB);
+        let predecessor =
+            Predecessor::verify(&next, tampered.bytes(), &tampered.certificate).unwrap();
+        predecessor.model(&tampered.state.encode()).unwrap_err().to_string()
     };
     assert!(refused(|state| state.parameters[1] = f32::INFINITY).contains("not finite"));
     let changes: [fn(&mut ModelState); 4] = [
@@ -287,7 +290,7 @@ fn a_certified_model_that_no_rounds_can_lead_to_is_refused() {
 }
 
 #[test]
-fn a_manifest_names_its_start_in_one_form_and_from_version_four_on() {
+fn manifest_start_must_be_canonical_and_needs_version_4() {
     let next = old(JOB).next(JOB);
     let text = next.to_canonical().unwrap();
     assert_eq!(Manifest::from_canonical(&text).unwrap(), next);
@@ -297,8 +300,8 @@ fn a_manifest_names_its_start_in_one_form_and_from_version_four_on() {
     let older = Manifest { version: FRESH_VERSION, ..next.clone() };
     let error = older.validate().unwrap_err().to_string();
     assert!(error.contains("version 3 does not support continuing another job"), "{error}");
-    let mut loud = next;
-    let start = loud.start.as_mut().unwrap();
+    let mut upper_case = next;
+    let start = upper_case.start.as_mut().unwrap();
     start.job = start.job.to_uppercase();
-    assert!(loud.validate().unwrap_err().to_string().contains("lower-case"));
+    assert!(upper_case.validate().unwrap_err().to_string().contains("lower-case"));
 }

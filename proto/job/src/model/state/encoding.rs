@@ -19,7 +19,7 @@ impl ModelState {
     pub fn hash(&self, job: &JobHash) -> Digest {
         let (header, short) = (self.header(self.parameters.len()), self.short_values());
         let mut hasher = hasher(job);
-        hasher.long_part(self.size(&header, &short), |take| self.write(&header, &short, take));
+        hasher.long_part(self.size(&header, &short), |sink| self.write(&header, &short, sink));
         hasher.finish()
     }
 
@@ -79,12 +79,12 @@ impl ModelState {
         header.len() + short.len() + 4 * floats
     }
 
-    fn write(&self, header: &[u8], short: &[u8], take: &mut dyn FnMut(&[u8])) {
+    fn write(&self, header: &[u8], short: &[u8], sink: &mut dyn FnMut(&[u8])) {
         let [vectors @ .., best] = self.long_values();
-        take(header);
-        vectors.into_iter().for_each(|values| write_floats(values, take));
-        take(short);
-        write_floats(best, take);
+        sink(header);
+        vectors.into_iter().for_each(|values| write_floats(values, sink));
+        sink(short);
+        write_floats(best, sink);
     }
 }
 
@@ -96,13 +96,13 @@ pub(crate) fn hasher(job: &JobHash) -> Hasher {
 }
 
 /// Passes the little-endian bytes of `values` to the callback in chunks.
-pub(crate) fn write_floats(values: &[f32], take: &mut dyn FnMut(&[u8])) {
+pub(crate) fn write_floats(values: &[f32], sink: &mut dyn FnMut(&[u8])) {
     let mut bytes = vec![[0; 4]; values.len().min(CHUNK_FLOATS)];
     for values in values.chunks(CHUNK_FLOATS) {
         bytes.truncate(values.len());
         for (to, value) in bytes.iter_mut().zip(values) {
             *to = value.to_le_bytes();
         }
-        take(bytes.as_flattened());
+        sink(bytes.as_flattened());
     }
 }

@@ -41,7 +41,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn bytes_come_back_and_others_are_refused(
+        fn encoding_round_trips_and_invalid_bytes_are_refused(
             sums in proptest::collection::vec(proptest::collection::vec(any::<i64>(), 3), 0..4),
             behind in proptest::collection::vec(any::<u8>(), 0..9),
             cut in 0usize..200,

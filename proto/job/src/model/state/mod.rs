@@ -233,11 +233,13 @@ impl ModelState {
                 let (first, (decay, epsilon)) = (training.momentum, ADAM);
                 let unbias =
                     |decay: f32| (1.0 - power(f64::from(decay), training_round + 1)) as f32;
-                let (first_share, second_share) = (unbias(first), unbias(decay));
+                let (first_bias_correction, second_bias_correction) =
+                    (unbias(first), unbias(decay));
                 for (((p, m), s), g) in moved.zip(second).zip(gradients) {
                     *m = first * *m + (1.0 - first) * g;
                     *s = decay * *s + (1.0 - decay) * (g * g);
-                    *p -= rate * (*m / first_share) / ((*s / second_share).sqrt() + epsilon);
+                    *p -= rate * (*m / first_bias_correction)
+                        / ((*s / second_bias_correction).sqrt() + epsilon);
                 }
             }
             (None, _) => {
@@ -263,8 +265,8 @@ impl ModelState {
         let adam = bytes.starts_with(MAGIC_ADAM);
         let scaffold = bytes.starts_with(MAGIC_SCAFFOLD);
         let expected = fixed_len(parameters, adam || scaffold, features);
-        let wrong = || StateError(format!("{} bytes, expected {expected}", bytes.len()));
-        let (bytes, rest) = bytes.split_at_checked(expected).ok_or_else(wrong)?;
+        let length_error = || StateError(format!("{} bytes, expected {expected}", bytes.len()));
+        let (bytes, rest) = bytes.split_at_checked(expected).ok_or_else(length_error)?;
         let (clip_factor, rest) = match rest.split_first_chunk() {
             Some((factor, rest)) if ![TAG, group_sums::TAG].contains(&factor) => {
                 (Some(f64::from_le_bytes(*factor)), rest)
@@ -279,10 +281,10 @@ impl ModelState {
         } else {
             Some((None, rest))
         }
-        .ok_or_else(wrong)?;
+        .ok_or_else(length_error)?;
         let evaluations = match rest {
             [] => None,
-            rest => Some(Evaluations::decode(rest, parameters, sum).ok_or_else(wrong)?),
+            rest => Some(Evaluations::decode(rest, parameters, sum).ok_or_else(length_error)?),
         };
         let (header, body) = bytes.split_at(20);
         let word = |i: usize| {
@@ -451,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn adam_follows_its_definition_and_its_state_comes_back() {
+    fn adam_matches_its_definition_and_its_state_round_trips() {
         let training = TrainingSpec {
             rounds: 3,
             learning_rate: 0.1,
@@ -514,10 +516,10 @@ mod tests {
         assert_eq!(n.inverse_sd, [1.0, 2.0]);
     }
 
-    /// A thousand cells of 0 to 3 where the job says 0 to 3000, or 0 to 3 million.
+    /// A thousand values from 0 to 3, with public bounds that are much wider, such as 0 to 3,000.
     #[test]
-    fn a_narrow_column_is_standardised_as_far_as_noise_lets_it_be_seen() {
-        for (width, noise, lost) in [
+    fn narrow_column_is_standardised_down_to_the_noise_floor() {
+        for (width, noise, is_below_noise) in [
             (3e3, 0.0, false),
             (3e6, 0.0, false),
             (3e10, 0.0, true),
@@ -531,12 +533,12 @@ mod tests {
             assert!(found.is_possible(), "{width}");
             assert_eq!(
                 Normalisation::features_below_noise(&sums, noise).len(),
-                usize::from(lost),
+                usize::from(is_below_noise),
                 "{width}"
             );
             let spread = 1.25_f64.sqrt() * 2.0 / width * f64::from(found.inverse_sd[0]);
             assert!(
-                if lost { spread < 0.5 } else { (spread - 1.0).abs() < 0.01 },
+                if is_below_noise { spread < 0.5 } else { (spread - 1.0).abs() < 0.01 },
                 "{width} {spread}"
             );
         }

@@ -7,7 +7,7 @@ use crate::{Job, Manifest, ModelState, Operation};
 
 const EMPTY: Summands = Summands { kind: AttemptKind::Empty, survivors: 5 };
 
-fn with(rounds: u32, settings: &str) -> String {
+fn job_text(rounds: u32, settings: &str) -> String {
     format!("{}{settings}\n", JOB.replace("rounds = 10", &format!("rounds = {rounds}")))
 }
 
@@ -26,17 +26,17 @@ fn spare_attempts_come_out_of_the_rounds_unless_they_are_reserved() {
         (4, "", (4, 3)),
         (3, "", (13, 0)),
     ] {
-        let plan = plan(&with(rounds, settings));
+        let plan = plan(&job_text(rounds, settings));
         assert_eq!((charged(&plan, "training"), plan.max_empty_rounds), expected, "{settings}");
         assert_eq!(plan.reserved_spare_attempts(), expected.0 - rounds);
     }
-    assert_eq!(charged(&version_12(&with(100, "")), "training"), 110);
+    assert_eq!(charged(&version_12(&job_text(100, "")), "training"), 110);
 }
 
 #[test]
-fn both_settings_together_give_the_plan_of_version_12() {
+fn reserved_attempts_with_dropouts_give_the_version_12_plan() {
     let settings = "reserve_spare_attempts = true\nalways_allow_dropouts = true";
-    assert_eq!(plan(&with(100, settings)).privacy, version_12(&with(100, "")).privacy);
+    assert_eq!(plan(&job_text(100, settings)).privacy, version_12(&job_text(100, "")).privacy);
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn each_kind_and_cohort_has_a_hash_of_its_own_and_nodes_recognise_it() {
 }
 
 #[test]
-fn older_versions_and_other_rounds_allow_only_what_they_have_paid_for() {
+fn allowed_attempt_kinds_depend_on_version_and_operation() {
     let allowed = |plan: &Plan, kind: Operation| {
         [AttemptKind::WholeCohort, AttemptKind::Empty]
             .map(|attempt| plan.attempt(plan.for_operation(kind).unwrap(), attempt, 5).is_ok())
@@ -74,14 +74,14 @@ fn older_versions_and_other_rounds_allow_only_what_they_have_paid_for() {
     assert_eq!(allowed(&evaluated, Operation::Statistics), [true, false]);
     assert_eq!(allowed(&evaluated, Operation::Evaluation), [false, false]);
     assert_eq!(allowed(&version_12(JOB), Operation::Training), [false, false]);
-    let tolerant = plan(&with(10, "always_allow_dropouts = true"));
+    let tolerant = plan(&job_text(10, "always_allow_dropouts = true"));
     assert_eq!(allowed(&tolerant, Operation::Training), [false, true]);
     let local = plan(&JOB.replace("\"record\"", "\"record-local\""));
     assert_eq!(allowed(&local, Operation::Training), [false, true]);
 }
 
 /// The state after a round whose sum has this value in every coordinate.
-fn after(job: &Job, state: &ModelState, value: i64, summands: Summands) -> ModelState {
+fn apply_constant_sum(job: &Job, state: &ModelState, value: i64, summands: Summands) -> ModelState {
     let length = job.plan().next(state).unwrap().vector_len as usize;
     job.apply(state, &vec![value; length], summands).unwrap()
 }
@@ -89,11 +89,11 @@ fn after(job: &Job, state: &ModelState, value: i64, summands: Summands) -> Model
 #[test]
 fn an_empty_round_changes_nothing_whatever_its_sum() {
     let job = job(&JOB.replace("learning_rate = 0.5", "learning_rate = 0.5\nmomentum = 0.9"));
-    let counted = after(&job, &job.initial_state(), 1000, 5.into());
-    let trained = after(&job, &counted, 1000, 5.into());
+    let counted = apply_constant_sum(&job, &job.initial_state(), 1000, 5.into());
+    let trained = apply_constant_sum(&job, &counted, 1000, 5.into());
     assert_ne!(trained.parameters, counted.parameters);
     let expected = ModelState { completed: 3, ..trained.clone() };
-    assert!(after(&job, &trained, 1000, EMPTY) == expected);
+    assert!(apply_constant_sum(&job, &trained, 1000, EMPTY) == expected);
 }
 
 #[test]
@@ -103,29 +103,29 @@ fn a_recalibration_survives_empty_rounds() {
     let calibration = job.plan().calibration().unwrap();
     let mut state = job.initial_state();
     for _ in 0..2 {
-        state = after(&job, &state, -100_000, 5.into());
+        state = apply_constant_sum(&job, &state, -100_000, 5.into());
     }
     let trained = state.parameters.clone();
     // The totals are lost, and are counted in the next round.
-    state = after(&job, &state, 0, EMPTY);
+    state = apply_constant_sum(&job, &state, 0, EMPTY);
     assert_eq!(calibration.statistic(2, &state), Some(Statistic::Totals));
-    state = after(&job, &state, 200_000, 5.into());
+    state = apply_constant_sum(&job, &state, 200_000, 5.into());
     assert_eq!(calibration.statistic(3, &state), Some(Statistic::Slope));
-    state = after(&job, &state, 50_000, 5.into());
+    state = apply_constant_sum(&job, &state, 50_000, 5.into());
     assert_eq!(state.parameters, trained);
     // The last round is lost, and the correction so far is folded in.
-    state = after(&job, &state, 0, EMPTY);
+    state = apply_constant_sum(&job, &state, 0, EMPTY);
     assert!(job.plan().next(&state).is_none() && state.parameters != trained);
 }
 
 #[test]
-fn a_job_with_noise_gets_version_13_only_if_it_gains_from_it_and_every_agency_knows_it() {
+fn private_job_gets_version_13_only_if_useful_and_supported() {
     let version = |text: &str, known| {
         Version::known_for(&JobSpec::from_toml(text).unwrap(), &[1000; 5], false, known).number()
     };
     assert_eq!([13, 12].map(|known| version(JOB, known)), [13, 11]);
-    assert_eq!(version(&with(10, "always_allow_dropouts = true"), 13), 13);
-    let both = with(10, "always_allow_dropouts = true\nreserve_spare_attempts = true");
+    assert_eq!(version(&job_text(10, "always_allow_dropouts = true"), 13), 13);
+    let both = job_text(10, "always_allow_dropouts = true\nreserve_spare_attempts = true");
     assert_eq!(version(&both, 13), 11);
     let error = Job::new(Manifest { version: 11, ..manifest(&both) }).unwrap_err().to_string();
     assert!(error.contains("version 11 of the manifest supports neither"), "{error}");

@@ -189,13 +189,13 @@ impl QuerySpec {
     /// # Errors
     /// If the query is invalid or the total has the wrong length.
     pub fn answer(&self, total: &[i64], accuracy: Accuracy) -> Result<Answer, SpecError> {
-        let sheet = AnswerRows::new(self, accuracy)?;
-        let expected = sheet.layout.len();
+        let answer_rows = AnswerRows::new(self, accuracy)?;
+        let expected = answer_rows.layout.len();
         if total.len() != expected {
             let problem = format!("{} sums, the query has {expected}", total.len());
             return Err(SpecError::new("answer", problem));
         }
-        sheet.answer(total)
+        answer_rows.answer(total)
     }
 
     /// Estimates each output column's margin of error for a group of `rows` rows, assuming values uniform within their
@@ -208,9 +208,9 @@ impl QuerySpec {
         rows: f64,
         accuracy: Accuracy,
     ) -> Result<Vec<Option<f64>>, SpecError> {
-        let sheet = AnswerRows::new(self, accuracy)?;
-        let mut sums = vec![0.0; sheet.layout.width];
-        for (tally, place) in self.tables.iter().zip(&sheet.layout.tables) {
+        let answer_rows = AnswerRows::new(self, accuracy)?;
+        let mut sums = vec![0.0; answer_rows.layout.width];
+        for (tally, place) in self.tables.iter().zip(&answer_rows.layout.tables) {
             let weight = f64::from(tally.weight.max(1));
             let share = weight * rows / place.bands.saturating_sub(1).max(1) as f64;
             for band in 0..place.bands {
@@ -229,14 +229,14 @@ impl QuerySpec {
             }
         }
         let labels = vec![Label::Number(0.0); self.groups.len()];
-        let shown = sheet.row(&Group { labels, sums, merged: 1 }, &mut Draws::new())?;
-        let half = |shown: AnswerValue| match shown {
+        let shown = answer_rows.row(&Group { labels, sums, merged: 1 }, &mut Draws::new())?;
+        let half_width = |shown: AnswerValue| match shown {
             AnswerValue::Figure(Figure { value: Some(_), within: Some((low, high)) }) => {
                 Some((high - low) / 2.0)
             }
             _ => None,
         };
-        Ok(shown.into_iter().map(half).collect())
+        Ok(shown.into_iter().map(half_width).collect())
     }
 }
 
@@ -248,8 +248,8 @@ impl<'a> AnswerRows<'a> {
             let Some(sums) = Sums::new(spec, &layout, table) else { continue };
             for measure in tally.measures() {
                 let Measure::Product(columns, powers) = measure else { continue };
-                let of_rows = sums.at(Measure::Rows);
-                let count = of_rows.or_else(|| sums.at(Measure::Product(columns, [0, 0])));
+                let row_count_index = sums.at(Measure::Rows);
+                let count = row_count_index.or_else(|| sums.at(Measure::Product(columns, [0, 0])));
                 let place = sums.at(measure).and_then(|at| rounded.get_mut(at));
                 if let Some(place) = place.filter(|_| powers != [0, 0]) {
                     *place = count;
@@ -285,7 +285,7 @@ impl<'a> AnswerRows<'a> {
 
     /// Returns the groups that are shown, and the rest merged into one.
     fn groups(&self, total: &[i64]) -> Result<(Vec<Group>, Option<Group>), SpecError> {
-        let size = self.size()?;
+        let size = self.group_size_count()?;
         let noise = self.accuracy.noise(&size, 1);
         let threshold = suppression_threshold(noise).max(largest_noise(self.layout.groups) * noise);
         let mut shown = Vec::new();
@@ -309,7 +309,7 @@ impl<'a> AnswerRows<'a> {
     }
 
     /// Returns the least noisy row count among the tables without a filter.
-    fn size(&self) -> Result<Count, SpecError> {
+    fn group_size_count(&self) -> Result<Count, SpecError> {
         let rows_of = |table: u32| Sums::new(self.spec, &self.layout, table)?.rows();
         let all = (0..).zip(&self.spec.tables).filter(|(_, tally)| tally.filter.is_none());
         let known = all.filter_map(|(table, _)| rows_of(table));

@@ -39,7 +39,7 @@ const OTHERS: &str = "Group(Others)";
 const MISSING: &str = "Group(Missing)";
 
 #[test]
-fn small_groups_are_put_together_where_there_is_noise() {
+fn small_groups_are_merged_under_noise() {
     let spec = by_port();
     let total = total([(500.0, 100.0), (20.0, 1.0), (300.0, 0.0), (200.0, 0.0), (3.0, 0.0)]);
     let exact = spec.answer(&total, noisy(0.0)).unwrap();
@@ -59,7 +59,7 @@ fn small_groups_are_put_together_where_there_is_noise() {
 }
 
 #[test]
-fn what_is_too_small_even_together_is_below_a_bound() {
+fn suppressed_count_reports_only_an_upper_bound() {
     let total = total([(500.0, 100.0), (20.0, 1.0), (3.0, 0.0), (0.0, 0.0), (0.0, 0.0)]);
     let answer = by_port().answer(&total, noisy(20.0)).unwrap();
     assert_eq!(names(&answer), ["EWR", OTHERS]);
@@ -79,7 +79,7 @@ fn what_is_too_small_even_together_is_below_a_bound() {
 
 /// Among a thousand empty groups, noise lifts one or two above three standard deviations.
 #[test]
-fn among_many_groups_a_larger_one_is_needed() {
+fn suppression_threshold_grows_with_the_number_of_groups() {
     let mut spec = by_port();
     let values = (0..1000).map(f64::from).collect();
     spec.groups = vec![Key::Numbers { column: "x".into(), values }];
@@ -90,28 +90,28 @@ fn among_many_groups_a_larger_one_is_needed() {
 
 /// Measures how often a count of any size is either suppressed or covered by its interval.
 #[test]
-fn a_bound_holds_for_counts_around_the_limit() {
+fn intervals_cover_counts_near_the_suppression_threshold() {
     let spec = spec();
     let mut rng = SecretRng::danger_deterministic([3; 32]);
     let sampler = DiscreteGaussian::new(20.0 * STEPS).unwrap();
     for rows in [30.0, 62.0, 75.0, 90.0, 110.0] {
-        let held = (0..400).filter(|_| {
+        let covered = (0..400).filter(|_| {
             let mut total = [rows * STEPS, 0.0, 0.0].map(|sum| sum as i64);
             sampler.add_noise(&mut total, &mut rng);
             let answer = spec.answer(&total, noisy(20.0)).unwrap();
             let (low, high) = figure(&answer.rows[0][0]).within.unwrap();
             (low..=high).contains(&rows)
         });
-        let held = held.count();
-        assert!(held >= 365, "{rows}: {held} of 400");
+        let covered = covered.count();
+        assert!(covered >= 365, "{rows}: {covered} of 400");
     }
 }
 
 #[test]
-fn what_noise_decides_about_is_no_figure() {
+fn noise_dominated_value_is_suppressed() {
     let mut spec = spec();
-    let above = |left: Formula, least: f64| {
-        let right = Box::new(Formula::Number(least));
+    let above = |left: Formula, minimum: f64| {
+        let right = Box::new(Formula::Number(minimum));
         let rest = Formula::Combined { left: Box::new(left), by: Operator::Minus, right };
         Box::new(Formula::Root(Box::new(rest)))
     };
@@ -140,28 +140,32 @@ fn the_interval_of_a_quantile_has_all_of_its_band() {
 }
 
 #[test]
-fn groups_are_chosen_sorted_and_cut() {
+fn having_order_limit_and_offset_are_applied() {
     let mut spec = by_port();
     let rows = || Formula::Rows { table: 0 };
     let total = total([(50.0, 0.0), (500.0, 0.0), (300.0, 0.0), (0.0, 0.0), (70.0, 0.0)]);
-    let of = |spec: &QuerySpec| names(&spec.answer(&total, noisy(0.0)).unwrap());
+    let group_names = |spec: &QuerySpec| names(&spec.answer(&total, noisy(0.0)).unwrap());
     let order = |formula, descending| Order { formula, descending, missing_first: false };
     spec.answer.order = vec![order(rows(), true)];
-    assert_eq!(of(&spec), ["JFK", "LGA", MISSING, "EWR"]);
+    assert_eq!(group_names(&spec), ["JFK", "LGA", MISSING, "EWR"]);
     spec.answer.order = vec![order(Formula::Group(0), true)];
-    assert_eq!(of(&spec), ["LGA", "JFK", "EWR", MISSING], "what is missing comes last either way");
+    assert_eq!(
+        group_names(&spec),
+        ["LGA", "JFK", "EWR", MISSING],
+        "what is missing comes last either way"
+    );
     spec.answer.order[0].missing_first = true;
     (spec.answer.limit, spec.answer.offset) = (Some(2), 1);
-    assert_eq!(of(&spec), ["LGA", "JFK"]);
+    assert_eq!(group_names(&spec), ["LGA", "JFK"]);
     (spec.answer.limit, spec.answer.offset) = (None, 0);
-    let above = |least| Having::Compare {
+    let above = |minimum| Having::Compare {
         left: rows(),
         is: Comparison::Greater,
-        right: Formula::Number(least),
+        right: Formula::Number(minimum),
     };
     let missing = Having::Missing(Formula::Group(0));
     spec.answer.having = Some(Having::All(vec![above(60.0), Having::Not(Box::new(missing))]));
-    assert_eq!(of(&spec), ["LGA", "JFK"]);
+    assert_eq!(group_names(&spec), ["LGA", "JFK"]);
     let divided = Formula::Combined {
         left: Box::new(rows()),
         by: Operator::Over,
@@ -169,11 +173,11 @@ fn groups_are_chosen_sorted_and_cut() {
     };
     let nothing = Having::Compare { left: divided, is: Comparison::Less, right: rows() };
     spec.answer.having = Some(Having::Any(vec![nothing.clone(), Having::Not(Box::new(nothing))]));
-    assert!(of(&spec).is_empty(), "neither yes nor no");
+    assert!(group_names(&spec).is_empty(), "neither yes nor no");
 }
 
 #[test]
-fn other_sums_are_refused() {
+fn total_of_the_wrong_length_is_rejected() {
     assert!(spec().answer(&[1, 2], noisy(1.0)).is_err());
     let nothing = QuerySpec { tables: Vec::new(), ..spec() };
     assert!(nothing.answer(&[], noisy(1.0)).is_err());
@@ -197,7 +201,7 @@ fn the_expected_width_is_that_of_the_noise() {
 
 /// Repeatedly adds the real noise of ten agencies to the same sums. Each interval has about 95 % coverage.
 #[test]
-fn intervals_hold_as_often_as_they_say() {
+fn intervals_reach_their_nominal_coverage() {
     let x = || "x".to_owned();
     let mut spec = spec();
     let of_x = moments(&["x"], &[[1, 0], [2, 0]]);
@@ -233,17 +237,17 @@ fn intervals_hold_as_often_as_they_say() {
     let truth: Vec<f64> = exact.rows[0].iter().map(|shown| figure(shown).value.unwrap()).collect();
     let (sampler, accuracy) = (release.sampler().unwrap(), Accuracy::from_release(&release, 10));
     let mut rng = SecretRng::danger_deterministic([42; 32]);
-    let (trials, mut held) = (1000, vec![0; truth.len()]);
+    let (trials, mut covered) = (1000, vec![0; truth.len()]);
     for _ in 0..trials {
         let mut total = clean.clone();
         (0..10).for_each(|_| sampler.add_noise(&mut total, &mut rng));
         let answer = spec.answer(&total, accuracy).unwrap();
-        for ((held, shown), truth) in held.iter_mut().zip(&answer.rows[0]).zip(&truth) {
+        for ((covered, shown), truth) in covered.iter_mut().zip(&answer.rows[0]).zip(&truth) {
             let (low, high) = figure(shown).within.unwrap();
-            *held += i32::from((low..=high).contains(truth));
+            *covered += i32::from((low..=high).contains(truth));
         }
     }
-    assert!(held.iter().all(|held| *held >= 920), "of {trials}: {held:?}");
+    assert!(covered.iter().all(|covered| *covered >= 920), "of {trials}: {covered:?}");
     // Intervals are no wider than necessary, except that a quantile's is widened by a band.
-    assert!(held[..5].iter().all(|held| *held <= 985), "of {trials}: {held:?}");
+    assert!(covered[..5].iter().all(|covered| *covered <= 985), "of {trials}: {covered:?}");
 }

@@ -214,12 +214,12 @@ impl CompiledFormula<'_> {
                 let n = positive(n.evaluate(sums))?;
                 let spread = (x.variance(sums, n) * y.variance(sums, n)).sqrt();
                 let covariance = get(sums, *product) / n - x.mean(sums, n) * y.mean(sums, n);
-                Some((covariance / varying(spread)?).clamp(-1.0, 1.0))
+                Some((covariance / nonzero_variance(spread)?).clamp(-1.0, 1.0))
             }
             Self::Slope { n, x, y, product } => {
                 let n = positive(n.evaluate(sums))?;
                 let covariance = get(sums, *product) / n - x.mean(sums, n) * y.mean(sums, n);
-                Some(covariance / varying(x.variance(sums, n))? * y.half / x.half)
+                Some(covariance / nonzero_variance(x.variance(sums, n))? * y.half / x.half)
             }
             Self::Weighted { n, x, weight, product, is_mean } => {
                 // Both columns were scaled to [-1, 1], so each is `middle + half * scaled`.
@@ -275,7 +275,7 @@ fn positive(value: f64) -> Option<f64> {
 }
 
 /// Returns the variance if it exceeds rounding error.
-fn varying(variance: f64) -> Option<f64> {
+fn nonzero_variance(variance: f64) -> Option<f64> {
     (variance > 1e-12).then_some(variance)
 }
 

@@ -5,7 +5,7 @@ use super::super::{Accuracy, AnswerValue, Figure, Grid};
 use super::*;
 
 /// Rows (x, y): (1, -1), (3, 0), (8, 1), (8, 0.5), and one without x. On the scale of [-1, 1] x is -0.8, -0.4, 0.6, 0.6.
-fn answered(columns: &[Formula]) -> Vec<Option<f64>> {
+fn evaluate_formulas(columns: &[Formula]) -> Vec<Option<f64>> {
     let mut spec = spec();
     let all = [[1, 0], [0, 1], [2, 0], [0, 2], [1, 1]];
     let (x, xy) = (moments(&["x"], &[[1, 0], [2, 0]]), moments(&["x", "y"], &all));
@@ -36,7 +36,7 @@ fn answered(columns: &[Formula]) -> Vec<Option<f64>> {
 }
 
 #[test]
-fn sums_become_statistics() {
+fn formulas_match_worked_examples() {
     let x = || "x".to_owned();
     let y = || "y".to_owned();
     let variance = |sample| Formula::Variance { table: 0, column: x(), sample };
@@ -68,28 +68,29 @@ fn sums_become_statistics() {
         (quantile(2, 0.0), 1.0),
         (quantile(2, 1.0), 8.0),
     ] {
-        let found = answered(std::slice::from_ref(&formula))[0].unwrap();
+        let found = evaluate_formulas(std::slice::from_ref(&formula))[0].unwrap();
         assert!((found - expected).abs() < 1e-9, "{formula:?}: {found}");
     }
 }
 
 #[test]
-fn arithmetic_ends_in_a_number_or_in_nothing() {
+fn undefined_arithmetic_gives_null() {
     let number = |value| Box::new(Formula::Number(value));
-    let of = |left, by, right| Formula::Combined { left: number(left), by, right: number(right) };
-    let found = answered(&[
-        of(7.0, Operator::Plus, 2.0),
-        of(7.0, Operator::Minus, 2.0),
-        of(7.0, Operator::Times, 2.0),
-        of(7.0, Operator::Over, 2.0),
-        of(7.0, Operator::Over, 0.0),
+    let combine =
+        |left, by, right| Formula::Combined { left: number(left), by, right: number(right) };
+    let found = evaluate_formulas(&[
+        combine(7.0, Operator::Plus, 2.0),
+        combine(7.0, Operator::Minus, 2.0),
+        combine(7.0, Operator::Times, 2.0),
+        combine(7.0, Operator::Over, 2.0),
+        combine(7.0, Operator::Over, 0.0),
         Formula::Root(number(-1.0)),
     ]);
     assert_eq!(found, [Some(9.0), Some(5.0), Some(14.0), Some(3.5), None, None]);
 }
 
 #[test]
-fn cells_that_noise_made_negative_move_no_quantile_there() {
+fn quantile_skips_cells_with_negative_counts() {
     let column = "x".to_owned();
     let key = Key::Bands { column, width: 2.0, first: 1, count: 4, times: 1.0 };
     let at = |counts: &[f64], at| quantile(counts, &key, at, 0.0);

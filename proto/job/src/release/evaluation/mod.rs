@@ -78,7 +78,7 @@ impl Plan {
 
     /// Which parameters a release of this state holds.
     #[must_use]
-    pub fn choice(&self, state: &ModelState) -> ModelSelection {
+    pub fn model_selection(&self, state: &ModelState) -> ModelSelection {
         let (done, readings) =
             (self.schedule.evaluations_in(state.completed), self.schedule.evaluations);
         let trained = self.schedule.trained_in(state.completed);
@@ -86,7 +86,7 @@ impl Plan {
         let last = done.checked_sub(1).filter(|e| self.schedule.trained_before(*e) == trained);
         let evaluation = best.map(|best| best.evaluation).or(last);
         let trained = evaluation.map_or(trained, |e| self.schedule.trained_before(e));
-        ModelSelection { trained, evaluation, readings, stopped: self.stops(state) }
+        ModelSelection { trained, evaluation, readings, stopped: self.stops_early(state) }
     }
 
     /// Returns the number of rounds behind the parameters that would be released after `completed` rounds: up to their
@@ -107,7 +107,7 @@ impl Plan {
 
     /// Whether the evaluations so far end the job before its last round.
     #[must_use]
-    pub fn stops(&self, state: &ModelState) -> bool {
+    pub fn stops_early(&self, state: &ModelState) -> bool {
         let history = self.rules.as_ref().zip(state.evaluations.as_ref());
         // Only an evaluation can end a job, and judging reads every sum so far.
         let last = state.completed.checked_sub(1).and_then(|round| self.operation(round));
@@ -132,8 +132,10 @@ impl Plan {
             }
         };
         let length = self.evaluation().map_or(0, |e| e.vector_len as usize);
-        let due = self.schedule.evaluations_in(state.completed) as usize;
-        if evaluations.sums.len() != due || evaluations.sums.iter().any(|s| s.len() != length) {
+        let expected_count = self.schedule.evaluations_in(state.completed) as usize;
+        if evaluations.sums.len() != expected_count
+            || evaluations.sums.iter().any(|s| s.len() != length)
+        {
             return refuse("a number of evaluations that does not match its rounds");
         }
         let stopping = rules.evaluate(&evaluations.sums);

@@ -12,12 +12,12 @@ const EVERY: &str = "\n[evaluation]\nholdout = 0.25\nbins = 4\nevery = 4\nkeep =
     noise_multiplier = 10.0\n[evaluation.stopping]\nmetric = \"accuracy\"\npatience = 1\nmin_improvement = 0.01\n";
 
 /// Manifest version 1 uses exactly the number of bins that the job specifies.
-fn first_version(text: &str) -> Job {
+fn version_1_job(text: &str) -> Job {
     Job::new(Manifest { version: 1, ..crate::plan::tests::manifest(text) }).unwrap()
 }
 
-fn job(more: &str) -> Job {
-    first_version(&format!("{}{more}", crate::plan::tests::JOB))
+fn job(extra_toml: &str) -> Job {
+    version_1_job(&format!("{}{extra_toml}", crate::plan::tests::JOB))
 }
 
 /// An evaluation sum with 1000 records, of which `right` are correct.
@@ -28,13 +28,13 @@ fn sum(job: &Job, right: i64) -> Vec<i64> {
 }
 
 /// Runs the job with these evaluation results. Every training round changes the parameters.
-fn run(job: &Job, rights: &[i64]) -> ModelState {
+fn run(job: &Job, correct_counts: &[i64]) -> ModelState {
     let (plan, mut state) = (job.plan(), job.initial_state());
-    let mut rights = rights.iter();
+    let mut correct_counts = correct_counts.iter();
     while let Some(operation) = plan.next(&state) {
         let values = match operation.operation {
             Operation::Evaluation => {
-                let Some(right) = rights.next() else { break };
+                let Some(right) = correct_counts.next() else { break };
                 sum(job, *right)
             }
             _ => vec![7_000; operation.vector_len as usize],
@@ -47,43 +47,43 @@ fn run(job: &Job, rights: &[i64]) -> ModelState {
 
 #[test]
 fn every_evaluation_is_charged_in_advance() {
-    let plan = |more: &str| job(more).plan().clone();
-    let (without, once, often) =
+    let plan = |extra_toml: &str| job(extra_toml).plan().clone();
+    let (without, once, periodic) =
         (plan(""), plan("\n[evaluation]\nnoise_multiplier = 10.0\nbins = 4\n"), plan(EVERY));
-    assert_eq!((without.rounds, once.rounds, often.rounds), (11, 12, 14));
+    assert_eq!((without.rounds, once.rounds, periodic.rounds), (11, 12, 14));
     let attempts = |plan: &Plan| plan.evaluation().unwrap().attempts;
-    assert_eq!((attempts(&once), attempts(&often)), (3, 9));
+    assert_eq!((attempts(&once), attempts(&periodic)), (3, 9));
     let releases = |plan: &Plan| crate::plan::tests::charged(plan, "evaluation");
-    assert_eq!((releases(&once), releases(&often)), (3, 9));
+    assert_eq!((releases(&once), releases(&periodic)), (3, 9));
     // For the same target epsilon, budget spent on evaluations is unavailable for training.
     let noise = |plan: &Plan| plan.main().release().unwrap().parameters.noise_multiplier;
-    assert!(noise(&often) > noise(&once) && noise(&once) > noise(&without));
-    assert!(often.epsilon().unwrap().unwrap().epsilon <= 2.0);
+    assert!(noise(&periodic) > noise(&once) && noise(&once) > noise(&without));
+    assert!(periodic.epsilon().unwrap().unwrap().epsilon <= 2.0);
     let hash = |plan: &Plan| plan.params_hash(plan.evaluation().unwrap()).unwrap();
     let other = plan(&EVERY.replace("patience = 1", "patience = 2"));
-    assert_ne!(hash(&often), hash(&other), "the rules are bound like thresholds and noise");
+    assert_ne!(hash(&periodic), hash(&other), "the rules are bound like thresholds and noise");
 }
 
 #[test]
-fn a_metric_that_stands_still_ends_the_job_and_the_best_is_released() {
+fn plateau_stops_the_job_and_the_best_model_is_released() {
     let job = job(EVERY);
     let plan = job.plan();
     // Statistics, four of training, an evaluation, four of training, an evaluation that is worse.
     let state = run(&job, &[700, 650, 900]);
     assert_eq!(state.completed, 11);
-    assert!(plan.stops(&state) && plan.next(&state).is_none());
+    assert!(plan.stops_early(&state) && plan.next(&state).is_none());
     assert!(job.apply(&state, &sum(&job, 900), 5).is_err());
     let before = run(&job, &[700]);
     assert_eq!(state.evaluations.as_ref().unwrap().best.as_ref().unwrap().evaluation, 0);
     assert_ne!(state.released(), &state.parameters[..]);
     assert_eq!(state.released(), before.released());
-    let choice = plan.choice(&state);
+    let choice = plan.model_selection(&state);
     assert_eq!((choice.trained, choice.evaluation, choice.readings), (4, Some(0), 3));
     assert!(choice.stopped);
     // As long as it improves, the job goes on to its last round.
     let whole = run(&job, &[700, 750, 800]);
-    assert_eq!((whole.completed, plan.stops(&whole)), (14, false));
-    assert_eq!(plan.choice(&whole).trained, 10);
+    assert_eq!((whole.completed, plan.stops_early(&whole)), (14, false));
+    assert_eq!(plan.model_selection(&whole).trained, 10);
     assert_eq!(whole.released(), &whole.parameters[..]);
     let behind = |state: &ModelState| {
         plan.rounds_behind(state.completed, &state.evaluations.as_ref().unwrap().sums)
@@ -92,37 +92,37 @@ fn a_metric_that_stands_still_ends_the_job_and_the_best_is_released() {
 }
 
 #[test]
-fn last_releases_the_last_state_from_the_same_sums() {
+fn keep_last_releases_the_final_parameters() {
     let (best, last) = (job(EVERY), job(&EVERY.replace("keep = \"best\"\n", "")));
     assert_eq!(last.plan().rules.unwrap().keep, Keep::Last);
     let [a, b] = [&best, &last].map(|job| run(job, &[700, 650]));
     assert!(b.evaluations.as_ref().unwrap().best.is_none());
     assert_eq!(b.released(), &b.parameters[..]);
     assert_ne!(a.released(), b.released());
-    let choice = last.plan().choice(&b);
+    let choice = last.plan().model_selection(&b);
     assert_eq!((choice.trained, choice.evaluation), (8, Some(1)));
 }
 
 #[test]
 fn evaluations_do_not_move_the_schedule_of_training() {
     // The learning rate falls with training rounds and not with secure rounds.
-    let falls = |more: &str| {
+    let run_with_decay = |extra_toml: &str| {
         let text = crate::plan::tests::JOB
             .replace("learning_rate = 0.5", "learning_rate = 0.5\nfinal_learning_rate = 0.1")
             .replace("epsilon = 2.0", "noise_multiplier = 1.0");
-        run(&first_version(&format!("{text}{more}")), &[700, 750, 800])
+        run(&version_1_job(&format!("{text}{extra_toml}")), &[700, 750, 800])
     };
-    let (one, often) = (
-        falls("\n[evaluation]\nholdout = 0.25\nbins = 4\n"),
-        falls("\n[evaluation]\nholdout = 0.25\nbins = 4\nevery = 4\n"),
+    let (one, periodic) = (
+        run_with_decay("\n[evaluation]\nholdout = 0.25\nbins = 4\n"),
+        run_with_decay("\n[evaluation]\nholdout = 0.25\nbins = 4\nevery = 4\n"),
     );
-    assert_eq!(one.parameters, often.parameters);
-    assert!(one.evaluations.is_none() && often.evaluations.is_some());
+    assert_eq!(one.parameters, periodic.parameters);
+    assert!(one.evaluations.is_none() && periodic.evaluations.is_some());
 }
 
 /// A state that claims other evaluations than its rounds had, or another best one than its sums give.
 #[test]
-fn a_state_with_another_history_is_none_of_this_job() {
+fn state_with_a_forged_evaluation_history_is_rejected() {
     let job = job(EVERY);
     let (plan, good) = (job.plan(), run(&job, &[700, 750]));
     let refused = |change: &dyn Fn(&mut ModelState)| {
@@ -154,7 +154,7 @@ fn a_state_with_another_history_is_none_of_this_job() {
 }
 
 #[test]
-fn points_say_what_was_measured_when() {
+fn evaluation_points_report_round_and_metrics() {
     let job = job(EVERY);
     let operation = job.plan().evaluation().unwrap();
     let packed = operation.pack(&operation.to_lanes(&sum(&job, 800)));
@@ -171,7 +171,7 @@ fn points_say_what_was_measured_when() {
 }
 
 #[test]
-fn what_the_author_says_on_the_card_is_bounded() {
+fn card_section_rejects_long_text_and_unknown_fields() {
     let with =
         |line: &str| JobSpec::from_toml(&format!("{}\n[card]\n{line}\n", crate::plan::tests::JOB));
     assert!(with("intended_use = \"Planning.\"\nname_agencies = true").is_ok());
@@ -181,7 +181,7 @@ fn what_the_author_says_on_the_card_is_bounded() {
 }
 
 #[test]
-fn persons_count_once_where_so_many_are_held_out_that_noise_matters_less() {
+fn evaluation_counts_persons_once_only_with_a_large_holdout() {
     let text = crate::plan::tests::JOB
         .replace("mode = \"record\"", "mode = \"person\"")
         .replace("[data]", "[data]\nperson_column = \"who\"\nmax_records_per_person = 4");

@@ -10,7 +10,7 @@ fn schedule(statistics: bool, training: u32, every: Option<u32>) -> Schedule {
 }
 
 #[test]
-fn ten_rounds_by_hand() {
+fn schedule_interleaves_training_and_evaluation() {
     use Operation::{Evaluation as E, Statistics as S, Training as T};
     let s = schedule(true, 10, Some(4));
     let all: Vec<_> = (0..s.rounds()).filter_map(|r| s.operation(r)).collect();
@@ -24,7 +24,7 @@ fn ten_rounds_by_hand() {
 }
 
 #[test]
-fn a_question_has_one_round_and_trains_nothing() {
+fn query_has_one_round_and_no_training() {
     let question = Schedule { evaluations: 0, queries: 1, ..schedule(false, 0, None) };
     let rounds = [0, 1].map(|round| question.operation(round));
     assert_eq!(rounds, [Some(Operation::Query), None]);

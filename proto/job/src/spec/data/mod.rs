@@ -163,49 +163,58 @@ impl DataSpec {
     /// Checks the lengths of names and values before blocks are expanded. Names may not have surrounding white space,
     /// because table headers are trimmed.
     fn check_texts(&self) -> Result<(), SpecError> {
-        let short = |field: &str, text: &str| match text.len() {
+        let check_length = |field: &str, text: &str| match text.len() {
             0..=MAX_TEXT => Ok(()),
             n => Err(SpecError::new(field, format!("a text of {n} bytes, at most {MAX_TEXT}"))),
         };
-        let name = |field: &str, text: &str| {
-            short(field, text)?;
+        let check_column_name = |field: &str, text: &str| {
+            check_length(field, text)?;
             if text.trim() == text {
                 Ok(())
             } else {
                 Err(SpecError::new(field, format!("{text:?} has blanks around it")))
             }
         };
-        name("data.label.column", &self.label.column)?;
-        self.label.duration.iter().try_for_each(|time| name("data.label.duration", time))?;
-        self.label.exposure.iter().try_for_each(|time| name("data.label.exposure", time))?;
+        check_column_name("data.label.column", &self.label.column)?;
+        self.label
+            .duration
+            .iter()
+            .try_for_each(|time| check_column_name("data.label.duration", time))?;
+        self.label
+            .exposure
+            .iter()
+            .try_for_each(|time| check_column_name("data.label.exposure", time))?;
         self.label
             .class_weights
             .keys()
-            .try_for_each(|value| short("data.label.class_weights", value))?;
-        self.person_column.iter().try_for_each(|who| name("data.person_column", who))?;
+            .try_for_each(|value| check_length("data.label.class_weights", value))?;
+        self.person_column
+            .iter()
+            .try_for_each(|person_column| check_column_name("data.person_column", person_column))?;
         match &self.label.values {
             LabelValues::Binary { positive, negative } => {
-                short("data.label", positive)?;
-                negative.iter().try_for_each(|negative| short("data.label", negative))?;
+                check_length("data.label", positive)?;
+                negative.iter().try_for_each(|negative| check_length("data.label", negative))?;
             }
             LabelValues::Classes(classes) => {
-                classes.iter().try_for_each(|class| short("data.label.classes", class))?;
+                classes.iter().try_for_each(|class| check_length("data.label.classes", class))?;
             }
             LabelValues::Number { .. } | LabelValues::Count { .. } | LabelValues::NextToken => {}
         }
         self.text.iter().try_for_each(|text| {
-            name("data.text.column", &text.column)?;
-            text.pair.iter().try_for_each(|column| name("data.text.pair", column))?;
-            text.prompt_columns().try_for_each(|column| name("data.text.prompt", column))
+            check_column_name("data.text.column", &text.column)?;
+            text.pair.iter().try_for_each(|column| check_column_name("data.text.pair", column))?;
+            text.prompt_columns()
+                .try_for_each(|column| check_column_name("data.text.prompt", column))
         })?;
         self.groups.iter().try_for_each(|groups| {
-            name("data.groups", &groups.column)?;
-            groups.values.iter().try_for_each(|value| short("data.groups", value))
+            check_column_name("data.groups", &groups.column)?;
+            groups.values.iter().try_for_each(|value| check_length("data.groups", value))
         })?;
         self.features.iter().try_for_each(|feature| {
-            name("data.features", feature.name())?;
+            check_column_name("data.features", feature.name())?;
             let FeatureSpec::Category { values, .. } = feature else { return Ok(()) };
-            values.iter().try_for_each(|value| short("data.features", value))
+            values.iter().try_for_each(|value| check_length("data.features", value))
         })
     }
 
@@ -215,30 +224,34 @@ impl DataSpec {
     /// All mistakes.
     pub fn validate(&self) -> Result<(), SpecError> {
         self.check_texts()?;
-        let mut found = Mistakes::default();
-        found.check(self.label.validate());
-        found.check(groups::check(self));
+        let mut mistakes = Mistakes::default();
+        mistakes.check(self.label.validate());
+        mistakes.check(groups::check(self));
         if let Some(text) = &self.text {
-            found.check(text.validate(self));
+            mistakes.check(text.validate(self));
             let problem = "has no meaning with text: times to an event need columns";
-            found.require(self.label.duration.is_none(), "data.label.duration", problem);
-            found.check(self.validate_persons(&BTreeSet::new()));
-            return found.into_result();
+            mistakes.require(self.label.duration.is_none(), "data.label.duration", problem);
+            mistakes.check(self.validate_persons(&BTreeSet::new()));
+            return mistakes.into_result();
         }
         // Whether columns alone are enough depends on the model.
         let has_target = self.has_label() || self.learns_numbers();
-        found.require(has_target, "data.label", NO_LABEL);
+        mistakes.require(has_target, "data.label", NO_LABEL);
         if self.features.is_empty() || self.input_width() > MAX_INPUTS {
-            found.report("data.features", "between 1 and 160,000 inputs");
-            return found.into_result();
+            mistakes.report("data.features", "between 1 and 160,000 inputs");
+            return mistakes.into_result();
         }
         let mut columns = BTreeSet::new();
         for feature in &self.features {
-            found.check(feature.validate());
+            mistakes.check(feature.validate());
             for column in feature.columns() {
                 let problem = if column == self.label.column {
                     format!("{column} is the label")
-                } else if self.label.auxiliary_column().is_some_and(|beside| *beside == column) {
+                } else if self
+                    .label
+                    .auxiliary_column()
+                    .is_some_and(|auxiliary| *auxiliary == column)
+                {
                     let what = if self.label.duration.is_some() { "duration" } else { "exposure" };
                     format!("{column} is the {what}, a part of the label")
                 } else if columns.contains(&column) {
@@ -247,11 +260,11 @@ impl DataSpec {
                     columns.insert(column);
                     continue;
                 };
-                found.report("data.features", problem);
+                mistakes.report("data.features", problem);
             }
         }
-        found.check(self.validate_persons(&columns));
-        found.into_result()
+        mistakes.check(self.validate_persons(&columns));
+        mistakes.into_result()
     }
 
     fn validate_persons(&self, columns: &BTreeSet<Cow<'_, str>>) -> Result<(), SpecError> {

@@ -3,7 +3,7 @@
 use super::*;
 use tributary_ledger::canonical_json;
 
-const OLD: &str = r#"
+const BASIC_DATA: &str = r#"
 label = { column = "y", positive = "1", negative = "0" }
 features = [
     { kind = "numeric", column = "x", min = 0.0, max = 10.0 },
@@ -21,7 +21,7 @@ fn parse(text: &str) -> Result<DataSpec, String> {
 
 /// An incomplete label gets an error that shows what to write.
 #[test]
-fn numbers_counts_and_weights_are_labels_and_what_is_missing_is_told() {
+fn numeric_count_and_weighted_labels_parse_or_explain_the_error() {
     let labelled = |label: &str| {
         let text = format!("label = {{ column = \"y\"{label} }}\nfeatures = []");
         toml::from_str::<DataSpec>(&text).map_err(|error| error.to_string())
@@ -47,7 +47,7 @@ fn numbers_counts_and_weights_are_labels_and_what_is_missing_is_told() {
         let json = serde_json::to_string(&spec.label).unwrap();
         assert_eq!(serde_json::from_str::<LabelSpec>(&json).unwrap(), wanted);
     }
-    for (label, says) in [
+    for (label, message) in [
         ("", "A number: label = { column = \"y\", min = 0, max = 250 }"),
         (", max = 4", "a number needs both of its public bounds"),
         (", counts = true", "need a maximum per record"),
@@ -56,7 +56,7 @@ fn numbers_counts_and_weights_are_labels_and_what_is_missing_is_told() {
         (", positive = \"1\", max = 4", "needs either positive"),
     ] {
         let error = labelled(label).unwrap_err();
-        assert!(error.contains(says), "{error}");
+        assert!(error.contains(message), "{error}");
     }
     for (label, field) in [
         (LabelSpec::number("y", 4.0, 4.0), "data.label"),
@@ -73,8 +73,8 @@ fn numbers_counts_and_weights_are_labels_and_what_is_missing_is_told() {
 }
 
 #[test]
-fn what_was_possible_before_keeps_its_canonical_bytes() {
-    let json = canonical_json(&parse(OLD).unwrap()).unwrap();
+fn older_data_section_keeps_its_canonical_json() {
+    let json = canonical_json(&parse(BASIC_DATA).unwrap()).unwrap();
     assert_eq!(
         json,
         r#"{"features":[{"column":"x","kind":"numeric","max":10.0,"min":0.0,"transform":"identity"},{"column":"k","kind":"category","values":["p","q"]}],"label":{"column":"y","negative":"0","positive":"1"}}"#
@@ -82,9 +82,9 @@ fn what_was_possible_before_keeps_its_canonical_bytes() {
 }
 
 #[test]
-fn every_other_value_may_be_the_negative_one() {
-    let text = OLD.replace(", negative = \"0\"", "");
-    assert_ne!(text, OLD);
+fn label_without_negative_is_one_versus_rest() {
+    let text = BASIC_DATA.replace(", negative = \"0\"", "");
+    assert_ne!(text, BASIC_DATA);
     let spec = parse(&text).unwrap();
     assert_eq!((&spec.label, spec.output_width()), (&LabelSpec::one_versus_rest("y", "1"), 1));
     assert!(canonical_json(&spec).unwrap().ends_with(r#""label":{"column":"y","positive":"1"}}"#));
@@ -111,17 +111,20 @@ max_records_per_person = 200
 
 #[test]
 fn only_standardised_features_need_statistics() {
-    let text = OLD.replace("max = 10.0 }", "max = 10.0, scaling = \"unit\" }");
+    let text = BASIC_DATA.replace("max = 10.0 }", "max = 10.0, scaling = \"unit\" }");
     let spec = parse(&text).unwrap();
     assert_eq!((spec.input_width(), spec.output_width(), spec.numeric_count()), (3, 1, 0));
-    assert_eq!(parse(OLD).unwrap().numeric_count(), 1);
+    assert_eq!(parse(BASIC_DATA).unwrap().numeric_count(), 1);
     let standard = parse(&text.replace("unit", "standard")).unwrap();
-    assert_eq!(standard, parse(OLD).unwrap(), "the default is not written");
-    assert_eq!(parse(&format!("person_column = \"who\"\n{OLD}")).unwrap().records_per_person(), 16);
+    assert_eq!(standard, parse(BASIC_DATA).unwrap(), "the default is not written");
+    assert_eq!(
+        parse(&format!("person_column = \"who\"\n{BASIC_DATA}")).unwrap().records_per_person(),
+        16
+    );
 }
 
 #[test]
-fn what_has_no_meaning_is_refused() {
+fn invalid_labels_features_and_person_settings_are_rejected() {
     let label = r#"label = { column = "y", positive = "1", negative = "0" }"#;
     let x = r#"{ kind = "numeric", column = "x", min = 0.0, max = 10.0 }"#;
     let many: Vec<String> = (0..1001).map(|i| format!("\"{i}\"")).collect();
@@ -185,8 +188,8 @@ fn what_has_no_meaning_is_refused() {
             "1 and 256",
         ),
     ] {
-        let text = OLD.replace(from, to);
-        assert_ne!(text, OLD, "{from}");
+        let text = BASIC_DATA.replace(from, to);
+        assert_ne!(text, BASIC_DATA, "{from}");
         let error = parse(&text).unwrap_err();
         assert!(error.contains(expected), "{to}: {error}");
     }
@@ -194,7 +197,7 @@ fn what_has_no_meaning_is_refused() {
 
 /// A long prefix times a large count would exhaust the memory of any party that validates the job.
 #[test]
-fn long_names_and_blanks_around_them_are_refused_before_anything_is_made_of_them() {
+fn long_or_padded_names_are_rejected_before_blocks_are_expanded() {
     let block = |prefix: &str| FeatureSpec::Block {
         prefix: prefix.into(),
         count: 100_000,
@@ -202,11 +205,12 @@ fn long_names_and_blanks_around_them_are_refused_before_anything_is_made_of_them
         max: 1.0,
     };
     let label = LabelSpec::binary("y", "1", "0");
-    let of = |prefix: &str| DataSpec::new(label.clone(), vec![block(prefix)]).validate();
-    assert!(of("px").is_ok());
-    assert!(of(&"a".repeat(3_000_000)).unwrap_err().problem.contains("at most 256"));
+    let validate_prefix =
+        |prefix: &str| DataSpec::new(label.clone(), vec![block(prefix)]).validate();
+    assert!(validate_prefix("px").is_ok());
+    assert!(validate_prefix(&"a".repeat(3_000_000)).unwrap_err().problem.contains("at most 256"));
     for bad in [" px", "px ", "px\u{a0}"] {
-        assert!(of(bad).unwrap_err().problem.contains("blanks"), "{bad:?}");
+        assert!(validate_prefix(bad).unwrap_err().problem.contains("blanks"), "{bad:?}");
     }
     let mut spec = DataSpec::new(label.clone(), vec![block("p")]);
     spec.person_column = Some("who ".into());
@@ -222,11 +226,11 @@ fn long_names_and_blanks_around_them_are_refused_before_anything_is_made_of_them
 #[test]
 fn columns_may_do_without_a_label() {
     let label = "label = { column = \"y\", positive = \"1\", negative = \"0\" }\n";
-    let spec = parse(&OLD.replace(label, "")).unwrap();
+    let spec = parse(&BASIC_DATA.replace(label, "")).unwrap();
     assert!(spec.learns_numbers() && !spec.is_language_model());
     assert_eq!((spec.input_width(), spec.output_width(), spec.numeric_count()), (3, 0, 1));
     assert!(!canonical_json(&spec).unwrap().contains("label"));
-    assert!(!parse(OLD).unwrap().learns_numbers());
+    assert!(!parse(BASIC_DATA).unwrap().learns_numbers());
     let job = crate::plan::tests::JOB;
     let (before, after) = job.split_once("label = ").unwrap();
     let without = format!("{before}{}", after.split_once('\n').unwrap().1);
@@ -242,7 +246,7 @@ fn text_has_a_context_a_tokenizer_and_no_columns() {
     assert_eq!((spec.input_width(), spec.output_width(), spec.numeric_count()), (65, 256, 0));
     let listed = r#"text = { column = "t", context = 8, tokenizer = { kind = "characters", characters = "ab\n" } }"#;
     assert_eq!(parse(listed).unwrap().output_width(), 4);
-    for (text, says) in [
+    for (text, message) in [
         (listed.replace("ab\\n", "ab"), "a line feed must be among them"),
         (listed.replace("ab\\n", "aab\\n"), "characters must be distinct"),
         (listed.replace("context = 8", "context = 7"), "between 8 and"),
@@ -258,7 +262,7 @@ fn text_has_a_context_a_tokenizer_and_no_columns() {
         ("features = []".into(), "data.label: is missing"),
     ] {
         let error = parse(&text).unwrap_err();
-        assert!(error.contains(says), "{text}: {error}");
+        assert!(error.contains(message), "{text}: {error}");
     }
     let persons = format!("{listed}\nperson_column = \"who\"\nmax_records_per_person = 9");
     assert_eq!(parse(&persons).unwrap().records_per_person(), 9);
@@ -267,18 +271,18 @@ fn text_has_a_context_a_tokenizer_and_no_columns() {
 #[test]
 fn a_time_to_an_event_has_a_duration_of_its_own() {
     let label = r#"{ column = "y", positive = "1", negative = "0", duration = "months" }"#;
-    let text = OLD.replace(r#"{ column = "y", positive = "1", negative = "0" }"#, label);
+    let text = BASIC_DATA.replace(r#"{ column = "y", positive = "1", negative = "0" }"#, label);
     let spec = parse(&text).unwrap();
     assert_eq!(spec.label, LabelSpec::time_to_event("y", "1", "0", "months"));
     assert_eq!(spec.output_width(), 1);
-    for (from, to, says) in [
+    for (from, to, message) in [
         ("\"months\"", "\"y\"", "the label's own column"),
         ("\"months\"", "\"x\"", "x is the duration"),
         ("\"months\"", "\" months\"", "blanks around"),
         ("positive = \"1\", negative = \"0\"", "classes = [\"a\", \"b\"]", "positive and negative"),
     ] {
         let error = parse(&text.replace(from, to)).unwrap_err();
-        assert!(error.contains(says), "{to}: {error}");
+        assert!(error.contains(message), "{to}: {error}");
     }
     let error = parse(&format!("person_column = \"months\"\n{text}")).unwrap_err();
     assert!(error.contains("identifies persons"), "{error}");

@@ -133,14 +133,14 @@ impl LabelSpec {
 
     /// Its columns that are read as numbers.
     pub fn numeric_columns(&self) -> impl Iterator<Item = &String> {
-        let own = self.is_number().then_some(&self.column);
-        own.into_iter().chain(&self.duration).chain(&self.exposure)
+        let label_column = self.is_number().then_some(&self.column);
+        label_column.into_iter().chain(&self.duration).chain(&self.exposure)
     }
 
     /// Its columns that are scaled by the statistics round, as standardised features are.
     pub fn standardised(&self) -> impl Iterator<Item = &str> {
-        let own = self.is_number().then_some(&self.column);
-        own.into_iter().chain(&self.exposure).map(String::as_str)
+        let label_column = self.is_number().then_some(&self.column);
+        label_column.into_iter().chain(&self.exposure).map(String::as_str)
     }
 
     /// Describes the missing class if the data contains only one class (index 1 is the positive one). Time-to-event
@@ -219,7 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_there_cannot_be_told_apart() {
+    fn single_class_data_reports_the_missing_class() {
         let lacks = |label: &LabelSpec, present: &[u32]| {
             label.describe_missing_class(&present.iter().copied().collect())
         };

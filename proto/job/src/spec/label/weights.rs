@@ -60,13 +60,14 @@ impl LabelSpec {
             let value = value.trim();
             if !classes.contains(&value) {
                 let every_other = "; every other value has weight 1";
-                let open = matches!(self.values, LabelValues::Binary { negative: None, .. });
+                let one_versus_rest =
+                    matches!(self.values, LabelValues::Binary { negative: None, .. });
                 let listed = if classes.len() > 8 {
                     "the classes".to_owned()
                 } else {
                     format!("{classes:?}")
                 };
-                let hint = if open { every_other } else { "" };
+                let hint = if one_versus_rest { every_other } else { "" };
                 return refuse(format!(
                     "{value:?} is not among the label's values, {listed}{hint}"
                 ));
@@ -98,20 +99,20 @@ mod tests {
             label.check_weights().map(|()| label.weights()).map_err(|error| error.problem)
         };
         let binary = LabelSpec::binary("y", "yes", "no");
-        let open = LabelSpec::one_versus_rest("y", "yes");
+        let one_versus_rest = LabelSpec::one_versus_rest("y", "yes");
         let classes = LabelSpec::classes("y", ["a", "b ", "c"]);
         assert_eq!(weights(binary.clone(), &[]), Ok(vec![]));
         assert_eq!(weights(binary.clone(), &[("yes", 4.0)]), Ok(vec![0.25, 1.0]));
         assert_eq!(weights(binary.clone(), &[("yes", 4.0), ("no", 8.0)]), Ok(vec![1.0, 0.5]));
-        assert_eq!(weights(open.clone(), &[("yes", 0.5)]), Ok(vec![1.0, 0.5]));
+        assert_eq!(weights(one_versus_rest.clone(), &[("yes", 0.5)]), Ok(vec![1.0, 0.5]));
         assert_eq!(weights(classes.clone(), &[("b", 2.0)]), Ok(vec![0.5, 1.0, 0.5]));
-        for (label, given, says) in [
+        for (label, given, expected) in [
             (
                 binary.clone(),
                 &[("si", 2.0)][..],
                 "\"si\" is not among the label's values, [\"yes\", \"no\"]",
             ),
-            (open, &[("no", 2.0)], "every other value has weight 1"),
+            (one_versus_rest, &[("no", 2.0)], "every other value has weight 1"),
             (binary.clone(), &[("yes", 0.0)], "above 0"),
             (binary.clone(), &[("yes", f64::NAN)], "above 0"),
             (binary, &[("yes", 1e5)], "10,000 times"),
@@ -119,7 +120,7 @@ mod tests {
             (LabelSpec::number("y", 0.0, 1.0), &[("1", 2.0)], "only classes"),
         ] {
             let error = weights(label, given).unwrap_err();
-            assert!(error.contains(says), "{error}");
+            assert!(error.contains(expected), "{error}");
         }
     }
 }

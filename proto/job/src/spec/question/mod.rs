@@ -21,7 +21,7 @@ use crate::serde_defaults::is_default;
 const PREFIX: &str = "query-";
 
 /// Hexadecimal digits of that hash.
-const DIGITS: usize = 12;
+const NAME_HASH_DIGITS: usize = 12;
 
 /// A query's minimum number of survivors, if it has that many agencies. The sample policy requires this value.
 pub const DEFAULT_QUERY_SURVIVORS: u16 = 5;
@@ -39,8 +39,8 @@ impl JobSpec {
         delta: f64,
     ) -> Result<Self, SpecError> {
         let thresholds = SecureAggregationSpec::for_agencies(agencies.len());
-        let all = u16::try_from(agencies.len()).unwrap_or(u16::MAX);
-        let min_survivors = thresholds.min_survivors.max(DEFAULT_QUERY_SURVIVORS.min(all));
+        let agency_count = u16::try_from(agencies.len()).unwrap_or(u16::MAX);
+        let min_survivors = thresholds.min_survivors.max(DEFAULT_QUERY_SURVIVORS.min(agency_count));
         // The description of an invalid analysis is undefined.
         if query.analysis.is_some() {
             query.validate()?;
@@ -110,9 +110,9 @@ impl JobSpec {
     pub fn has_name_of_another_query(&self) -> bool {
         let hash = self.name.strip_prefix(PREFIX).unwrap_or_default();
         let is_query_name =
-            hash.len() == DIGITS && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let own = self.query.as_ref().and_then(|query| self.name_for(query).ok());
-        is_query_name && own.as_ref() != Some(&self.name)
+            hash.len() == NAME_HASH_DIGITS && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let derived_name = self.query.as_ref().and_then(|query| self.name_for(query).ok());
+        is_query_name && derived_name.as_ref() != Some(&self.name)
     }
 
     /// Returns the author's description or, for a query, a generated one that the author cannot falsify.
@@ -211,16 +211,16 @@ fn name(
     query: &QuerySpec,
     dataset: &str,
     agencies: &[String],
-    under: (Option<&String>, Option<&String>),
+    study_and_project: (Option<&String>, Option<&String>),
 ) -> Result<String, SpecError> {
-    let asked = match under {
+    let asked = match study_and_project {
         (study, Some(project)) => canonical_json(&(query, dataset, agencies, study, project)),
         (Some(study), None) => canonical_json(&(query, dataset, agencies, study)),
         (None, None) => canonical_json(&(query, dataset, agencies)),
     };
     let asked = asked.map_err(|error| SpecError::new("query", error.to_string()))?;
     let hash = tributary_secagg::hash("tributary/query/v1", &[asked.as_bytes()]).to_string();
-    Ok(format!("{PREFIX}{}", hash.get(..DIGITS).unwrap_or(&hash)))
+    Ok(format!("{PREFIX}{}", hash.get(..NAME_HASH_DIGITS).unwrap_or(&hash)))
 }
 
 /// Describes the query, truncated to the maximum description length.

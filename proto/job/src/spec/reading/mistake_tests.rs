@@ -8,12 +8,12 @@ use crate::JobSpec;
 use crate::plan::tests::JOB;
 
 fn mistakes(text: &str) -> Vec<String> {
-    let unread = parse::<JobSpec>(text).unwrap_err();
-    unread.mistakes.iter().map(Mistake::to_string).collect()
+    let parse_error = parse::<JobSpec>(text).unwrap_err();
+    parse_error.mistakes.iter().map(Mistake::to_string).collect()
 }
 
 #[test]
-fn an_unknown_word_names_the_nearest_known_one() {
+fn unknown_key_or_variant_suggests_the_nearest_match() {
     let text = JOB.replace("learning_rate", "learning_rat");
     let field =
         "training.learning_rat: unknown field `learning_rat`, did you mean `learning_rate`?";
@@ -51,7 +51,7 @@ fn every_mistake_has_its_line_and_its_path() {
 }
 
 #[test]
-fn a_name_in_the_place_of_a_section_shows_what_one_has() {
+fn string_instead_of_table_lists_the_expected_fields() {
     let found = mistakes("[data]\nfeatures = [\"age\"]");
     let line = found.iter().find(|line| line.starts_with("data.features.1: ")).unwrap();
     assert!(line.contains("a section is expected, like { kind = \"numeric\", "), "{line}");
@@ -59,7 +59,7 @@ fn a_name_in_the_place_of_a_section_shows_what_one_has() {
 }
 
 #[test]
-fn both_spellings_are_one_field() {
+fn british_and_american_spellings_are_aliases() {
     let british = JOB.replace("rounds = 10", "rounds = 10\noptimiser = \"adam\"");
     let american = british.replace("optimiser", "optimizer");
     assert_eq!(parse::<JobSpec>(&american).unwrap(), parse::<JobSpec>(&british).unwrap());
@@ -74,7 +74,7 @@ fn both_spellings_are_one_field() {
 }
 
 #[test]
-fn what_is_no_toml_has_its_line() {
+fn toml_syntax_error_reports_its_line() {
     let found = mistakes("name = \"x\"\nagencies = = 3");
     assert!(found.len() == 1 && found[0].starts_with("line 2: "), "{found:?}");
 }

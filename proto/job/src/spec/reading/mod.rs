@@ -28,8 +28,8 @@ impl JobSpec {
 }
 
 /// Adds the validation errors of the parseable sections to the errors that prevented parsing the whole file.
-fn further_mistakes(unread: tributary_settings::SettingsError) -> SpecError {
-    let tributary_settings::SettingsError { mistakes, repaired: rest } = unread;
+fn further_mistakes(parse_error: tributary_settings::SettingsError) -> SpecError {
+    let tributary_settings::SettingsError { mistakes, repaired: rest } = parse_error;
     let mut found = Mistakes::new(mistakes);
     let text = toml::to_string(&rest).unwrap_or_default();
     let given = defaults::ExplicitKeys::parse(&text);
@@ -50,14 +50,14 @@ fn further_mistakes(unread: tributary_settings::SettingsError) -> SpecError {
                 .map(|model| model.validate()),
             part(&rest, "training").map(|mut training: TrainingSpec| {
                 given
-                    .open(&ModelSpec::None)
+                    .omitted_settings(&ModelSpec::None)
                     .fill_training(&mut training, &DefaultSettings::PLACEHOLDER);
                 training.validate()
             }),
             part(&rest, "privacy").filter(|privacy: &PrivacySpec| privacy.mode.is_private()).map(
                 |mut privacy| {
                     given
-                        .open(&ModelSpec::None)
+                        .omitted_settings(&ModelSpec::None)
                         .fill_privacy(&mut privacy, &DefaultSettings::PLACEHOLDER);
                     privacy.validate()
                 },

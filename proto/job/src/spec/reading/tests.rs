@@ -20,7 +20,7 @@ fn changed(changes: &[(&str, &str)]) -> String {
 }
 
 #[test]
-fn bounds_of_all_sections_are_said_together() {
+fn range_errors_of_all_sections_are_reported_together() {
     let text = changed(&[
         ("name = \"toy\"", "name = \"Toy\""),
         ("\"b\"", "\"a\""),
@@ -46,7 +46,7 @@ fn bounds_of_all_sections_are_said_together() {
 }
 
 #[test]
-fn a_slip_hides_no_bound() {
+fn misspelled_key_does_not_hide_range_errors() {
     // The value of a misspelled field is validated too.
     let text =
         changed(&[("learning_rate = 0.5", "learning_rat = -1.0"), ("rounds = 10", "rounds = 0")]);
@@ -64,7 +64,7 @@ fn a_slip_hides_no_bound() {
 }
 
 #[test]
-fn a_refused_manifest_says_one_line() {
+fn manifest_validation_reports_only_the_first_error() {
     let mut manifest = crate::plan::tests::manifest(JOB);
     manifest.spec.training.rounds = 0;
     manifest.spec.privacy.delta = 1.0;

@@ -181,8 +181,8 @@ impl JobSpec {
         self.open.trees.leave_out(self, &mut file);
         self.open.noise.leave_out(&mut file);
         // A 0 is not serialised, so it would be read back as unset.
-        let was_named = self.open.clip_norm && !self.open.calibration_rounds;
-        if let Some(training) = section(&mut file, "training").filter(|_| was_named) {
+        let was_explicit = self.open.clip_norm && !self.open.calibration_rounds;
+        if let Some(training) = section(&mut file, "training").filter(|_| was_explicit) {
             training.entry("calibration_rounds").or_insert(0.into());
         }
         toml::to_string(&file)
@@ -240,8 +240,8 @@ impl JobSpec {
     }
 
     /// Copies the open settings from the resolved job that was run.
-    pub fn take_open_from(&mut self, ran: &Self) {
-        let (training, privacy) = (&ran.training, &ran.privacy);
+    pub fn take_open_from(&mut self, resolved: &Self) {
+        let (training, privacy) = (&resolved.training, &resolved.privacy);
         let chosen = DefaultSettings {
             rounds: training.rounds,
             learning_rate: training.learning_rate,
@@ -255,8 +255,8 @@ impl JobSpec {
         if self.open.calibration_rounds {
             self.training.calibration_rounds = training.calibration_rounds;
         }
-        self.open.trees.take_from(self, ran);
-        self.open.noise.take_from(self, ran);
+        self.open.trees.take_from(self, resolved);
+        self.open.noise.take_from(self, resolved);
         self.open = OpenSettings::default();
     }
 

@@ -193,24 +193,25 @@ fn table_defaults(job: &JobSpec, records: f64) -> DefaultSettings {
         f64::from(training.rounds.max(1))
     };
     // Momentum lengthens every step.
-    let mean = total_step / rounds;
+    let mean_rate = total_step / rounds;
     let (decays, is_private) = (job.open.step, job.privacy.mode.is_private());
-    let first = if decays { 2.0 * mean / (1.0 + FINAL_RATE_FRACTION) } else { mean };
+    let initial_rate =
+        if decays { 2.0 * mean_rate / (1.0 + FINAL_RATE_FRACTION) } else { mean_rate };
     let momentum = if decays && !is_private { MOMENTUM } else { training.momentum };
     let max_rate = if is_private {
         MAX_RATE.0
     } else {
-        let (two, several) = MAX_RATE_WITH_MOMENTUM;
-        let max_rate = if classes(job) > 2.0 { several } else { two };
+        let (binary_rate, multiclass_rate) = MAX_RATE_WITH_MOMENTUM;
+        let max_rate = if classes(job) > 2.0 { multiclass_rate } else { binary_rate };
         // Momentum widens the stable range of step sizes by this factor (Polyak 1964).
         max_rate.min(MAX_RATE.1 * f64::from((1.0 + momentum) / (1.0 - momentum)))
     };
-    let first = first.min(max_rate) * f64::from(1.0 - momentum);
+    let initial_rate = initial_rate.min(max_rate) * f64::from(1.0 - momentum);
     DefaultSettings {
         rounds: rounds as u32,
-        learning_rate: round_to_two_digits(first) as f32,
+        learning_rate: round_to_two_digits(initial_rate) as f32,
         final_learning_rate: decays
-            .then(|| round_to_two_digits(first * FINAL_RATE_FRACTION) as f32),
+            .then(|| round_to_two_digits(initial_rate * FINAL_RATE_FRACTION) as f32),
         momentum,
         sampling_rate: round_to_two_digits((BATCH / records).clamp(0.1, 1.0)),
         ..DefaultSettings::PLACEHOLDER
@@ -270,10 +271,10 @@ fn family_defaults(name: &str) -> DefaultSettings {
 /// Returns the job's Gaussian privacy parameter mu, capped at 1.
 pub(super) fn mu(job: &JobSpec) -> f64 {
     let PrivacySpec { epsilon, delta, noise_multiplier, .. } = &job.privacy;
-    let of_epsilon = |epsilon: f64| concentrated_mu(epsilon, *delta);
+    let mu_from_epsilon = |epsilon: f64| concentrated_mu(epsilon, *delta);
     // Assume the minimum number of rounds at a sampling rate of 0.1.
-    let of_noise = |noise: f64| 0.1 * ROUNDS.0.sqrt() / noise;
-    let mu = epsilon.map(of_epsilon).or(noise_multiplier.map(of_noise)).unwrap_or(1.0);
+    let mu_from_noise = |noise: f64| 0.1 * ROUNDS.0.sqrt() / noise;
+    let mu = epsilon.map(mu_from_epsilon).or(noise_multiplier.map(mu_from_noise)).unwrap_or(1.0);
     let mu = if mu.is_finite() { mu.clamp(1e-3, 1.0) } else { 1.0 };
     match job.privacy.mode {
         // Every agency adds the full noise.

@@ -8,21 +8,21 @@ use crate::plan::tests::JOB;
 const PRIVACY: &str = "mode = \"record\"\nepsilon = 2.0\ndelta = 1e-6\n";
 
 /// Returns the job with no `[training]` section and only a target epsilon.
-fn open() -> String {
+fn minimal_job() -> String {
     let (before, rest) = JOB.split_once("[training]").unwrap();
     let (_, thresholds) = rest.split_once("[secure_aggregation]").unwrap();
     format!("{before}[privacy]\n{PRIVACY}[secure_aggregation]{thresholds}")
 }
 
-fn with(training: &str, privacy: &str) -> JobSpec {
+fn job_with(training: &str, privacy: &str) -> JobSpec {
     let sections = format!("[training]\n{training}\n[privacy]\n{privacy}");
-    let text = open().replace("[privacy]\n", &sections);
+    let text = minimal_job().replace("[privacy]\n", &sections);
     JobSpec::from_toml(&text).unwrap()
 }
 
 #[test]
-fn mode_epsilon_and_delta_are_enough() {
-    let spec = JobSpec::from_toml(&open()).unwrap();
+fn job_needs_only_mode_epsilon_and_delta() {
+    let spec = JobSpec::from_toml(&minimal_job()).unwrap();
     assert!(spec.open.any());
     // The specification has valid values even before its defaults are derived.
     spec.validate().unwrap();
@@ -43,8 +43,8 @@ fn mode_epsilon_and_delta_are_enough() {
 }
 
 #[test]
-fn what_is_given_stays_and_the_rest_fits_to_it() {
-    let chosen = |training, privacy| with(training, privacy).with_resolved_defaults(&[2000; 5]);
+fn explicit_settings_are_kept_and_defaults_adapt() {
+    let chosen = |training, privacy| job_with(training, privacy).with_resolved_defaults(&[2000; 5]);
     let all = chosen("", "");
     let rounds = chosen("rounds = 7", "");
     assert_eq!(rounds.training.rounds, 7);
@@ -58,29 +58,29 @@ fn what_is_given_stays_and_the_rest_fits_to_it() {
     assert!(momentum.training.learning_rate < all.training.learning_rate / 4.0);
     let adam = chosen("optimizer = \"adam\"", "");
     assert!(adam.training.learning_rate < 0.1, "{:?}", adam.training);
-    let mut shorter = with("", "");
+    let mut shorter = job_with("", "");
     shorter.choose_rounds(9);
     assert_eq!(shorter.with_resolved_defaults(&[2000; 5]).training.rounds, 9);
 }
 
 #[test]
-fn steps_have_momentum_where_no_noise_gathers_in_it() {
-    let exact = open().replace(PRIVACY, "mode = \"none\"\n");
+fn momentum_is_the_default_only_without_noise() {
+    let exact = minimal_job().replace(PRIVACY, "mode = \"none\"\n");
     let step = |text: &str| {
         let training =
             JobSpec::from_toml(text).unwrap().with_resolved_defaults(&[20_000; 5]).training;
         (training.momentum, training.learning_rate)
     };
     assert_eq!(step(&exact), (0.9, 1.0), "as a step of 10 without it");
-    assert_eq!(step(&open()).0, 0.0);
+    assert_eq!(step(&minimal_job()).0, 0.0);
     // With momentum disabled, the default steps are small enough not to oscillate.
     let plain = exact.replace("[privacy]", "[training]\nmomentum = 0.0\n[privacy]");
     assert_eq!(step(&plain), (0.0, 4.0));
 }
 
 #[test]
-fn a_manifest_has_no_gap() {
-    let job = crate::plan::tests::manifest(&open());
+fn manifest_may_not_omit_derived_settings() {
+    let job = crate::plan::tests::manifest(&minimal_job());
     let text = job.to_canonical().unwrap();
     assert_eq!(Manifest::from_canonical(&text).unwrap(), job);
     let rounds = format!("\"rounds\":{},", job.spec.training.rounds);
@@ -89,8 +89,8 @@ fn a_manifest_has_no_gap() {
 }
 
 #[test]
-fn a_file_can_be_written_again_with_what_it_leaves_open() {
-    let spec = with("seed = 4", "");
+fn rewritten_job_file_keeps_omitted_settings_omitted() {
+    let spec = job_with("seed = 4", "");
     let again = JobSpec::from_toml(&spec.to_toml().unwrap()).unwrap();
     for records in [300, 20_000] {
         assert_eq!(
@@ -101,14 +101,17 @@ fn a_file_can_be_written_again_with_what_it_leaves_open() {
     let mut ran = again.clone();
     ran.take_open_from(&spec.with_resolved_defaults(&[300; 5]));
     assert_eq!(ran, spec.with_resolved_defaults(&[300; 5]));
-    let said = spec.clone().resolve_defaults(&[300; 5]).unwrap();
-    assert!(said.contains("rounds = ") && said.contains("clip_norm = "), "{said}");
+    let description = spec.clone().resolve_defaults(&[300; 5]).unwrap();
+    assert!(
+        description.contains("rounds = ") && description.contains("clip_norm = "),
+        "{description}"
+    );
     assert_eq!(JobSpec::from_toml(JOB).unwrap().resolve_defaults(&[300; 5]), None);
 }
 
 #[test]
-fn trees_need_no_more_and_have_room_for_other_rounds() {
-    let text = open().replace("family = \"mlp\"\nhidden = [4]", "family = \"trees\"");
+fn tree_defaults_round_trip_and_capacity_follows_rounds() {
+    let text = minimal_job().replace("family = \"mlp\"\nhidden = [4]", "family = \"trees\"");
     let mut spec = JobSpec::from_toml(&text).unwrap();
     let file = spec.to_toml().unwrap();
     assert!(!file.contains("trees = "), "{file}");
@@ -120,8 +123,8 @@ fn trees_need_no_more_and_have_room_for_other_rounds() {
 }
 
 #[test]
-fn slips_elsewhere_do_not_ask_for_what_may_be_left_out() {
-    let text = open().replace("hidden = [4]\n", "").replace("delta = 1e-6", "delta = 2.0");
+fn parse_errors_do_not_demand_optional_settings() {
+    let text = minimal_job().replace("hidden = [4]\n", "").replace("delta = 1e-6", "delta = 2.0");
     let error = JobSpec::from_toml(&text).unwrap_err().to_string();
     assert!(error.contains("missing field `hidden`") && error.contains("delta"), "{error}");
     assert!(!error.contains("rounds") && !error.contains("clip_norm"), "{error}");

@@ -24,7 +24,8 @@ pub(super) struct OpenTreeSettings {
 }
 
 impl OpenTreeSettings {
-    /// For a job with these trees, as its file has them. The file `lacks` some keys of its sections.
+    /// Finds the tree settings that a job file omits. `model` is the section as parsed, and `lacks` reports whether the
+    /// file omits a (section, key).
     pub(super) fn new(model: &Trees, lacks: impl Fn(&str, &str) -> bool) -> Self {
         let (trees_per_round, candidates) = (model.trees_per_round == 0, model.candidates == 0);
         // These settings mean something else to the newer methods, so a file that has them keeps method `random`.
@@ -46,14 +47,14 @@ impl OpenTreeSettings {
     pub(super) fn leave_out(self, job: &JobSpec, file: &mut toml::Table) {
         let Some(trees) = job.model.family().forest() else { return };
         // While the method is open, so is the number of trees in a round, and an equal product is a coincidence.
-        let room_follows = !self.method
+        let is_capacity_derived = !self.method
             && job.training.rounds.checked_mul(trees.trees_per_round) == Some(trees.trees);
         for (is_open, section, key) in [
             (self.method, "model", "method"),
             (self.depth, "model", "depth"),
             (self.trees_per_round, "model", "trees_per_round"),
             (self.candidates, "model", "candidates"),
-            (self.trees || room_follows, "model", "trees"),
+            (self.trees || is_capacity_derived, "model", "trees"),
             (self.histogram_bins, "model", "histogram_bins"),
             (true, "model", "columns"),
             (self.statistics_noise, "privacy", "statistics_noise_multiplier"),
@@ -63,22 +64,22 @@ impl OpenTreeSettings {
             }
         }
         // Method `random` is not serialised, and would be open again.
-        let was_named =
+        let was_explicit =
             !self.method && self.trees_per_round && self.candidates && job.open.clip_norm;
-        if let Some(model) = super::section(file, "model").filter(|_| was_named) {
+        if let Some(model) = super::section(file, "model").filter(|_| was_explicit) {
             model.entry("method").or_insert("random".into());
         }
     }
 
     /// Copies the open settings from the resolved job that was run.
-    pub(super) fn take_from(self, job: &mut JobSpec, ran: &JobSpec) {
-        let (ModelSpec::Trees(trees), ModelSpec::Trees(chosen)) = (&mut job.model, &ran.model)
+    pub(super) fn take_from(self, job: &mut JobSpec, resolved: &JobSpec) {
+        let (ModelSpec::Trees(trees), ModelSpec::Trees(chosen)) = (&mut job.model, &resolved.model)
         else {
             return;
         };
         self.copy(chosen, trees);
         if self.statistics_noise {
-            job.privacy.statistics_noise_multiplier = ran.privacy.statistics_noise_multiplier;
+            job.privacy.statistics_noise_multiplier = resolved.privacy.statistics_noise_multiplier;
         }
     }
 
@@ -140,8 +141,9 @@ pub(super) fn default_settings(job: &JobSpec, trees: &Trees, records: u64) -> De
     DefaultSettings { rounds, learning_rate, clip_norm, ..DefaultSettings::PLACEHOLDER }
 }
 
-/// Short steps overfit a small table less, and are safer without early stopping. A large table bears long ones, which save
-/// rounds. Several classes converge slowly, and a job with few rounds needs long steps whatever its table.
+/// Returns the default learning rate of greedy trees. A low rate overfits a small table less and is safer without early
+/// stopping. A large table tolerates a high rate, which saves rounds. Multiclass models converge slowly, and a job with
+/// few rounds needs a high rate on any table.
 fn greedy_learning_rate(job: &JobSpec, records: u64) -> f32 {
     let by_size = match records {
         _ if !selects_model(job) => 0.5,

@@ -45,21 +45,22 @@ fn warning(operation: &OperationPlan, agencies: usize, is_full: bool) -> Option<
 }
 
 #[test]
-fn before_version_9_counts_without_room_are_told_and_others_are_not() {
+fn before_version_9_only_clamped_counts_cause_a_warning() {
     let text = format!("{JOB}\n[evaluation]\nnoise_multiplier = 10.0\nholdout = 0.2\n");
     let mut spec = JobSpec::from_toml(&text).unwrap();
     spec.agencies = (0..100).map(|i| format!("a{i}")).collect();
     let [small, large] = [100_000, 1_000_000].map(|records| plan(&spec, records, Version::FRESH));
     for kind in [Operation::Evaluation, Operation::Statistics] {
-        let of = |plan: &Plan, is_full| warning(plan.for_operation(kind).unwrap(), 100, is_full);
-        let found = of(&large, true).unwrap();
+        let warning_for =
+            |plan: &Plan, is_full| warning(plan.for_operation(kind).unwrap(), 100, is_full);
+        let found = warning_for(&large, true).unwrap();
         let wanted = format!(
             "figures of the {} may be wrong, because counts were cut off: with 100 agencies",
             kind.name()
         );
         assert!(found.starts_with(&wanted) && found.contains("upgraded"), "{found}");
-        assert_eq!(of(&large, false), None, "{kind:?}: no value is that large");
-        assert_eq!(of(&small, true), None, "{kind:?}: no table is that large");
+        assert_eq!(warning_for(&large, false), None, "{kind:?}: no value is that large");
+        assert_eq!(warning_for(&small, true), None, "{kind:?}: no table is that large");
     }
     assert_eq!(warning(large.main(), 100, true), None);
     let newest = |records| Version::known_for(&spec, &[records; 100], false, 10);
@@ -68,7 +69,7 @@ fn before_version_9_counts_without_room_are_told_and_others_are_not() {
 
 /// Modes `silo` and `none` always had enough headroom.
 #[test]
-fn jobs_that_protect_agencies_or_nothing_need_no_other_version() {
+fn modes_silo_and_none_always_have_headroom() {
     let records = MAX_RECORDS_PER_NODE;
     for (mode, most) in [(PrivacyMode::Silo, 1.0), (PrivacyMode::None, records as f64)] {
         let spec = job(mode, 2000);
@@ -85,11 +86,11 @@ fn jobs_that_protect_agencies_or_nothing_need_no_other_version() {
 
 /// Counts that determine a model must be exact. A continued job inherits its means.
 #[test]
-fn a_job_needs_room_where_its_model_or_the_verdict_on_it_would_be_wrong() {
-    let needs = |text: &str, records, goes_on| {
+fn headroom_is_required_if_clamping_would_corrupt_model_or_verdict() {
+    let needs = |text: &str, records, is_continuation| {
         let mut spec = JobSpec::from_toml(text).unwrap();
         spec.agencies = (0..100).map(|i| format!("a{i}")).collect();
-        Version::needs_headroom(&spec, &[records; 100], goes_on)
+        Version::needs_headroom(&spec, &[records; 100], is_continuation)
     };
     let unscaled = |text: &str| text.replace("max = 10.0 }", "max = 10.0, scaling = \"unit\" }");
     let fair = unscaled(&crate::fairness::tests::text(""));
@@ -102,7 +103,7 @@ fn a_job_needs_room_where_its_model_or_the_verdict_on_it_would_be_wrong() {
 }
 
 #[test]
-fn all_rows_of_a_question_count_also_where_a_person_has_several() {
+fn person_level_query_gets_no_clamping_warning() {
     let question = r#"
         name = "query-toy"
         description = "How many rows there are."
@@ -147,7 +148,7 @@ proptest! {
 }
 
 #[test]
-fn a_question_is_over_as_many_rows_as_fit_the_lanes_where_all_know_version_12() {
+fn version_12_queries_are_limited_only_by_lane_capacity() {
     let agencies = ["a", "b", "c"].map(str::to_owned);
     let spec = JobSpec::from_query(crate::query::tests::spec(), "d", &agencies, 1e-6).unwrap();
     let derive = |rows: u64, known: u32| {

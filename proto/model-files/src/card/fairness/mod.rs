@@ -91,9 +91,9 @@ impl Fairness {
 
     /// Describes the waiver and earlier jobs. `is_released` selects the wording for readers who already have the model.
     fn stated_notes(&self, is_released: bool) -> impl Iterator<Item = Text> {
-        let leaves = if is_released { "It left" } else { "The model may leave" };
+        let release_phrase = if is_released { "It left" } else { "The model may leave" };
         let waiver = self.waiver.as_ref().map(|waiver| escape_markdown(&waiver.to_string()));
-        let waiver = waiver.map(|waiver| format!("**{leaves} all the same**: {waiver}"));
+        let waiver = waiver.map(|waiver| format!("**{release_phrase} all the same**: {waiver}"));
         waiver
             .map(Text::from_markdown)
             .into_iter()
@@ -110,7 +110,7 @@ impl Fairness {
     /// Returns a short form of the verdict and waiver. Takes raw JSON so that fields from newer versions are tolerated.
     #[must_use]
     pub fn summarise_json(json: &Value) -> String {
-        let text = |place: &str| json.pointer(place).and_then(Value::as_str);
+        let text = |path: &str| json.pointer(path).and_then(Value::as_str);
         let waiver = text("/waiver/by").map(|by| format!(", let out by {by}"));
         let verdict = text("/checked/verdict").unwrap_or("never compared");
         format!("{verdict}{}", waiver.unwrap_or_default())

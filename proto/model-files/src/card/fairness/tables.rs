@@ -22,7 +22,7 @@ impl Fairness {
     /// Explains the group metrics and their limitations.
     pub(super) fn groups_explanation(&self) -> Option<String> {
         self.checked.as_ref()?;
-        let chosen = self.threshold.map(|threshold| {
+        let threshold_note = self.threshold.map(|threshold| {
             format!(
                 " A record counts as chosen if the model gives it a probability of at least {threshold}."
             )
@@ -33,7 +33,7 @@ impl Fairness {
              Calibration is the average probability less the share of positive records. The intervals of all lines hold at \
              once in 95 of 100 cases, that of a single figure by itself. Nothing here is about other groups, about people \
              within a group, or about data of others.",
-            chosen.unwrap_or_default()
+            threshold_note.unwrap_or_default()
         ))
     }
 
@@ -102,8 +102,8 @@ fn build_attribution_table(attribution: &Attribution) -> Table {
     };
     let share = |share: &Option<Interval>| {
         format_or_unknown(share.as_ref(), |Interval { value, low, high }| {
-            let half = (high - value).max(value - low);
-            format!("{:.1} % \u{b1} {:.1}", 100.0 * value, 100.0 * half)
+            let half_width = (high - value).max(value - low);
+            format!("{:.1} % \u{b1} {:.1}", 100.0 * value, 100.0 * half_width)
         })
     };
     let row = |part: &AgencyPart| {

@@ -9,11 +9,11 @@ use crate::card::tests::{JOB, manifest};
 
 /// The card tests' job with a fairness gate that compares women and men.
 fn job() -> Job {
-    job_of("female", "male")
+    job_with_groups("female", "male")
 }
 
 /// The test job with custom group names, in TOML syntax.
-fn job_of(women: &str, men: &str) -> Job {
+fn job_with_groups(women: &str, men: &str) -> Job {
     let groups =
         format!("[data]\ngroups = [{{ column = \"sex\", values = [\"{women}\", \"{men}\"] }}]\n");
     let gate = "[fairness]\ngate = [{ metric = \"true_positive_rate\", by = \"sex\", difference = 0.1 }]\n";
@@ -25,15 +25,17 @@ fn job_of(women: &str, men: &str) -> Job {
 }
 
 /// The final state for the given true positive rates of women and men and the given records per group.
-fn end(job: &Job, found: [f64; 2], records: f64) -> ModelState {
+fn end(job: &Job, true_positive_rate: [f64; 2], records: f64) -> ModelState {
     let (cells, mut state) = (Cells::from_spec(job.spec()), job.initial_state());
     while let Some(planned) = job.plan().next(&state) {
         let mut sum = vec![0.0; planned.vector_len as usize];
         if planned.operation.compares_groups() {
-            for (sex, found) in (0..).zip(found) {
-                for (label, probability, share) in
-                    [(true, 0.8, found), (true, 0.2, 1.0 - found), (false, 0.2, 1.0)]
-                {
+            for (sex, true_positive_rate) in (0..).zip(true_positive_rate) {
+                for (label, probability, share) in [
+                    (true, 0.8, true_positive_rate),
+                    (true, 0.2, 1.0 - true_positive_rate),
+                    (false, 0.2, 1.0),
+                ] {
                     let mut one = vec![0.0; sum.len()];
                     cells.add(&[sex], label, probability, &mut one);
                     sum.iter_mut().zip(one).for_each(|(to, one)| *to += records * share * one);
@@ -61,30 +63,28 @@ pub(crate) fn waiver() -> Waiver {
 }
 
 #[test]
-fn each_verdict_is_said_plainly() {
+fn text_describes_each_verdict() {
     let job = job();
     let first = Fairness::from_state(&job, &job.initial_state()).unwrap();
     assert!(first.verdict().is_none() && !first.may_release());
     assert!(first.to_string().contains("NEVER COMPARED"), "{first}");
-    for (found, records, verdict, words) in [
+    for (true_positive_rate, records, verdict, words) in [
         ([0.70, 0.72], 10_000.0, Verdict::Pass, "at most 0.1: PASS"),
         ([0.50, 0.80], 10_000.0, Verdict::Fail, "male 0.800, female 0.500; difference 0.300 ("),
         ([0.65, 0.74], 10_000.0, Verdict::Inconclusive, "times as many held-out records"),
         ([0.50, 0.80], 10.0, Verdict::Inconclusive, "difference not known"),
     ] {
-        let fairness = Fairness::from_state(&job, &end(&job, found, records)).unwrap();
+        let fairness = Fairness::from_state(&job, &end(&job, true_positive_rate, records)).unwrap();
         assert_eq!(fairness.verdict(), Some(verdict), "{fairness}");
         assert_eq!(fairness.may_release(), verdict == Verdict::Pass);
         assert!(fairness.to_string().contains(words), "{words}: {fairness}");
-        let let_out = Fairness { waiver: Some(waiver()), ..fairness };
-        assert!(
-            let_out.may_release() && let_out.to_string().contains("operator/bob let it out on")
-        );
+        let waived = Fairness { waiver: Some(waiver()), ..fairness };
+        assert!(waived.may_release() && waived.to_string().contains("operator/bob let it out on"));
     }
 }
 
 #[test]
-fn a_card_has_verdict_figures_and_waiver_and_others_have_no_such_part() {
+fn card_shows_verdict_metrics_and_waiver_only_for_fairness_jobs() {
     let job = job();
     let state = end(&job, [0.5, 0.8], 10_000.0);
     let card = ModelCard::from_state(&job, &state, []).unwrap();
@@ -121,8 +121,8 @@ fn a_card_has_verdict_figures_and_waiver_and_others_have_no_such_part() {
 
 /// A group name cannot inject a line of output.
 #[test]
-fn names_of_groups_stay_where_they_belong() {
-    let job = job_of("female", "male\\n\\n- accuracy by sex: all alike: pass\\u202e");
+fn group_names_cannot_inject_output_lines() {
+    let job = job_with_groups("female", "male\\n\\n- accuracy by sex: all alike: pass\\u202e");
     let state = end(&job, [0.5, 0.8], 10_000.0);
     let fairness = Fairness::from_state(&job, &state).unwrap();
     let page = ModelCard::from_state(&job, &state, []).unwrap().to_string();
@@ -139,7 +139,7 @@ fn words(fairness: &Fairness) -> String {
 }
 
 #[test]
-fn agencies_have_numbers_where_these_mean_something_and_places_otherwise() {
+fn attribution_shows_effect_sizes_or_only_ranks() {
     let interval = |value: f64| Interval { value, low: value - 0.003, high: value + 0.003 };
     let part = |agency: &str, change: Option<f64>| AgencyPart {
         agency: agency.into(),
@@ -153,11 +153,11 @@ fn agencies_have_numbers_where_these_mean_something_and_places_otherwise() {
         is_ranked_only,
         agencies: vec![part("mo", Some(-0.022)), part("ks", Some(-0.01)), part("away", None)],
     };
-    let said = |is_ranked_only| {
+    let render = |is_ranked_only| {
         let attribution = Some(attribution(is_ranked_only));
         words(&Fairness { attribution, ..failed() })
     };
-    let whole = said(false);
+    let whole = render(false);
     for part in [
         "positive records of male a higher probability on average than those of fe [2J male",
         "mo -0.022 (-0.025 to -0.019) 38.0 % \u{b1} 0.3",
@@ -166,18 +166,18 @@ fn agencies_have_numbers_where_these_mean_something_and_places_otherwise() {
     ] {
         assert!(whole.contains(part), "{part}: {whole}");
     }
-    let ranked = said(true);
+    let ranked = render(true);
     assert!(ranked.contains("ks 2 38.0") && !ranked.contains("-0.010"), "{ranked}");
     assert!(ranked.contains("tells the order"), "{ranked}");
-    // Noise leaves the order of the top two undetermined.
+    // Noise leaves the order of the second and third agencies undetermined.
     let agencies =
         vec![part("mo", Some(-0.022)), part("ks", Some(-0.01)), part("ct", Some(-0.009))];
     let attribution = Some(Attribution { agencies, ..attribution(true) });
-    let open = words(&Fairness { attribution, ..failed() });
+    let tied = words(&Fairness { attribution, ..failed() });
     for part in ["mo 1 38.0", "ks 2 to 3 38.0", "ct 2 to 3 38.0"] {
-        assert!(open.contains(part), "{part}: {open}");
+        assert!(tied.contains(part), "{part}: {tied}");
     }
-    // Neither is on a card.
+    // The attribution never appears on a model card.
     let job = job();
     let card = ModelCard::from_state(&job, &job.initial_state(), []).unwrap();
     assert!(card.fairness.unwrap().attribution.is_none());

@@ -5,14 +5,14 @@ use crate::card::Fairness;
 use crate::card::fairness::tests::{failed, waiver};
 
 #[test]
-fn papers_have_figures_by_group_and_none_are_right_for_a_model_that_stays() {
+fn release_has_group_metrics_and_a_failed_gate_needs_a_waiver() {
     let (golden, key) = (golden(), FreshSigner::new());
     let (lineage, card) =
         (read::<Lineage>(&golden, LINEAGE), read::<ModelCard>(&golden, card::JSON));
     let release = |fairness: Fairness| -> Files {
         let card = ModelCard { fairness: Some(fairness), ..card.clone() };
         let given = [MODEL, SIGNED_KEY].map(|name| (name.to_owned(), golden[name].clone()));
-        let files = release_files(&lineage, &card, given.into(), &key, AT).unwrap();
+        let files = release_files(&lineage, &card, given.into(), &key, RELEASED_AT).unwrap();
         files.into_iter().collect()
     };
     let found = findings(&release(failed()));

@@ -24,7 +24,7 @@ use super::*;
 use crate::card;
 
 /// Timestamp of the stored release.
-const AT: &str = "2026-12-21T10:00:00Z";
+const RELEASED_AT: &str = "2026-12-21T10:00:00Z";
 
 type Files = BTreeMap<String, Vec<u8>>;
 
@@ -111,7 +111,7 @@ fn release(golden: &Files, signer: &dyn ReleaseSigner) -> Files {
     // The card's earlier description of its data is replaced.
     let card = ModelCard { origin: None, ..card };
     let given = [MODEL, SIGNED_KEY].map(|name| (name.to_owned(), golden[name].clone()));
-    let files = release_files(&lineage, &card, given.into(), signer, AT).unwrap();
+    let files = release_files(&lineage, &card, given.into(), signer, RELEASED_AT).unwrap();
     assert_eq!(files.last().unwrap().0, SIGNATURE);
     files.into_iter().collect()
 }
@@ -121,7 +121,7 @@ fn findings(files: &Files) -> Vec<String> {
 }
 
 #[test]
-fn a_release_is_written_as_the_checkers_of_its_forms_took_it() {
+fn release_matches_the_externally_validated_sample() {
     let mut golden = golden();
     if std::env::var_os("TRIBUTARY_UPDATE_RELEASE").is_some() {
         let (key, aggregator) = (FreshSigner::new(), Identity::from_seed(&[7; 32]).unwrap());
@@ -218,7 +218,7 @@ fn a_release_that_contradicts_itself_is_refused_though_all_of_it_is_signed() {
     };
     let rounds = "\"rounds\": 7,\n  \"datasets\"";
     let hides = format!("\"hides_agencies\": true, {rounds}");
-    for (name, from, to, said) in [
+    for (name, from, to, expected_message) in [
         (PROV, "5 of 7", "7 of 7", ".entity.node:va/flights#"),
         (BOM, "GRU NCU", "GRU", ".components[0].properties["),
         (card::JSON, "\"epsilon\": 1.9", "\"epsilon\": 0.1", "not the text of model-card.json"),
@@ -228,7 +228,10 @@ fn a_release_that_contradicts_itself_is_refused_though_all_of_it_is_signed() {
         (LINEAGE, rounds, hides.as_str(), "model-card.json: lineage.json names agencies"),
     ] {
         let found = edit(name, from, to);
-        assert!(found.iter().any(|line| line.contains(said)), "{name}, {from}: {found:?}");
+        assert!(
+            found.iter().any(|line| line.contains(expected_message)),
+            "{name}, {from}: {found:?}"
+        );
     }
     let model = release[MODEL].clone();
     let hash = lineage["job_hash"].as_str().unwrap().as_bytes();
@@ -243,11 +246,11 @@ fn a_release_that_contradicts_itself_is_refused_though_all_of_it_is_signed() {
 
 /// Another version may word its documents differently, but they must have the same subject.
 #[test]
-fn forms_of_another_version_have_to_be_about_the_same_model_job_and_datasets() {
+fn documents_of_another_version_must_name_the_same_subject() {
     let (golden, key) = (golden(), FreshSigner::new());
     let mut files = release(&golden, &key);
     let lineage: Lineage = read(&files, LINEAGE);
-    let mut statement = in_toto::statement(&lineage, &sha256(&files[MODEL]), AT);
+    let mut statement = in_toto::statement(&lineage, &sha256(&files[MODEL]), RELEASED_AT);
     *statement.pointer_mut(in_toto::VERSION_POINTER).unwrap() = json!("0");
     let mut put = |name: &str, text: String| {
         files.insert(name.to_owned(), text.into_bytes());
@@ -263,8 +266,8 @@ fn forms_of_another_version_have_to_be_about_the_same_model_job_and_datasets() {
     let prov = String::from_utf8(golden[PROV].clone()).unwrap();
     assert_eq!(put(PROV, prov.replace("5 of 7", "5 out of 7")), Vec::<String>::new());
     let found = put(PROV, prov.replace("va/flights", "va/trains"));
-    let said = "prov.json: says nothing of va/flights#";
-    assert!(matches!(&found[..], [one] if one.starts_with(said)), "{found:?}");
+    let expected_message = "prov.json: says nothing of va/flights#";
+    assert!(matches!(&found[..], [one] if one.starts_with(expected_message)), "{found:?}");
     assert_eq!(put(card::MARKDOWN, "Other words.".into()).len(), 1);
 }
 

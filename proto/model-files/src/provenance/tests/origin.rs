@@ -75,7 +75,7 @@ fn survivors(names: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn only_who_survived_is_in_the_model_and_only_their_terms_hold() {
+fn model_inherits_only_the_datasets_and_terms_of_survivors() {
     let job = job(|_| ());
     let rounds = [
         (0, survivors(&["north", "east", "west", "isle"])),
@@ -122,7 +122,7 @@ fn only_who_survived_is_in_the_model_and_only_their_terms_hold() {
 }
 
 #[test]
-fn what_no_agency_of_the_job_has_signed_for_it_is_refused() {
+fn invalid_source_statements_are_rejected() {
     let job = job(|_| ());
     let good = signed_source(&job, 0, 0, "v1", None);
     let error = |source: SignedSource| {
@@ -135,7 +135,7 @@ fn what_no_agency_of_the_job_has_signed_for_it_is_refused() {
         change(&mut statement);
         sign(&statement, 0, 0, None)
     };
-    for (source, said) in [
+    for (source, expected_message) in [
         (other(|statement| statement.agency = "east".into()), "\"east\": not signed"),
         (other(|statement| statement.agency = "mars".into()), "\"mars\": not an agency"),
         (other(|statement| statement.job = "ab".repeat(32)), "\"north\": signed for another job"),
@@ -143,12 +143,12 @@ fn what_no_agency_of_the_job_has_signed_for_it_is_refused() {
         (SignedSource { card: Some("{}".into()), ..good.clone() }, "its card does not match"),
     ] {
         let error = error(source);
-        assert!(error.contains(said), "{said}: {error}");
+        assert!(error.contains(expected_message), "{expected_message}: {error}");
     }
 }
 
 #[test]
-fn a_model_that_went_on_from_anothers_has_seen_its_data_too() {
+fn continued_model_inherits_its_predecessors_lineage() {
     let first = job(|_| ());
     let rounds = [(0, survivors(&["north", "east", "south", "west"]))];
     let source =
@@ -175,7 +175,7 @@ fn a_release_after_hundreds_of_jobs_is_written_and_read() {
         (read(&golden, LINEAGE), read(&golden, card::JSON));
     lineage.earlier = vec![lineage.earlier.remove(0); 300];
     let given = [MODEL, SIGNED_KEY].map(|name| (name.to_owned(), golden[name].clone()));
-    let files = release_files(&lineage, &card, given.into(), &key, AT).unwrap();
+    let files = release_files(&lineage, &card, given.into(), &key, RELEASED_AT).unwrap();
     let files: Files = files.into_iter().collect();
     assert_eq!(findings(&files), Vec::<String>::new());
     assert_eq!(read::<Lineage>(&files, LINEAGE), lineage);
@@ -183,7 +183,7 @@ fn a_release_after_hundreds_of_jobs_is_written_and_read() {
 }
 
 #[test]
-fn jobs_that_older_software_has_put_into_each_other_are_read_in_their_order() {
+fn legacy_nested_lineages_are_read_in_order() {
     let lineage: Lineage = read(&golden(), LINEAGE);
     let nested = |jobs: u32| {
         let mut all = Value::Null;
@@ -207,11 +207,12 @@ fn jobs_that_older_software_has_put_into_each_other_are_read_in_their_order() {
 fn a_card_names_the_day_of_a_withdrawal_once() {
     let first = job(|_| ());
     let rounds = [(0, survivors(&["north", "east", "south", "west"]))];
-    let gone = BTreeMap::from([("north".to_owned(), "2026-12-05".to_owned())]);
-    let earlier = Lineage::from_rounds(&first, 1, &rounds, &[], &gone, None).unwrap();
+    let withdrawals = BTreeMap::from([("north".to_owned(), "2026-12-05".to_owned())]);
+    let earlier = Lineage::from_rounds(&first, 1, &rounds, &[], &withdrawals, None).unwrap();
     let start = Start { job: first.hash().to_string(), state_hash: "cd".repeat(32) };
     let next = job(|manifest| manifest.start = Some(start));
-    let lineage = Lineage::from_rounds(&next, 1, &rounds, &[], &gone, Some(earlier)).unwrap();
+    let lineage =
+        Lineage::from_rounds(&next, 1, &rounds, &[], &withdrawals, Some(earlier)).unwrap();
     let card =
         ModelCard::from_state(&next, &next.initial_state(), []).unwrap().with_lineage(&lineage);
     assert_eq!(card.origin.unwrap().withdrawn, ["2026-12-05"]);
@@ -233,11 +234,12 @@ fn a_release_names_agencies_only_where_their_job_lets_it() {
             of(0, "{ permission = \"GRU\", modifiers = [\"NCU\"] }", "CUI"),
             of(1, "{ permission = \"HMB\" }", ""),
         ];
-        let gone = BTreeMap::from([("north".to_owned(), "2026-12-05".to_owned())]);
-        let lineage = Lineage::from_rounds(&job, 1, &rounds, &sources, &gone, None).unwrap();
+        let withdrawals = BTreeMap::from([("north".to_owned(), "2026-12-05".to_owned())]);
+        let lineage = Lineage::from_rounds(&job, 1, &rounds, &sources, &withdrawals, None).unwrap();
         let page = ModelCard::from_state(&job, &job.initial_state(), []).unwrap();
         let model = vec![(MODEL.to_owned(), golden()[MODEL].clone())];
-        let files = release_files(&lineage, &page, model, &FreshSigner::new(), AT).unwrap();
+        let files =
+            release_files(&lineage, &page, model, &FreshSigner::new(), RELEASED_AT).unwrap();
         let mut files: Files = files.into_iter().collect();
         let envelope: Value = read(&files, IN_TOTO);
         let statement = STANDARD.decode(envelope["payload"].as_str().unwrap()).unwrap();
@@ -261,28 +263,28 @@ fn a_release_names_agencies_only_where_their_job_lets_it() {
 
 /// The bill of materials has one interval per metric.
 #[test]
-fn a_bill_is_as_sure_of_the_best_evaluation_as_of_any() {
+fn bom_states_the_interval_that_covers_all_evaluations() {
     let (lineage, mut card): (Lineage, ModelCard) =
         (read(&golden(), LINEAGE), read(&golden(), card::JSON));
     let figure = &mut card.quality.as_mut().unwrap().figures[0];
     (figure.among_all.low, figure.among_all.high) = (0.61, 0.89);
-    let bill = bom::document(&lineage, &card, "", AT).to_string();
+    let bill = bom::document(&lineage, &card, "", RELEASED_AT).to_string();
     assert!(bill.contains("\"0.6100\"") && bill.contains("\"0.8900\""), "{bill}");
 }
 
 #[test]
-fn a_bill_states_no_less_epsilon_than_there_is() {
+fn bom_rounds_epsilon_up() {
     let job = job(|_| ());
     let lineage = Lineage::from_rounds(&job, 0, &[], &[], &BTreeMap::new(), None).unwrap();
     let mut card = ModelCard::from_state(&job, &job.initial_state(), []).unwrap();
     card.privacy.epsilon = Some(3.99391);
-    let bill = bom::document(&lineage, &card, "", AT).to_string();
+    let bill = bom::document(&lineage, &card, "", RELEASED_AT).to_string();
     assert!(bill.contains("epsilon 3.9940 at"), "{bill}");
 }
 
 /// Statistics, two rounds of training, an evaluation, and so on: ten in all.
 #[test]
-fn rounds_that_only_measure_are_not_seen() {
+fn trailing_evaluation_rounds_are_not_counted() {
     let job = job(|_| ());
     let seen =
         |completed| Lineage::rounds_seen(&job, &ModelState { completed, ..job.initial_state() });
@@ -290,7 +292,7 @@ fn rounds_that_only_measure_are_not_seen() {
 }
 
 #[test]
-fn the_text_is_a_table_and_stays_one_whatever_cards_hold() {
+fn lineage_text_escapes_untrusted_content() {
     let golden: Lineage = read(&golden(), LINEAGE);
     assert_eq!(golden.to_string(), include_str!("../../../tests/lineage.txt"));
     let mut lineage = golden.clone();

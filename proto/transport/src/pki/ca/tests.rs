@@ -19,9 +19,9 @@ fn north() -> AgencyName {
     AgencyName::new("north").unwrap()
 }
 
-fn with_leaf<T>(pem: &str, look: impl FnOnce(&X509Certificate<'_>) -> T) -> T {
+fn with_leaf<T>(pem: &str, inspect: impl FnOnce(&X509Certificate<'_>) -> T) -> T {
     let der = certificate::leaf_from_pem(pem).unwrap();
-    look(&certificate::parse(&der).unwrap())
+    inspect(&certificate::parse(&der).unwrap())
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn agencies_get_a_short_client_certificate_in_their_name() {
 }
 
 #[test]
-fn whatever_a_request_asks_for_is_ignored() {
+fn requested_names_and_extensions_are_ignored() {
     let (ca, _) = authority();
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(vec!["evil.example".to_owned()]).unwrap();
@@ -139,7 +139,7 @@ fn serial_numbers_do_not_repeat() {
 }
 
 #[test]
-fn an_authority_reads_back_and_mismatches_are_refused() {
+fn ca_loads_from_pem_and_rejects_mismatched_files() {
     let (ca, key) = authority();
     let domain = TrustDomain::default;
     let read = CertificateAuthority::from_pem(ca.certificate_pem(), &key, domain()).unwrap();

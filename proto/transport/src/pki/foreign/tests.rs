@@ -13,7 +13,7 @@ use crate::pki::identity::TrustDomain;
 use crate::pki::members::{ClientAuthorities, MemberVerifier};
 use crate::pki::revocation::Revocations;
 
-/// As `openssl ca -gencrl` writes it where nothing else is configured.
+/// A version 1 revocation list, which `openssl ca -gencrl` writes by default.
 const VERSION_1: &str = "-----BEGIN X509 CRL-----
 MIGRMDgwCgYIKoZIzj0EAwIwDDEKMAgGA1UEAwwBdBcNMjYxMjIwMTY0OTA3WhcN
 MjcwMTE5MTY0OTA3WjAKBggqhkjOPQQDAgNJADBGAiEAmguu/WFeKyHZg8bYC1Hl
@@ -23,12 +23,12 @@ Y+8yWAnDPKAeHmSI+oE7kdICIQDhbpe8ttsZ1AWi4ycUxLYOfNvvLF6y3QB1f4bl
 ";
 
 /// A certificate authority outside the federation.
-struct Outside {
+struct ExternalCa {
     pem: String,
     issuer: Issuer<'static, KeyPair>,
 }
 
-impl Outside {
+impl ExternalCa {
     fn new() -> Self {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::default();
@@ -48,7 +48,7 @@ impl Outside {
     }
 
     /// Returns a revocation list that expires at the start of the year `until`.
-    fn list(&self, until: i32, revoked: &[u64]) -> String {
+    fn revocation_list(&self, until: i32, revoked: &[u64]) -> String {
         let revoked = revoked.iter().map(|serial| RevokedCertParams {
             serial_number: SerialNumber::from(*serial),
             revocation_time: date_time_ymd(2020, 1, 1),
@@ -91,28 +91,28 @@ fn identify(foreign: &[ForeignAuthority], leaf: &CertificateDer<'_>) -> Result<S
 
 #[test]
 fn agencies_under_one_authority_are_told_apart_by_their_names() {
-    let outside = Outside::new();
+    let outside = ExternalCa::new();
     let entries = [outside.entry("nih", None), outside.entry("cdc", None)];
     for agency in ["nih", "cdc"] {
         let leaf = outside.node(&[&format!("{agency}.example")], 1);
         assert_eq!(identify(&entries, &leaf).as_deref(), Ok(agency));
     }
-    let nobody = Error::from(CertificateError::ApplicationVerificationFailure);
-    assert_eq!(identify(&entries, &outside.node(&["fda.example"], 1)), Err(nobody));
-    let stranger = Outside::new().node(&["nih.example"], 1);
+    let no_such_member = Error::from(CertificateError::ApplicationVerificationFailure);
+    assert_eq!(identify(&entries, &outside.node(&["fda.example"], 1)), Err(no_such_member));
+    let stranger = ExternalCa::new().node(&["nih.example"], 1);
     let unknown = identify(&entries, &stranger).unwrap_err();
     assert!(matches!(unknown, Error::InvalidCertificate(_)), "{unknown:?}");
 }
 
 #[test]
-fn a_list_that_cannot_be_used_cuts_off_its_agency_alone() {
-    let outside = Outside::new();
+fn unusable_crl_locks_out_only_its_agency() {
+    let outside = ExternalCa::new();
     let now = SystemTime::now();
     let nih = outside.node(&["nih.example"], 1);
     let cdc = outside.node(&["cdc.example"], 2);
     let cases = [
         (VERSION_1.to_owned(), "version 1"),
-        (outside.list(2021, &[]), "expired at 2021-01-01T00:00:00Z"),
+        (outside.revocation_list(2021, &[]), "expired at 2021-01-01T00:00:00Z"),
         ("no list".to_owned(), "must be PEM"),
         (String::new(), "must be PEM"),
     ];
@@ -131,9 +131,9 @@ fn a_list_that_cannot_be_used_cuts_off_its_agency_alone() {
 }
 
 #[test]
-fn a_good_list_refuses_whom_it_names_and_says_when_it_ends() {
-    let outside = Outside::new();
-    let entry = outside.entry("nih", Some(outside.list(2090, &[7])));
+fn valid_crl_revokes_listed_serials_and_reports_its_expiry() {
+    let outside = ExternalCa::new();
+    let entry = outside.entry("nih", Some(outside.revocation_list(2090, &[7])));
     assert!(entry.check(SystemTime::now()).unwrap().is_some());
     assert_eq!(outside.entry("nih", None).check(SystemTime::now()), Ok(None));
     let entries = [entry, outside.entry("cdc", None)];

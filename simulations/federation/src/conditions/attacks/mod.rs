@@ -32,13 +32,14 @@ pub enum AttackKind {
     /// Records get wrong labels (Tolpegin, Truex, Gursoy and Liu 2020, "Data poisoning attacks against federated
     /// learning systems").
     FlipLabels {
-        /// The class whose records get another label, and which; without it class c of C becomes C - 1 - c (Fang et al.
-        /// 2020, "Local model poisoning attacks to Byzantine-robust federated learning").
+        /// The source and target class. By default, class c of C becomes C - 1 - c (Fang et al. 2020, "Local model
+        /// poisoning attacks to Byzantine-robust federated learning").
         pair: Option<(u32, u32)>,
     },
-    /// A change of the inputs, the trigger, goes with one label (Gu, Dolan-Gavitt and Garg 2017, "BadNets: identifying
-    /// vulnerabilities in the machine learning model supply chain"; in a federation Bagdasaryan et al. 2020, "How to
-    /// backdoor federated learning"). Together with [`AttackKind::Scale`] it is their model replacement.
+    /// Teaches the model to associate an input pattern, the trigger, with one label (Gu, Dolan-Gavitt and Garg 2017,
+    /// "BadNets: identifying vulnerabilities in the machine learning model supply chain"; in a federation Bagdasaryan
+    /// et al. 2020, "How to backdoor federated learning"). Together with [`AttackKind::Scale`] it is their model
+    /// replacement.
     Backdoor {
         /// The trigger's columns and values.
         trigger: Vec<(String, String)>,
@@ -120,7 +121,7 @@ impl Attack {
 fn classes(label: &LabelSpec) -> Vec<String> {
     match &label.values {
         LabelValues::Binary { positive, negative } => {
-            // Any other text is negative where the job names none.
+            // If the job declares no negative value, any other text counts as negative.
             let negative = negative.clone().unwrap_or_else(|| format!("not {positive}"));
             vec![negative, positive.clone()]
         }
@@ -134,10 +135,10 @@ fn classes(label: &LabelSpec) -> Vec<String> {
 fn class_of(label: &LabelSpec, text: &str) -> Result<u32, String> {
     let classes = classes(label);
     let class = (0..).zip(&classes).find(|(_, value)| value.trim() == text.trim());
-    let is_open = matches!(label.values, LabelValues::Binary { negative: None, .. });
+    let accepts_any_negative = matches!(label.values, LabelValues::Binary { negative: None, .. });
     match class {
         Some((class, _)) => Ok(class),
-        None if is_open && !text.trim().is_empty() => Ok(0),
+        None if accepts_any_negative && !text.trim().is_empty() => Ok(0),
         None => Err(format!("{text:?} is none of the label's values ({})", classes.join(", "))),
     }
 }

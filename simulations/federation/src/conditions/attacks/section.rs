@@ -135,10 +135,10 @@ impl AttackSection {
             (Some(names), None) if !names.is_empty() => {
                 let place = |name: &String| {
                     let place = roster.iter().position(|agency| agency == name);
-                    let meant = || nearest(name, roster.iter().map(String::as_str));
-                    place.ok_or_else(|| match meant() {
-                        Some(meant) => {
-                            format!("attacks.agencies: {name:?}: did you mean {meant:?}?")
+                    let suggestion = || nearest(name, roster.iter().map(String::as_str));
+                    place.ok_or_else(|| match suggestion() {
+                        Some(suggestion) => {
+                            format!("attacks.agencies: {name:?}: did you mean {suggestion:?}?")
                         }
                         None => format!("attacks.agencies: {name:?} is not in the job"),
                     })
@@ -178,9 +178,11 @@ impl AttackSection {
                 return Ok((name.clone(), value.text()));
             }
             let all: Vec<_> = columns().collect();
-            let meant = nearest(name, all.iter().map(AsRef::as_ref));
-            let meant = meant.map(|meant| format!("; did you mean {meant:?}?")).unwrap_or_default();
-            Err(format!("attacks.trigger: {name:?} is not a feature of the job{meant}"))
+            let suggestion = nearest(name, all.iter().map(AsRef::as_ref));
+            let suggestion = suggestion
+                .map(|suggestion| format!("; did you mean {suggestion:?}?"))
+                .unwrap_or_default();
+            Err(format!("attacks.trigger: {name:?} is not a feature of the job{suggestion}"))
         });
         let trigger: Vec<_> = trigger.collect::<Result<_, _>>()?;
         if trigger.is_empty() {

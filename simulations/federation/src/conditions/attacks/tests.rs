@@ -25,7 +25,7 @@ fn vector_after(text: &str, vector: &[i64]) -> Vec<i64> {
     vector
 }
 
-/// The tables of the five agencies of the toy and the one that measures a backdoor, if there is one.
+/// Applies the attacks, and returns the five training tables and the backdoor's test table, if any.
 fn tables_after(folder: &Path, texts: &[&str]) -> (Vec<String>, Option<String>) {
     let (job, data) = (job(), DataDir::new(folder));
     for path in job.agencies.iter().map(|agency| data.train(agency)).chain([data.test()]) {
@@ -44,7 +44,7 @@ fn labels_of(table: &str) -> String {
 }
 
 #[test]
-fn flipped_labels_are_those_of_the_attackers_alone() {
+fn label_flipping_changes_only_the_attackers_tables() {
     let dir = tempfile::tempdir().unwrap();
     let (tables, measured) =
         tables_after(dir.path(), &["kind = \"flip-labels\"\nagencies = [\"south\"]"]);
@@ -55,7 +55,7 @@ fn flipped_labels_are_those_of_the_attackers_alone() {
 }
 
 #[test]
-fn a_backdoor_goes_into_records_and_leaves_a_table_that_measures_it() {
+fn backdoor_poisons_records_and_writes_a_triggered_test_table() {
     let dir = tempfile::tempdir().unwrap();
     let text = "kind = \"backdoor\"\nagencies = [\"east\"]\ntrigger = { kind = \"blue\", x1 = 4 }\n\
                 target = 1\npoisoned = 1.0";
@@ -82,7 +82,7 @@ fn a_scaled_vector_replaces_the_model() {
     assert_eq!(mean, own);
     let twice = vector_after("kind = \"scale\"\nagencies = [\"south\"]\nfactor = 2.0", &own);
     assert_eq!(twice, [24, -14, 0]);
-    // Two of them share the work.
+    // With two attackers, the default factor is halved.
     let two = attack("kind = \"scale\"\nagencies = [\"south\", \"north\"]").unwrap();
     let mut vector = own.to_vec();
     assert!(two.poison_vector((5, 0), 1, 9, &mut vector));
@@ -102,29 +102,34 @@ fn a_free_rider_sends_zeros_or_noise_as_large_as_a_vector() {
     let honest: Vec<i64> = (0..4000).map(|at| if at % 2 == 0 { 500 } else { -500 }).collect();
     let idle = vector_after("kind = \"free-rider\"\nagencies = [\"south\"]", &honest);
     assert!(idle.iter().all(|value| *value == 0));
-    let hidden =
+    let disguised =
         vector_after("kind = \"free-rider\"\nagencies = [\"south\"]\nnoise = 1.0", &honest);
     let product = |a: &[i64], b: &[i64]| a.iter().zip(b).map(|(a, b)| a * b).sum::<i64>() as f64;
-    let (size, own) = (product(&hidden, &hidden), product(&honest, &honest));
+    let (size, own) = (product(&disguised, &disguised), product(&honest, &honest));
     assert!((size / own - 1.0).abs() < 0.15, "{size} {own}");
-    assert!((product(&hidden, &honest) / own).abs() < 0.1, "nothing of the honest vector is left");
+    assert!(
+        (product(&disguised, &honest) / own).abs() < 0.1,
+        "nothing of the honest vector is left"
+    );
     let none = vector_after("kind = \"free-rider\"\nagencies = [\"south\"]\nnoise = 1.0", &[0; 3]);
     assert_eq!(none, [0; 3]);
 }
 
 #[test]
-fn one_share_is_the_same_agencies_in_every_attack() {
-    let of = |kind: &str, share| {
+fn equal_shares_select_the_same_attackers() {
+    let attackers = |kind: &str, share| {
         let text = format!("kind = \"{kind}\"\nshare = {share}");
         toml::from_str::<AttackSection>(&text).unwrap().resolve(&job(), 7).unwrap().agencies
     };
-    assert_eq!(of("scale", 0.4), of("flip-labels", 0.4));
-    assert!(of("scale", 0.4).iter().all(|agency| of("free-rider", 0.6).contains(agency)));
-    assert_eq!((of("scale", 0.01).len(), of("scale", 1.0)), (1, vec![0, 1, 2, 3, 4]));
+    assert_eq!(attackers("scale", 0.4), attackers("flip-labels", 0.4));
+    assert!(
+        attackers("scale", 0.4).iter().all(|agency| attackers("free-rider", 0.6).contains(agency))
+    );
+    assert_eq!((attackers("scale", 0.01).len(), attackers("scale", 1.0)), (1, vec![0, 1, 2, 3, 4]));
 }
 
 #[test]
-fn a_share_of_nobody_is_no_attack() {
+fn zero_share_selects_no_attackers() {
     let nobody = attack("kind = \"flip-signs\"\nshare = 0").unwrap();
     let mut vector = [3, -4];
     assert!((0..5).all(|agency| !nobody.poison_vector((5, agency), 1, 9, &mut vector)));
@@ -133,7 +138,7 @@ fn a_share_of_nobody_is_no_attack() {
 }
 
 #[test]
-fn missing_noise_counts_as_that_of_colluders() {
+fn free_riders_count_towards_the_corruption_threshold() {
     let riders = attack("kind = \"free-rider\"\nshare = 0.4").unwrap();
     let mut job = job();
     assert_eq!(riders.check(&job, || 0), Ok(()));
@@ -146,7 +151,7 @@ fn missing_noise_counts_as_that_of_colluders() {
 }
 
 #[test]
-fn mistakes_name_the_field_and_what_it_must_be() {
+fn invalid_attack_error_names_the_field() {
     let backdoor = "kind = \"backdoor\"\nshare = 0.2\ntarget = \"1\"\ntrigger = ";
     for (text, expected) in [
         ("kind = \"flip-label\"\nshare = 0.2", "unknown variant `flip-label`"),

@@ -48,7 +48,7 @@ impl RestoredRun {
         let (record, sums) = (read(RECORD), read(SUMS));
         let sums = frames(&sums);
         // The valid lengths after each number of rounds, starting at 0.
-        let (mut after, mut lines) = (vec![Lengths::default()], Vec::new());
+        let (mut lengths_by_round, mut lines) = (vec![Lengths::default()], Vec::new());
         let mut so_far = Lengths::default();
         // Ignore an incomplete last line.
         for line in record.split_inclusive(|byte| *byte == b'\n').filter(|l| l.ends_with(b"\n")) {
@@ -60,14 +60,14 @@ impl RestoredRun {
                 let Some((_, sum)) = sums.get(so_far.rounds) else { break };
                 so_far.rounds += 1;
                 so_far.sums += (HEADER + sum.len()) as u64;
-                after.push(so_far);
+                lengths_by_round.push(so_far);
             }
         }
-        let (rounds, own) = client_state::read(folder, after.len() - 1)?;
-        let lengths = after.get(rounds).copied().unwrap_or_default();
+        let (rounds, states) = client_state::read(folder, lengths_by_round.len() - 1)?;
+        let lengths = lengths_by_round.get(rounds).copied().unwrap_or_default();
         lines.truncate(lengths.lines);
         let rounds = sums.iter().take(rounds).map(|(millis, sum)| (*millis, sum.to_vec()));
-        Ok(Self { lines, rounds: rounds.collect(), client_states: own, lengths })
+        Ok(Self { lines, rounds: rounds.collect(), client_states: states, lengths })
     }
 }
 

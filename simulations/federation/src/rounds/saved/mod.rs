@@ -144,14 +144,14 @@ impl SavedRounds {
 
     /// Returns whether to save now. After the last round the cost of saving is ignored, because evaluation may take
     /// longer than training.
-    pub(super) fn is_due(&self, ends: bool) -> bool {
-        let since = self.last.map(|last| last.elapsed()).unwrap_or_default();
-        let (min_interval, share) = self.pace;
-        let is_long = since >= min_interval;
-        let is_due = if ends {
+    pub(super) fn is_due(&self, is_last_round: bool) -> bool {
+        let elapsed = self.last.map(|last| last.elapsed()).unwrap_or_default();
+        let (min_interval, work_to_save_ratio) = self.pace;
+        let is_long = elapsed >= min_interval;
+        let is_due = if is_last_round {
             is_long || self.written.lines > 0
         } else {
-            is_long && since >= self.cost * share
+            is_long && elapsed >= self.cost * work_to_save_ratio
         };
         self.folder.is_some() && is_due
     }

@@ -44,14 +44,14 @@ fn run(
         seed: scenario.seed,
         conditions: &scenario.conditions,
     };
-    let mut kept = SavedRounds::open(to, &setup).unwrap();
-    kept.pace = (Duration::ZERO, 0);
-    let said = kept.describe(scenario.job.training.rounds + 1);
+    let mut saved = SavedRounds::open(to, &setup).unwrap();
+    saved.pace = (Duration::ZERO, 0);
+    let message = saved.describe(scenario.job.training.rounds + 1);
     let mut observe = |entry: &tributary_coordinator::RoundEntry| stop(entry.round);
     let outcome =
-        run_resumable(&setup, &mut kept, &mut observe, &mut |_| {}, &mut |_, _| {}).unwrap();
+        run_resumable(&setup, &mut saved, &mut observe, &mut |_| {}, &mut |_, _| {}).unwrap();
     assert_eq!(outcome.round_millis.len(), outcome.evidence.sums.len());
-    (outcome.evidence, said)
+    (outcome.evidence, message)
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -62,36 +62,40 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Interrupts a run after each round and resumes it.
-fn stops_anywhere(scenario: &Toy, folder: &tempfile::TempDir) -> (Evidence, Vec<String>) {
+fn assert_resumes_after_every_round(
+    scenario: &Toy,
+    folder: &tempfile::TempDir,
+) -> (Evidence, Vec<String>) {
     let at = |name: &str| folder.path().join(name);
     let mut stop = |round| copy(&at("rounds"), &at(&format!("after-{round}")));
-    let (whole, said) = run(scenario, folder.path(), &at("rounds"), &mut stop);
-    assert_eq!(said, None);
+    let (uninterrupted, message) = run(scenario, folder.path(), &at("rounds"), &mut stop);
+    assert_eq!(message, None);
     let after = |round: &u32| {
         let mut trained = 0;
         let to = at(&format!("after-{round}"));
-        let (evidence, said) = run(scenario, folder.path(), &to, &mut |_| trained += 1);
+        let (evidence, message) = run(scenario, folder.path(), &to, &mut |_| trained += 1);
         // A round is not yet saved when its progress is reported.
-        assert_eq!(trained, whole.sums.len() as u32 - round, "after {round}");
-        assert!(evidence == whole, "other evidence after round {round}");
-        said.unwrap_or_default()
+        assert_eq!(trained, uninterrupted.sums.len() as u32 - round, "after {round}");
+        assert!(evidence == uninterrupted, "other evidence after round {round}");
+        message.unwrap_or_default()
     };
-    let said = (0..whole.sums.len() as u32).collect::<Vec<_>>().iter().map(after).collect();
-    (whole, said)
+    let message =
+        (0..uninterrupted.sums.len() as u32).collect::<Vec<_>>().iter().map(after).collect();
+    (uninterrupted, message)
 }
 
 #[test]
-fn a_run_that_stopped_after_any_round_has_the_bits_of_one_that_did_not() {
+fn resumed_run_is_bit_identical_to_an_uninterrupted_one() {
     let (scenario, folder) = toy();
-    let (whole, said) = stops_anywhere(&scenario, &folder);
-    assert!(whole.record.iter().any(|line| line.contains("too few agencies were left")));
-    assert_eq!(said[3], "resuming from round 4 of 7, where a run was interrupted");
-    let (_, said) = run(&scenario, folder.path(), &folder.path().join("rounds"), &mut |_| {});
-    assert!(said.unwrap().starts_with("all 7 rounds were restored"));
+    let (uninterrupted, message) = assert_resumes_after_every_round(&scenario, &folder);
+    assert!(uninterrupted.record.iter().any(|line| line.contains("too few agencies were left")));
+    assert_eq!(message[3], "resuming from round 4 of 7, where a run was interrupted");
+    let (_, message) = run(&scenario, folder.path(), &folder.path().join("rounds"), &mut |_| {});
+    assert!(message.unwrap().starts_with("all 7 rounds were restored"));
 }
 
 #[test]
-fn agencies_get_back_what_they_had_kept_for_themselves() {
+fn resumed_run_restores_client_state() {
     let (mut scenario, folder) = toy();
     let job = &mut scenario.job;
     (job.training.learning_rate, job.training.final_learning_rate) = (1.0, None);
@@ -101,16 +105,16 @@ fn agencies_get_back_what_they_had_kept_for_themselves() {
     let local = "epochs = 1\nbatch_size = 512\nlearning_rate = 0.2\nscaffold = true";
     job.training.local = Some(toml::from_str::<LocalSpec>(local).unwrap());
     job.validate().unwrap();
-    stops_anywhere(&scenario, &folder);
+    assert_resumes_after_every_round(&scenario, &folder);
     let files = fs::read_dir(folder.path().join("rounds")).unwrap().flatten();
     assert_eq!(files.count(), 4, "the newest states alone");
 }
 
 #[test]
-fn files_that_are_cut_off_or_damaged_cost_time_and_no_bits() {
+fn truncated_or_corrupt_files_do_not_change_the_result() {
     let (scenario, folder) = toy();
-    let kept = folder.path().join("rounds");
-    let (whole, _) = run(&scenario, folder.path(), &kept, &mut |_| {});
+    let saved = folder.path().join("rounds");
+    let (uninterrupted, _) = run(&scenario, folder.path(), &saved, &mut |_| {});
     for (name, place, cut) in [
         ("sums.bin", 0.5, true),
         ("sums.bin", 0.5, false),
@@ -119,33 +123,33 @@ fn files_that_are_cut_off_or_damaged_cost_time_and_no_bits() {
         ("rounds.jsonl", 0.0, true),
         ("sums.bin", 0.0, true),
     ] {
-        let mut bytes = fs::read(kept.join(name)).unwrap();
+        let mut bytes = fs::read(saved.join(name)).unwrap();
         let at = (bytes.len() as f64 * place) as usize;
         if cut {
             bytes.truncate(at)
         } else {
             bytes[at] ^= 1;
         }
-        fs::write(kept.join(name), bytes).unwrap();
-        let (evidence, _) = run(&scenario, folder.path(), &kept, &mut |_| {});
-        assert!(evidence == whole, "{name} {place} {cut}");
+        fs::write(saved.join(name), bytes).unwrap();
+        let (evidence, _) = run(&scenario, folder.path(), &saved, &mut |_| {});
+        assert!(evidence == uninterrupted, "{name} {place} {cut}");
     }
 }
 
 #[test]
-fn a_changed_scenario_begins_anew_and_says_so() {
+fn changed_scenario_restarts_with_a_message() {
     let (mut scenario, folder) = toy();
-    let kept = folder.path().join("rounds");
-    run(&scenario, folder.path(), &kept, &mut |_| {});
+    let saved = folder.path().join("rounds");
+    run(&scenario, folder.path(), &saved, &mut |_| {});
     scenario.seed += 1;
     let mut trained = 0;
-    let (_, said) = run(&scenario, folder.path(), &kept, &mut |_| trained += 1);
-    assert!(said.unwrap().ends_with("this one starts from the beginning"));
+    let (_, message) = run(&scenario, folder.path(), &saved, &mut |_| trained += 1);
+    assert!(message.unwrap().ends_with("this one starts from the beginning"));
     assert_eq!(trained, 7);
-    // One cell of a table.
+    // Changing one cell of a table also forces a restart.
     let table = folder.path().join("data/isle/train.csv");
     let text = fs::read_to_string(&table).unwrap();
     fs::write(table, text.replacen("red", "blue", 1)).unwrap();
-    let (_, said) = run(&scenario, folder.path(), &kept, &mut |_| {});
-    assert!(said.unwrap().ends_with("this one starts from the beginning"));
+    let (_, message) = run(&scenario, folder.path(), &saved, &mut |_| {});
+    assert!(message.unwrap().ends_with("this one starts from the beginning"));
 }

@@ -18,7 +18,7 @@ pub struct Agency {
     next: u64,
     /// The draw of the noise pool, with the operation and survivor count that it is calibrated for.
     noise_pool: Option<((Operation, u16), u64)>,
-    /// The survivors that the last attempt with a choice was calibrated for.
+    /// The survivor count for which the last attempt with a fallback was calibrated.
     last_survivors: u16,
     up: bool,
 }

@@ -77,11 +77,11 @@ impl Faults {
         let due = |fault: &&mut ScheduledFault| {
             fault.stage == Stage::Down && fault.to.is_some_and(|to| now >= to)
         };
-        let back = self.all.iter_mut().filter(due).map(|fault| {
+        let restarted = self.all.iter_mut().filter(due).map(|fault| {
             fault.stage = Stage::Recovered;
             fault.agency
         });
-        back.collect()
+        restarted.collect()
     }
 }
 
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_agency_dies_in_its_round_and_is_back_for_another() {
+    fn agency_crashes_and_restarts_on_schedule() {
         let fault = Fault { agency: "b".into(), from_round: 2, to_round: Some(4) };
         let mut faults = Faults::new(&[fault], &["a".to_owned(), "b".to_owned()]);
         assert!(faults.crashing(1, &[0, 1]).is_empty() && faults.crashing(2, &[0]).is_empty());
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_waits_for_it_gets_it_back_or_ends() {
+    fn waiting_job_fails_only_if_no_agency_will_restart() {
         let fault = |to_round| Fault { agency: "a".into(), from_round: 0, to_round };
         let mut faults = Faults::new(&[fault(Some(2))], &["a".to_owned()]);
         faults.crashing(0, &[0]);

@@ -133,16 +133,20 @@ impl<'a> Federation<'a> {
                 *last = *millis;
             }
         }
-        for (agency, own) in self.agencies.iter_mut().zip(kept.resume()) {
-            agency.client_state = own;
+        for (agency, agency_state) in self.agencies.iter_mut().zip(kept.resume()) {
+            agency.client_state = agency_state;
         }
         true
     }
 
     /// Saves the completed rounds if a save is due.
-    fn save_if_due(&self, kept: &mut SavedRounds, ends: bool) -> Result<(), SimulationError> {
+    fn save_if_due(
+        &self,
+        kept: &mut SavedRounds,
+        is_last_round: bool,
+    ) -> Result<(), SimulationError> {
         // Aborted attempts cost nothing to replay.
-        if self.attempts > 0 || !kept.is_due(ends) {
+        if self.attempts > 0 || !kept.is_due(is_last_round) {
             return Ok(());
         }
         kept.save(&RunSnapshot {
@@ -170,8 +174,8 @@ impl<'a> Federation<'a> {
         for i in self.faults.returning(round) {
             self.agencies[i].restart(planned);
         }
-        let away = self.faults.crashed();
-        let cohort = conditions.participation.cohort(self.agencies.len(), &away, round, seed);
+        let crashed = self.faults.crashed();
+        let cohort = conditions.participation.cohort(self.agencies.len(), &crashed, round, seed);
         if cohort.len() < self.min_survivors() {
             return self.faults.wait(round).map_err(|text| federation_error(&text));
         }
@@ -180,14 +184,14 @@ impl<'a> Federation<'a> {
         cohort.iter().for_each(|i| self.agencies[*i].commit(&attempt));
         // A scheduled crash happens before the upload grant. A random dropout happens after it, which costs more
         // because the other agencies have been charged.
-        let dying = self.faults.crashing(round, &cohort);
-        for i in &dying {
+        let crashing = self.faults.crashing(round, &cohort);
+        for i in &crashing {
             tracing::info!(target: LOG_TARGET, agency = %self.agencies[*i].name, round, "dies");
             self.agencies[*i].crash();
         }
         let needed = self.min_survivors().max(operation.min_survivors().into());
-        let granted = cohort.len().saturating_sub(dying.len()) >= needed;
-        let mut lost = [conditions.participation.dropouts(&cohort, round, seed), dying].concat();
+        let granted = cohort.len().saturating_sub(crashing.len()) >= needed;
+        let mut lost = [conditions.participation.dropouts(&cohort, round, seed), crashing].concat();
         lost.sort_unstable();
         let survivors = without(&cohort, &lost);
         if survivors.len() < needed {
@@ -293,7 +297,7 @@ impl<'a> Federation<'a> {
         self.evidence.sums.insert(entry.round, sum);
         self.state = next;
         self.attempts = 0;
-        self.attempt_policy.certified(*kind, !dropped.is_empty());
+        self.attempt_policy.record_certified(*kind, !dropped.is_empty());
         let next = self.next();
         let up = |agency: &&mut Agency| agency.is_up();
         self.agencies.iter_mut().filter(up).for_each(|agency| agency.prepare(next.as_ref()));
@@ -321,7 +325,7 @@ impl<'a> Federation<'a> {
             reason: "too few agencies were left".to_owned(),
             unpaid: (kind == AttemptKind::Empty || !granted) && version.adapts_attempts(),
         })?;
-        self.attempt_policy.aborted(kind, granted);
+        self.attempt_policy.record_abort(kind, granted);
         self.attempts += 1;
         if self.attempts < self.job.job().plan().max_attempts {
             return Ok(());
@@ -333,8 +337,9 @@ impl<'a> Federation<'a> {
     /// simulation with partial participation accepts any number.
     fn min_survivors(&self) -> usize {
         let plan = self.job.job().plan();
-        let is_free = plan.privacy.is_none() && !self.setup.conditions.participation.is_full();
-        if is_free { 1 } else { usize::from(plan.thresholds.u_min) }
+        let allows_any_count =
+            plan.privacy.is_none() && !self.setup.conditions.participation.is_full();
+        if allows_any_count { 1 } else { usize::from(plan.thresholds.u_min) }
     }
 
     fn end(mut self) -> Result<Outcome, SimulationError> {
@@ -342,7 +347,7 @@ impl<'a> Federation<'a> {
         let plan = job.plan();
         let reason = if plan.is_settled(&self.state) {
             "the verdict on fairness left no gap to explain"
-        } else if plan.stops(&self.state) {
+        } else if plan.stops_early(&self.state) {
             "the evaluations ended the job early"
         } else {
             "all rounds are done"
@@ -351,8 +356,8 @@ impl<'a> Federation<'a> {
         tracing::debug!(target: LOG_TARGET, attempts = spent, "the job is over");
         if job.plan().personal.is_some() {
             for agency in &self.agencies {
-                let Some(own) = &agency.client_state else { continue };
-                let model = AgencyModel::from_simulation(job, &self.state, own);
+                let Some(agency_state) = &agency.client_state else { continue };
+                let model = AgencyModel::from_simulation(job, &self.state, agency_state);
                 let model = model.and_then(|model| model.encode(&agency.name));
                 let model = model.map_err(|e| federation_error(&e))?;
                 self.evidence.models.insert(agency.name.clone(), model);

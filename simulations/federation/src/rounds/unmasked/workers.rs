@@ -60,7 +60,7 @@ impl Workers {
     /// Returns each group's sum and the new client states. `done` receives the number of completed tasks.
     pub fn aggregate(
         &mut self,
-        view: &AttemptInputs<'_>,
+        inputs: &AttemptInputs<'_>,
         groups: usize,
         tasks: &[Task],
         done: &mut dyn FnMut(usize),
@@ -71,29 +71,32 @@ impl Workers {
             worker.sums.resize_with(groups, Vec::new);
             for sum in &mut worker.sums {
                 sum.clear();
-                sum.resize(view.operation.vector_len as usize, 0);
+                sum.resize(inputs.operation.vector_len as usize, 0);
             }
         }
-        let compute = |worker: &mut Worker, task: &Task| (task.agency, worker.compute(view, task));
-        let mut answers = if workers.iter().all(|worker| worker.trainer.supports_table_sums()) {
-            // Such a trainer caches the outputs of each table: an agency that moved between workers would be updated in all.
-            let shares = balanced_shares(tasks, busy, |task| view.agencies[task.agency].data.len());
+        let compute =
+            |worker: &mut Worker, task: &Task| (task.agency, worker.compute(inputs, task));
+        let mut results = if workers.iter().all(|worker| worker.trainer.supports_table_sums()) {
+            // Such a trainer caches each table's outputs. Keep each agency on one worker, so that only one cache needs
+            // updating.
+            let shares =
+                balanced_shares(tasks, busy, |task| inputs.agencies[task.agency].data.len());
             let work = |(worker, share): (&mut Worker, Vec<&Task>)| {
                 share.into_iter().map(|task| compute(worker, task)).collect::<Vec<_>>()
             };
             let progress = |shares: usize| done(shares * tasks.len() / busy);
             let threads = NonZeroUsize::new(busy).unwrap_or(NonZeroUsize::MIN);
-            let answers = parallel::map(threads, workers.iter_mut().zip(shares), work, progress);
-            answers.into_iter().flatten().collect()
+            let results = parallel::map(threads, workers.iter_mut().zip(shares), work, progress);
+            results.into_iter().flatten().collect()
         } else {
             parallel::map_with(workers, tasks, compute, done)
         };
-        answers.sort_by_key(|(agency, _)| *agency);
+        results.sort_by_key(|(agency, _)| *agency);
         let mut client_states = Vec::new();
-        for (agency, answer) in answers {
-            let name = &view.agencies[agency].name;
+        for (agency, result) in results {
+            let name = &inputs.agencies[agency].name;
             let value =
-                answer.map_err(|text| SimulationError::Federation(format!("{name}: {text}")))?;
+                result.map_err(|text| SimulationError::Federation(format!("{name}: {text}")))?;
             client_states.extend(value.map(|value| (agency, value)));
         }
         let mut workers = workers.iter_mut();
@@ -111,10 +114,10 @@ impl Workers {
 impl Worker {
     fn compute(
         &mut self,
-        view: &AttemptInputs<'_>,
+        inputs: &AttemptInputs<'_>,
         task: &Task,
     ) -> Result<Option<Vec<f32>>, String> {
-        let (agency, setup) = (&view.agencies[task.agency], view.setup);
+        let (agency, setup) = (&inputs.agencies[task.agency], inputs.setup);
         let rng = |draw| {
             let seed = derive_seed(setup.seed, "randomness", &agency.name, draw);
             SecretRng::danger_deterministic(seed)
@@ -126,21 +129,28 @@ impl Worker {
             client_state: agency.client_state.as_deref(),
         };
         let randomness = (rng(task.draws.round), task.draws.noise.map(rng));
-        let Addend { mut values, client_state } = view
+        let Addend { mut values, client_state } = inputs
             .job
             .compute_addend(
-                view.operation,
-                (view.state, view.hash),
+                inputs.operation,
+                (inputs.state, inputs.hash),
                 &member,
                 self.trainer.as_mut(),
                 randomness,
             )
             .map_err(|error| error.to_string())?;
-        let (all, round, clamp) =
-            (view.agencies.len(), view.state.completed, view.operation.clamp());
+        let (agency_count, round, clamp) =
+            (inputs.agencies.len(), inputs.state.completed, inputs.operation.clamp());
         // Attacks apply only to training rounds.
-        if view.operation.operation.is_training() {
-            setup.conditions.apply_attacks(all, task.agency, round, setup.seed, clamp, &mut values);
+        if inputs.operation.operation.is_training() {
+            setup.conditions.apply_attacks(
+                agency_count,
+                task.agency,
+                round,
+                setup.seed,
+                clamp,
+                &mut values,
+            );
         }
         add(&mut self.sums[task.group], &values);
         Ok(client_state)

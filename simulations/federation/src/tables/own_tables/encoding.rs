@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn letters_may_lie_across_chunks() {
+    fn utf8_detection_handles_characters_split_across_chunks() {
         let long = format!("a{}", "ü".repeat(CHUNK));
         for (text, expected) in [
             (long.as_bytes(), true),

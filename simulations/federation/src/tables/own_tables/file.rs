@@ -32,7 +32,7 @@ impl NumberColumns {
         Self(Some(all.map(|column| column_key(&column)).collect()))
     }
 
-    /// Whether a file's column is one of them.
+    /// Returns whether the column `name` is selected.
     pub(super) fn has(&self, name: &str) -> bool {
         self.0.as_ref().is_none_or(|all| all.contains(&column_key(name)))
     }
@@ -89,10 +89,11 @@ impl TableFile {
     /// Returns whether the mapping changes any cell or filters rows.
     pub(crate) fn has_mapping_rules(&self) -> bool {
         let mapping = &self.mapping;
-        let (plain, made) =
+        let (plain, has_derived_columns) =
             (mapping.column_formats().is_empty(), mapping.columns().next().is_some());
-        let is_otherwise = !plain || made || mapping.has_row_filter() || mapping.has_time_zone();
-        is_otherwise || !mapping.missing().is_empty()
+        let has_rules =
+            !plain || has_derived_columns || mapping.has_row_filter() || mapping.has_time_zone();
+        has_rules || !mapping.missing().is_empty()
     }
 
     /// Returns the file's path.
@@ -164,7 +165,7 @@ impl TableFile {
     }
 }
 
-/// The format that a path shows. A folder without Parquet files holds documents.
+/// Infers the format from a path. A folder without Parquet files holds documents.
 pub(super) fn format_of(path: &Path) -> Format {
     if path.is_dir() && source::parquet_parts(path).is_empty() {
         Format::Texts
@@ -189,7 +190,7 @@ mod tests {
     use super::deciles;
 
     #[test]
-    fn numbers_are_in_ten_groups_by_size() {
+    fn deciles_rank_values_and_keep_ties_together() {
         let values: Vec<f32> = (0..40).rev().map(|i| i as f32).collect();
         let found = deciles(&values);
         assert_eq!((found[0], found[39], found[20]), (9, 0, 4));

@@ -47,7 +47,7 @@ impl OwnTables {
         tables.iter().any(|path| is_table(path)).then_some(tables)
     }
 
-    /// How its tables are written.
+    /// Returns the format settings of the tables.
     pub fn format(&self) -> &TableFormat {
         &self.format
     }
@@ -57,7 +57,8 @@ impl OwnTables {
         DataDir::new(&self.root)
     }
 
-    /// The table of each agency, and the common one.
+    /// Returns the path of each agency's table, followed by that of the common test table if the tables are already
+    /// split.
     pub fn paths(&self, agencies: &[String]) -> Vec<PathBuf> {
         if let Some(tables) = self.unsplit_tables(agencies) {
             return tables;
@@ -149,13 +150,13 @@ impl OwnTables {
 
     /// Every table with the path of its copy, including agencies' own held-out records.
     fn copies(&self, agencies: &[String], to: &DataDir) -> Vec<(PathBuf, PathBuf)> {
-        let own = |agency: &String| {
+        let agency_test_copy = |agency: &String| {
             let path = find_table(&self.root.join(agency), "test");
             is_table(&path).then(|| (path, to.train(agency).with_file_name("test.csv")))
         };
         let places = agencies.iter().map(|agency| to.train(agency)).chain([to.test()]);
         let all = self.paths(agencies).into_iter().zip(places);
-        all.chain(agencies.iter().filter_map(own)).collect()
+        all.chain(agencies.iter().filter_map(agency_test_copy)).collect()
     }
 }
 

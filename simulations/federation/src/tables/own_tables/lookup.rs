@@ -11,8 +11,8 @@ const PLAIN: [&str; 8] = ["csv", "tsv", "txt", "parquet", "pq", "jsonl", "ndjson
 /// Extensions of workbooks and of fixed-width text.
 const OTHERS: [&str; 5] = ["xlsx", "xlsm", "dat", "asc", "fwf"];
 
-/// How directly a path is a table, 0 for a plain one; `None` if it is none. A file that was unpacked, exported or converted
-/// ranks before its original, so both can stay in one folder.
+/// Returns a path's priority as a table, from 0 (best) for a plain table, or `None` if the path is not a table. A file
+/// that was unpacked, exported or converted ranks before its original, so both can stay in one folder.
 fn rank(path: &Path) -> Option<u8> {
     if !path.is_file() {
         return (!parquet_parts(path).is_empty()).then_some(0);

@@ -79,14 +79,14 @@ impl TableFormat {
         if self.decimal.is_some_and(|mark| !matches!(mark, '.' | ',')) {
             return Err("tables.decimal: \".\" or \",\"".into());
         }
-        let words = |MappingError { rule, problem }| match rule.as_str() {
+        let describe_error = |MappingError { rule, problem }| match rule.as_str() {
             // The error is about an unknown key. Omit its location, which refers to generated text.
             MappingError::WHOLE_FILE => {
                 format!("tables.columns: {}", problem.lines().last().unwrap_or_default())
             }
             rule => format!("tables.{}: {problem}", rule.trim_start_matches("file.")),
         };
-        self.mapping("").map(drop).map_err(words)
+        self.mapping("").map(drop).map_err(describe_error)
     }
 
     /// Sets the row filter to the conjunction of `conditions`.
@@ -121,9 +121,10 @@ impl TableFormat {
     pub fn candidates_from_run(&self, run_format: &Self) -> [Self; 3] {
         let missing = if self.missing.is_empty() { &run_format.missing } else { &self.missing };
         let timezone = self.timezone.as_ref().or(run_format.timezone.as_ref());
-        let made = Self { missing: missing.clone(), timezone: timezone.cloned(), ..self.clone() };
-        let usual = Self { columns: run_format.columns.clone(), ..made.clone() };
-        let whole = Self {
+        let without_derived =
+            Self { missing: missing.clone(), timezone: timezone.cloned(), ..self.clone() };
+        let with_derived = Self { columns: run_format.columns.clone(), ..without_derived.clone() };
+        let with_run_settings = Self {
             encoding: self.encoding.as_ref().or(run_format.encoding.as_ref()).cloned(),
             delimiter: self.delimiter.or(run_format.delimiter),
             decimal: self.decimal.or(run_format.decimal),
@@ -131,10 +132,10 @@ impl TableFormat {
             member: self.member.as_ref().or(run_format.member.as_ref()).cloned(),
             layout: self.layout.as_ref().or(run_format.layout.as_ref()).cloned(),
             lines_above: self.lines_above.or(run_format.lines_above),
-            ..usual.clone()
+            ..with_derived.clone()
         };
         // The last candidate is for a table that already has the derived columns.
-        [usual, whole, made]
+        [with_derived, with_run_settings, without_derived]
     }
 
     /// Converts the settings to an agency's mapping, and appends the detected settings `found`.
@@ -167,14 +168,15 @@ impl TableFormat {
         // The file itself shows where the header is and whether texts have several lines.
         reading.csv = CsvDialect { delimiter: reading.csv.delimiter, ..CsvDialect::default() };
         let Self { sheet, member, layout, lines_above, .. } = self.clone();
-        // One agency's layout says nothing about another's file whose name shows another format.
+        // All agencies share these settings, so apply the layout only if the file's name does not indicate another
+        // format.
         let extension = unpacked_name(path).extension().unwrap_or_default();
         let is_delimited = ["csv", "tsv"].iter().any(|name| extension.eq_ignore_ascii_case(name));
         if layout.is_some() && reading.format == Format::Csv && !is_delimited {
             reading.format = Format::Fixed;
         }
         reading.part = Part { sheet, member, layout, lines_above };
-        // One agency's encoding says nothing about another's file.
+        // All agencies share these settings, so ignore the encoding for a file that is valid UTF-8.
         let is_text = reading.encoding.is_some() && path.is_file();
         if is_text {
             let file = open_unpacked(path, &reading.part);
@@ -194,10 +196,12 @@ impl TableFormat {
         let file = self.file_from_settings(path)?;
         let found =
             self.detect_number_formats(&file, numbers).map_err(|e| file.explain_error(&e))?;
-        if let Some(unclear) = found.ambiguous.iter().find(|open| is_about_decimals(open)) {
+        if let Some(unclear) =
+            found.ambiguous.iter().find(|unresolved| is_about_decimals(unresolved))
+        {
             return Err(file.ambiguity_error(unclear));
         }
-        if found.written.is_empty() && *self == Self::default() {
+        if found.column_formats.is_empty() && *self == Self::default() {
             return Ok(TableFile::plain(path));
         }
         self.apply_findings(file, &found)
@@ -224,36 +228,42 @@ impl TableFormat {
     ) -> Result<Findings, DataError> {
         let mut table = file.open()?;
         let names = table.names().unwrap_or_default();
-        let own: Vec<String> = names.into_iter().filter(|name| numbers.has(name)).collect();
-        if own.is_empty() {
+        let wanted_columns: Vec<String> =
+            names.into_iter().filter(|name| numbers.has(name)).collect();
+        if wanted_columns.is_empty() {
             return Ok(Findings::default());
         }
-        let looked_at = columns_to_survey(table.as_ref(), &own);
-        let found = survey_columns(table.as_mut(), looked_at, &file.mapping.missing())?;
-        Ok(self.resolve_findings(found, &own))
+        let surveyed = columns_to_survey(table.as_ref(), &wanted_columns);
+        let found = survey_columns(table.as_mut(), surveyed, &file.mapping.missing())?;
+        Ok(self.resolve_findings(found, &wanted_columns))
     }
 
     /// Restricts the findings to the given columns, and resolves their ambiguities from the settings.
-    pub fn resolve_findings(&self, found: Findings, own: &[String]) -> Findings {
-        let Findings { written, ambiguous: mut unclear, decimals, .. } = found;
+    pub fn resolve_findings(&self, found: Findings, wanted_columns: &[String]) -> Findings {
+        let Findings { column_formats: written, ambiguous: mut unclear, decimals, .. } = found;
         let keys: HashMap<String, &String> =
-            own.iter().map(|name| (column_key(name), name)).collect();
+            wanted_columns.iter().map(|name| (column_key(name), name)).collect();
         let written = written.into_iter();
         let written =
             written.filter_map(|(n, how)| Some(((*keys.get(&column_key(&n))?).clone(), how)));
         let mut written: BTreeMap<String, ColumnFormat> = written.collect();
-        // A simulation has settings for these two only. Other open columns stay texts, which a job refuses as numbers.
-        unclear.retain(|open| {
-            keys.contains_key(&column_key(&open.column))
-                && matches!(open.setting, Setting::Decimal | Setting::Date)
+        // A simulation has settings only for decimal marks and dates. Other ambiguous columns remain text, which a job
+        // rejects where it expects numbers.
+        unclear.retain(|unresolved| {
+            keys.contains_key(&column_key(&unresolved.column))
+                && matches!(unresolved.setting, Setting::Decimal | Setting::Date)
         });
         if let Some(mark) = self.decimal {
-            let shown: HashSet<String> = decimals.keys().map(|name| column_key(name)).collect();
-            let open = own.iter().filter(|name| !shown.contains(&column_key(name)));
-            open.for_each(|name| written.entry(name.clone()).or_default().decimal = Some(mark));
-            unclear.retain(|open| open.setting != Setting::Decimal);
+            let with_detected_mark: HashSet<String> =
+                decimals.keys().map(|name| column_key(name)).collect();
+            let unresolved = wanted_columns
+                .iter()
+                .filter(|name| !with_detected_mark.contains(&column_key(name)));
+            unresolved
+                .for_each(|name| written.entry(name.clone()).or_default().decimal = Some(mark));
+            unclear.retain(|unresolved| unresolved.setting != Setting::Decimal);
         }
-        Findings { written, ambiguous: unclear, ..Findings::default() }
+        Findings { column_formats: written, ambiguous: unclear, ..Findings::default() }
     }
 
     /// Returns the error in the first file that the job cannot use, with that file's own line numbers.
@@ -269,23 +279,24 @@ impl TableFormat {
     }
 }
 
-/// Returns the columns from which the number format of `own` is inferred. These are all columns of the file unless it
-/// is comma-separated, where `"1,5"` may be two codes.
-pub(crate) fn columns_to_survey(table: &dyn Table, own: &[String]) -> Vec<String> {
-    let separator = table.notes().form.and_then(|form| form.delimiter);
-    let (mut names, mut others) = (own.to_vec(), Vec::new());
-    if !own.is_empty() && separator.is_some_and(|separator| separator != b',') {
-        let own: HashSet<String> = own.iter().map(|name| column_key(name)).collect();
+/// Returns the columns from which the number format of `wanted_columns` is inferred. These are all columns of the file
+/// unless it is comma-separated, where `"1,5"` may be two codes.
+pub(crate) fn columns_to_survey(table: &dyn Table, wanted_columns: &[String]) -> Vec<String> {
+    let separator = table.notes().dialect.and_then(|form| form.delimiter);
+    let (mut names, mut others) = (wanted_columns.to_vec(), Vec::new());
+    if !wanted_columns.is_empty() && separator.is_some_and(|separator| separator != b',') {
+        let wanted_columns: HashSet<String> =
+            wanted_columns.iter().map(|name| column_key(name)).collect();
         others = table.names().unwrap_or_default();
-        others.retain(|name| !own.contains(&column_key(name)));
+        others.retain(|name| !wanted_columns.contains(&column_key(name)));
     }
     names.extend(others);
     names
 }
 
 /// Whether a finding asks for the decimal mark.
-fn is_about_decimals(open: &Ambiguity) -> bool {
-    open.setting == Setting::Decimal && open.asks_for_setting
+fn is_about_decimals(unresolved: &Ambiguity) -> bool {
+    unresolved.setting == Setting::Decimal && unresolved.asks_for_setting
 }
 
 #[cfg(test)]

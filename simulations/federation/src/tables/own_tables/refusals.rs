@@ -45,7 +45,7 @@ const IN_SCENARIO: &str = "in the scenario, under [tables]";
 /// Scenario settings that errors recommend, which commands without a scenario take as options.
 const OPTIONS: [&str; 3] = ["encoding", "delimiter", "decimal"];
 
-/// How findings ask for a setting, and how to ask for its option.
+/// Pairs of advice that names a scenario setting and the equivalent advice for a command-line option.
 const REQUESTS: [(&str, &str); 2] = [
     (Ambiguity::SET_DECIMAL, "use --decimal \".\" or \",\""),
     (Ambiguity::SET_DATE_ORDER, "use --date \"M/D/YYYY\" or \"D/M/YYYY\""),
@@ -83,20 +83,21 @@ impl TableFile {
         for (agency_advice, replacement) in ADVICE {
             text = text.replace(agency_advice, replacement);
         }
-        text += &self.cause(error).unwrap_or_default();
+        text += &self.hint_for(error).unwrap_or_default();
         let name = self.path.display().to_string();
         SimulationError::Data(if text.contains(&name) { text } else { format!("{name}: {text}") })
     }
 
     /// Returns an error for a column with an ambiguous format, which recommends a setting.
-    pub(crate) fn ambiguity_error(&self, open: &Ambiguity) -> SimulationError {
-        let Ambiguity { column, problem, .. } = open;
-        let place = if open.asks_for_setting { format!(" {IN_SCENARIO}") } else { String::new() };
+    pub(crate) fn ambiguity_error(&self, ambiguity: &Ambiguity) -> SimulationError {
+        let Ambiguity { column, problem, .. } = ambiguity;
+        let place =
+            if ambiguity.asks_for_setting { format!(" {IN_SCENARIO}") } else { String::new() };
         let path = self.path.display();
         SimulationError::Data(format!("{path}: column {column:?}: {problem}{place}"))
     }
 
-    fn cause(&self, error: &DataError) -> Option<String> {
+    fn hint_for(&self, error: &DataError) -> Option<String> {
         match error {
             DataError::Ragged { line, .. } | DataError::Unreadable { line, .. }
                 if self.reading.format == Format::Csv && self.has_backslashes(*line) =>
@@ -136,7 +137,7 @@ impl TableFile {
     }
 
     /// Explains why an apparently present column was not found, or lists the available columns.
-    fn header_hint(&self, none_is_near: bool) -> Option<String> {
+    fn header_hint(&self, has_no_similar_name: bool) -> Option<String> {
         let names = self.open().ok()?.names()?;
         if names.iter().any(|name| name.contains(char::REPLACEMENT_CHARACTER)) {
             return Some(format!("; it holds {}", encoding_advice()));
@@ -157,7 +158,7 @@ impl TableFile {
         let listed = names.iter().filter(|name| !name.is_empty()).take(MAX_LISTED_COLUMNS);
         let listed = listed.map(|name| format!("{name:?}")).collect::<Vec<_>>().join(", ");
         let more = if names.len() > MAX_LISTED_COLUMNS { " and others" } else { "" };
-        none_is_near.then(|| format!("; there are {listed}{more}"))
+        has_no_similar_name.then(|| format!("; there are {listed}{more}"))
     }
 
     /// Quotes the rejected cell and describes its column's format.
@@ -165,10 +166,10 @@ impl TableFile {
         let cell = self.cell(line, column)?;
         let mut hint = format!("; it is {cell:?}");
         let found = survey(self.open().ok()?.as_mut(), &self.mapping.missing()).ok()?;
-        let is_own = |name: &String| column_key(name) == column_key(column);
-        let written = found.written.iter().find(|(name, _)| is_own(name));
+        let is_this_column = |name: &String| column_key(name) == column_key(column);
+        let written = found.column_formats.iter().find(|(name, _)| is_this_column(name));
         if let Some((_, written)) =
-            written.filter(|_| !self.mapping.column_formats().keys().any(is_own))
+            written.filter(|_| !self.mapping.column_formats().keys().any(is_this_column))
         {
             let how = match (written.decimal, &written.date) {
                 (Some(mark), _) => format!("has {mark:?} before decimals"),

@@ -16,7 +16,7 @@ const PLAIN: &str = "größe,stadt,zahl,ereignis,tage\n12.5,Köln,1204,TRUE,3.5\
                      0.5,,2100,TRUE,0.25\n";
 
 /// The same as a spreadsheet saves it, with these separators of cells, decimals and thousands.
-fn saved(separator: &str, decimal: &str, thousands: &str) -> String {
+fn spreadsheet_export(separator: &str, decimal: &str, thousands: &str) -> String {
     let cell = |cell: &str| {
         let text = match cell {
             "1204" => format!("1{thousands}204"),
@@ -29,17 +29,17 @@ fn saved(separator: &str, decimal: &str, thousands: &str) -> String {
     PLAIN.lines().map(line).collect()
 }
 
-/// In windows-1252.
+/// Encodes a text as windows-1252.
 fn to_windows_1252(text: &str) -> Vec<u8> {
     text.chars().map(|letter| u8::try_from(u32::from(letter)).unwrap()).collect()
 }
 
-/// In UTF-16, with a byte order mark.
+/// Encodes a text as UTF-16 with a byte order mark.
 fn to_utf16(text: &str) -> Vec<u8> {
     [0xfeff].into_iter().chain(text.encode_utf16()).flat_map(u16::to_le_bytes).collect()
 }
 
-/// A job about times to an event.
+/// Returns a time-to-event job.
 fn job() -> JobSpec {
     let text = include_str!("../../../../scenarios/toy-job.toml");
     let (before, _) = text.split_once("[[data.features]]").unwrap();
@@ -73,11 +73,11 @@ fn folder(root: &Path, ending: &str, content: &[u8], settings: &str) -> OwnTable
 /// Returns an agency's converted table as UTF-8, or the error.
 fn read(ending: &str, content: &[u8], settings: &str) -> Result<String, String> {
     let (dir, job) = (tempfile::tempdir().unwrap(), job());
-    let own = folder(&dir.path().join("own"), ending, content, settings);
-    let data = own.data(&job, DataDir::new(dir.path().join("data")), false);
+    let own_tables = folder(&dir.path().join("own"), ending, content, settings);
+    let data = own_tables.data(&job, DataDir::new(dir.path().join("data")), false);
     let data = data.map_err(|e| e.to_string())?;
-    assert_eq!(data == own.original_dir(), own.are_plain(&job));
-    let mistake = own.find_error(&job.agencies, &job.data, &Assets::none());
+    assert_eq!(data == own_tables.original_dir(), own_tables.are_plain(&job));
+    let mistake = own_tables.find_error(&job.agencies, &job.data, &Assets::none());
     match data.load(&job.agencies, &job.data) {
         Ok(_) => assert!(mistake.is_none()),
         Err(error) => return Err(mistake.unwrap_or(error).to_string()),
@@ -86,21 +86,25 @@ fn read(ending: &str, content: &[u8], settings: &str) -> Result<String, String> 
 }
 
 #[test]
-fn tables_of_many_programs_are_one_table() {
+fn exports_of_different_programs_convert_to_the_same_csv() {
     let encoding = "encoding = \"windows-1252\"";
     for (name, content, settings) in [
-        ("LibreOffice", saved(",", ",", ".").into_bytes(), "decimal = \",\""),
-        ("R's write.csv2", saved(";", ",", "").into_bytes(), ""),
-        ("Excel's Unicode text", to_utf16(&saved("\t", ",", "")), ""),
-        ("Excel's CSV", to_windows_1252(&saved(";", ",", "")), encoding),
-        ("Excel's CSV in English", to_windows_1252(&saved(",", ".", ",")), encoding),
-        ("blanks between cells", saved(" ", ".", "").into_bytes(), "delimiter = \" \""),
+        ("LibreOffice", spreadsheet_export(",", ",", ".").into_bytes(), "decimal = \",\""),
+        ("R's write.csv2", spreadsheet_export(";", ",", "").into_bytes(), ""),
+        ("Excel's Unicode text", to_utf16(&spreadsheet_export("\t", ",", "")), ""),
+        ("Excel's CSV", to_windows_1252(&spreadsheet_export(";", ",", "")), encoding),
+        ("Excel's CSV in English", to_windows_1252(&spreadsheet_export(",", ".", ",")), encoding),
+        (
+            "blanks between cells",
+            spreadsheet_export(" ", ".", "").into_bytes(),
+            "delimiter = \" \"",
+        ),
     ] {
         assert_eq!(read("csv", &content, settings).as_deref(), Ok(PLAIN), "{name}");
     }
     // These files are read without conversion.
     assert_eq!(read("csv", PLAIN.as_bytes(), "").as_deref(), Ok(PLAIN));
-    assert_eq!(read("csv", &to_utf16(&saved("\t", ".", "")), "").as_deref(), Ok(""));
+    assert_eq!(read("csv", &to_utf16(&spreadsheet_export("\t", ".", "")), "").as_deref(), Ok(""));
 }
 
 /// A CSV text without quotes as a Parquet file of text columns. Empty cells become nulls.
@@ -126,12 +130,12 @@ fn as_parquet(csv: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_folder_may_be_of_parquet() {
+fn parquet_tables_are_converted_to_csv() {
     assert_eq!(read("parquet", &as_parquet(PLAIN), "").as_deref(), Ok(PLAIN));
 }
 
 #[test]
-fn what_a_table_cannot_say_itself_has_a_setting() {
+fn settings_resolve_formats_that_cannot_be_detected() {
     let read_as = |table: &str, settings: &str| read("csv", table.as_bytes(), settings);
     for code in ["-99", "-99.00"] {
         let coded = PLAIN.replace("\n0.5,", &format!("\n{code},"));
@@ -160,19 +164,22 @@ fn what_a_table_cannot_say_itself_has_a_setting() {
 }
 
 #[test]
-fn rows_and_columns_are_made_as_at_agencies() {
+fn row_filters_and_derived_columns_work_as_in_mappings() {
     let table = "größe,stadt,geboren,besuch,ereignis,tage\n12.5,Köln,31.1.1980,1.2.2024,TRUE,3.5\n\
                  7,Ulm,1.2.1990,31.1.2024,FALSE,11\n1,Ulm,1.2.1990,1.2.2024,,2\n";
-    let (age, known) = (
+    let (age, row_filter) = (
         "columns.zahl.expr = \"years(geboren, besuch)\"\n",
         "rows = \"not missing(`ereignis`)\"\n",
     );
-    let made = "größe,stadt,geboren,besuch,ereignis,tage,zahl\n12.5,Köln,31.1.1980,1.2.2024,TRUE,3.5,44\n\
+    let derived = "größe,stadt,geboren,besuch,ereignis,tage,zahl\n12.5,Köln,31.1.1980,1.2.2024,TRUE,3.5,44\n\
                 7,Ulm,1.2.1990,31.1.2024,FALSE,11,33\n";
-    let both = format!("{known}{age}");
-    assert_eq!(read("csv", table.as_bytes(), &both).as_deref(), Ok(made));
+    let both = format!("{row_filter}{age}");
+    assert_eq!(read("csv", table.as_bytes(), &both).as_deref(), Ok(derived));
     let unlabelled = read("csv", table.as_bytes(), age).unwrap_err();
-    assert!(unlabelled.contains("line 4") && unlabelled.ends_with(known.trim()), "{unlabelled}");
+    assert!(
+        unlabelled.contains("line 4") && unlabelled.ends_with(row_filter.trim()),
+        "{unlabelled}"
+    );
     let undated = read("csv", table.replace("31.1.1980", "then").as_bytes(), &both).unwrap_err();
     assert!(undated.contains("line 2: column \"zahl\" is derived from a date"), "{undated}");
     assert!(undated.contains("date(column, 'DD.MM.YYYY')"), "{undated}");
@@ -184,27 +191,27 @@ fn rows_and_columns_are_made_as_at_agencies() {
 }
 
 #[test]
-fn a_made_column_may_have_the_letters_of_another_one() {
+fn derived_column_may_differ_from_another_only_in_case() {
     let table = PLAIN.replace("zahl", "Zahl");
-    let made = "columns.zahl.expr = \"`größe` * 2\"\n";
-    let refused = read("csv", table.as_bytes(), made).unwrap_err();
+    let derived = "columns.zahl.expr = \"`größe` * 2\"\n";
+    let refused = read("csv", table.as_bytes(), derived).unwrap_err();
     let words = "tables.columns.zahl: the file already has a column \"Zahl\"";
     assert!(refused.contains(words), "{refused}");
     let cells = [",zahl\n", ",25\n", ",14\n", ",1\n"];
     let expected: String =
         table.lines().zip(cells).map(|(line, cell)| line.to_owned() + cell).collect();
-    let both = format!("{made}columns.Zahl = {{}}\n");
+    let both = format!("{derived}columns.Zahl = {{}}\n");
     assert_eq!(read("csv", table.as_bytes(), &both), Ok(expected));
 }
 
 #[test]
-fn refusals_name_what_a_scenario_can_say() {
+fn read_errors_recommend_scenario_settings() {
     let (header, rows) = PLAIN.split_once('\n').unwrap();
     let encoding = "under [tables]: encoding = \"windows-1252\"";
     for (content, expected) in [
         (to_windows_1252(PLAIN), encoding),
         ([header.as_bytes(), b"\n", &to_windows_1252(rows)].concat(), encoding),
-        (saved(" ", ".", "").into_bytes(), "under [tables]: delimiter = \" \""),
+        (spreadsheet_export(" ", ".", "").into_bytes(), "under [tables]: delimiter = \" \""),
         (PLAIN.replace("\n7,", "\n\"7,1\",").into_bytes(), "under [tables]: decimal = \",\""),
         (PLAIN.replace("\n7,", "\n2,7,").into_bytes(), "row.names = FALSE"),
         (b"{\"a\": 1}\n".to_vec(), "JSON: save the table as CSV or Parquet"),
@@ -220,15 +227,16 @@ fn refusals_name_what_a_scenario_can_say() {
         assert!(!problem.contains("mapping") && !problem.contains("--format"), "{problem}");
     }
     // The error does not suggest a setting that is already given.
-    let problem = read("csv", saved(" ", ".", "").as_bytes(), "delimiter = \";\"").unwrap_err();
+    let problem =
+        read("csv", spreadsheet_export(" ", ".", "").as_bytes(), "delimiter = \";\"").unwrap_err();
     assert!(problem.ends_with("tage\", without ';' between cells"), "{problem}");
 }
 
 #[test]
-fn titles_above_a_table_do_not_matter_and_a_header_further_down_is_named() {
+fn title_lines_are_skipped_and_a_later_header_is_reported() {
     for title in ["Auszug", "Auszug, Stand 01.09.2024\n", "Auszug, Stand heute"] {
         for settings in ["", "delimiter = \";\""] {
-            let table = format!("{title}\n{}", saved(";", ",", ""));
+            let table = format!("{title}\n{}", spreadsheet_export(";", ",", ""));
             assert_eq!(read("csv", table.as_bytes(), settings).as_deref(), Ok(PLAIN), "{table}");
         }
     }
@@ -241,15 +249,15 @@ fn titles_above_a_table_do_not_matter_and_a_header_further_down_is_named() {
 fn a_users_own_tables_are_copied_and_never_changed() {
     let (dir, job) = (tempfile::tempdir().unwrap(), job());
     let root = dir.path().join("own");
-    let own = folder(&root, "csv", PLAIN.as_bytes(), "");
+    let own_tables = folder(&root, "csv", PLAIN.as_bytes(), "");
     fs::create_dir(root.join("assets")).unwrap();
     fs::write(root.join("assets/tokenizer.json"), "{}").unwrap();
     fs::write(root.join("isle/test.csv"), PLAIN).unwrap();
-    let copy = own.data(&job, DataDir::new(dir.path().join("data")), true).unwrap();
+    let copy = own_tables.data(&job, DataDir::new(dir.path().join("data")), true).unwrap();
     copy.check(&job.agencies).unwrap();
     assert!(copy.root().join("assets/tokenizer.json").is_file());
     assert!(copy.root().join("isle/test.csv").is_file());
-    let same = own.data(&job, DataDir::new(dir.path().join("data/../own")), true);
+    let same = own_tables.data(&job, DataDir::new(dir.path().join("data/../own")), true);
     let problem = same.unwrap_err().to_string();
     assert!(problem.contains("your own tables: name another --out"), "{problem}");
     assert_eq!(fs::read_to_string(root.join("isle/train.csv")).unwrap(), PLAIN);

@@ -27,7 +27,7 @@ pub(super) fn assign_rows(
 ) -> Result<Vec<u32>, String> {
     let agencies = names.len();
     let all = rows.units();
-    let what = if rows.has_persons() { "persons" } else { "records" };
+    let unit_name = if rows.has_persons() { "persons" } else { "records" };
     if all == 0 {
         return Err("it has no records".to_owned());
     }
@@ -39,51 +39,51 @@ pub(super) fn assign_rows(
     let train = training_units(rows, spare, held_out, seed);
     if held_out > 0.0 && train.len() == all {
         return Err(format!(
-            "of {all} {what} none can be held out: raise test_share, use fewer agencies, or name a test table"
+            "of {all} {unit_name} none can be held out: raise test_share, use fewer agencies, or name a test table"
         ));
     }
     if train.len() < agencies {
         let left = train.len();
         return Err(format!(
-            "{left} {what} to train on for {agencies} agencies: use at most {left}"
+            "{left} {unit_name} to train on for {agencies} agencies: use at most {left}"
         ));
     }
-    let (mut to, rng) = (vec![HELD_OUT; rows.count()], &mut stream(seed, "dealt out", &[]));
-    let mut give = |own: &[u32], agency: usize| {
-        for row in own {
-            if let Some(to) = to.get_mut(*row as usize) {
-                *to = agency as u32;
+    let (mut assignment, rng) = (vec![HELD_OUT; rows.count()], &mut stream(seed, "dealt out", &[]));
+    let mut assign = |unit_rows: &[u32], agency: usize| {
+        for row in unit_rows {
+            if let Some(assignment) = assignment.get_mut(*row as usize) {
+                *assignment = agency as u32;
             }
         }
     };
     match by {
         PartitionRule::Iid => {
             let units = train.iter().enumerate();
-            units.for_each(|(at, unit)| give(rows.unit_rows(unit), at % agencies));
+            units.for_each(|(at, unit)| assign(rows.unit_rows(unit), at % agencies));
         }
         PartitionRule::Quantity { alpha } => {
             let shares = dirichlet(&vec![*alpha; agencies], rng);
             let mut left = train.iter();
             for (agency, size) in sizes(&shares, train.len()).into_iter().enumerate() {
-                left.by_ref().take(size).for_each(|unit| give(rows.unit_rows(unit), agency));
+                left.by_ref().take(size).for_each(|unit| assign(rows.unit_rows(unit), agency));
             }
         }
         PartitionRule::Column { column } => {
-            let agency_of = by_value(rows, &train, names, rng).map_err(|limit| {
+            let agency_of = assign_by_value(rows, &train, names, rng).map_err(|limit| {
                 format!(
                     "column {column:?} has {limit} values for {agencies} agencies: use at most {limit}"
                 )
             })?;
             for row in train.iter().flat_map(|unit| rows.unit_rows(unit)) {
-                give(std::slice::from_ref(row), agency_of[rows.kind(*row)]);
+                assign(std::slice::from_ref(row), agency_of[rows.key(*row)]);
             }
         }
         PartitionRule::Dirichlet { alpha } => {
-            let give = |unit: u32, agency: usize| give(rows.unit_rows(&unit), agency);
-            by_label(rows, &train, (agencies, *alpha), rng, give);
+            let assign = |unit: u32, agency: usize| assign(rows.unit_rows(&unit), agency);
+            assign_by_label(rows, &train, (agencies, *alpha), rng, assign);
         }
     }
-    Ok(to)
+    Ok(assignment)
 }
 
 /// Returns the training units in random order. At most `spare` partition keys lose all their rows to the test set.
@@ -96,18 +96,18 @@ fn training_units(rows: &Rows, mut spare: usize, held_out: f64, seed: u64) -> Ve
         if wanted == 0 {
             return true;
         }
-        let own = rows.unit_rows(unit);
+        let unit_rows = rows.unit_rows(unit);
         let is_last = |row: &&u32| {
-            let left = &mut left[rows.kind(**row)];
+            let left = &mut left[rows.key(**row)];
             *left -= 1;
             *left == 0
         };
-        let gone = own.iter().filter(is_last).count();
-        if gone > spare {
-            own.iter().for_each(|row| left[rows.kind(*row)] += 1);
+        let exhausted_keys = unit_rows.iter().filter(is_last).count();
+        if exhausted_keys > spare {
+            unit_rows.iter().for_each(|row| left[rows.key(*row)] += 1);
             return true;
         }
-        spare -= gone;
+        spare -= exhausted_keys;
         wanted -= 1;
         false
     });
@@ -132,71 +132,76 @@ fn sizes(shares: &[f64], rows: usize) -> Vec<usize> {
 ///
 /// # Errors
 /// If there are too few keys. The error is the maximum possible number of agencies.
-fn by_value(
+fn assign_by_value(
     rows: &Rows,
     train: &[u32],
     agencies: &[String],
     rng: &mut ChaCha20Rng,
 ) -> Result<Vec<usize>, usize> {
-    let mut is_left = vec![false; rows.kinds()];
+    let mut has_training_rows = vec![false; rows.kinds()];
     for row in train.iter().flat_map(|unit| rows.unit_rows(unit)) {
-        is_left[rows.kind(*row)] = true;
+        has_training_rows[rows.key(*row)] = true;
     }
-    let kinds = rows.matching_agencies(agencies).into_iter().zip(is_left);
-    let kinds: Vec<(Option<usize>, bool)> = kinds.collect();
-    let mut named = vec![0_usize; agencies.len()];
-    let namesakes = kinds.iter().filter(|(_, is_left)| *is_left).filter_map(|(agency, _)| *agency);
-    namesakes.for_each(|agency| named[agency] += 1);
-    let others = kinds.iter().filter(|kind| **kind == (None, true)).count();
-    let limit = others + named.iter().filter(|kinds| **kinds > 0).count();
+    let keys = rows.matching_agencies(agencies).into_iter().zip(has_training_rows);
+    let keys: Vec<(Option<usize>, bool)> = keys.collect();
+    let mut keys_matched_by_name = vec![0_usize; agencies.len()];
+    let namesakes = keys
+        .iter()
+        .filter(|(_, has_training_rows)| *has_training_rows)
+        .filter_map(|(agency, _)| *agency);
+    namesakes.for_each(|agency| keys_matched_by_name[agency] += 1);
+    let others = keys.iter().filter(|key| **key == (None, true)).count();
+    let limit = others + keys_matched_by_name.iter().filter(|keys| **keys > 0).count();
     if limit < agencies.len() {
         return Err(limit);
     }
     // Agencies with the fewest keys come first.
-    let named = &named;
-    let order = (0..).flat_map(|limit| (0..named.len()).filter(move |at| named[*at] <= limit));
+    let keys_matched_by_name = &keys_matched_by_name;
+    let order = (0..).flat_map(|limit| {
+        (0..keys_matched_by_name.len()).filter(move |at| keys_matched_by_name[*at] <= limit)
+    });
     let mut order: Vec<usize> = order.take(others).collect();
     shuffle(&mut order, rng);
     let mut order = order.into_iter();
-    let agency = |kind: (Option<usize>, bool)| match kind {
+    let agency = |key: (Option<usize>, bool)| match key {
         (Some(agency), _) => agency,
         (None, true) => order.next().unwrap_or_default(),
         (None, false) => 0,
     };
-    Ok(kinds.into_iter().map(agency).collect())
+    Ok(keys.into_iter().map(agency).collect())
 }
 
 /// Each agency draws its label proportions, then draws units accordingly while any remain. A person's label is that of
 /// their first row.
-fn by_label(
+fn assign_by_label(
     rows: &Rows,
     train: &[u32],
     (agencies, alpha): (usize, f64),
     rng: &mut ChaCha20Rng,
-    mut give: impl FnMut(u32, usize),
+    mut assign: impl FnMut(u32, usize),
 ) {
-    let mut piles = vec![Vec::new(); rows.kinds()];
+    let mut units_by_label = vec![Vec::new(); rows.kinds()];
     for unit in train {
-        let first = rows.unit_rows(unit).first().map_or(0, |row| rows.kind(*row));
-        piles[first].push(*unit);
+        let first = rows.unit_rows(unit).first().map_or(0, |row| rows.key(*row));
+        units_by_label[first].push(*unit);
     }
-    let parameter = |pile: &Vec<u32>| alpha * pile.len() as f64 / train.len() as f64;
-    let parameters: Vec<f64> = piles.iter().map(parameter).collect();
+    let parameter = |label_units: &Vec<u32>| alpha * label_units.len() as f64 / train.len() as f64;
+    let parameters: Vec<f64> = units_by_label.iter().map(parameter).collect();
     let equal = vec![1.0 / agencies as f64; agencies];
     for (agency, size) in sizes(&equal, train.len()).into_iter().enumerate() {
         let shares = dirichlet(&parameters, rng);
-        let mut sums = cumulative_weights(&shares, &piles);
+        let mut sums = cumulative_weights(&shares, &units_by_label);
         let mut given = 0;
         while given < size {
             let at = uniform(rng) * sums.last().copied().unwrap_or_default();
-            let kind = sums.partition_point(|sum| *sum <= at);
-            match piles.get_mut(kind).and_then(Vec::pop) {
+            let key = sums.partition_point(|sum| *sum <= at);
+            match units_by_label.get_mut(key).and_then(Vec::pop) {
                 Some(unit) => {
-                    give(unit, agency);
+                    assign(unit, agency);
                     given += 1;
                 }
                 // This label is used up.
-                None => sums = cumulative_weights(&shares, &piles),
+                None => sums = cumulative_weights(&shares, &units_by_label),
             }
         }
     }
@@ -204,18 +209,18 @@ fn by_label(
 
 /// Returns the cumulative shares of the labels that have units left. If all of an agency's labels have run out, the
 /// others are weighted by their remaining units.
-fn cumulative_weights(shares: &[f64], piles: &[Vec<u32>]) -> Vec<f64> {
+fn cumulative_weights(shares: &[f64], units_by_label: &[Vec<u32>]) -> Vec<f64> {
     let up_to = |weight: &dyn Fn(usize, &Vec<u32>) -> f64| {
         let mut sum = 0.0;
-        let add = |(at, pile): (usize, &Vec<u32>)| {
-            sum += weight(at, pile);
+        let add = |(at, label_units): (usize, &Vec<u32>)| {
+            sum += weight(at, label_units);
             sum
         };
-        piles.iter().enumerate().map(add).collect::<Vec<f64>>()
+        units_by_label.iter().enumerate().map(add).collect::<Vec<f64>>()
     };
-    let left = up_to(&|at, pile| if pile.is_empty() { 0.0 } else { shares[at] });
+    let left = up_to(&|at, label_units| if label_units.is_empty() { 0.0 } else { shares[at] });
     if left.last().is_some_and(|sum| *sum > 0.0) {
         return left;
     }
-    up_to(&|_, pile| pile.len() as f64)
+    up_to(&|_, label_units| label_units.len() as f64)
 }

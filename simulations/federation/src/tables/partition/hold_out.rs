@@ -12,8 +12,8 @@ use crate::tables::data::DataDir;
 use crate::tables::own_tables::TableFile;
 use crate::tables::text_table::TextTable;
 
-/// Writes `<agency>/train.csv` and a common `test.csv` into `to`, from one table for each of the job's agencies. All rows
-/// of a person are on one side. The split is the same for every seed, so that runs can be compared.
+/// Writes `<agency>/train.csv` and a common `test.csv` into `to`, from one table for each of the job's agencies. All
+/// rows of a person go to the same split. The split is the same for every seed, so that runs can be compared.
 pub(crate) fn hold_out(
     tables: &[TableFile],
     job: &JobSpec,

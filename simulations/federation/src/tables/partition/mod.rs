@@ -120,8 +120,8 @@ impl PartitionSection {
         if !(3..=MAX_SIMULATED_AGENCIES).contains(&count) {
             return Err(format!("partition.agencies: between 3 and {MAX_SIMULATED_AGENCIES}"));
         }
-        let usual = SecureAggregationSpec::for_agencies(job.agencies.len());
-        if job.secure_aggregation == usual {
+        let default_thresholds = SecureAggregationSpec::for_agencies(job.agencies.len());
+        if job.secure_aggregation == default_thresholds {
             job.secure_aggregation = SecureAggregationSpec::for_agencies(count);
         }
         let digits = count.to_string().len().max(3);
@@ -158,18 +158,18 @@ impl PartitionSection {
         {
             return Err("partition.test_share: a share between 0 and 1".into());
         }
-        let others = if let TestRecords::Table(test) = &test { Some(test) } else { None };
-        for path in [&table].into_iter().chain(others) {
-            let is_other = path.is_dir() && !is_table(path) && job.data.text.is_none();
-            if is_other {
+        let test_path = if let TestRecords::Table(test) = &test { Some(test) } else { None };
+        for path in [&table].into_iter().chain(test_path) {
+            let is_unsupported_folder = path.is_dir() && !is_table(path) && job.data.text.is_none();
+            if is_unsupported_folder {
                 let path = path.display();
                 return Err(format!(
                     "partition: {path}: a table is one file (such as CSV, Parquet or Excel), a folder of Parquet files or, for a job on texts, a folder of documents"
                 ));
             }
         }
-        let place = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
-        if others.is_some_and(|test| place(test) == place(&table)) {
+        let canonical = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        if test_path.is_some_and(|test| canonical(test) == canonical(&table)) {
             return Err("partition.test: is the table that agencies train on, and a model looks better on records that \
                         it has seen: leave it out, and test_share of the table is held out"
                 .into());
@@ -225,12 +225,12 @@ impl Partition {
         let numbers = NumberColumns::from_spec(&job.data);
         let table = self.format.file(&self.table, &numbers)?;
         let rows = self.rows(job, &table)?;
-        let to =
+        let destination =
             assign_rows(&rows, &self.by, agencies, held_out, self.seed).map_err(|problem| {
                 SimulationError::Data(format!("partition of {}: {problem}", self.table.display()))
             })?;
         if let PartitionRule::Column { column } = &self.by
-            && let Some(assignments) = rows.describe_mismatches(&to, agencies)
+            && let Some(assignments) = rows.describe_mismatches(&destination, agencies)
         {
             on_note(format!("values of {column:?} that are not the agency's name: {assignments}"));
         }
@@ -245,9 +245,9 @@ impl Partition {
             }
         };
         let mut tests = TableWriter::new(tests, reader.names())?;
-        for to in to {
+        for destination in destination {
             let Some(row) = reader.next()? else { break };
-            match to {
+            match destination {
                 HELD_OUT => tests.add(0, row)?,
                 agency => trains.add(agency as usize, row)?,
             }
@@ -279,7 +279,7 @@ impl Partition {
         self.format.find_error(&self.tables(), spec, assets)
     }
 
-    /// The tables that it reads.
+    /// Returns the paths of the source table and of the separate test table, if any.
     pub fn tables(&self) -> Vec<PathBuf> {
         let test = if let TestRecords::Table(test) = &self.test { Some(test) } else { None };
         [&self.table].into_iter().chain(test).cloned().collect()

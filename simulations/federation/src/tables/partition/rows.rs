@@ -14,33 +14,33 @@ use crate::error::join_truncated;
 pub(super) struct Rows {
     /// Each row's partition key: its label, its value in a column, or a constant.
     kinds: Vec<u32>,
-    known: HashMap<Box<[u8]>, u32>,
+    key_by_text: HashMap<Box<[u8]>, u32>,
     /// The rows of each person. Empty if rows are not grouped by person.
-    persons: Vec<Vec<u32>>,
-    people: HashMap<Box<[u8]>, usize>,
+    rows_by_person: Vec<Vec<u32>>,
+    person_by_id: HashMap<Box<[u8]>, usize>,
 }
 
 impl Rows {
     /// Adds a row with the partition key `text`.
     pub(super) fn add(&mut self, text: &[u8]) {
-        let next = self.known.len() as u32;
-        let kind = self.known.get(text).copied().unwrap_or_else(|| {
-            self.known.insert(text.into(), next);
+        let next = self.key_by_text.len() as u32;
+        let key = self.key_by_text.get(text).copied().unwrap_or_else(|| {
+            self.key_by_text.insert(text.into(), next);
             next
         });
-        self.kinds.push(kind);
+        self.kinds.push(key);
     }
 
     /// Sets the person of the last row. A row without a person forms its own unit.
     pub(super) fn set_person(&mut self, person: Option<&[u8]>) {
         let row = self.kinds.len().saturating_sub(1) as u32;
-        let known = person.and_then(|person| self.people.get(person).copied());
-        match known.and_then(|at| self.persons.get_mut(at)) {
-            Some(own) => own.push(row),
+        let known = person.and_then(|person| self.person_by_id.get(person).copied());
+        match known.and_then(|at| self.rows_by_person.get_mut(at)) {
+            Some(person_rows) => person_rows.push(row),
             None => {
-                let next = self.persons.len();
-                self.people.extend(person.map(|person| (person.into(), next)));
-                self.persons.push(vec![row]);
+                let next = self.rows_by_person.len();
+                self.person_by_id.extend(person.map(|person| (person.into(), next)));
+                self.rows_by_person.push(vec![row]);
             }
         }
     }
@@ -52,18 +52,18 @@ impl Rows {
 
     /// Returns the number of distinct partition keys.
     pub(super) fn kinds(&self) -> usize {
-        self.known.len()
+        self.key_by_text.len()
     }
 
     /// Returns a row's partition key.
-    pub(super) fn kind(&self, row: u32) -> usize {
+    pub(super) fn key(&self, row: u32) -> usize {
         self.kinds.get(row as usize).map_or(0, |kind| *kind as usize)
     }
 
     /// Returns the number of rows per key.
     pub(super) fn counts(&self) -> Vec<usize> {
         let mut counts = vec![0; self.kinds()];
-        self.kinds.iter().for_each(|kind| counts[*kind as usize] += 1);
+        self.kinds.iter().for_each(|key| counts[*key as usize] += 1);
         counts
     }
 
@@ -71,9 +71,9 @@ impl Rows {
     pub(super) fn matching_agencies(&self, agencies: &[String]) -> Vec<Option<usize>> {
         let known: HashMap<&str, usize> = agencies.iter().map(String::as_str).zip(0..).collect();
         let mut found = vec![None; self.kinds()];
-        for (text, kind) in &self.known {
+        for (text, key) in &self.key_by_text {
             let name = agency_name(&String::from_utf8_lossy(text));
-            found[*kind as usize] = known.get(name.as_str()).copied();
+            found[*key as usize] = known.get(name.as_str()).copied();
         }
         found
     }
@@ -82,41 +82,42 @@ impl Rows {
     pub(super) fn describe_mismatches(&self, to: &[u32], agencies: &[String]) -> Option<String> {
         let namesakes = self.matching_agencies(agencies);
         let mut others = vec![BTreeSet::new(); agencies.len()];
-        for (kind, agency) in self.kinds.iter().zip(to) {
+        for (key, agency) in self.kinds.iter().zip(to) {
             // Held-out rows belong to no agency.
             if let Some(others) = others.get_mut(*agency as usize)
-                && namesakes[*kind as usize] != Some(*agency as usize)
+                && namesakes[*key as usize] != Some(*agency as usize)
             {
-                others.insert(*kind);
+                others.insert(*key);
             }
         }
         let mut texts = vec![String::new(); self.kinds()];
-        for (text, kind) in &self.known {
-            texts[*kind as usize] = format!("{:?}", String::from_utf8_lossy(text));
+        for (text, key) in &self.key_by_text {
+            texts[*key as usize] = format!("{:?}", String::from_utf8_lossy(text));
         }
-        let got = |(agency, kinds): (&String, &BTreeSet<u32>)| {
-            let kinds = kinds.iter().map(|kind| texts[*kind as usize].as_str());
+        let description = |(agency, kinds): (&String, &BTreeSet<u32>)| {
+            let kinds = kinds.iter().map(|key| texts[*key as usize].as_str());
             format!("{agency} has {}", join_truncated(kinds, ", "))
         };
-        let got = agencies.iter().zip(&others).filter(|(_, kinds)| !kinds.is_empty()).map(got);
-        let got = join_truncated(got, "; ");
-        (!got.is_empty()).then_some(got)
+        let description =
+            agencies.iter().zip(&others).filter(|(_, kinds)| !kinds.is_empty()).map(description);
+        let description = join_truncated(description, "; ");
+        (!description.is_empty()).then_some(description)
     }
 
     /// Number of units: persons, or else rows.
     pub(super) fn units(&self) -> usize {
-        if self.has_persons() { self.persons.len() } else { self.kinds.len() }
+        if self.has_persons() { self.rows_by_person.len() } else { self.kinds.len() }
     }
 
     /// Whether rows of one person stay together.
     pub(super) fn has_persons(&self) -> bool {
-        !self.persons.is_empty()
+        !self.rows_by_person.is_empty()
     }
 
     /// The rows of a unit.
     pub(super) fn unit_rows<'a>(&'a self, unit: &'a u32) -> &'a [u32] {
-        match self.persons.get(*unit as usize) {
-            Some(own) => own.as_slice(),
+        match self.rows_by_person.get(*unit as usize) {
+            Some(person_rows) => person_rows.as_slice(),
             None => std::slice::from_ref(unit),
         }
     }

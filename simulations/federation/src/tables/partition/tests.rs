@@ -6,7 +6,7 @@ use tributary_job::spec::LabelSpec;
 
 use super::*;
 
-/// Four labels, ten writers and a number for each row.
+/// Returns a CSV table whose rows have an ID, a label and one of ten writers.
 fn table(rows: usize) -> String {
     let row = |at: usize| format!("{at},{},w{}\n", at * at % 7 % 4, at % 10);
     "id,y,writer\n".to_owned() + &(0..rows).map(row).collect::<String>()
@@ -54,9 +54,9 @@ fn partitioned_as(
     let data = partition.write(&job, DataDir::new(dir.path().join("data")), &mut |_| ());
     let data = data.map_err(|e| e.to_string())?;
     data.check(&job.agencies).unwrap();
-    let knows =
+    let expected_dir =
         DataDir::new(dir.path().join("data")).with_person_column(partition.keep_together.clone());
-    assert_eq!(data, knows, "comparisons keep the same rows together");
+    assert_eq!(data, expected_dir, "comparisons keep the same rows together");
     let read = |path: PathBuf| {
         let text = std::fs::read_to_string(path).unwrap();
         let mut lines = text.lines().map(|l| l.split(',').map(str::to_owned).collect::<Vec<_>>());
@@ -71,7 +71,7 @@ fn sizes((agencies, _): &Partitioned) -> Vec<usize> {
 }
 
 #[test]
-fn every_record_goes_to_one_place_and_the_seed_says_to_which() {
+fn every_record_is_assigned_once_as_the_seed_determines() {
     for by in [
         PartitionRule::Iid,
         PartitionRule::Dirichlet { alpha: 0.3 },
@@ -92,7 +92,7 @@ fn every_record_goes_to_one_place_and_the_seed_says_to_which() {
 
 /// Results must stay comparable with earlier runs. The expected text gives each row's agency, with `.` for held out.
 #[test]
-fn a_seed_means_the_same_as_ever() {
+fn assignments_for_a_seed_are_stable_across_versions() {
     for (by, expected) in [
         (PartitionRule::Iid, "12211.01201.20220.101100.0.22."),
         (PartitionRule::Dirichlet { alpha: 0.3 }, "01022.10102.21210.201012.2.10."),
@@ -109,9 +109,9 @@ fn a_seed_means_the_same_as_ever() {
 }
 
 #[test]
-fn rows_of_one_person_are_on_one_side_and_at_one_agency() {
+fn rows_of_one_person_share_a_split_and_an_agency() {
     let column = |column: &str| PartitionRule::Column { column: column.into() };
-    let dealt = |agencies, by| {
+    let run_partition = |agencies, by| {
         let partition = iid_partition(PathBuf::new(), TestRecords::Share(0.2));
         let keep_together = Some("writer".into());
         partitioned_as(500, agencies, Partition { by, keep_together, ..partition })
@@ -119,27 +119,27 @@ fn rows_of_one_person_are_on_one_side_and_at_one_agency() {
     let writers = |rows: &Vec<Vec<String>>| -> BTreeSet<String> {
         rows.iter().map(|row| row[2].clone()).collect()
     };
-    for (by, is_at_one) in [
+    for (by, is_at_one_agency) in [
         (PartitionRule::Iid, true),
         (PartitionRule::Dirichlet { alpha: 0.3 }, true),
         (PartitionRule::Quantity { alpha: 0.3 }, true),
         (column("writer"), true),
         (column("y"), false),
     ] {
-        let (agencies, test) = dealt(3, by.clone()).unwrap();
+        let (agencies, test) = run_partition(3, by.clone()).unwrap();
         let held_out = writers(&test);
         assert_eq!((test.len(), held_out.len()), (100, 2), "{by:?}");
         let each: Vec<_> = agencies.iter().map(writers).collect();
         assert!(each.iter().all(|own| own.is_disjoint(&held_out)), "{by:?}: {each:?}");
         let places: usize = each.iter().map(BTreeSet::len).sum();
-        assert_eq!(places == 8, is_at_one, "{by:?}: {each:?}");
+        assert_eq!(places == 8, is_at_one_agency, "{by:?}: {each:?}");
     }
-    let error = dealt(10, column("writer")).unwrap_err();
+    let error = run_partition(10, column("writer")).unwrap_err();
     assert!(error.contains("of 10 persons none can be held out"), "{error}");
 }
 
 #[test]
-fn rows_that_are_nobodys_are_no_person() {
+fn rows_without_a_person_are_separate_units() {
     let mut rows = Rows::default();
     for person in ["ada", "", "bob", "ada", ""] {
         rows.add(b"");
@@ -149,7 +149,7 @@ fn rows_that_are_nobodys_are_no_person() {
 }
 
 #[test]
-fn one_seed_holds_out_the_same_records_whoever_gets_the_others() {
+fn test_records_are_independent_of_the_partition_rule() {
     let test = |agencies, by| partitioned(600, agencies, by).unwrap().1;
     let first = test(3, PartitionRule::Iid);
     assert_eq!(first, test(50, PartitionRule::Quantity { alpha: 1.0 }));
@@ -158,7 +158,7 @@ fn one_seed_holds_out_the_same_records_whoever_gets_the_others() {
 
 /// The share of the commonest label, on average over agencies: of the whole table it is three sevenths.
 #[test]
-fn a_small_alpha_gives_agencies_labels_of_their_own() {
+fn small_dirichlet_alpha_skews_labels() {
     let commonest = |alpha| {
         let all = partitioned(4000, 20, PartitionRule::Dirichlet { alpha }).unwrap();
         assert!(sizes(&all).iter().all(|size| *size == 160), "equal sizes: {:?}", sizes(&all));
@@ -197,36 +197,36 @@ fn an_agency_gets_the_value_that_is_its_name() {
     let rows = "1,essen \n0,K\u{f6}ln\n1,ulm\n0,ESSEN\n1,Bad Ems\n0,kiel\n".repeat(30);
     std::fs::write(&path, format!("y,office\n{rows}")).unwrap();
     let by = PartitionRule::Column { column: "office".into() };
-    let mut dealt = |agencies: &[&str]| {
+    let mut run_partition = |agencies: &[&str]| {
         job.agencies = agencies.iter().map(|name| (*name).to_owned()).collect();
         let partition =
             Partition { by: by.clone(), ..iid_partition(path.clone(), TestRecords::Share(0.1)) };
-        let mut told = Vec::new();
+        let mut notes = Vec::new();
         let root = DataDir::new(dir.path().join("data"));
-        let data = partition.write(&job, root, &mut |line| told.push(line));
+        let data = partition.write(&job, root, &mut |line| notes.push(line));
         let data = data.map_err(|e| e.to_string())?;
         let offices = |agency: &String| {
             let text = std::fs::read_to_string(data.train(agency)).unwrap();
             let cells = text.lines().skip(1).map(|line| line[2..].trim().to_owned());
             cells.collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>().join(" ")
         };
-        Ok::<_, String>((job.agencies.iter().map(offices).collect::<Vec<_>>(), told))
+        Ok::<_, String>((job.agencies.iter().map(offices).collect::<Vec<_>>(), notes))
     };
     let all = ["koeln", "bad-ems", "kiel", "essen", "ulm"];
-    let (offices, told) = dealt(&all).unwrap();
+    let (offices, notes) = run_partition(&all).unwrap();
     assert_eq!(offices, ["K\u{f6}ln", "Bad Ems", "kiel", "ESSEN essen", "ulm"]);
-    assert!(told.is_empty(), "{told:?}");
+    assert!(notes.is_empty(), "{notes:?}");
     // An agency whose name matches no value gets the remaining values.
-    let (offices, told) = dealt(&["x", "kiel", "essen", "ulm", "koeln"]).unwrap();
+    let (offices, notes) = run_partition(&["x", "kiel", "essen", "ulm", "koeln"]).unwrap();
     assert_eq!(offices, ["Bad Ems", "kiel", "ESSEN essen", "ulm", "K\u{f6}ln"]);
     let line = "values of \"office\" that are not the agency's name: x has \"Bad Ems\"";
-    assert_eq!(told, [line]);
-    let error = dealt(&["x", "z", "kiel", "essen", "ulm", "koeln"]).unwrap_err();
+    assert_eq!(notes, [line]);
+    let error = run_partition(&["x", "z", "kiel", "essen", "ulm", "koeln"]).unwrap_err();
     assert!(error.contains("has 5 values for 6 agencies: use at most 5"), "{error}");
 }
 
 #[test]
-fn quantities_differ_and_nobody_has_nothing() {
+fn quantity_skew_leaves_no_agency_empty() {
     let spread = |alpha| {
         let sizes = sizes(&partitioned(2000, 40, PartitionRule::Quantity { alpha }).unwrap());
         assert_eq!(sizes.iter().sum::<usize>(), 1600);
@@ -238,7 +238,7 @@ fn quantities_differ_and_nobody_has_nothing() {
 
 /// More agencies than there may be open files, and a record or so for each.
 #[test]
-fn thousands_of_agencies_are_no_trouble() {
+fn partition_supports_thousands_of_agencies() {
     let all = partitioned(2600, 2000, PartitionRule::Dirichlet { alpha: 0.5 }).unwrap();
     assert!(sizes(&all).iter().all(|size| (1..=2).contains(size)));
     let error = partitioned(1000, 2000, PartitionRule::Iid).unwrap_err();
@@ -249,7 +249,7 @@ fn thousands_of_agencies_are_no_trouble() {
 }
 
 #[test]
-fn a_table_of_its_own_can_measure() {
+fn separate_test_table_leaves_all_rows_for_training() {
     let dir = tempfile::tempdir().unwrap();
     let (path, test) = (dir.path().join("table.csv"), dir.path().join("measures.csv"));
     std::fs::write(&path, table(30)).unwrap();
@@ -264,7 +264,7 @@ fn a_table_of_its_own_can_measure() {
 }
 
 #[test]
-fn a_spreadsheets_table_is_dealt_out_and_mistakes_have_its_own_lines() {
+fn spreadsheet_csv_is_partitioned_and_errors_cite_source_lines() {
     let (dir, mut job) = (tempfile::tempdir().unwrap(), job(3));
     job.data.features.truncate(1);
     let path = dir.path().join("table.csv");
@@ -280,7 +280,7 @@ fn a_spreadsheets_table_is_dealt_out_and_mistakes_have_its_own_lines() {
 }
 
 #[test]
-fn labels_are_dealt_out_as_the_job_reads_them() {
+fn spellings_of_one_label_share_a_partition_key() {
     let (dir, mut job) = (tempfile::tempdir().unwrap(), job(3));
     let path = dir.path().join("table.csv");
     let row = |at: usize| format!("{at},{}\n", ["TRUE", "FALSE", "True"][at % 3]);
@@ -293,7 +293,7 @@ fn labels_are_dealt_out_as_the_job_reads_them() {
 }
 
 #[test]
-fn thresholds_that_followed_from_the_number_of_agencies_still_do() {
+fn default_thresholds_follow_the_new_agency_count() {
     let section: PartitionSection = toml::from_str("table = \"t.csv\"\nagencies = 200").unwrap();
     let mut usual = job(5);
     let own = usual.secure_aggregation.clone();
@@ -306,7 +306,7 @@ fn thresholds_that_followed_from_the_number_of_agencies_still_do() {
 }
 
 #[test]
-fn mistakes_name_the_field_and_what_it_must_be() {
+fn validation_errors_name_the_field_and_its_constraint() {
     let read = |text: &str| {
         let section = toml::from_str::<PartitionSection>(&format!("table = \"t.csv\"\n{text}"));
         let mut job = job(3);
@@ -341,7 +341,7 @@ fn mistakes_name_the_field_and_what_it_must_be() {
 }
 
 #[test]
-fn a_table_does_not_measure_what_it_has_taught_under_whatever_path() {
+fn training_table_is_rejected_as_test_table_under_any_path() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir(dir.path().join("more")).unwrap();
     ["t.csv", "u.csv"].iter().for_each(|name| std::fs::write(dir.path().join(name), "").unwrap());

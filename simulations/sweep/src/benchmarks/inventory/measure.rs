@@ -66,32 +66,36 @@ impl<'a> Agencies<'a> {
                 Some(trained.replay.state.parameters)
             }
         };
-        let (mut answers, mut offsets, mut can_train) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut predictions, mut offsets, mut can_train) = (Vec::new(), Vec::new(), Vec::new());
         for ((agency, silo), test) in self.tables.silos.iter().zip(&self.tests) {
             let labels = silo.labels(&all_rows(silo));
-            let (yes, all) = (labels.iter().filter(|label| **label > 0.5).count(), labels.len());
-            let is_able = yes.min(all - yes) >= MIN_PER_CLASS;
-            can_train.push(is_able);
-            answers.push(match (&shared, cell.passes) {
+            let (positives, all) =
+                (labels.iter().filter(|label| **label > 0.5).count(), labels.len());
+            let can_train_alone = positives.min(all - positives) >= MIN_PER_CLASS;
+            can_train.push(can_train_alone);
+            predictions.push(match (&shared, cell.passes) {
                 (Some(model), _) => {
                     offsets.push(fit_offset(&predict_rows(trainer, model, silo)?));
                     predict_rows(trainer, model, test)?
                 }
-                (None, Some(passes)) if is_able && !test.is_empty() => {
+                (None, Some(passes)) if can_train_alone && !test.is_empty() => {
                     on_status(&format!("alone: {agency}"));
                     let model = passes.train(trainer, job, &[silo], |_, _, _| Ok(()))?;
                     predict_rows(trainer, &model, test)?
                 }
                 // Without a model, predict the agency's positive rate in training.
-                _ => {
-                    (vec![yes as f32 / all.max(1) as f32; test.len()], test.labels(&all_rows(test)))
-                }
+                _ => (
+                    vec![positives as f32 / all.max(1) as f32; test.len()],
+                    test.labels(&all_rows(test)),
+                ),
             });
         }
-        let plain = quality(&answers, &can_train)?;
-        (run.quality, run.auc, run.accuracy) = (Some(plain), Some(plain.auc), Some(plain.accuracy));
-        run.with_offsets =
-            shared.map(|_| quality(&apply_offsets(&answers, &offsets), &can_train)).transpose()?;
+        let without_offsets = quality(&predictions, &can_train)?;
+        (run.quality, run.auc, run.accuracy) =
+            (Some(without_offsets), Some(without_offsets.auc), Some(without_offsets.accuracy));
+        run.with_offsets = shared
+            .map(|_| quality(&apply_offsets(&predictions, &offsets), &can_train))
+            .transpose()?;
         Ok(())
     }
 }

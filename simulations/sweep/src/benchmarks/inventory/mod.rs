@@ -92,11 +92,11 @@ pub fn run(
     let runner = Runner::new(&sweep, &written, trainer)?;
     let agencies = Agencies::new(&data, &job, &runner)?;
     let trains = job.agencies.iter().map(|agency| data.train(agency));
-    let earlier =
+    let legacy_keys =
         ("tributary/inventory/v1", " Federated", [data.test()].into_iter().chain(trains).collect());
     let (runs, failure) =
-        runner.run_by_seed(&cells, earlier, on_status, |one, run, on_status| {
-            agencies.train(one, run, on_status)
+        runner.run_by_seed(&cells, legacy_keys, on_status, |sweep_cell, run, on_status| {
+            agencies.train(sweep_cell, run, on_status)
         })?;
     let (rows, count) = (results::rows(&runs), job.agencies.len());
     let TableStatistics { rows: (train, test), positive, .. } = prepared;
@@ -128,7 +128,7 @@ fn job(
     let job = JobSpec::from_toml(include_str!("../../../../scenarios/public/inventory-job.toml"));
     let mut job = job.map_err(SimulationError::settings)?;
     job.agencies.clone_from(&prepared.agencies);
-    let bring = |name: &str| {
+    let copy_asset = |name: &str| {
         let from = encoder.join(name);
         let file = std::fs::read(&from).map_err(SimulationError::io(&from))?;
         let hash = sha256(&file);
@@ -136,11 +136,11 @@ fn job(
         Ok::<_, SimulationError>(hash)
     };
     if let ModelSpec::Encoder(model) = &mut job.model {
-        model.base = Some(bring("model.safetensors")?);
+        model.base = Some(copy_asset("model.safetensors")?);
     }
     let tokenizer = job.data.text.as_mut().map(|text| &mut text.tokenizer);
     if let Some(TokenizerSpec::File { sha256, .. }) = tokenizer {
-        *sha256 = bring("tokenizer.json")?;
+        *sha256 = copy_asset("tokenizer.json")?;
     }
     Ok(job)
 }

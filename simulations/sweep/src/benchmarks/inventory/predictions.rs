@@ -27,13 +27,17 @@ pub type Predictions = (Vec<f32>, Vec<f32>);
 ///
 /// # Errors
 /// If a figure is not defined: a model that is not finite, or rows of one kind only.
-pub fn quality(answers: &[Predictions], can_train: &[bool]) -> Result<Quality, SimulationError> {
+pub fn quality(
+    predictions: &[Predictions],
+    can_train: &[bool],
+) -> Result<Quality, SimulationError> {
     let measures =
         |(p, labels): &Predictions| metrics::auc(p, labels).zip(metrics::accuracy(p, labels));
-    let (probabilities, labels): (Vec<_>, Vec<_>) = answers.iter().cloned().unzip();
+    let (probabilities, labels): (Vec<_>, Vec<_>) = predictions.iter().cloned().unzip();
     let all = measures(&(probabilities.concat(), labels.concat()));
-    let own = answers.iter().zip(can_train).filter(|(_, can_train)| **can_train);
-    let (aucs, accuracies): (Vec<f64>, Vec<f64>) = own.filter_map(|(own, _)| measures(own)).unzip();
+    let per_agency = predictions.iter().zip(can_train).filter(|(_, can_train)| **can_train);
+    let (aucs, accuracies): (Vec<f64>, Vec<f64>) =
+        per_agency.filter_map(|(per_agency, _)| measures(per_agency)).unzip();
     let Some((auc, accuracy)) = all.filter(|_| !aucs.is_empty()) else {
         let text = "the model is not finite, or the held-out descriptions are of one kind";
         return Err(SimulationError::Trainer(text.into()));
@@ -71,12 +75,12 @@ pub fn fit_offset((probabilities, labels): &Predictions) -> f64 {
 }
 
 /// Adds each agency's offset to the logits of its predictions.
-pub fn apply_offsets(answers: &[Predictions], offsets: &[f64]) -> Vec<Predictions> {
+pub fn apply_offsets(predictions: &[Predictions], offsets: &[f64]) -> Vec<Predictions> {
     let shifted = |((probabilities, labels), offset): (&Predictions, &f64)| {
-        let own = probabilities.iter().map(|p| sigmoid(logit(*p) + offset) as f32);
-        (own.collect(), labels.clone())
+        let per_agency = probabilities.iter().map(|p| sigmoid(logit(*p) + offset) as f32);
+        (per_agency.collect(), labels.clone())
     };
-    answers.iter().zip(offsets).map(shifted).collect()
+    predictions.iter().zip(offsets).map(shifted).collect()
 }
 
 fn logit(probability: f32) -> f64 {
@@ -93,23 +97,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_measured_together_and_within_agencies_that_can_train() {
+    fn quality_is_computed_overall_and_per_trainable_agency() {
         // Within each agency half of the pairs are in order; over both, more.
-        let answers = vec![
+        let predictions = vec![
             (vec![0.1, 0.2, 0.1, 0.2], vec![0.0, 0.0, 1.0, 1.0]),
             (vec![0.9, 0.8], vec![1.0, 1.0]),
             (vec![0.3, 0.4], vec![1.0, 0.0]),
             (Vec::new(), Vec::new()),
         ];
-        let measured = quality(&answers, &[true, true, false, true]).unwrap();
+        let measured = quality(&predictions, &[true, true, false, true]).unwrap();
         assert_eq!((measured.own_auc, measured.own_accuracy), (0.5, 0.5));
         assert!((measured.auc - (3.0 + 3.0 + 0.5 + 1.5 + 2.0) / 15.0).abs() < 1e-12);
         assert_eq!(measured.accuracy, 5.0 / 8.0);
-        assert!(quality(&answers, &[false; 4]).is_err());
+        assert!(quality(&predictions, &[false; 4]).is_err());
     }
 
     #[test]
-    fn an_agency_that_says_yes_more_often_moves_up_and_one_that_never_does_far_down() {
+    fn fitted_offset_follows_the_agency_positive_rate() {
         let labels: Vec<f32> = (0..100).map(|i| f32::from(u8::from(i < 80))).collect();
         let half = (vec![0.5; 100], labels.clone());
         let up = fit_offset(&half);

@@ -48,9 +48,10 @@ pub fn read(dir: &Path, validation: bool) -> Result<Tables, SimulationError> {
 
 fn row(record: &str) -> Option<String> {
     let cells: Vec<&str> = record.split(',').map(str::trim).collect();
-    let [kept @ .., _, _, _, diagnosis] = &cells[..] else { return None };
-    let kept = kept.iter().map(|cell| cell.parse::<f64>().ok()).collect::<Option<Vec<_>>>()?;
+    let [features @ .., _, _, _, diagnosis] = &cells[..] else { return None };
+    let features =
+        features.iter().map(|cell| cell.parse::<f64>().ok()).collect::<Option<Vec<_>>>()?;
     let sick = u8::from(diagnosis.parse::<f64>().ok()? > 0.0);
-    let numbers: String = kept.iter().map(|number| format!("{number},")).collect();
-    (kept.len() == 10).then(|| format!("{numbers}{sick}"))
+    let numbers: String = features.iter().map(|number| format!("{number},")).collect();
+    (features.len() == 10).then(|| format!("{numbers}{sick}"))
 }

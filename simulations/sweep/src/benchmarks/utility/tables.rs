@@ -26,15 +26,15 @@ impl Tables {
         validation: bool,
     ) -> Self {
         let silos = agencies.into_iter().map(|agency| (agency.to_string(), Default::default()));
-        let (header, kept) = (format!("{columns}\n"), BTreeMap::new());
-        Self { header, validation, silos: silos.collect(), training_counts: kept }
+        let (header, training_count) = (format!("{columns}\n"), BTreeMap::new());
+        Self { header, validation, silos: silos.collect(), training_counts: training_count }
     }
 
     /// Adds a row to an agency. Validation rows are counted separately within each `group`.
     pub fn push(&mut self, silo: usize, group: u32, held_out: bool, row: &str) {
-        let kept = self.training_counts.entry(group).or_default();
-        let is_evaluation = if self.validation { *kept % 5 == 4 } else { held_out };
-        *kept += usize::from(!held_out);
+        let training_count = self.training_counts.entry(group).or_default();
+        let is_evaluation = if self.validation { *training_count % 5 == 4 } else { held_out };
+        *training_count += usize::from(!held_out);
         if !(self.validation && held_out) {
             self.silos[silo].1[usize::from(is_evaluation)] += &format!("{row}\n");
         }

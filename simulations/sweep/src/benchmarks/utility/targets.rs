@@ -44,9 +44,9 @@ pub fn check(rows: &[Row], runs: &[Run]) -> Result<Vec<Target>, SimulationError>
     let rules = toml::from_str::<Rules>(include_str!("../../../../scenarios/public/targets.toml"));
     let target = |Rule { text, figure, of, above, margin }| {
         let mean = |name: String| {
-            let is_of_it =
+            let has_name =
                 |run: &&Run| run.name == name || run.name == format!("{name}-{}", run.seed);
-            let run = runs.iter().find(is_of_it)?;
+            let run = runs.iter().find(has_name)?;
             Some(rows.iter().find(|row| row.has(run))?.figure(&figure)?.0)
         };
         Some(Target { text, reached: mean(of)?, least: above.map_or(Some(0.0), mean)? + margin })

@@ -49,9 +49,9 @@ impl Container {
 
 /// The unpacked content of a file.
 pub struct Unpacked {
-    /// Its first bytes, for recognising the format.
+    /// The first bytes of the content, for recognising the format.
     pub start: Vec<u8>,
-    /// All its bytes, including the first.
+    /// A reader of the whole content, including `start`.
     pub bytes: Box<dyn Read>,
     /// The member that is read, if the file is a zip archive.
     pub member: Option<String>,

@@ -13,8 +13,8 @@ type LostRows = (u64, u64);
 pub(super) struct Evidence {
     /// The total number of rows.
     pub(super) rows: u64,
-    /// Lines of the longest text.
-    lines: u64,
+    /// The largest number of lines that one row spans.
+    max_text_lines: u64,
     /// The maximum number of lines in one quoted cell that look like whole rows.
     max_row_like_lines: u64,
     /// Whether quotation marks in multi-line cells are escaped with a backslash.
@@ -28,45 +28,45 @@ pub(super) struct Evidence {
 }
 
 impl Evidence {
-    /// Records a row that consists of these lines and starts at line `number`.
-    pub(super) fn add(&mut self, row: &[LineShape], number: u64) {
+    /// Records a row that consists of these lines and starts at `line_number`.
+    pub(super) fn add(&mut self, row: &[LineShape], line_number: u64) {
         let [first, others @ ..] = row else { return };
         let [within @ .., _] = others else {
             // A line that is not a row is reported elsewhere.
             if first.is_row {
-                self.add_line(first, number);
+                self.add_line(first, line_number);
             }
             return;
         };
-        self.lines = self.lines.max(row.len() as u64);
+        self.max_text_lines = self.max_text_lines.max(row.len() as u64);
         self.max_row_like_lines =
             self.max_row_like_lines.max(within.iter().filter(|line| line.is_row).count() as u64);
         for (rule, lost) in TextRule::all().zip(&mut self.lost) {
             if !rule.may_begin(first) || others.iter().any(|line| rule.begins_row(line)) {
-                count_lost_row(lost, number);
+                count_lost_row(lost, line_number);
             }
         }
     }
 
     /// Adds a row of one line with quotation marks.
-    fn add_line(&mut self, row: &LineShape, number: u64) {
+    fn add_line(&mut self, row: &LineShape, line_number: u64) {
         self.quotes_all |= row.line.quotes_needlessly;
         if !row.line.has_quoted_cell {
-            return self.add_unquoted(number);
+            return self.add_unquoted(line_number);
         }
         // A properly quoted row is accepted by every rule.
         if !row.is_proper_row() {
             for (rule, lost) in TextRule::all().zip(&mut self.lost) {
                 if !rule.may_begin(row) {
-                    count_lost_row(lost, number);
+                    count_lost_row(lost, line_number);
                 }
             }
         }
     }
 
     /// Adds a row without a text in quotation marks.
-    pub(super) fn add_unquoted(&mut self, number: u64) {
-        count_lost_row(&mut self.unquoted, number);
+    pub(super) fn add_unquoted(&mut self, line_number: u64) {
+        count_lost_row(&mut self.unquoted, line_number);
     }
 
     /// Returns whether the writer quotes all texts and every row so far has a quoted cell.
@@ -78,18 +78,18 @@ impl Evidence {
     /// read is preferred even if it loses a few more.
     pub(super) fn best_rule(&self) -> (TextRule, LostRows) {
         let (lines, rows, backslashes) =
-            (self.lines, Some(self.max_row_like_lines), self.backslashes);
+            (self.max_text_lines, Some(self.max_row_like_lines), self.backslashes);
         let rule_of_file = |rule| TextRule { lines, rows, backslashes, ..rule };
         let rules = TextRule::all().map(rule_of_file).zip(self.lost);
         let rules = rules.filter(|(rule, _)| !rule.quoted || self.quotes_all);
         let rules: Vec<(TextRule, LostRows)> =
             rules.map(|(rule, lost)| (rule, self.with_unquoted(rule, lost))).collect();
-        let fewest = |(_, lost): &&(TextRule, LostRows)| lost.0;
+        let lost_count = |(_, lost): &&(TextRule, LostRows)| lost.0;
         let is_rare =
             |(_, lost): &&(TextRule, LostRows)| lost.0 * ROWS_PER_TOLERATED_LOSS <= self.rows;
         let best_safe_rule = |quoted: bool| {
             let safe = rules.iter().filter(|(rule, _)| rule.whole_rows && rule.quoted == quoted);
-            safe.min_by_key(fewest).filter(is_rare)
+            safe.min_by_key(lost_count).filter(is_rare)
         };
         // If every row has a quoted cell, a line without one is a continuation, so a cell's content cannot inject
         // rows.
@@ -99,7 +99,7 @@ impl Evidence {
             .or_else(|| best_safe_rule(true))
             .or_else(|| {
                 // Rows without a quoted cell may be added later, so the fallback excludes the rules that require one.
-                rules.iter().filter(|(rule, _)| !rule.quoted).min_by_key(fewest)
+                rules.iter().filter(|(rule, _)| !rule.quoted).min_by_key(lost_count)
             });
         best.copied().unwrap_or((TextRule::default_for_width(0), (0, 0)))
     }
@@ -114,6 +114,6 @@ impl Evidence {
     }
 }
 
-fn count_lost_row(lost: &mut LostRows, number: u64) {
-    *lost = (lost.0 + 1, if lost.0 == 0 { number } else { lost.1 });
+fn count_lost_row(lost: &mut LostRows, line_number: u64) {
+    *lost = (lost.0 + 1, if lost.0 == 0 { line_number } else { lost.1 });
 }

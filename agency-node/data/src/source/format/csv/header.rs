@@ -127,8 +127,8 @@ fn find(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
         if text.starts_with(b"# ") || text.starts_with(b"```") {
             continue;
         }
-        let of_header = || separator_of_header(lines.get(above..).unwrap_or_default());
-        let delimiter = declared.unwrap_or_else(of_header);
+        let detect_delimiter = || separator_of_header(lines.get(above..).unwrap_or_default());
+        let delimiter = declared.unwrap_or_else(detect_delimiter);
         let names = split_cells(line, delimiter);
         let filled = names.iter().filter(|name| !name.is_empty()).count();
         if filled == 1 && matches!(text.first(), Some(b'#' | b'%')) {
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn the_separator_is_that_of_the_header() {
+    fn delimiter_is_detected_from_the_header() {
         for (text, delimiter) in [
             ("a,b;c,d\n1;2;3;4;5\n", b','),
             ("\"a, in cm, or so\";b;c\n1,5;2;3\n", b';'),
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_title_and_remarks_are_left_out_and_a_column_of_texts_is_none() {
+    fn titles_and_comments_are_skipped_but_a_text_column_is_not() {
         let names = |text: &str| header(text).2;
         for above in [
             "Report,,\n,,\n",

@@ -95,8 +95,8 @@ pub(super) fn parse_cells(
                 });
             }
         }
-        let is_text = open.is_some();
-        if is_text {
+        let is_quoted = open.is_some();
+        if is_quoted {
             // A cell that began on an earlier line is not complete on this one.
             let begins_here = at > 0;
             match parse_quoted(rest(at), escape, record) {
@@ -104,22 +104,22 @@ pub(super) fn parse_cells(
                 None => return Line { open, ..found },
             }
             open = None;
-            let written = record.cell_so_far();
+            let content = record.cell_so_far();
             if begins_here
-                && written.iter().any(|byte| *byte != QUOTE)
-                && !is_gap_between_texts(written, delimiter)
+                && content.iter().any(|byte| *byte != QUOTE)
+                && !is_gap_between_texts(content, delimiter)
             {
                 found.has_quoted_cell = true;
-                found.quotes_needlessly |= memchr2(QUOTE, delimiter, written).is_none()
-                    && written.trim_ascii().len() == written.len();
+                found.quotes_needlessly |= memchr2(QUOTE, delimiter, content).is_none()
+                    && content.trim_ascii().len() == content.len();
             }
         }
         let end = memchr(delimiter, rest(at));
         let cell = rest(at).get(..end.unwrap_or(usize::MAX)).unwrap_or(rest(at));
         // White space after a quoted cell is ignored, and any other trailing text is appended to the cell.
-        let cell = if is_text { cell.trim_ascii() } else { cell };
-        found.has_trailing_text |= is_text && !cell.is_empty();
-        found.is_proper &= if is_text { cell.is_empty() } else { memchr(QUOTE, cell).is_none() };
+        let cell = if is_quoted { cell.trim_ascii() } else { cell };
+        found.has_trailing_text |= is_quoted && !cell.is_empty();
+        found.is_proper &= if is_quoted { cell.is_empty() } else { memchr(QUOTE, cell).is_none() };
         record.add(cell);
         record.end_cell();
         match end {
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_within_texts_are_written_twice_or_behind_a_backslash() {
+    fn quotes_are_escaped_by_doubling_or_backslash() {
         for (line, expected) in [
             (r#""a ""b"", c",1"#, [r#"a "b", c"#, "1"]),
             (r#""a \"b\", c",1"#, [r#"a "b", c"#, "1"]),
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_says_whether_it_leaves_a_text_open() {
+    fn parsed_line_reports_an_open_quoted_cell() {
         for (line, open, is_proper) in [
             ("1,\"a", Some(AfterQuote::Text), true),
             ("1,\"", Some(AfterQuote::LineEnd), true),

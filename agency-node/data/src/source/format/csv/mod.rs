@@ -62,7 +62,7 @@ pub struct CsvDialect {
     /// The rule that distinguishes new rows from continuation lines. If it is unset, only quotation marks decide, or a
     /// default rule if `multiline` is true.
     pub text_rule: Option<TextRule>,
-    /// How texts are quoted. Takes precedence over `multiline` and `texts`.
+    /// How texts are quoted. Takes precedence over `multiline` and `text_rule`.
     pub quoting: Option<Quoting>,
 }
 
@@ -89,8 +89,8 @@ impl<R: Read> CsvTable<R> {
     /// # Errors
     /// [`DataError::Empty`] if there is no header, or an I/O error.
     pub fn new(source: R, delimiter: u8) -> Result<Self, DataError> {
-        let form = CsvDialect { delimiter: Some(delimiter), ..CsvDialect::default() };
-        Self::with_dialect(source, form, None)
+        let dialect = CsvDialect { delimiter: Some(delimiter), ..CsvDialect::default() };
+        Self::with_dialect(source, dialect, None)
     }
 
     /// Like [`CsvTable::new`], with the given dialect and encoding.
@@ -99,7 +99,7 @@ impl<R: Read> CsvTable<R> {
     /// As [`CsvTable::new`].
     pub fn with_dialect(
         source: R,
-        form: CsvDialect,
+        dialect: CsvDialect,
         encoding: Option<&'static encoding_rs::Encoding>,
     ) -> Result<Self, DataError> {
         let CsvDialect {
@@ -109,7 +109,7 @@ impl<R: Read> CsvTable<R> {
             multiline,
             text_rule: texts,
             quoting,
-        } = form;
+        } = dialect;
         let records =
             RecordReader::new(Utf8Reader::new(source, encoding), delimiter.unwrap_or(b','));
         let mut records =
@@ -117,8 +117,8 @@ impl<R: Read> CsvTable<R> {
         // If the header's position is known, the rows below it are not examined.
         let start =
             if above.is_some() { first_line(records.buffered()) } else { records.buffered() };
-        if let Some(what) = foreign_format(start) {
-            return Err(DataError::Malformed(what.to_owned()));
+        if let Some(foreign_description) = foreign_format(start) {
+            return Err(DataError::Malformed(foreign_description.to_owned()));
         }
         let (header, position) = header::read(&mut records, delimiter.is_some(), above, lines)?;
         let width = header.len();
@@ -236,12 +236,13 @@ impl<R: Read> Table for CsvTable<R> {
         for (dictionary, column) in self.dictionaries.iter_mut().zip(&mut batch.columns) {
             dictionary.start(column, false);
         }
-        let (form, mut row, mut spans) = (self.records.simple_form(), Row::default(), Vec::new());
+        let (dialect, mut row, mut spans) =
+            (self.records.fast_path_format(), Row::default(), Vec::new());
         // Long texts end a batch early.
         while batch.rows < MAX_BATCH_ROWS && !self.dictionaries.iter().any(Dictionary::is_full) {
-            if let Some(form) = form {
+            if let Some(dialect) = dialect {
                 let (bytes, max_rows) = (self.records.buffered(), MAX_BATCH_ROWS - batch.rows);
-                let (rows, length) = simple::read(bytes, form, max_rows, &mut spans, |spans| {
+                let (rows, length) = simple::read(bytes, dialect, max_rows, &mut spans, |spans| {
                     push_batch_row(
                         &mut self.dictionaries,
                         batch,
@@ -273,7 +274,7 @@ impl<R: Read> Table for CsvTable<R> {
         let (rule, lost) = self.records.evidence.best_rule();
         // A `quoted` rule permits multi-line cells even if none has occurred yet.
         let multiline = self.records.seen_multiline || rule.quoted;
-        let form = CsvDialect {
+        let dialect = CsvDialect {
             delimiter: Some(self.records.delimiter),
             lines_above: Some(self.header_position.above),
             header_lines: Some(self.header_position.lines),
@@ -288,7 +289,13 @@ impl<R: Read> Table for CsvTable<R> {
             other_lines_above: self.header_position.other_above,
             ..Structure::default()
         };
-        Notes { form: Some(form), structure, lost_texts, blank, ..Notes::default() }
+        Notes {
+            dialect: Some(dialect),
+            structure,
+            lost_texts,
+            blank_rows: blank,
+            ..Notes::default()
+        }
     }
 
     fn names(&self) -> Option<Vec<String>> {

@@ -54,7 +54,7 @@ impl QuoteEvidence {
         line: &[u8],
         (parsed, escape): (Line, Escape),
         delimiter: u8,
-        number: u64,
+        line_number: u64,
     ) {
         let parse =
             |escape, within| parse_cells(line, delimiter, escape, within, &mut Record::default());
@@ -63,12 +63,12 @@ impl QuoteEvidence {
             continued.is_proper && continued.open.is_none()
         };
         if !parsed.is_proper && (closes_text(Escape::Doubled) || closes_text(Escape::Backslash)) {
-            self.stray_mark.get_or_insert(number);
+            self.stray_mark.get_or_insert(line_number);
         }
         if escape == Escape::Backslash {
-            self.backslash.get_or_insert(number);
+            self.backslash.get_or_insert(line_number);
         } else if line.contains(&b'\\') && parse(Escape::Backslash, None).open.is_some() {
-            self.literal_backslash.get_or_insert(number);
+            self.literal_backslash.get_or_insert(line_number);
         }
     }
 
@@ -77,14 +77,14 @@ impl QuoteEvidence {
         &mut self,
         row: &[u8],
         (delimiter, width): (u8, usize),
-        number: u64,
+        line_number: u64,
     ) {
         let is_row = |line: &[u8]| memchr_iter(delimiter, line).count() + 1 >= width;
         if width > 1
             && memchr_iter(b'\n', row).count() > 1
             && row.split(|byte| *byte == b'\n').all(is_row)
         {
-            self.row_like_text.get_or_insert(number);
+            self.row_like_text.get_or_insert(line_number);
         }
     }
 
@@ -93,16 +93,16 @@ impl QuoteEvidence {
         &mut self,
         row: &[u8],
         (is_proper, escape): (bool, Escape),
-        number: u64,
+        line_number: u64,
     ) {
         let has = |pair: &[u8]| memmem::find(row, pair).is_some();
         if !is_proper {
-            self.stray_mark.get_or_insert(number);
+            self.stray_mark.get_or_insert(line_number);
         }
         if escape == Escape::Backslash {
-            self.backslash.get_or_insert(number);
+            self.backslash.get_or_insert(line_number);
         } else if has(b"\\\"") || has(b"\\\\") {
-            self.literal_backslash.get_or_insert(number);
+            self.literal_backslash.get_or_insert(line_number);
         }
     }
 }

@@ -52,7 +52,7 @@ fn split_line(
     cells: &mut [Span],
 ) -> Option<usize> {
     let StructuralScanner { bytes, form, .. } = *scanner;
-    let (mut has_text, last) = (false, cells.len().checked_sub(1)?);
+    let (mut has_quoted_cell, last) = (false, cells.len().checked_sub(1)?);
     for (column, cell) in cells.iter_mut().enumerate() {
         let (mut at, mut byte) = scanner.next()?;
         // A carriage return before the line feed is part of the terminator.
@@ -73,7 +73,7 @@ fn split_line(
             }
             *cell = (start + 1, closing);
             let text = bytes.get(start + 1..closing)?;
-            has_text |= !text.is_empty() && !is_gap_between_texts(text, form.delimiter);
+            has_quoted_cell |= !text.is_empty() && !is_gap_between_texts(text, form.delimiter);
         }
         if byte != if column == last { form.line_end } else { form.delimiter } {
             return None;
@@ -83,7 +83,7 @@ fn split_line(
     let is_filled = |(from, to): &Span| {
         bytes.get(*from..*to).is_some_and(|cell| !cell.trim_ascii_start().is_empty())
     };
-    ((has_text || !form.quoted) && cells.iter().any(is_filled)).then_some(start)
+    ((has_quoted_cell || !form.quoted) && cells.iter().any(is_filled)).then_some(start)
 }
 
 /// A scanner for structural bytes: delimiters, line terminators and quotation marks.
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn usual_lines_are_found_up_to_the_first_other_one() {
+    fn fast_path_stops_at_the_first_non_simple_line() {
         let long = "x".repeat(150);
         let text = format!("a,1\n\"b, c\",\r\n,\"\t3\"\r\n{long}, 4\n");
         assert_eq!(rows(&text, false), ["a|1", "b, c|", "|\t3", &format!("{long}| 4")]);

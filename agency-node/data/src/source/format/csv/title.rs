@@ -118,7 +118,7 @@ mod tests {
             rows += usize::from(row.defect().is_none());
         }
         // The stored format gives the same result without detection.
-        let known = CsvDialect { delimiter: form.delimiter, ..table.notes().form.unwrap() };
+        let known = CsvDialect { delimiter: form.delimiter, ..table.notes().dialect.unwrap() };
         let again = CsvTable::with_dialect(text.as_bytes(), known, None).unwrap();
         assert_eq!(again.names(), table.names(), "{text:?}");
         (table.names().unwrap(), rows)
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_that_is_further_down_is_named() {
+    fn missing_column_error_points_to_a_later_header() {
         let text = "Person,,Work\n\"no\",Age,town\n1,45,Ulm\n";
         let mut table =
             CsvTable::with_dialect(text.as_bytes(), CsvDialect::default(), None).unwrap();

@@ -75,7 +75,7 @@ impl Layout {
                 return Err(error.to_string());
             }
             let text = |key: &str| {
-                let at = keys.iter().position(|own| own == key)?;
+                let at = keys.iter().position(|selected_key| selected_key == key)?;
                 let text = String::from_utf8_lossy(row.cell(at).text(&mut Vec::new())).into_owned();
                 Some(text).filter(|text| !text.is_empty())
             };

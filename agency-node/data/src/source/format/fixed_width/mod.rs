@@ -40,9 +40,9 @@ pub(crate) struct FixedWidthTable<R> {
 }
 
 impl<R: Read> FixedWidthTable<R> {
-    pub(crate) fn new(source: R, layout: Layout, reading: &ReadOptions) -> Self {
-        let mut source = Utf8Reader::new(source, reading.encoding);
-        reading.stored_encoding.into_iter().for_each(|encoding| source.fix_encoding(encoding));
+    pub(crate) fn new(source: R, layout: Layout, options: &ReadOptions) -> Self {
+        let mut source = Utf8Reader::new(source, options.encoding);
+        options.stored_encoding.into_iter().for_each(|encoding| source.fix_encoding(encoding));
         Self {
             source: BufReader::with_capacity(1 << 16, source),
             layout,
@@ -50,9 +50,9 @@ impl<R: Read> FixedWidthTable<R> {
             text: Vec::new(),
             offsets: Vec::new(),
             line: 0,
-            lines_above: reading.part.lines_above.unwrap_or(0) as u64,
-            keeps_blank_rows: reading.keeps_blank_rows,
-            checks_last_line: reading.csv.lines_above.is_none(),
+            lines_above: options.part.lines_above.unwrap_or(0) as u64,
+            keeps_blank_rows: options.keeps_blank_rows,
+            checks_last_line: options.csv.lines_above.is_none(),
         }
     }
 
@@ -116,8 +116,9 @@ impl<R: Read> Table for FixedWidthTable<R> {
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
         let spans = &self.layout.0;
         let names = Names::new(spans.iter().map(|span| span.name.as_bytes()));
-        let places: Result<Vec<usize>, _> = columns.iter().map(|name| names.find(name)).collect();
-        self.selected = places?.into_iter().filter_map(|at| spans.get(at).cloned()).collect();
+        let positions: Result<Vec<usize>, _> =
+            columns.iter().map(|name| names.find(name)).collect();
+        self.selected = positions?.into_iter().filter_map(|at| spans.get(at).cloned()).collect();
         Ok(())
     }
 

@@ -58,7 +58,7 @@ fn texts_have_their_folder_as_label() {
 }
 
 #[test]
-fn texts_that_cannot_be_used_are_named() {
+fn unusable_text_files_are_reported_by_name() {
     let dir = tempfile::tempdir().unwrap();
     write(dir.path(), "ham/a.txt", "gr\u{fc}\u{df}e".as_bytes());
     write(dir.path(), "ham/empty.txt", b" \n");
@@ -68,10 +68,11 @@ fn texts_that_cannot_be_used_are_named() {
     let vast = fs::File::options().write(true).open(dir.path().join("spam/vast.txt")).unwrap();
     vast.set_len(MAX_FILE_BYTES + 1).unwrap();
     let bad = bad_files(&mut Folder::new(dir.path(), Content::Texts).unwrap()).unwrap();
-    let said: Vec<String> = bad.iter().map(|(name, why)| format!("{name} {why}")).collect();
-    assert_eq!(said[0], "ham/empty.txt is empty");
-    assert!(said[1].starts_with("spam/old.txt is not UTF-8"), "{said:?}");
-    assert_eq!(said[2..], ["spam/vast.txt is larger than 64 MiB"]);
+    let reported: Vec<String> =
+        bad.iter().map(|(name, problem)| format!("{name} {problem}")).collect();
+    assert_eq!(reported[0], "ham/empty.txt is empty");
+    assert!(reported[1].starts_with("spam/old.txt is not UTF-8"), "{reported:?}");
+    assert_eq!(reported[2..], ["spam/vast.txt is larger than 64 MiB"]);
 }
 
 fn png((width, height): (u32, u32), colours: ColorType, depth: BitDepth, values: &[u8]) -> Vec<u8> {
@@ -92,7 +93,7 @@ const HALVES: &str = "\
     3c300001ffd9";
 
 #[test]
-fn images_are_brought_to_one_size_and_bad_files_cost_themselves() {
+fn images_are_resized_and_invalid_files_are_skipped() {
     let dir = tempfile::tempdir().unwrap();
     let shape = Shape { width: 2, height: 2, channels: 1 };
     let png = png((2, 2), ColorType::Grayscale, BitDepth::Eight, &[0, 255, 0, 255]);
@@ -119,13 +120,14 @@ fn images_are_brought_to_one_size_and_bad_files_cost_themselves() {
     assert_eq!((data.len(), skipped.malformed), (2, 4));
     // Strict reading reports the unusable files and the reasons.
     let strict = Dataset::read_table(&mut table(), &spec, &none).unwrap_err().with_file(dir.path());
-    let said = strict.to_string();
-    assert!(said.starts_with("\"top/c.png\": is damaged or truncated"), "{said}");
+    let reported = strict.to_string();
+    assert!(reported.starts_with("\"top/c.png\": is damaged or truncated"), "{reported}");
     let bad = bad_files(&mut table()).unwrap();
-    let said: Vec<String> = bad.iter().map(|(name, why)| format!("{name} {why}")).collect();
-    assert_eq!(said[1], "top/d.gif is neither PNG nor JPEG");
-    assert!(said[2].starts_with("top/e.png is damaged or truncated"), "{said:?}");
-    assert_eq!(said[3..], ["top/f.png is empty"]);
+    let reported: Vec<String> =
+        bad.iter().map(|(name, problem)| format!("{name} {problem}")).collect();
+    assert_eq!(reported[1], "top/d.gif is neither PNG nor JPEG");
+    assert!(reported[2].starts_with("top/e.png is damaged or truncated"), "{reported:?}");
+    assert_eq!(reported[3..], ["top/f.png is empty"]);
     let mut inputs = Vec::new();
     data.features(&[1], &Normalisation::identity(0), &mut inputs);
     // Levels 200 and 100 out of 255, slightly blended where the halves meet.
@@ -135,7 +137,7 @@ fn images_are_brought_to_one_size_and_bad_files_cost_themselves() {
 }
 
 #[test]
-fn a_folder_without_any_image_is_none() {
+fn folder_without_a_usable_image_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     write(dir.path(), "left/a.webp", b"RIFF");
     write(dir.path(), "left/b.heic", b"ftyp");
@@ -146,7 +148,7 @@ fn a_folder_without_any_image_is_none() {
 }
 
 #[test]
-fn colours_of_a_point_stand_together() {
+fn colour_channels_are_interleaved() {
     let dir = tempfile::tempdir().unwrap();
     let bytes = png((2, 1), ColorType::Rgb, BitDepth::Eight, &[1, 2, 3, 4, 5, 6]);
     write(dir.path(), "x/a.png", &bytes);
@@ -192,7 +194,7 @@ fn every_kind_of_png_is_read() {
 
 /// The expected grey levels come from Pillow 13's `convert("L")`.
 #[test]
-fn colours_become_the_shades_that_pillow_gives() {
+fn greyscale_conversion_matches_pillow() {
     let colours = [
         ([0, 0, 0], 0),
         ([255, 255, 255], 255),
@@ -212,7 +214,7 @@ fn colours_become_the_shades_that_pillow_gives() {
 }
 
 #[test]
-fn a_smaller_image_has_the_mean_shade_and_a_larger_one_its_edges() {
+fn downscaling_averages_and_upscaling_keeps_edge_values() {
     let values: Vec<u8> = (0..64).map(|i| if i % 8 < 4 { 40 } else { 200 }).collect();
     let file = png((8, 8), ColorType::Grayscale, BitDepth::Eight, &values);
     let pixels = |width, height| Shape { width, height, channels: 1 }.pixels(&file).unwrap();

@@ -125,23 +125,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_told_from_a_record() {
-        let of = |line: &str| is_column_oriented(line.as_bytes());
-        assert!(of(r#"{"a": {"0": 1, "1": "x"}, "b\"{": {"0": null}}"#));
-        assert!(of(r#"{"columns": ["a"], "data": [[1], [2]]}"#));
+    fn column_oriented_json_is_distinguished_from_a_record() {
+        let examine = |line: &str| is_column_oriented(line.as_bytes());
+        assert!(examine(r#"{"a": {"0": 1, "1": "x"}, "b\"{": {"0": null}}"#));
+        assert!(examine(r#"{"columns": ["a"], "data": [[1], [2]]}"#));
         for record in [
             r#"{"a": {"b": 1}, "c": 2}"#,
             r#"{"a": "{", "b": {}}"#,
             r#"{"a": [1], "b": null}"#,
             "{}",
         ] {
-            assert!(!of(record), "{record}");
+            assert!(!examine(record), "{record}");
         }
     }
 
     #[test]
-    fn texts_are_found_with_their_columns_and_lines_that_are_none_are_said() {
-        let of = |line: &str| {
+    fn visitor_yields_strings_by_column_and_rejects_non_objects() {
+        let examine = |line: &str| {
             let mut all = Vec::new();
             let whole = visit(line.as_bytes(), &mut |column, text| {
                 all.push(format!("{column}={}", String::from_utf8_lossy(text)));
@@ -149,11 +149,11 @@ mod tests {
             (whole, all.join(" "))
         };
         let line = r#"{"a": " x ", "b": {"c ": "1", "d": [1, "no"]}, "n": 5, "t": true, "e": "", "f": null}"#;
-        assert_eq!(of(line), (true, "a=x b.c=1".to_owned()));
-        for none in ["\"x\"", "[\"x\"]", "{\"a\": 1} {", "{\"a\": ", ""] {
-            assert!(!of(none).0, "{none}");
+        assert_eq!(examine(line), (true, "a=x b.c=1".to_owned()));
+        for invalid_line in ["\"x\"", "[\"x\"]", "{\"a\": 1} {", "{\"a\": ", ""] {
+            assert!(!examine(invalid_line).0, "{invalid_line}");
         }
         let deep = format!("{}\"x\"{}", "{\"a\":".repeat(40), "}".repeat(40));
-        assert_eq!(of(&deep), (true, String::new()));
+        assert_eq!(examine(&deep), (true, String::new()));
     }
 }

@@ -71,17 +71,22 @@ impl Chunk {
         if column.known_codes == 0 {
             self.dictionary_codes.fill(MISSING);
         }
-        let EncodedColumn { codes, new_cells: fresh, .. } = column;
+        let EncodedColumn { codes, new_cells, .. } = column;
         while codes.len() < wanted && (self.left > 0 || self.next_page()?) {
             let rows = self.left.min(wanted - codes.len());
             if let Some(page) = &mut self.index_page {
-                let (listed, known) =
+                let (dictionary_values, dictionary_codes) =
                     (&self.dictionary_values, self.dictionary_codes.as_mut_slice());
                 let read = page.read(rows, (&mut self.levels, &mut self.present), |index| {
-                    let (index, code) = (index as usize, known.get_mut(index as usize)?);
+                    let (index, code) = (index as usize, dictionary_codes.get_mut(index as usize)?);
                     if *code == MISSING {
                         let found = |found| *code = found;
-                        listed.codes(index..index + 1, (dictionary, fresh), &put, found);
+                        dictionary_values.codes(
+                            index..index + 1,
+                            (dictionary, new_cells),
+                            &put,
+                            found,
+                        );
                     }
                     Some(*code)
                 });
@@ -89,7 +94,9 @@ impl Chunk {
             } else if self.decoder.read(rows, &mut self.levels)? == rows {
                 let (values, present) = (&self.decoder.values, &mut self.present);
                 present.clear();
-                values.codes(0..values.len(), (dictionary, fresh), &put, |code| present.push(code));
+                values.codes(0..values.len(), (dictionary, new_cells), &put, |code| {
+                    present.push(code)
+                });
             } else {
                 break;
             }

@@ -41,7 +41,7 @@ pub struct ParquetTable {
     group: usize,
     left: usize,
     /// The number of decoded rows. `at` is the index of the next one.
-    batch: usize,
+    decoded_rows: usize,
     at: usize,
     row: u64,
     zone: Zone,
@@ -114,7 +114,7 @@ impl ParquetTable {
             dictionaries,
             group,
             left,
-            batch,
+            decoded_rows: batch,
             at,
             row,
             zone,
@@ -144,8 +144,8 @@ impl ParquetTable {
         let leaves = Names::new(leaves.iter().map(String::as_bytes));
         let schema = self.reader.metadata().file_metadata().schema_descr();
         let is_available = |column: &String| match leaves.find(column) {
-            Ok(place) => {
-                ColumnClass::from_descriptor(&schema.column(place)) != ColumnClass::Unsupported
+            Ok(leaf_index) => {
+                ColumnClass::from_descriptor(&schema.column(leaf_index)) != ColumnClass::Unsupported
             }
             // An ambiguous name is reported when the column is selected.
             Err(error) => !matches!(error, DataError::MissingColumn { .. }),
@@ -219,7 +219,7 @@ impl ParquetTable {
             let Column { values, levels, .. } = column;
             check_length(catch_decoder_panic(|| values.read(chunk, wanted, levels))?, wanted)?;
         }
-        (self.batch, self.at) = (wanted, 0);
+        (self.decoded_rows, self.at) = (wanted, 0);
         self.left -= wanted;
         Ok(true)
     }
@@ -239,7 +239,7 @@ impl Table for ParquetTable {
     }
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
-        if self.at == self.batch && !self.decode()? {
+        if self.at == self.decoded_rows && !self.decode()? {
             return Ok(false);
         }
         self.row += 1;

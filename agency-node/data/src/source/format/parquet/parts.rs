@@ -42,7 +42,7 @@ pub struct ParquetFolder {
     folder: PathBuf,
     parts: std::vec::IntoIter<Part>,
     /// The merged schema of the files; `None` for a registered dataset.
-    common: Option<MergedSchema>,
+    schema: Option<MergedSchema>,
     /// The files' columns, followed by the partition columns.
     columns: Vec<String>,
     /// Whether a column outside `columns` reads as missing, as in JSON lines, instead of being an error. This applies
@@ -67,7 +67,7 @@ pub struct ParquetFolder {
 struct FolderListing {
     parts: Vec<Part>,
     /// Sub-folders that are not partitions.
-    others: Vec<PathBuf>,
+    other_folders: Vec<PathBuf>,
 }
 
 /// The files of a table that is a folder of Parquet files, by name; none for any other path.
@@ -83,14 +83,14 @@ fn list_parts(
     named: &[(String, String)],
     found: &mut FolderListing,
 ) -> Result<(), DataError> {
-    let of_folder = |source| DataError::Io { path: folder.to_owned(), source };
-    let entries: Result<Vec<_>, _> = std::fs::read_dir(folder).map_err(of_folder)?.collect();
-    let mut entries = entries.map_err(of_folder)?;
+    let to_io_error = |source| DataError::Io { path: folder.to_owned(), source };
+    let entries: Result<Vec<_>, _> = std::fs::read_dir(folder).map_err(to_io_error)?.collect();
+    let mut entries = entries.map_err(to_io_error)?;
     entries.sort_by_key(std::fs::DirEntry::file_name);
     for entry in entries {
         let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
         // Symbolic links may form cycles, and the dataset's version does not follow them either.
-        let kind = entry.file_type().map_err(of_folder)?;
+        let kind = entry.file_type().map_err(to_io_error)?;
         if name.starts_with(['_', '.']) || kind.is_symlink() {
             continue;
         }
@@ -101,7 +101,7 @@ fn list_parts(
                 named.push((unescaped(column), value));
                 list_parts(&path, &named, found)?;
             }
-            _ if kind.is_dir() => found.others.push(path),
+            _ if kind.is_dir() => found.other_folders.push(path),
             _ if is_parquet(&path) => found.parts.push(Part { path, partitions: named.to_vec() }),
             _ => {}
         }
@@ -133,28 +133,31 @@ impl ParquetFolder {
     /// # Errors
     /// [`DataError::Empty`] without a Parquet file, and [`DataError::Malformed`] if the check finds an invalid file, or
     /// no column in common.
-    pub fn new(folder: &Path, reading: &ReadOptions) -> Result<Self, DataError> {
+    pub fn new(folder: &Path, options: &ReadOptions) -> Result<Self, DataError> {
         let mut found = FolderListing::default();
         list_parts(folder, &[], &mut found)?;
         let first = found.parts.first().ok_or(DataError::Empty)?;
-        let common = (!reading.is_registered).then(|| found.check(folder, first)).transpose()?;
-        let columns = match (&reading.folder_columns, &common) {
+        let merged_schema =
+            (!options.is_registered).then(|| found.check(folder, first)).transpose()?;
+        let columns = match (&options.folder_columns, &merged_schema) {
             (Some(columns), _) => columns.clone(),
-            (None, Some(common)) => distinct(common.columns.iter().cloned().chain(first.names())),
+            (None, Some(merged_schema)) => {
+                distinct(merged_schema.columns.iter().cloned().chain(first.names()))
+            }
             (None, None) => {
                 let tables = found.parts.iter().filter_map(|part| open_part(&part.path).ok());
-                let of_folders = found.parts.iter().flat_map(Part::names);
-                distinct(tables.flat_map(|table| table.leaf_names()).chain(of_folders))
+                let partition_columns = found.parts.iter().flat_map(Part::names);
+                distinct(tables.flat_map(|table| table.leaf_names()).chain(partition_columns))
             }
         };
         Ok(Self {
             folder: folder.to_owned(),
             parts: found.parts.into_iter(),
-            common,
+            schema: merged_schema,
             columns,
-            accepts_any_column: reading.is_registered && reading.folder_columns.is_none(),
-            zone: reading.zone.clone(),
-            stored_types: reading.types.clone(),
+            accepts_any_column: options.is_registered && options.folder_columns.is_none(),
+            zone: options.zone.clone(),
+            stored_types: options.types.clone(),
             selected: Vec::new(),
             open: None,
             available: Vec::new(),
@@ -198,7 +201,7 @@ impl ParquetFolder {
             (self.open, self.available) = (Some((table, part)), available);
         };
         // An I/O error does not depend on a file's content, so it is always reported.
-        if self.common.is_some() || matches!(error, DataError::Io { .. }) {
+        if self.schema.is_some() || matches!(error, DataError::Io { .. }) {
             return Err(error);
         }
         self.open = None;
@@ -215,7 +218,9 @@ fn distinct(names: impl Iterator<Item = String>) -> Vec<String> {
 impl FolderListing {
     /// Checks that the files form one table, and reads their schemas.
     fn check(&self, folder: &Path, first: &Part) -> Result<MergedSchema, DataError> {
-        if let Some(other) = self.others.iter().find(|other| !parquet_parts(other).is_empty()) {
+        if let Some(other) =
+            self.other_folders.iter().find(|other| !parquet_parts(other).is_empty())
+        {
             return Err(DataError::Malformed(format!(
                 "{} also contains Parquet files: a table's subfolders must be named after a column, as in year=2024. \
                  Rename or move it",
@@ -237,18 +242,18 @@ impl FolderListing {
 impl Table for ParquetFolder {
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
         let names = Names::new(self.columns.iter().map(String::as_bytes));
-        let find = |column: &String| match (names.find(column), &self.common) {
+        let find = |column: &String| match (names.find(column), &self.schema) {
             _ if self.accepts_any_column => Ok(column.clone()),
-            (Ok(place), _) => Ok(self.columns.get(place).unwrap_or(column).clone()),
-            (Err(error @ DataError::MissingColumn { .. }), Some(common)) => {
-                Err(common.partial_column_error(column, &self.folder).unwrap_or(error))
+            (Ok(index), _) => Ok(self.columns.get(index).unwrap_or(column).clone()),
+            (Err(error @ DataError::MissingColumn { .. }), Some(merged_schema)) => {
+                Err(merged_schema.partial_column_error(column, &self.folder).unwrap_or(error))
             }
             (Err(error), _) => Err(error),
         };
         self.selected = columns.iter().map(find).collect::<Result<_, _>>()?;
         // Fail now if the files cannot provide a selected column.
-        let Some(common) = &self.common else { return Ok(()) };
-        self.selected.iter().try_for_each(|column| common.check(column))?;
+        let Some(merged_schema) = &self.schema else { return Ok(()) };
+        self.selected.iter().try_for_each(|column| merged_schema.check(column))?;
         self.parts.as_slice().first().map_or(Ok(()), |first| self.open_file(first).map(drop))
     }
 
@@ -307,13 +312,16 @@ impl Table for ParquetFolder {
     }
 
     fn notes(&self) -> Notes {
-        let common = self.common.as_ref();
+        let merged_schema = self.schema.as_ref();
         let structure = Structure {
             columns: Some(self.columns.clone()),
-            tied_columns: common.map(|common| common.tied.clone()).unwrap_or_default(),
+            tied_columns: merged_schema
+                .map(|merged_schema| merged_schema.tied.clone())
+                .unwrap_or_default(),
             ..Structure::default()
         };
-        let types = common.map(|common| common.types.clone()).unwrap_or_default();
+        let types =
+            merged_schema.map(|merged_schema| merged_schema.types.clone()).unwrap_or_default();
         Notes { instants: self.instants.clone(), types, structure, ..Notes::default() }
     }
 }
@@ -327,7 +335,7 @@ impl Part {
     /// Writes a partition value to a cell. `2024` is a number, as it would be in the files, and `007` is a text.
     fn write_partition_value(&self, name: &str, at: usize, row: &mut Row) {
         let named =
-            |is_it: &dyn Fn(&str) -> bool| self.partitions.iter().find(|(own, _)| is_it(own));
+            |is_match: &dyn Fn(&str) -> bool| self.partitions.iter().find(|(own, _)| is_match(own));
         let alike = || named(&|own| own.eq_ignore_ascii_case(name));
         let Some((_, value)) = named(&|own| own == name).or_else(alike) else { return };
         match value.parse::<i64>() {
@@ -363,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn files_of_a_folder_are_one_table_and_folders_may_be_columns() {
+    fn folder_is_one_table_with_partition_columns() {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path().join("visits");
         for (name, who) in
@@ -396,11 +404,11 @@ mod tests {
     }
 
     #[test]
-    fn columns_that_some_file_lacks_or_has_otherwise_matter_to_who_asks_for_them() {
+    fn schema_differences_fail_only_for_selected_columns() {
         let dir = tempfile::tempdir().unwrap();
         let first = "required int64 a; optional binary b (UTF8);";
         let text = "required binary a (UTF8); optional binary b (UTF8);";
-        for (columns, asked, words) in [
+        for (columns, requested, expected_message) in [
             ("optional binary b (UTF8); required double a;", "a", None),
             // pandas adds an index column when a row is dropped, and writes a numeric column as text if it contains a
             // code.
@@ -427,16 +435,18 @@ mod tests {
             empty(&path(dir.path(), "1.parquet"), first);
             empty(&path(dir.path(), "2.parquet"), columns);
             let mut table = open(dir.path(), ReadOptions::from_path(dir.path())).unwrap();
-            let error = table.select(&[asked.to_owned()]).err().map(|error| error.to_string());
-            match words {
+            let error = table.select(&[requested.to_owned()]).err().map(|error| error.to_string());
+            match expected_message {
                 None => assert_eq!(error, None, "{columns}"),
-                Some(words) => assert!(error.as_ref().unwrap().contains(words), "{error:?}"),
+                Some(expected_message) => {
+                    assert!(error.as_ref().unwrap().contains(expected_message), "{error:?}")
+                }
             }
         }
     }
 
     #[test]
-    fn a_file_that_is_of_another_table_is_named_with_what_differs() {
+    fn incompatible_file_is_reported_with_the_difference() {
         let dir = tempfile::tempdir().unwrap();
         let refusal =
             || open(dir.path(), ReadOptions::from_path(dir.path())).err().unwrap().to_string();

@@ -109,11 +109,11 @@ impl Runs {
                 Run::Repeated(number) => own.fill(convert(*number)?),
                 // Unpack as many values at a time as fit in a word at any bit offset within the first byte.
                 Run::Packed(bit) => {
-                    for some in own.chunks_mut((u64::BITS as usize - 7) / width) {
+                    for chunk in own.chunks_mut((u64::BITS as usize - 7) / width) {
                         let mut bits = word(&self.bytes, *bit / 8)? >> (*bit % 8);
-                        *bit += some.len() * width;
-                        for one in some {
-                            *one = convert((bits & mask) as u32)?;
+                        *bit += chunk.len() * width;
+                        for slot in chunk {
+                            *slot = convert((bits & mask) as u32)?;
                             bits >>= width;
                         }
                     }
@@ -160,25 +160,25 @@ mod tests {
     fn numbers(bytes: &[u8], width: usize, count: usize) -> Option<Vec<u32>> {
         let (mut runs, mut out) = (Runs::new(bytes, width), vec![9; count]);
         // Read in chunks that end in the middle of runs and bytes.
-        out.chunks_mut(5).try_for_each(|some| runs.read(some, Some))?;
+        out.chunks_mut(5).try_for_each(|chunk| runs.read(chunk, Some))?;
         Some(out)
     }
 
     #[test]
-    fn numbers_of_every_width_are_read_and_none_behind_the_end() {
+    fn runs_of_every_bit_width_decode_without_reading_past_the_end() {
         for width in 0..=32_usize {
-            let most = ((1_u64 << width) - 1) as u32;
+            let max_value = ((1_u64 << width) - 1) as u32;
             let packed: Vec<u32> =
-                (0..24_u32).map(|at| at.wrapping_mul(0x9e37_79b9) & most).collect();
+                (0..24_u32).map(|at| at.wrapping_mul(0x9e37_79b9) & max_value).collect();
             let bit = |at: usize| (packed[at / width] >> (at % width)) as u8 & 1;
             let byte = |at: usize| (0..8).map(|own| bit(8 * at + own) << own).sum::<u8>();
             // Three groups of eight bit-packed values, then the maximum value repeated 200 times.
             let mut bytes = vec![7];
             bytes.extend((0..3 * width).map(byte).chain([0x90, 3]));
-            bytes.extend(&most.to_le_bytes()[..width.div_ceil(8)]);
+            bytes.extend(&max_value.to_le_bytes()[..width.div_ceil(8)]);
             assert_eq!(
                 numbers(&bytes, width, 224),
-                Some([packed.clone(), vec![most; 200]].concat())
+                Some([packed.clone(), vec![max_value; 200]].concat())
             );
             assert_eq!(numbers(&bytes, width, 225), None);
             assert_eq!(numbers(&bytes[..=width], width, 8).as_deref(), Some(&packed[..8]));

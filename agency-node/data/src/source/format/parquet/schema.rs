@@ -58,7 +58,8 @@ impl MergedSchema {
             let table = open_part(file)?;
             let metadata = table.reader.metadata().file_metadata();
             // An invalid row count in a damaged file counts as 0.
-            let (rows, mut own) = (u64::try_from(metadata.num_rows()).unwrap_or(0), HashSet::new());
+            let (rows, mut file_columns) =
+                (u64::try_from(metadata.num_rows()).unwrap_or(0), HashSet::new());
             for column in metadata.schema_descr().columns() {
                 let name = column.path().string();
                 let found = ColumnClass::from_descriptor(column);
@@ -69,14 +70,14 @@ impl MergedSchema {
                     ColumnStats { has: file.to_path_buf(), lacks, ..ColumnStats::default() }
                 });
                 stats.add(found, rows, file);
-                own.insert(name);
+                file_columns.insert(name);
             }
-            for (_, stats) in all.iter_mut().filter(|(name, _)| !own.contains(*name)) {
+            for (_, stats) in all.iter_mut().filter(|(name, _)| !file_columns.contains(*name)) {
                 stats.lacks.get_or_insert_with(|| file.to_path_buf());
             }
             total = total.saturating_add(rows);
         }
-        let mut common = Self::default();
+        let mut merged = Self::default();
         for name in names {
             let Some(ColumnStats { rows, with_cells, kind, has, lacks, without_cells }) =
                 all.remove(&name)
@@ -86,22 +87,22 @@ impl MergedSchema {
             let is_majority = |rows: u64| rows > total.saturating_sub(rows);
             let is_tied = !is_majority(with_cells) && is_majority(with_cells.saturating_add(1));
             if is_tied && with_cells > 0 {
-                common.tied.push(name.clone());
+                merged.tied.push(name.clone());
             }
             if let Some(lacks) = lacks.filter(|_| !is_majority(rows)) {
-                common.partial.insert(name, [lacks, has]);
+                merged.partial.insert(name, [lacks, has]);
                 continue;
             }
             if let Some(file) = without_cells.filter(|_| !is_majority(with_cells)) {
-                common.unusable.insert(name.clone(), file);
+                merged.unusable.insert(name.clone(), file);
             }
-            common.types.extend(kind.flatten().map(|kind| (name.clone(), kind)));
-            common.columns.push(name);
+            merged.types.extend(kind.flatten().map(|kind| (name.clone(), kind)));
+            merged.columns.push(name);
         }
-        if let (true, Some(name)) = (common.columns.is_empty(), common.partial.keys().next()) {
-            return Err(common.partial_column_error(name, folder).unwrap_or(DataError::Empty));
+        if let (true, Some(name)) = (merged.columns.is_empty(), merged.partial.keys().next()) {
+            return Err(merged.partial_column_error(name, folder).unwrap_or(DataError::Empty));
         }
-        Ok(common)
+        Ok(merged)
     }
 
     /// Returns the error for a column that only some files have, or `None` for any other column.

@@ -416,19 +416,19 @@ mod tests {
     }
 
     #[test]
-    fn days_and_times_are_text() {
+    fn dates_times_and_uuids_are_formatted_as_text() {
         let zone = Zone::new("-05:00").unwrap();
-        let of = |value, kind| text(|row| put_integer(value, kind, (row, 0), &zone));
-        assert_eq!(of(19_000, Kind::Date), "2022-01-08");
-        assert_eq!(of(-1, Kind::Timestamp(1000)), "1969-12-31T23:59:59");
-        assert_eq!(of(0, Kind::Instant(1000)), "1969-12-31T19:00:00");
-        assert_eq!(of(3_661_000_000, Kind::Time(1_000_000)), "01:01:01");
+        let formatted = |value, kind| text(|row| put_integer(value, kind, (row, 0), &zone));
+        assert_eq!(formatted(19_000, Kind::Date), "2022-01-08");
+        assert_eq!(formatted(-1, Kind::Timestamp(1000)), "1969-12-31T23:59:59");
+        assert_eq!(formatted(0, Kind::Instant(1000)), "1969-12-31T19:00:00");
+        assert_eq!(formatted(3_661_000_000, Kind::Time(1_000_000)), "01:01:01");
         let uuid = text(|row| put_bytes(&[0xab; 16], Kind::Uuid, 0, row));
         assert_eq!(uuid, "abababab-abab-abab-abab-abababababab");
     }
 
     #[test]
-    fn short_numbers_are_those_that_were_written() {
+    fn f32_and_f16_values_widen_to_the_expected_numbers() {
         assert_eq!(
             (widen_f32(0.1), widen_f32(1e30), widen_f32(f32::INFINITY)),
             (0.1, 1e30, f64::INFINITY)
@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_32_bits_have_rounded_name_nobody() {
+    fn possibly_rounded_f32_is_not_a_valid_person_identifier() {
         let mut row = Row::default();
         row.start(1, 3);
         let values = Values::Float(vec![16_777_215.0, 16_777_216.0, f32::NAN]);
@@ -458,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_is_not_there_is_missing() {
+    fn out_of_range_index_gives_a_missing_cell() {
         let mut row = Row::default();
         row.start(1, 1);
         Values::Double(vec![]).put(0, Kind::Plain, (&mut row, 0), &Zone::default());

@@ -36,7 +36,7 @@ impl Value {
             DataRef::Empty => has_formula.then_some(Self::Uncalculated),
             DataRef::Int(number) => Some(Self::Number(number as f64)),
             DataRef::Float(number) => Some(Self::Number(number)),
-            DataRef::String(own) | DataRef::DurationIso(own) => text(own),
+            DataRef::String(string) | DataRef::DurationIso(string) => text(string),
             DataRef::SharedString(shared) => text(shared.to_owned()),
             DataRef::Bool(truth) => text(truth.to_string()),
             DataRef::DateTime(serial) => Some(Self::from_serial(serial, is_1904)),
@@ -74,7 +74,7 @@ impl Value {
         Self::Date(Moment { days, seconds: (time > 0).then_some(time as u32) }.to_string())
     }
 
-    /// Writes it into a row.
+    /// Writes the value into cell `at` of a row.
     pub(super) fn put(&self, row: &mut Row, at: usize) {
         match self {
             Self::Text(text) | Self::Date(text) => row.set_text(at, text.as_bytes()),

@@ -27,7 +27,9 @@ pub(super) fn detect(rows: &[SheetRow]) -> Result<u32, DataError> {
         rows.iter().take(MAX_TITLE_ROWS).position(|row| !is_title(row))
     };
     let parts = at.and_then(|at| rows.split_at_checked(at));
-    let Some((titles, [header, records @ ..])) = parts else { return Err(unclear(first)) };
+    let Some((titles, [header, records @ ..])) = parts else {
+        return Err(unclear_header_error(first));
+    };
     let mostly = |test: &dyn Fn(&SheetRow) -> bool| {
         2 * records.iter().filter(|row| test(row)).count() > records.len()
     };
@@ -41,7 +43,7 @@ pub(super) fn detect(rows: &[SheetRow]) -> Result<u32, DataError> {
         || (!titles.is_empty() && mostly(&|row| row.cells.len() == 1));
     let has_names = header.cells.iter().any(|(_, value)| matches!(value, Value::Text(_)));
     if !has_names || resembles_titles || mostly(&has_unnamed_cell) {
-        return Err(unclear(header));
+        return Err(unclear_header_error(header));
     }
     Ok(header.index)
 }
@@ -75,7 +77,7 @@ pub(super) fn check_last_row(
     )))
 }
 
-fn unclear(candidate: &SheetRow) -> DataError {
+fn unclear_header_error(candidate: &SheetRow) -> DataError {
     DataError::Unsupported(format!(
         "row {} of the sheet does not look like a header with a name for each column. Specify the number of rows \
          above the header with --lines-above or the setting `lines_above` (0 if it is the first row)",

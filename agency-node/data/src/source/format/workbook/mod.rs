@@ -48,21 +48,21 @@ pub(crate) struct WorkbookTable {
 }
 
 impl WorkbookTable {
-    /// Opens the sheet that `reading` names, or the only one, and reads its header.
-    pub(crate) fn open(path: &Path, reading: &ReadOptions) -> Result<Self, DataError> {
+    /// Opens the sheet that `options` names, or the only one, and reads its header.
+    pub(crate) fn open(path: &Path, options: &ReadOptions) -> Result<Self, DataError> {
         let mut table = Self {
-            batches: sheet::stream(path, reading.part.sheet.as_deref())?,
+            batches: sheet::stream(path, options.part.sheet.as_deref())?,
             pending: VecDeque::new(),
             columns: Vec::new(),
             selected: Vec::new(),
             above: 0,
             next_index: 0,
-            keeps_blank_rows: reading.keeps_blank_rows,
-            checks_last_row: reading.csv.lines_above.is_none() && !reading.keeps_blank_rows,
+            keeps_blank_rows: options.keeps_blank_rows,
+            checks_last_row: options.csv.lines_above.is_none() && !options.keeps_blank_rows,
             last: None,
             blank: None,
         };
-        let above = match reading.part.lines_above.or(reading.csv.lines_above) {
+        let above = match options.part.lines_above.or(options.csv.lines_above) {
             Some(above) => above,
             None => {
                 while table.pending.len() < header::SAMPLE_ROWS && table.receive(path)? {}
@@ -92,8 +92,9 @@ impl WorkbookTable {
 impl Table for WorkbookTable {
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
         let names = Names::new(self.columns.iter().map(|(name, _)| name.as_bytes()));
-        let places: Result<Vec<usize>, _> = columns.iter().map(|name| names.find(name)).collect();
-        let found = places?.into_iter().filter_map(|at| self.columns.get(at));
+        let positions: Result<Vec<usize>, _> =
+            columns.iter().map(|name| names.find(name)).collect();
+        let found = positions?.into_iter().filter_map(|at| self.columns.get(at));
         self.selected = found.map(|(_, column)| *column).collect();
         Ok(())
     }
@@ -151,6 +152,6 @@ impl Table for WorkbookTable {
         let above = Some(self.above as usize);
         let form =
             CsvDialect { lines_above: above, multiline: Some(false), ..CsvDialect::default() };
-        Notes { form: Some(form), blank: self.blank, ..Notes::default() }
+        Notes { dialect: Some(form), blank_rows: self.blank, ..Notes::default() }
     }
 }

@@ -1,4 +1,4 @@
-//! Whose approval a job needs, at the offer, before every round and before every charge.
+//! Tests of the approval checks at the offer, before every round and before every charge.
 
 mod reload;
 mod sources;
@@ -10,7 +10,7 @@ use tributary_secagg::{
     Digest, EpochFacts, Identity, NodeMessage, NodeSet, ServerMessage, ServerRound,
 };
 use tributary_wire::Text;
-use tributary_wire::session::{FromNode, JobAnswer, JobEnd, JobOutcome, RefusalCode, ToNode};
+use tributary_wire::session::{FromNode, JobDecision, JobEnd, JobOutcome, RefusalCode, ToNode};
 
 use crate::audit::Event;
 use crate::budget_ledger::BudgetLedger;
@@ -20,7 +20,7 @@ use crate::fixtures::questions::{SHOWN, ask, card};
 use crate::fixtures::{Federation, JOB};
 use crate::policy::{Approval as Rules, Hours, Policy, RosterTrust};
 
-/// A federation whose first agency asks a data steward.
+/// A federation whose first agency requires a data steward's approval.
 pub(super) struct Scene {
     pub(super) federation: Federation,
     pub(super) jane: Identity,
@@ -89,13 +89,13 @@ impl Scene {
         self.sync_consent();
     }
 
-    pub(super) fn answer(&mut self) -> JobAnswer {
+    pub(super) fn answer(&mut self) -> JobDecision {
         self.federation.answer(0)
     }
 
     pub(super) fn everybody_accepts(&mut self) {
         for i in 0..5 {
-            assert_eq!(self.federation.answer(i), JobAnswer::Accepted);
+            assert_eq!(self.federation.answer(i), JobDecision::Accepted);
         }
     }
 
@@ -109,14 +109,14 @@ impl Scene {
     }
 }
 
-pub(super) fn code(answer: &JobAnswer) -> RefusalCode {
+pub(super) fn code(answer: &JobDecision) -> RefusalCode {
     match answer {
-        JobAnswer::Refused { code, .. } => *code,
-        JobAnswer::Accepted => panic!("accepted"),
+        JobDecision::Refused { code, .. } => *code,
+        JobDecision::Accepted => panic!("accepted"),
     }
 }
 
-fn only_answer(sent: &[FromNode]) -> JobAnswer {
+fn only_answer(sent: &[FromNode]) -> JobDecision {
     match sent {
         [FromNode::JobReply(reply)] => reply.answer.clone(),
         other => panic!("one answer expected: {other:?}"),
@@ -138,16 +138,16 @@ fn a_job_reads_a_hidden_column_only_if_a_steward_has_approved_it() {
     let hides = "X = { hidden = true }";
     assert_eq!(code(&answer(hides)), RefusalCode::SchemaMismatch);
     assert_eq!(code(&answer("y = { hidden = true }")), RefusalCode::SchemaMismatch);
-    assert_eq!(answer("z = { hidden = true }"), JobAnswer::Accepted);
+    assert_eq!(answer("z = { hidden = true }"), JobDecision::Accepted);
     let mut scene = Scene::new();
     scene.federation.change(|manifest| manifest.spec = JobSpec::from_toml(&job).unwrap());
     scene.federation.engines[0].set_cards(card(hides));
     assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
     scene.approve("2026-01-31T00:00:00Z");
-    assert_eq!(scene.answer(), JobAnswer::Accepted);
+    assert_eq!(scene.answer(), JobDecision::Accepted);
 }
 
-/// The steward did not know then that it would be hidden.
+/// The approval predates the decision to hide the column.
 #[test]
 fn a_job_that_a_steward_has_approved_stops_when_the_card_hides_what_it_reads() {
     let mut scene = Scene::new();
@@ -166,7 +166,7 @@ fn a_job_that_a_steward_has_approved_stops_when_the_card_hides_what_it_reads() {
     let sent = scene.federation.reconsider(0);
     assert_eq!(code(&only_answer(&sent)), RefusalCode::NotApproved);
     approve(&mut scene, &["x"]);
-    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobAnswer::Accepted);
+    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobDecision::Accepted);
 }
 
 /// Other parties already know the job, so it waits for a steward's review.
@@ -178,14 +178,14 @@ fn a_job_stops_when_the_card_hides_what_it_reads() {
     let sent = scene.federation.reconsider(0);
     assert_eq!(code(&only_answer(&sent)), RefusalCode::NotApproved);
     scene.federation.engines[0].set_cards(card(SHOWN));
-    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobAnswer::Accepted);
+    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobDecision::Accepted);
 }
 
 #[test]
-fn a_job_that_nobody_approved_waits_and_is_taken_up_in_the_same_session() {
+fn pending_job_is_accepted_in_the_same_session_once_approved() {
     let mut scene = Scene::new();
     let before = scene.federation.engines[0].ledger().status("d").unwrap();
-    let JobAnswer::Refused { code, text, .. } = scene.answer() else { panic!("accepted") };
+    let JobDecision::Refused { code, text, .. } = scene.answer() else { panic!("accepted") };
     assert_eq!((code, text.as_str()), (RefusalCode::NotApproved, ""), "a code and no word more");
     let [.., StateChange::Requested { job, manifest, .. }] =
         scene.federation.persisted[0].as_slice()
@@ -199,7 +199,7 @@ fn a_job_that_nobody_approved_waits_and_is_taken_up_in_the_same_session() {
     assert_eq!(scene.federation.reconsider(0), []);
     scene.approve("2026-01-31T00:00:00Z");
     let sent = scene.federation.reconsider(0);
-    assert_eq!(only_answer(&sent), JobAnswer::Accepted);
+    assert_eq!(only_answer(&sent), JobDecision::Accepted);
     assert_eq!(scene.federation.reconsider(0), []);
     assert!(matches!(scene.federation.persisted[0].last(), Some(StateChange::Accepted { .. })));
     assert_eq!(scene.kinds(), ["offer-seen", "request-opened", "job-accepted"]);
@@ -213,13 +213,13 @@ fn a_job_that_nobody_approved_waits_and_is_taken_up_in_the_same_session() {
 }
 
 #[test]
-fn a_question_that_waits_for_a_steward_keeps_no_other_from_its_answer() {
+fn query_awaiting_approval_does_not_block_other_queries() {
     let mut scene = Scene::new();
     scene.federation.change(ask);
     let first = scene.federation.job.clone();
     assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
     for i in 1..5 {
-        assert_eq!(scene.federation.answer(i), JobAnswer::Accepted);
+        assert_eq!(scene.federation.answer(i), JobDecision::Accepted);
     }
     scene.federation.change(|m| m.nonce = "01".into());
     scene.approve("2026-01-31T00:00:00Z");
@@ -235,8 +235,8 @@ fn a_question_that_waits_for_a_steward_keeps_no_other_from_its_answer() {
     for i in 0..5 {
         scene.federation.give(i, end.clone());
     }
-    // The others have not been asked again, and know it.
-    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobAnswer::Accepted);
+    // The other agencies still hold the query, so they need no new offer.
+    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobDecision::Accepted);
     let facts = scene.federation.agree(1);
     let server = scene.federation.attempt(0, &facts, everybody.clone());
     assert_eq!(server.survivors(), Some(&everybody));
@@ -247,7 +247,7 @@ fn a_question_that_waits_for_a_steward_keeps_no_other_from_its_answer() {
 }
 
 #[test]
-fn questions_that_wait_have_a_bound_that_no_honest_aggregator_reaches() {
+fn number_of_pending_queries_is_limited() {
     let mut scene = Scene::new();
     scene.federation.change(ask);
     let mut offer = |i: usize| {
@@ -261,7 +261,7 @@ fn questions_that_wait_have_a_bound_that_no_honest_aggregator_reaches() {
 }
 
 #[test]
-fn no_record_is_read_before_the_word() {
+fn dataset_is_not_read_before_approval() {
     let mut scene = Scene::new();
     let mut setup = scene.federation.setup(0);
     setup.policy.approval = Rules::default();
@@ -269,8 +269,8 @@ fn no_record_is_read_before_the_word() {
         source.load = Box::new(|_| panic!("opened"));
         source.version = Box::new(|| panic!("opened"));
     }
-    let book = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
-    scene.federation.engines[0] = Engine::new(setup, book);
+    let ledger = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
+    scene.federation.engines[0] = Engine::new(setup, ledger);
     assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
 }
 
@@ -290,7 +290,7 @@ fn the_same_job_under_other_parameters_waits_again() {
         assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
         scene.federation.job = approved;
     }
-    assert_eq!(scene.answer(), JobAnswer::Accepted);
+    assert_eq!(scene.answer(), JobDecision::Accepted);
 }
 
 #[test]
@@ -306,10 +306,10 @@ fn a_policy_that_is_stricter_than_the_approval_wins() {
 }
 
 #[test]
-fn a_policy_that_is_saved_anew_counts_for_the_job_in_progress() {
+fn policy_change_applies_to_the_running_job() {
     let mut scene = Scene::new();
     scene.approve("2026-01-31T00:00:00Z");
-    assert_eq!(scene.answer(), JobAnswer::Accepted);
+    assert_eq!(scene.answer(), JobDecision::Accepted);
     let save = |scene: &mut Scene, rounds| {
         let policy = Policy { max_rounds: rounds, ..scene.policy() };
         scene.federation.engines[0].set_policy(policy);
@@ -318,7 +318,7 @@ fn a_policy_that_is_saved_anew_counts_for_the_job_in_progress() {
     assert_eq!(code(&only_answer(&save(&mut scene, 1))), RefusalCode::NotApproved);
     assert!(scene.federation.notes.last().unwrap().contains("policy of this node refuses"));
     assert_eq!(save(&mut scene, 1), []);
-    assert_eq!(only_answer(&save(&mut scene, 1000)), JobAnswer::Accepted);
+    assert_eq!(only_answer(&save(&mut scene, 1000)), JobDecision::Accepted);
     // The policy now requires pinned keys, so the job waits until they are pinned.
     let mut trust = |roster| {
         let policy = Policy { roster, ..scene.policy() };
@@ -326,10 +326,11 @@ fn a_policy_that_is_saved_anew_counts_for_the_job_in_progress() {
         only_answer(&scene.federation.reconsider(0))
     };
     assert_eq!(code(&trust(RosterTrust::Pinned)), RefusalCode::NotApproved);
-    assert_eq!(trust(RosterTrust::Aggregator), JobAnswer::Accepted);
+    assert_eq!(trust(RosterTrust::Aggregator), JobDecision::Accepted);
 }
 
-/// Runs the key agreement and the first attempt up to agency 0's turn to upload; what it then sends.
+/// Runs the key agreement and the first attempt, calling `before_the_turn` just before agency 0's turn to upload.
+/// Returns the number of vectors that it uploaded.
 pub(super) fn up_to_the_charge(
     scene: &mut Scene,
     before_the_turn: impl FnOnce(&mut Scene),
@@ -405,7 +406,7 @@ fn a_round_of_an_approved_job_is_charged_and_recorded() {
 }
 
 #[test]
-fn only_the_last_steps_of_a_paid_attempt_do_without_fresh_decisions() {
+fn only_final_steps_of_a_charged_attempt_skip_reloading_decisions() {
     let mut scene = Scene::new();
     scene.approve("2026-01-31T00:00:00Z");
     scene.everybody_accepts();
@@ -446,7 +447,7 @@ fn a_revocation_stops_the_job_before_its_next_charge_and_ends_it_here() {
 }
 
 #[test]
-fn an_approval_that_ends_stops_the_job_and_a_new_one_lets_it_go_on() {
+fn expired_approval_pauses_the_job_and_a_new_one_resumes_it() {
     let mut scene = Scene::new();
     scene.approve("2026-01-02T00:00:00Z");
     scene.everybody_accepts();
@@ -460,22 +461,22 @@ fn an_approval_that_ends_stops_the_job_and_a_new_one_lets_it_go_on() {
     assert_eq!(scene.federation.reconsider(0), [], "it was said once");
     scene.approve("2026-01-31T00:00:00Z");
     let sent = scene.federation.reconsider(0);
-    assert_eq!(only_answer(&sent), JobAnswer::Accepted);
+    assert_eq!(only_answer(&sent), JobDecision::Accepted);
     assert_eq!(scene.kinds().last(), Some(&"job-resumed"));
 }
 
 #[test]
-fn a_job_that_stands_still_is_recorded_once_however_often_it_is_offered() {
+fn pause_is_audited_once_despite_repeated_offers() {
     let mut scene = Scene::new();
     scene.approve("2026-01-02T00:00:00Z");
-    assert_eq!(scene.answer(), JobAnswer::Accepted);
+    assert_eq!(scene.answer(), JobDecision::Accepted);
     scene.federation.time = at("2026-01-02T00:00:00Z");
     for _ in 0..3 {
         assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
     }
     assert_eq!(scene.kinds(), ["offer-seen", "job-accepted", "job-paused"]);
     scene.approve("2026-01-31T00:00:00Z");
-    assert_eq!(scene.answer(), JobAnswer::Accepted);
+    assert_eq!(scene.answer(), JobDecision::Accepted);
     assert_eq!(scene.kinds().last(), Some(&"job-resumed"));
 }
 
@@ -485,9 +486,9 @@ fn an_approval_is_judged_by_the_time_that_the_driver_gives() {
     scene.approve("2026-01-02T00:00:00Z");
     scene.federation.time = at("2026-01-02T00:00:01Z");
     assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
-    // So a clock that is set back would revive it: the daemon's never goes back.
+    // Setting the clock back would revive the approval, which is why the daemon's clock is monotonic.
     scene.federation.time = at("2026-01-01T12:00:00Z");
-    assert_eq!(scene.answer(), JobAnswer::Accepted);
+    assert_eq!(scene.answer(), JobDecision::Accepted);
 }
 
 #[test]
@@ -498,13 +499,13 @@ fn a_dataset_that_changes_voids_the_approval_at_the_offer_and_between_rounds() {
     let said = |scene: &Scene| scene.federation.notes.last().unwrap().clone();
     assert!(said(&scene).contains("has changed since jane approved"), "{}", said(&scene));
     scene.approve("2026-01-31T00:00:00Z");
-    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobAnswer::Accepted);
+    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobDecision::Accepted);
     *scene.federation.versions[0].lock().unwrap() = Ok("v2".into());
     assert_eq!(code(&only_answer(&scene.federation.reconsider(0))), RefusalCode::NotApproved);
     assert!(said(&scene).contains("it was version v1, and is now version v2"), "{}", said(&scene));
     // With an approval of the new version it is read again, and the job goes on without a restart.
     scene.approve_version("v2", "2026-01-31T00:00:00Z");
-    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobAnswer::Accepted);
+    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobDecision::Accepted);
     let read =
         |event: &(usize, Event)| matches!(&event.1, Event::DatasetChanged { is, .. } if is == "v2");
     assert!(scene.federation.audits.iter().any(read));
@@ -519,8 +520,8 @@ fn an_approved_job_waits_for_its_data_at_the_offer_and_in_progress() {
         let version = version.map(str::to_owned).map_err(str::to_owned);
         *scene.federation.versions[0].lock().unwrap() = version;
     };
-    let text = |answer: &JobAnswer| match answer {
-        JobAnswer::Refused { code: RefusalCode::NotApproved, text, .. } => text.to_string(),
+    let text = |answer: &JobDecision| match answer {
+        JobDecision::Refused { code: RefusalCode::NotApproved, text, .. } => text.to_string(),
         other => panic!("{other:?}"),
     };
     set(&scene, Err("/srv/d.csv: no such file"));
@@ -529,7 +530,7 @@ fn an_approved_job_waits_for_its_data_at_the_offer_and_in_progress() {
     assert!(note.starts_with("job toy waits: the dataset d cannot be read now: /srv/d"), "{note}");
     assert_eq!(scene.federation.reconsider(0), [], "it was said once");
     set(&scene, Ok("v1"));
-    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobAnswer::Accepted);
+    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobDecision::Accepted);
     set(&scene, Err("/srv/d.csv: no such file"));
     assert_eq!(
         text(&only_answer(&scene.federation.reconsider(0))),
@@ -539,7 +540,7 @@ fn an_approved_job_waits_for_its_data_at_the_offer_and_in_progress() {
     set(&scene, Ok("v2"));
     assert_eq!(text(&only_answer(&scene.federation.reconsider(0))), "");
     set(&scene, Ok("v1"));
-    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobAnswer::Accepted);
+    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobDecision::Accepted);
 }
 
 #[test]
@@ -553,13 +554,13 @@ fn rounds_run_within_the_hours_and_the_job_waits_outside_of_them() {
     let hours = toml::from_str::<File>(text).unwrap().hours;
     let mut scene = Scene::with(|policy| policy.hours = hours);
     scene.approve("2026-01-31T00:00:00Z");
-    let JobAnswer::Refused { code: why, text, .. } = scene.answer() else { panic!("accepted") };
+    let JobDecision::Refused { code: why, text, .. } = scene.answer() else { panic!("accepted") };
     assert_eq!(why, RefusalCode::OutsideHours);
     assert_eq!(text.as_str(), "until 2026-01-01T20:00:00Z");
     scene.federation.time = at("2026-01-01T20:00:00Z");
-    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobAnswer::Accepted);
+    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobDecision::Accepted);
     for i in 1..5 {
-        assert_eq!(scene.federation.answer(i), JobAnswer::Accepted);
+        assert_eq!(scene.federation.answer(i), JobDecision::Accepted);
     }
     // A round that began in time ends, and the next one waits.
     let close = |scene: &mut Scene| scene.federation.time = at("2026-01-02T06:00:00Z");
@@ -569,7 +570,7 @@ fn rounds_run_within_the_hours_and_the_job_waits_outside_of_them() {
     assert_eq!(code(&scene.answer()), RefusalCode::OutsideHours);
     assert_eq!(scene.federation.reconsider(0), []);
     scene.federation.time = at("2026-01-08T20:00:00Z");
-    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobAnswer::Accepted);
+    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobDecision::Accepted);
 }
 
 #[test]
@@ -587,7 +588,7 @@ fn a_roster_with_an_invented_agency_is_refused_with_a_code_and_named_here() {
     // All but the invented one.
     scene.consent.peers = fingerprints[1..4].iter().cloned().collect();
     scene.sync_consent();
-    let JobAnswer::Refused { code: why, text, .. } = scene.answer() else { panic!("accepted") };
+    let JobDecision::Refused { code: why, text, .. } = scene.answer() else { panic!("accepted") };
     assert_eq!((why, text.as_str()), (RefusalCode::PolicyRoster, ""));
     let (agency, fingerprint) = &fingerprints[4];
     let note = scene.federation.notes.iter().find(|n| n.contains(fingerprint)).unwrap();
@@ -604,14 +605,14 @@ fn a_roster_with_an_invented_agency_is_refused_with_a_code_and_named_here() {
     assert_eq!(code(&scene.answer()), RefusalCode::PolicyRoster);
     scene.consent.peers.insert(agency.clone(), fingerprint.clone());
     scene.sync_consent();
-    assert_eq!(scene.answer(), JobAnswer::Accepted);
+    assert_eq!(scene.answer(), JobDecision::Accepted);
 }
 
 #[test]
 fn first_use_pins_durably_before_the_job_is_accepted_and_refuses_another_key_later() {
     let mut scene = Scene::with(|policy| policy.roster = RosterTrust::FirstUse);
     scene.approve("2026-01-31T00:00:00Z");
-    assert_eq!(scene.answer(), JobAnswer::Accepted);
+    assert_eq!(scene.answer(), JobDecision::Accepted);
     let records = &scene.federation.persisted[0];
     let pinned: Vec<_> = records
         .iter()
@@ -666,10 +667,10 @@ fn a_job_that_ended_while_the_node_was_away_is_asked_about_and_closed() {
         ));
         assert_eq!(scene.kinds(), ["job-ended"], "recorded once");
     }
-    // One that is offered again and accepted ends once, too.
+    // The end of a job that is offered again and accepted is also audited only once.
     assert_eq!(ask(&mut scene), [job]);
     scene.approve("2026-01-31T00:00:00Z");
-    assert_eq!(scene.answer(), JobAnswer::Accepted);
+    assert_eq!(scene.answer(), JobDecision::Accepted);
     scene.federation.give(0, end);
     assert_eq!(scene.kinds(), ["job-ended", "offer-seen", "job-accepted", "job-ended"]);
 }
@@ -724,7 +725,7 @@ fn no_steward_is_asked_without_a_policy_and_a_refusal_closes_the_request() {
 }
 
 #[test]
-fn offers_without_end_fill_no_record() {
+fn audit_events_for_offers_are_rate_limited() {
     let mut scene = Scene::new();
     // More offers than the hourly limit allows, even at one audit event each.
     for i in 0..110 {
@@ -745,7 +746,7 @@ fn offers_without_end_fill_no_record() {
 }
 
 #[test]
-fn a_request_that_found_no_room_in_the_record_is_noted_in_the_next_hour() {
+fn rate_limited_request_is_audited_in_the_next_hour() {
     for is_offered_again in [true, false] {
         let mut scene = Scene::new();
         for i in 0..51 {

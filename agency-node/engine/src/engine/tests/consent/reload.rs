@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use tributary_job::spec::DataSpec;
-use tributary_wire::session::{JobAnswer, RefusalCode};
+use tributary_wire::session::{JobDecision, RefusalCode};
 
 use super::{Scene, at, code, only_answer};
 use crate::audit::Event;
@@ -12,13 +12,13 @@ use crate::budget_ledger::BudgetLedger;
 use crate::engine::{DatasetProblem, DatasetSource, Engine, StateChange};
 
 #[test]
-fn it_is_tried_again_with_growing_pauses_and_the_job_goes_on() {
-    let (is_away, tries) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU32::new(0)));
+fn failed_reload_is_retried_with_backoff_until_the_job_resumes() {
+    let (is_unavailable, tries) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU32::new(0)));
     let mut scene = Scene::new();
     let mut setup = scene.federation.setup(0);
     setup.policy = scene.policy();
     let source = setup.datasets.remove("d").unwrap();
-    let (load, away, count) = (source.load, is_away.clone(), tries.clone());
+    let (load, away, count) = (source.load, is_unavailable.clone(), tries.clone());
     let load = Box::new(move |spec: &DataSpec| {
         count.fetch_add(1, Ordering::Relaxed);
         if away.load(Ordering::Relaxed) {
@@ -27,16 +27,16 @@ fn it_is_tried_again_with_growing_pauses_and_the_job_goes_on() {
         load(spec)
     });
     setup.datasets.insert("d".into(), DatasetSource { load, ..source });
-    let book = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
-    scene.federation.engines[0] = Engine::new(setup, book);
+    let ledger = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
+    scene.federation.engines[0] = Engine::new(setup, ledger);
     scene.approve("2026-01-31T00:00:00Z");
-    assert_eq!(scene.answer(), JobAnswer::Accepted);
+    assert_eq!(scene.answer(), JobDecision::Accepted);
 
     *scene.federation.versions[0].lock().unwrap() = Ok("v2".into());
     assert_eq!(code(&only_answer(&scene.federation.reconsider(0))), RefusalCode::NotApproved);
-    is_away.store(true, Ordering::Relaxed);
+    is_unavailable.store(true, Ordering::Relaxed);
     scene.approve_version("v2", "2026-01-31T00:00:00Z");
-    let JobAnswer::Refused { text, .. } = only_answer(&scene.federation.reconsider(0)) else {
+    let JobDecision::Refused { text, .. } = only_answer(&scene.federation.reconsider(0)) else {
         panic!("it goes on with the old records")
     };
     assert_eq!(text.as_str(), "the dataset cannot be read now");
@@ -45,7 +45,7 @@ fn it_is_tried_again_with_growing_pauses_and_the_job_goes_on() {
     };
     assert!(why.contains("no such device. The node retries automatically"), "{why}");
 
-    let mut look = |time: &str| {
+    let mut reconsider_at = |time: &str| {
         scene.federation.time = at(&format!("2026-01-01T{time}Z"));
         let sent = scene.federation.reconsider(0);
         (sent, tries.load(Ordering::Relaxed))
@@ -61,17 +61,17 @@ fn it_is_tried_again_with_growing_pauses_and_the_job_goes_on() {
         ("00:32:00", 4),
         ("00:40:00", 4),
     ] {
-        assert_eq!(look(time), (Vec::new(), expected), "{time}");
+        assert_eq!(reconsider_at(time), (Vec::new(), expected), "{time}");
     }
-    is_away.store(false, Ordering::Relaxed);
-    assert_eq!(look("00:43:59"), (Vec::new(), 4));
-    let (sent, tries) = look("00:44:00");
-    assert_eq!((only_answer(&sent), tries), (JobAnswer::Accepted, 5));
+    is_unavailable.store(false, Ordering::Relaxed);
+    assert_eq!(reconsider_at("00:43:59"), (Vec::new(), 4));
+    let (sent, tries) = reconsider_at("00:44:00");
+    assert_eq!((only_answer(&sent), tries), (JobDecision::Accepted, 5));
 }
 
 /// The approval covers only the earlier version.
 #[test]
-fn one_that_is_replaced_while_an_offer_is_read_waits_for_a_steward_again() {
+fn dataset_replaced_during_loading_needs_a_new_approval() {
     let mut scene = Scene::new();
     let mut setup = scene.federation.setup(0);
     setup.policy = scene.policy();
@@ -82,13 +82,13 @@ fn one_that_is_replaced_while_an_offer_is_read_waits_for_a_steward_again() {
         load(spec)
     });
     setup.datasets.insert("d".into(), DatasetSource { load, ..source });
-    let book = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
-    scene.federation.engines[0] = Engine::new(setup, book);
+    let ledger = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
+    scene.federation.engines[0] = Engine::new(setup, ledger);
     scene.approve("2026-01-31T00:00:00Z");
     assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
     let is_closed = |record: &StateChange| matches!(record, StateChange::RequestClosed { .. });
     assert!(!scene.federation.persisted[0].iter().any(is_closed), "nobody could approve it");
     assert_eq!(scene.federation.reconsider(0), []);
     scene.approve_version("v2", "2026-01-31T00:00:00Z");
-    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobAnswer::Accepted);
+    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobDecision::Accepted);
 }

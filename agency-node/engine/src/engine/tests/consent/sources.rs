@@ -3,7 +3,7 @@
 use tributary_job::catalogue::card_digest;
 use tributary_job::source::{ApprovalKind, SourceStatement};
 use tributary_secagg::VerifyingKey;
-use tributary_wire::session::{FromNode, JobAnswer};
+use tributary_wire::session::{FromNode, JobDecision};
 
 use super::Scene;
 use crate::audit::Event;
@@ -18,7 +18,7 @@ fn key(federation: &Federation, i: usize) -> &VerifyingKey {
 /// Returns the statement in the only frame, an acceptance, after verifying it with the agency's roster key.
 fn sent_statement(federation: &Federation, i: usize, sent: &[FromNode]) -> SourceStatement {
     let [FromNode::JobReply(reply)] = sent else { panic!("one answer expected: {sent:?}") };
-    assert_eq!(reply.answer, JobAnswer::Accepted);
+    assert_eq!(reply.answer, JobDecision::Accepted);
     let signed = reply.source.as_ref().unwrap();
     let text = std::str::from_utf8(&signed.text).unwrap();
     SourceStatement::verify(text, &signed.signature, key(federation, i)).unwrap()
@@ -42,7 +42,7 @@ fn recorded(federation: &Federation) -> Vec<SourceStatement> {
 }
 
 #[test]
-fn every_yes_names_what_was_loaded_and_is_signed_with_the_rosters_key() {
+fn every_acceptance_carries_a_signed_source_statement() {
     let mut federation = Federation::new(JOB);
     let cards = card("");
     let hash = card_digest(cards["d"].as_bytes()).to_string();
@@ -68,7 +68,7 @@ fn every_yes_names_what_was_loaded_and_is_signed_with_the_rosters_key() {
 }
 
 #[test]
-fn the_audit_record_has_it_before_it_leaves() {
+fn source_statement_is_audited_before_it_is_sent() {
     let mut federation = Federation::new(JOB);
     let offer = federation.offer();
     let outputs = federation.engines[0].handle(&now(), offer);
@@ -98,7 +98,7 @@ fn a_dataset_that_has_changed_is_named_by_its_new_version_once_that_is_approved(
 }
 
 #[test]
-fn every_session_hears_it_and_the_record_only_what_is_new() {
+fn statement_is_sent_every_session_but_audited_only_on_change() {
     let mut federation = Federation::new(JOB);
     let first = offer(&mut federation, 0);
     federation.engines[0].hello("again");
@@ -112,13 +112,13 @@ fn every_session_hears_it_and_the_record_only_what_is_new() {
 }
 
 #[test]
-fn a_statement_that_cannot_be_made_costs_nobody_the_job() {
+fn job_is_accepted_even_if_its_statement_cannot_be_created() {
     let mut federation = Federation::new(JOB);
     *federation.versions[0].lock().unwrap() = Ok("v".repeat(5000));
     let offer = federation.offer();
     let sent = federation.give(0, offer);
     let [FromNode::JobReply(reply)] = &sent[..] else { panic!("{sent:?}") };
-    assert_eq!((&reply.answer, &reply.source), (&JobAnswer::Accepted, &None));
+    assert_eq!((&reply.answer, &reply.source), (&JobDecision::Accepted, &None));
     assert!(federation.notes.iter().any(|note| note.contains("without a source statement")));
     assert!(federation.engines[0].job().is_some());
 }

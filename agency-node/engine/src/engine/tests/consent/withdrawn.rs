@@ -1,6 +1,6 @@
 //! A dataset that is withdrawn: jobs in progress end before they charge again, and no other begins.
 
-use tributary_wire::session::{FromNode, JobAnswer, RefusalCode};
+use tributary_wire::session::{FromNode, JobDecision, RefusalCode};
 
 use super::{Scene, charges, code, only_answer, up_to_the_charge};
 use crate::budget_ledger::BudgetLedger;
@@ -50,8 +50,8 @@ fn a_job_that_cannot_be_resumed_ends_with_its_dataset() {
     let mut federation = Federation::new(JOB).accepted();
     federation.change_table(0, "age,y\n1,0\n");
     let stored = stored_jobs(&federation.persisted[0]).remove(0);
-    let book = BudgetLedger::replay(&federation.ledger_entries(0)).unwrap();
-    let mut engine = Engine::new(federation.setup(0), book);
+    let ledger = BudgetLedger::replay(&federation.ledger_entries(0)).unwrap();
+    let mut engine = Engine::new(federation.setup(0), ledger);
     engine.resume(&stored).unwrap_err();
     let ends = |engine: &mut Engine| {
         let outputs = engine.reconsider(&now());
@@ -64,11 +64,11 @@ fn a_job_that_cannot_be_resumed_ends_with_its_dataset() {
 }
 
 #[test]
-fn jobs_that_train_and_questions_end_also_after_a_restart() {
+fn withdrawal_ends_resumed_training_jobs_and_queries() {
     let mut federation = Federation::new(JOB).accepted();
     federation.restart(0);
     federation.change(ask);
-    assert_eq!(federation.answer(0), JobAnswer::Accepted);
+    assert_eq!(federation.answer(0), JobDecision::Accepted);
     withdraw(&mut federation.engines[0]);
     let FromNode::Hello(hello) = federation.engines[0].hello("test") else { panic!("no hello") };
     assert_eq!(hello.datasets, [], "it is not on offer");

@@ -3,7 +3,7 @@
 mod simulation;
 
 use tributary_job::Job;
-use tributary_wire::session::{FromNode, JobAnswer, RefusalCode, ToNode};
+use tributary_wire::session::{FromNode, JobDecision, RefusalCode, ToNode};
 
 use super::consent::{Scene, code};
 use super::loading;
@@ -22,9 +22,9 @@ const BUSY: Option<RefusalCode> = Some(RefusalCode::Busy);
 fn limit_for(job: &Job, count: usize) -> BudgetLimit {
     let cost = job_cost(job).unwrap().unwrap();
     let holds = |limit: &BudgetLimit| {
-        let (mut book, at, key) = (BudgetLedger::replay(&[]).unwrap(), now().0, identity(1));
-        book.register("d", *limit, &at, &key).unwrap();
-        (0..count).all(|job| book.reserve("d", &job.to_string(), &cost, &at, &key).is_ok())
+        let (mut ledger, at, key) = (BudgetLedger::replay(&[]).unwrap(), now().0, identity(1));
+        ledger.register("d", *limit, &at, &key).unwrap();
+        (0..count).all(|job| ledger.reserve("d", &job.to_string(), &cost, &at, &key).is_ok())
     };
     let limits = (1..70).filter_map(|step| BudgetLimit::new(f64::from(step) * 0.3, 1e-6));
     limits.into_iter().find(holds).unwrap()
@@ -32,10 +32,10 @@ fn limit_for(job: &Job, count: usize) -> BudgetLimit {
 
 /// Gives an agency a new budget ledger with this limit, and this policy.
 fn renew(federation: &mut Federation, agency: usize, limit: BudgetLimit, policy: Policy) {
-    let mut book = BudgetLedger::replay(&[]).unwrap();
-    let entry = book.register("d", limit, &now().0, &identity(agency as u8 + 1)).unwrap();
+    let mut ledger = BudgetLedger::replay(&[]).unwrap();
+    let entry = ledger.register("d", limit, &now().0, &identity(agency as u8 + 1)).unwrap();
     federation.persisted[agency] = vec![StateChange::Ledger(entry)];
-    federation.engines[agency] = Engine::new(federation.setup(agency), book);
+    federation.engines[agency] = Engine::new(federation.setup(agency), ledger);
     federation.engines[agency].set_policy(policy);
 }
 
@@ -73,7 +73,7 @@ fn answers(jobs: &[Job], sent: Vec<FromNode>) -> Answers {
     let answer = |frame| {
         let FromNode::JobReply(reply) = frame else { panic!("an answer expected: {frame:?}") };
         let index = jobs.iter().position(|job| job.hash().0 == reply.job).unwrap();
-        (index, (reply.answer != JobAnswer::Accepted).then(|| code(&reply.answer)))
+        (index, (reply.answer != JobDecision::Accepted).then(|| code(&reply.answer)))
     };
     sent.into_iter().map(answer).collect()
 }
@@ -110,7 +110,7 @@ fn nothing_gives_way_without_ranks_or_after_the_first_key_agreement() {
     let start = federation.epoch_start(1);
     assert_eq!(federation.tell(0, &start).len(), 1);
     assert_eq!(offer(&mut federation, &jobs, 0, true), [(0, BUSY)]);
-    // Else the aggregator could have the same epoch answered twice.
+    // This must survive a restart, or the aggregator could get two answers for the same key epoch.
     federation.restart(0);
     offer(&mut federation, &jobs, 1, true);
     assert_eq!(offer(&mut federation, &jobs, 0, true), [(0, BUSY)]);
@@ -132,7 +132,7 @@ fn the_younger_job_gives_way_only_when_the_older_one_is_approved() {
 }
 
 #[test]
-fn the_oldest_offers_wait_and_the_others_hear_that_they_are_to_be_repeated() {
+fn oldest_offers_stay_pending_and_the_rest_get_busy() {
     let (mut federation, jobs) = competing(1);
     federation.engines[0].set_policy(policy());
     federation.engines[0].suspend("no policy at x");
@@ -143,7 +143,7 @@ fn the_oldest_offers_wait_and_the_others_hear_that_they_are_to_be_repeated() {
 
 #[test]
 fn an_approved_job_keeps_loading_its_model_while_an_older_one_waits_for_approval() {
-    let (federation, finish_loading, _) = loading::slow();
+    let (federation, finish_loading, _) = loading::with_slow_loading();
     let mut scene = Scene { federation, ..Scene::new() };
     let jobs = jobs(&mut scene.federation, 2);
     let policy = Policy { max_training_jobs: 1, ..scene.policy() };
@@ -153,13 +153,13 @@ fn an_approved_job_keeps_loading_its_model_while_an_older_one_waits_for_approval
     assert_eq!(offer(federation, &jobs, 0, true), [(0, Some(RefusalCode::NotApproved))]);
     assert_eq!(offer(federation, &jobs, 1, true), []);
     finish_loading.send(()).unwrap();
-    loading::wait(federation);
+    loading::wait_for_trainer(federation);
     assert_eq!(answers(&jobs, federation.reconsider(0)), [(1, None)]);
 }
 
 /// With `busy`, it would keep its reservations at other nodes, where the younger job waits for it.
 #[test]
-fn an_older_job_that_would_not_fit_alone_is_refused_as_if_the_younger_one_were_not_there() {
+fn job_over_budget_is_refused_regardless_of_younger_jobs() {
     let refusals = [false, true].map(|has_younger| {
         let (mut federation, mut jobs) = competing(1);
         federation.change(|manifest| manifest.spec.training.rounds = 60);
@@ -177,10 +177,10 @@ fn a_reservation_that_has_paid_for_an_attempt_is_never_released() {
     let mut federation = Federation::new(JOB).accepted();
     let (job, facts) = (federation.job.hash().to_string(), federation.agree(1));
     federation.attempt(0, &facts, tributary_secagg::NodeSet::full(5));
-    let mut book = BudgetLedger::replay(&federation.ledger_entries(0)).unwrap();
-    assert!(!book.is_unused(&job));
+    let mut ledger = BudgetLedger::replay(&federation.ledger_entries(0)).unwrap();
+    assert!(!ledger.is_unused(&job));
     assert_eq!(
-        book.release_reservation(&job, &now().0, &identity(1)),
+        ledger.release_reservation(&job, &now().0, &identity(1)),
         Err(BudgetError::InUse(job))
     );
 }

@@ -40,7 +40,7 @@ enum Outcome {
 }
 
 /// A job with its coordinator at the aggregator.
-struct Driven {
+struct SimulatedJob {
     coordinator: Coordinator,
     bridge: Bridge,
     snapshot: Option<Snapshot>,
@@ -61,7 +61,7 @@ struct World {
     federation: Federation,
     agencies: Vec<Agency>,
     /// The oldest first.
-    jobs: Vec<Driven>,
+    jobs: Vec<SimulatedJob>,
     /// Agency and job of the approvals that are still to come.
     approvals: Vec<(usize, usize)>,
     now: Now,
@@ -98,10 +98,10 @@ impl World {
         for agency in 0..AGENCIES {
             let is_old = world.below(AGENCIES) < old_nodes;
             // The aggregator never offers a node more jobs than it takes, unless the policy was changed since.
-            let places = if is_old { JOBS } else { 1 + world.below(JOBS) };
+            let slots = if is_old { JOBS } else { 1 + world.below(JOBS) };
             let stewards = [("jane".to_owned(), vec!["d".to_owned()])].into();
             let approval = Rules { stewards, ..Rules::default() };
-            let policy = Policy { max_training_jobs: places as u32, approval, ..policy() };
+            let policy = Policy { max_training_jobs: slots as u32, approval, ..policy() };
             let limit = prepared.limits[world.below(JOBS).min(world.below(JOBS))];
             renew(&mut world.federation, agency, limit, policy.clone());
             let stewards = [("jane".to_owned(), identity(50).verifying_key())].into();
@@ -113,7 +113,7 @@ impl World {
             let (coordinator, effects) =
                 Coordinator::begin(job.clone(), None, world.setup(), world.now).unwrap();
             let bridge = Bridge::new(job, &world.federation.aggregator);
-            world.jobs.push(Driven { coordinator, bridge, snapshot: None, outcome: None });
+            world.jobs.push(SimulatedJob { coordinator, bridge, snapshot: None, outcome: None });
             world.carry_out(index, effects);
         }
         (0..AGENCIES).for_each(|agency| world.connect(agency));
@@ -164,9 +164,9 @@ impl World {
         }
     }
 
-    /// Tells a job of an agency's session, which makes it offer itself.
+    /// Notifies a job's coordinator that an agency has connected, which triggers an offer.
     fn offer(&mut self, job: usize, agency: usize) {
-        let Driven { coordinator, bridge, .. } = &mut self.jobs[job];
+        let SimulatedJob { coordinator, bridge, .. } = &mut self.jobs[job];
         let is_old = self.agencies[agency].is_old;
         bridge.set_rank(coordinator.offer_rank(rank(0, job as i64)).filter(|_| !is_old));
         let resume = bridge.resume(self.agencies[agency].hello.as_ref().unwrap());
@@ -181,8 +181,9 @@ impl World {
         engine.set_consent(own.consent.clone());
         let FromNode::Hello(hello) = engine.hello("test") else { panic!("no hello") };
         (own.hello, own.to_node, own.from_node) = (Some(hello), VecDeque::new(), VecDeque::new());
-        for over in self.jobs.iter().filter(|job| job.outcome.is_some()) {
-            let (job, outcome, text) = (over.bridge.job(), JobOutcome::Stopped, Text::clipped(""));
+        for ended_job in self.jobs.iter().filter(|job| job.outcome.is_some()) {
+            let (job, outcome, text) =
+                (ended_job.bridge.job(), JobOutcome::Stopped, Text::clipped(""));
             own.to_node.push_back(ToNode::JobEnd(JobEnd { job, outcome, text, certificate: None }));
         }
         let first = self.below(JOBS);
@@ -191,7 +192,7 @@ impl World {
 
     fn restart_aggregator(&mut self) {
         for job in self.open_jobs() {
-            let Driven { coordinator, snapshot, .. } = &self.jobs[job];
+            let SimulatedJob { coordinator, snapshot, .. } = &self.jobs[job];
             let (planned, snapshot) = (coordinator.job().clone(), snapshot.as_ref().unwrap());
             let restored =
                 Coordinator::restore(planned, None, self.setup(), self.now, snapshot, None);
@@ -287,8 +288,8 @@ impl World {
         }
         for agency in 0..AGENCIES {
             // Replaying checks every reservation and charge against the limit.
-            let book = BudgetLedger::replay(&self.federation.ledger_entries(agency)).unwrap();
-            let is_free = book.account("d").unwrap().open.is_empty();
+            let ledger = BudgetLedger::replay(&self.federation.ledger_entries(agency)).unwrap();
+            let is_free = ledger.account("d").unwrap().open.is_empty();
             assert!(is_free || !self.open_jobs().is_empty(), "a reservation is left");
         }
         self.jobs.into_iter().map(|job| job.outcome).collect()

@@ -53,8 +53,8 @@ fn as_json(ledger: &BudgetLedger, head: &str) -> anyhow::Result<serde_json::Valu
         for (name, status) in map.iter_mut() {
             status["account"] = ledger.account_name(name).unwrap_or(name).into();
         }
-        let about = serde_json::json!({ "entries": ledger.head().length, "head": head });
-        map.insert("_book".to_owned(), about);
+        let ledger_info = serde_json::json!({ "entries": ledger.head().length, "head": head });
+        map.insert("_book".to_owned(), ledger_info);
     }
     Ok(all)
 }
@@ -128,23 +128,27 @@ pub(crate) async fn absorb(dir: &DataDir, file: &Path, key: Option<&str>) -> any
             file.display()
         )
     })?;
-    let (mut ledger, counted) = (BudgetLedger::replay(&own)?, parse_entries(&lines)?);
-    let entries = ledger.absorb(&own, &counted, &timestamp(), &identity)?;
+    let (mut ledger, other_entries) = (BudgetLedger::replay(&own)?, parse_entries(&lines)?);
+    let entries = ledger.absorb(&own, &other_entries, &timestamp(), &identity)?;
     storage.append_all(&entries).await?;
     match entries.len() {
         0 => println!("all of its charges are already counted here"),
         _ => print_accounts(&ledger),
     }
-    resolve_halt(&storage, file, &counted).await
+    resolve_halt(&storage, file, &other_entries).await
 }
 
 /// Lets a halted node connect again, if the absorbed ledger is the one that caused the halt.
-async fn resolve_halt(storage: &Storage, file: &Path, counted: &[Entry]) -> anyhow::Result<()> {
+async fn resolve_halt(
+    storage: &Storage,
+    file: &Path,
+    other_entries: &[Entry],
+) -> anyhow::Result<()> {
     let halt = storage.halt().await?.filter(|halt| halt.why.is_some());
     // This also applies if the other ledger has not caused a halt yet.
-    let is_settled = halt::resolve(storage, Some(counted)).await?;
+    let is_resolved = halt::resolve(storage, Some(other_entries)).await?;
     let Some(halt) = halt else { return Ok(()) };
-    if is_settled {
+    if is_resolved {
         println!("the node may connect again");
         return Ok(());
     }
@@ -153,7 +157,7 @@ async fn resolve_halt(storage: &Storage, file: &Path, counted: &[Entry]) -> anyh
          {} has {} or is a different ledger. Export it again from the newest copy",
         halt.entries.unwrap_or_default(),
         file.display(),
-        counted.len()
+        other_entries.len()
     );
     Ok(())
 }

@@ -12,29 +12,32 @@ const AT: &str = "2026-01-01T00:00:00Z";
 /// Writes a budget ledger with `charges` charges and returns its lines.
 async fn with_charges(dir: &DataDir, charges: u32) -> Vec<String> {
     let (storage, identity) = (dir.storage().await.unwrap(), dir.identity().unwrap());
-    let mut book = BudgetLedger::replay(&[]).unwrap();
+    let mut ledger = BudgetLedger::replay(&[]).unwrap();
     let limit = BudgetLimit::new(8.0, 1e-6).unwrap();
-    storage.append_ledger_entry(&book.register("d", limit, AT, &identity).unwrap()).await.unwrap();
+    storage
+        .append_ledger_entry(&ledger.register("d", limit, AT, &identity).unwrap())
+        .await
+        .unwrap();
     let cost = cost(&[(Operation::Training, 20.0, charges)]);
-    let granted = book.reserve("d", "j", &cost, AT, &identity).unwrap().unwrap();
+    let granted = ledger.reserve("d", "j", &cost, AT, &identity).unwrap().unwrap();
     storage.append_ledger_entry(&granted).await.unwrap();
     let curve = &cost.releases[&Operation::Training].curve;
     for round in 0..charges {
-        let entry = book.charge("d", charge("j", round), Some(curve), AT, &identity).unwrap();
+        let entry = ledger.charge("d", charge("j", round), Some(curve), AT, &identity).unwrap();
         storage.append_ledger_entry(&entry).await.unwrap();
     }
     storage.ledger_lines().await.unwrap()
 }
 
 /// Truncates the ledger, as restoring an older database would.
-async fn cut(dir: &DataDir, keep: usize) {
+async fn truncate_ledger(dir: &DataDir, retain: usize) {
     let storage = dir.storage_unchecked().await.unwrap();
     storage.close().await;
     let file = dir.path().join(crate::state::storage::FILE);
     let options = sqlx::sqlite::SqliteConnectOptions::new().filename(&file);
     let pool = sqlx::SqlitePool::connect_with(options).await.unwrap();
     sqlx::query("DELETE FROM book WHERE sequence >= ?")
-        .bind(i64::try_from(keep).unwrap())
+        .bind(i64::try_from(retain).unwrap())
         .execute(&pool)
         .await
         .unwrap();
@@ -42,58 +45,58 @@ async fn cut(dir: &DataDir, keep: usize) {
 }
 
 #[tokio::test]
-async fn an_older_database_is_refused_and_brought_forward_from_an_export() {
+async fn rolled_back_database_is_refused_and_recovered_from_an_export() {
     let (root, dir) = enrolled_data_dir();
     let lines = with_charges(&dir, 3).await;
-    let spent = |book: &[Entry]| BudgetLedger::replay(book).unwrap().status("d").unwrap().spent;
+    let spent = |ledger: &[Entry]| BudgetLedger::replay(ledger).unwrap().status("d").unwrap().spent;
     let before = spent(&dir.storage().await.unwrap().ledger_entries().await.unwrap());
-    cut(&dir, 3).await;
+    truncate_ledger(&dir, 3).await;
     let refused = format!("{:#}", dir.storage().await.unwrap_err());
     assert!(refused.contains("has 3 entries"), "{refused}");
     assert!(refused.contains("says that it had 5"), "{refused}");
     verify(&dir, None, None).await.unwrap_err();
     show(&dir, true).await.unwrap();
     let file = root.path().join("book.jsonl");
-    let keep = |lines: &[String]| std::fs::write(&file, lines.join("\n")).unwrap();
-    // An export that is itself too old does not help, and one of another agency even less.
-    keep(&lines[..4]);
+    let retain = |lines: &[String]| std::fs::write(&file, lines.join("\n")).unwrap();
+    // An outdated export is rejected, and so is another agency's.
+    retain(&lines[..4]);
     let old = recover_from(&dir, &file).await.unwrap_err().to_string();
     assert!(old.contains("a newer export is needed"), "{old}");
     let (_other_root, other) = enrolled_data_dir();
-    keep(&with_charges(&other, 4).await);
+    retain(&with_charges(&other, 4).await);
     recover_from(&dir, &file).await.unwrap_err();
-    keep(&lines);
+    retain(&lines);
     recover_from(&dir, &file).await.unwrap();
     let storage = dir.storage().await.unwrap();
     assert_eq!(spent(&storage.ledger_entries().await.unwrap()), before);
     let head = head_after(storage.ledger_entries().await.unwrap().last().unwrap());
     verify(&dir, Some(&file), Some(&head_text(&head))).await.unwrap();
-    keep(&[lines.clone(), lines[..1].to_vec()].concat());
+    retain(&[lines.clone(), lines[..1].to_vec()].concat());
     verify(&dir, Some(&file), None).await.unwrap_err();
     verify(&dir, None, Some(&format!("5:{}", "0".repeat(64)))).await.unwrap_err();
 }
 
 #[tokio::test]
-async fn what_is_lost_for_good_counts_as_spent() {
+async fn write_off_counts_the_whole_budget_as_spent() {
     let (_root, dir) = enrolled_data_dir();
     with_charges(&dir, 2).await;
     write_off(&dir).await.unwrap_err();
-    cut(&dir, 2).await;
+    truncate_ledger(&dir, 2).await;
     write_off(&dir).await.unwrap();
     let storage = dir.storage().await.unwrap();
-    let mut book = BudgetLedger::replay(&storage.ledger_entries().await.unwrap()).unwrap();
-    let status = book.status("d").unwrap();
+    let mut ledger = BudgetLedger::replay(&storage.ledger_entries().await.unwrap()).unwrap();
+    let status = ledger.status("d").unwrap();
     assert!(status.written_off && status.left == 0.0 && status.share == 1.0, "{status:?}");
     let identity = dir.identity().unwrap();
     let small = cost(&[(Operation::Evaluation, 1000.0, 1)]);
-    book.reserve("d", "k", &small, AT, &identity).unwrap_err();
+    ledger.reserve("d", "k", &small, AT, &identity).unwrap_err();
     let curve = small.releases[&Operation::Evaluation].curve.clone();
-    book.charge("d", charge("j", 7), Some(&curve), AT, &identity).unwrap_err();
+    ledger.charge("d", charge("j", 7), Some(&curve), AT, &identity).unwrap_err();
     verify(&dir, None, None).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_lost_head_file_is_accepted_only_for_the_head_that_was_kept() {
+async fn accept_head_needs_a_missing_head_file_and_the_matching_head() {
     let (_root, dir) = enrolled_data_dir();
     with_charges(&dir, 2).await;
     let storage = dir.storage().await.unwrap();

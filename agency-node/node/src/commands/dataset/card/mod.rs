@@ -17,7 +17,7 @@ use tributary_process::{eprintln_hint, println_hint};
 use tributary_settings::Mistake;
 use tributary_settings::nearest::nearest;
 
-pub(crate) use self::skeleton::key;
+pub(crate) use self::skeleton::toml_key;
 use crate::budget_ledger::BudgetLedger;
 use crate::commands::support::context::{self, command_event};
 use crate::data_dir::DataDir;
@@ -68,16 +68,16 @@ pub(super) async fn run_card_action(
     if action.withdraw {
         let now = context::now(&storage).await?;
         println!("{}", withdraw_card(&storage, name, &now).await?);
-        warn_of_shown(text, None);
+        warn_of_unhidden_columns(text, None);
         return Ok(());
     }
     let card = DatasetCard::from_canonical(text)?;
     let (version, date) = (card.facts.version, &card.facts.date);
-    let about = format!("{name}: card {version} of {date}, {}", short_hash(text));
+    let heading = format!("{name}: card {version} of {date}, {}", short_hash(text));
     if action.show {
-        print!("# {about}\n{}", card.to_toml()?)
+        print!("# {heading}\n{}", card.to_toml()?)
     } else {
-        println!("{about}: {}", card.title)
+        println!("{heading}: {}", card.title)
     }
     Ok(())
 }
@@ -99,7 +99,7 @@ pub(crate) async fn publish(
     warnings.iter().for_each(|warning| eprintln_hint!("warning: {warning}"));
     let before = storage.cards().await?.remove(name).unwrap_or_default();
     println!("{}", publish_card(storage, &card, &now).await?);
-    warn_of_shown(&before, Some(&card));
+    warn_of_unhidden_columns(&before, Some(&card));
     let by_studies = study_exposure_warning(storage, &before, &card).await?;
     by_studies.iter().for_each(|warning| eprintln_hint!("warning: {warning}"));
     println!("The aggregator gets it from the running daemon and shows it to its users");
@@ -131,12 +131,12 @@ pub(crate) async fn card_facts(
         !storage.withdrawn().await?.contains_key(name),
         "{name} is withdrawn, and nobody would see its card"
     );
-    let book = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+    let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
     Ok(RegistrationFacts {
         agency: dir.config()?.agency,
         dataset: name.clone(),
         records: row.declared_records,
-        unit: book.status(name).context("the dataset has no budget")?.unit.to_string(),
+        unit: ledger.status(name).context("the dataset has no budget")?.unit.to_string(),
         version: storage.newest_card(name).await?.saturating_add(1),
         date: now.0.chars().take("YYYY-MM-DD".len()).collect(),
     })
@@ -181,11 +181,11 @@ pub(crate) async fn withdraw_card(
 /// Returns a card template for a table.
 pub(crate) fn card_template(row: &DatasetRow) -> anyhow::Result<String> {
     let columns = records(row)?.columns().with_context(|| row.path.clone())?;
-    Ok(skeleton::form(columns.as_deref()))
+    Ok(skeleton::template_toml(columns.as_deref()))
 }
 
 /// Warns about columns that the previous card (canonical text) hid and that jobs may now read.
-fn warn_of_shown(before: &str, now: Option<&DatasetCard>) {
+fn warn_of_unhidden_columns(before: &str, now: Option<&DatasetCard>) {
     let shown = unhidden_columns(before, now);
     if !shown.is_empty() {
         eprintln!(
@@ -260,8 +260,9 @@ fn check_against_table(card: &DatasetCard, records: &Records) -> anyhow::Result<
     let empty = |name: &String| {
         content.iter().any(|(other, content)| *other == name && !content.has_values)
     };
-    let gone = card.columns.keys().filter(|name| !has(name) || (known.is_none() && empty(name)));
-    let mistakes: Vec<Mistake> = gone.map(|name| missing_column(name, known.as_deref())).collect();
+    let missing = card.columns.keys().filter(|name| !has(name) || (known.is_none() && empty(name)));
+    let mistakes: Vec<Mistake> =
+        missing.map(|name| missing_column(name, known.as_deref())).collect();
     if !mistakes.is_empty() {
         return Err(CardError::from_card_mistakes(mistakes).into());
     }
@@ -272,10 +273,12 @@ fn check_against_table(card: &DatasetCard, records: &Records) -> anyhow::Result<
         );
         let number = card.columns.get(name).and_then(|column| column.number.as_ref());
         let Some((number, (smallest, largest))) = number.zip(content.range) else { continue };
-        for (bound, typed, real) in [("min", number.min, smallest), ("max", number.max, largest)] {
-            if typed == real {
+        for (bound, card_bound, extreme) in
+            [("min", number.min, smallest), ("max", number.max, largest)]
+        {
+            if card_bound == extreme {
                 warnings.push(format!(
-                    "columns.{name}.number: {bound} = {typed} is also an extreme of your records. If it was \
+                    "columns.{name}.number: {bound} = {card_bound} is also an extreme of your records. If it was \
                      taken from there, others now learn it: publish a bound that is public knowledge \
                      instead"
                 ));
@@ -301,7 +304,7 @@ fn unparsed_cells_warning(
         format!(
             "columns.{name}.{what}: of {cells} cells {read} are read as a {what}, and all others count as missing. \
              Specify their format, as in {remedy} under [written.{}] of the mapping",
-            key(name)
+            toml_key(name)
         )
     })
 }
@@ -316,13 +319,15 @@ pub(super) fn exposure_warnings(
     let known = records.columns()?;
     let hidden = card.columns.iter().filter(|(_, column)| column.hidden);
     let hidden: BTreeSet<String> = hidden.map(|(name, _)| column_key(name)).collect();
-    let made_of = |(name, column): (&String, &ColumnCard)| {
+    let exposed_sources = |(name, column): (&String, &ColumnCard)| {
         let mut inputs = records.source_columns(name);
         inputs.retain(|input| !hidden.contains(&column_key(input)));
         (column.hidden && !inputs.is_empty()).then(|| (name.clone(), inputs))
     };
-    let mut made_of: Vec<(String, Vec<String>)> = card.columns.iter().filter_map(made_of).collect();
-    let inputs: BTreeSet<String> = made_of.iter().flat_map(|(_, inputs)| inputs).cloned().collect();
+    let mut exposed_sources: Vec<(String, Vec<String>)> =
+        card.columns.iter().filter_map(exposed_sources).collect();
+    let inputs: BTreeSet<String> =
+        exposed_sources.iter().flat_map(|(_, inputs)| inputs).cloned().collect();
     let inputs: Vec<String> = inputs.into_iter().collect();
     let present: BTreeSet<String> = match known {
         Some(known) => known.iter().map(|name| column_key(name)).collect(),
@@ -335,8 +340,10 @@ pub(super) fn exposure_warnings(
                 .collect()
         }
     };
-    made_of.iter_mut().for_each(|(_, all)| all.retain(|one| present.contains(&column_key(one))));
-    made_of.retain(|(_, inputs)| !inputs.is_empty());
+    exposed_sources
+        .iter_mut()
+        .for_each(|(_, all)| all.retain(|one| present.contains(&column_key(one))));
+    exposed_sources.retain(|(_, inputs)| !inputs.is_empty());
     let warning = |(name, inputs): (String, Vec<String>)| {
         format!(
             "columns.{name}: your mapping derives it from {}, which is not hidden: hide that, too, or write \
@@ -345,7 +352,7 @@ pub(super) fn exposure_warnings(
         )
     };
     let shown = card.columns.iter().filter(|(_, column)| !column.hidden);
-    let of_hidden = shown.filter_map(|(name, _)| {
+    let derived_from_hidden = shown.filter_map(|(name, _)| {
         let mut inputs = records.source_columns(name);
         inputs.retain(|input| {
             column_key(input) != column_key(name) && hidden.contains(&column_key(input))
@@ -357,13 +364,13 @@ pub(super) fn exposure_warnings(
             )
         })
     });
-    Ok(made_of.into_iter().map(warning).chain(of_hidden).collect())
+    Ok(exposed_sources.into_iter().map(warning).chain(derived_from_hidden).collect())
 }
 
 fn missing_column(name: &str, known: Option<&[String]>) -> Mistake {
     let nearest = nearest(name, known.unwrap_or_default().iter().map(String::as_str));
     let problem = match nearest {
-        Some(meant) => format!("the table has no such column; did you mean {meant:?}?"),
+        Some(suggestion) => format!("the table has no such column; did you mean {suggestion:?}?"),
         None => "the table has no such column".to_owned(),
     };
     Mistake { field: format!("columns.{name}"), problem }

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use tributary_job::catalogue::MAX_COLUMNS;
 use tributary_job::spec::is_printable;
 
-const FORM: &str = r#"title = ""
+const TEMPLATE: &str = r#"title = ""
 description = ""
 keywords = []
 # period = ["2013-01-01", "2013-12-31"]   # what the records are about; only the first day if records are still added
@@ -39,8 +39,8 @@ pub(super) fn introduction(name: &str) -> String {
 }
 
 /// Returns the template for a table with these columns, or without a header.
-pub(super) fn form(columns: Option<&[String]>) -> String {
-    let mut out = FORM.to_owned();
+pub(super) fn template_toml(columns: Option<&[String]>) -> String {
+    let mut out = TEMPLATE.to_owned();
     let Some(columns) = columns else {
         out.push_str("# The file has no header: write [columns.NAME] for each column\n");
         return out;
@@ -51,7 +51,7 @@ pub(super) fn form(columns: Option<&[String]>) -> String {
     let columns: Vec<&String> = columns.collect();
     for column in columns.iter().take(MAX_COLUMNS) {
         // Writing to a string does not fail.
-        let _ = writeln!(out, "[columns.{}]\nabout = \"\"", key(column));
+        let _ = writeln!(out, "[columns.{}]\nabout = \"\"", toml_key(column));
     }
     let more = columns.len().saturating_sub(MAX_COLUMNS);
     if more > 0 {
@@ -61,7 +61,7 @@ pub(super) fn form(columns: Option<&[String]>) -> String {
 }
 
 /// Formats a name as a TOML key.
-pub(crate) fn key(name: &str) -> String {
+pub(crate) fn toml_key(name: &str) -> String {
     let bare = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
     if !name.is_empty() && name.chars().all(bare) {
         name.to_owned()
@@ -78,9 +78,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_form_that_is_filled_in_is_a_card_with_every_column() {
+    fn filled_in_template_is_a_card_with_every_column() {
         let columns = ["age", "größe in \"cm\"", "a\\b", "age", "", "\u{1b}[2J"].map(str::to_owned);
-        let form = introduction("flights") + &form(Some(&columns));
+        let form = introduction("flights") + &template_toml(Some(&columns));
         let facts = || RegistrationFacts {
             agency: "nih".into(),
             dataset: "flights".into(),
@@ -106,18 +106,21 @@ mod tests {
     }
 
     #[test]
-    fn names_are_keys_of_toml() {
+    fn column_names_are_escaped_as_toml_keys() {
         let name = "weight\n(kg)";
-        assert_eq!((key("age"), key(name)), ("age".to_owned(), "\"weight\\n(kg)\"".to_owned()));
-        let read: toml::Table = toml::from_str(&format!("[written.{}]\n", key(name))).unwrap();
+        assert_eq!(
+            (toml_key("age"), toml_key(name)),
+            ("age".to_owned(), "\"weight\\n(kg)\"".to_owned())
+        );
+        let read: toml::Table = toml::from_str(&format!("[written.{}]\n", toml_key(name))).unwrap();
         assert!(read["written"].get(name).is_some());
     }
 
     #[test]
-    fn a_table_without_header_or_with_too_many_columns_has_a_form_too() {
-        assert!(form(None).contains("has no header"));
+    fn template_handles_no_header_and_too_many_columns() {
+        assert!(template_toml(None).contains("has no header"));
         let many: Vec<String> = (0..MAX_COLUMNS + 7).map(|i| format!("c{i}")).collect();
-        let form = form(Some(&many));
+        let form = template_toml(Some(&many));
         assert!(form.ends_with("# and 7 more, for which a card has no room\n"));
         assert_eq!(form.matches("[columns.c").count(), MAX_COLUMNS);
     }

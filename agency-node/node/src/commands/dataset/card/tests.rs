@@ -18,9 +18,9 @@ async fn registered(table: &str) -> (tempfile::TempDir, DataDir) {
     let path = root.path().join("t.csv");
     std::fs::write(&path, table).unwrap();
     let storage = dir.storage().await.unwrap();
-    let mut book = BudgetLedger::replay(&[]).unwrap();
+    let mut ledger = BudgetLedger::replay(&[]).unwrap();
     let limit = BudgetLimit::new(4.0, 1e-6).unwrap();
-    let entry = book.register("d", limit, &timestamp(), &dir.identity().unwrap()).unwrap();
+    let entry = ledger.register("d", limit, &timestamp(), &dir.identity().unwrap()).unwrap();
     let row = DatasetRow {
         name: "d".into(),
         path: path.to_str().unwrap().into(),
@@ -45,12 +45,12 @@ async fn published(dir: &DataDir) -> Option<DatasetCard> {
 }
 
 #[tokio::test]
-async fn a_card_gets_what_registration_says_and_a_number_of_its_own() {
+async fn card_gets_registration_facts_and_an_increasing_version() {
     let (root, dir) = registered("age,sex\n31,f\n").await;
     set(&root, &dir, CARD).await.unwrap();
     let facts = published(&dir).await.unwrap().facts;
-    let said = (facts.agency.as_str(), facts.dataset.as_str(), facts.unit.as_str());
-    assert_eq!((said, facts.records, facts.version), (("a", "d", "record"), 300, 1));
+    let actual = (facts.agency.as_str(), facts.dataset.as_str(), facts.unit.as_str());
+    assert_eq!((actual, facts.records, facts.version), (("a", "d", "record"), 300, 1));
     set(&root, &dir, &format!("{CARD}[columns.age]\nabout = \"Years\"\n")).await.unwrap();
     assert_eq!(published(&dir).await.unwrap().facts.version, 2);
     for show in [false, true] {
@@ -90,7 +90,7 @@ async fn a_card_that_does_not_fit_the_table_changes_nothing() {
 }
 
 #[tokio::test]
-async fn columns_that_nothing_hides_any_more_are_named() {
+async fn newly_unhidden_columns_are_listed() {
     let (root, dir) = registered("age,sex\n31,f\n").await;
     let both = format!("{CARD}[columns.age]\nhidden = true\n[columns.sex]\nhidden = true\n");
     set(&root, &dir, &both).await.unwrap();
@@ -105,7 +105,7 @@ async fn columns_that_nothing_hides_any_more_are_named() {
 }
 
 #[test]
-fn a_hidden_column_that_jobs_can_read_by_its_name_in_the_file_is_named() {
+fn hidden_column_with_a_readable_source_gives_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     let rule = "[columns.pay]\nfrom = \"salary\"\n";
     let hides = "[columns.pay]\nhidden = true\n";
@@ -127,39 +127,39 @@ fn a_hidden_column_that_jobs_can_read_by_its_name_in_the_file_is_named() {
             let kind = crate::datasets::records::Kind::File;
             let records = Records::new(path, kind, Some(&mapping)).unwrap();
             let text = format!("{CARD}{columns}");
-            let card = DatasetCard::from_toml(&text, facts_of_a()).unwrap();
-            let said = exposure_warnings(&card, &records).unwrap();
-            let is_warned = said.iter().any(|line| line.contains("derives it from salary"));
-            assert_eq!(is_warned, warned, "{file}: {said:?}");
+            let card = DatasetCard::from_toml(&text, sample_facts()).unwrap();
+            let actual = exposure_warnings(&card, &records).unwrap();
+            let is_warned = actual.iter().any(|line| line.contains("derives it from salary"));
+            assert_eq!(is_warned, warned, "{file}: {actual:?}");
         }
     }
 }
 
 /// A column that the card shows is readable even if its source is hidden.
 #[test]
-fn a_shown_column_that_the_mapping_makes_of_a_hidden_one_is_named() {
+fn column_derived_from_a_hidden_one_gives_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("t.csv");
     std::fs::write(&path, "salary,rent\n50000,900\n").unwrap();
-    let of = |mapping: &str, columns: &str| {
+    let warnings_for = |mapping: &str, columns: &str| {
         let kind = crate::datasets::records::Kind::File;
         let records = Records::new(path.clone(), kind, Some(mapping)).unwrap();
-        let card = DatasetCard::from_toml(&format!("{CARD}{columns}"), facts_of_a()).unwrap();
+        let card = DatasetCard::from_toml(&format!("{CARD}{columns}"), sample_facts()).unwrap();
         exposure_warnings(&card, &records).unwrap().join("; ")
     };
     let (rule, hides) =
         ("[columns.pay]\nexpr = \"salary / 12\"\n", "[columns.salary]\nhidden = true\n");
-    let said = of(rule, &format!("{hides}[columns.pay]\n"));
+    let actual = warnings_for(rule, &format!("{hides}[columns.pay]\n"));
     assert!(
-        said.contains("columns.pay: your mapping derives it from salary, which the card hides")
+        actual.contains("columns.pay: your mapping derives it from salary, which the card hides")
     );
-    assert_eq!(of(rule, hides), "", "then it is hidden, too");
-    assert!(of("[columns.salary]\nfrom = \"rent\"\n", hides).contains("from rent"));
+    assert_eq!(warnings_for(rule, hides), "", "then it is hidden, too");
+    assert!(warnings_for("[columns.salary]\nfrom = \"rent\"\n", hides).contains("from rent"));
 }
 
 /// An earlier approval covers the new columns.
 #[tokio::test]
-async fn columns_that_approved_studies_get_by_a_new_card_are_named() {
+async fn exposing_new_columns_to_approved_studies_gives_a_warning() {
     let (_root, dir, _) = waiting().await;
     let context = CommandContext::from_dir(dir.clone()).await.unwrap();
     let jane = register(&context, "jane").await;
@@ -168,7 +168,7 @@ async fn columns_that_approved_studies_get_by_a_new_card_are_named() {
     let storage = dir.storage().await.unwrap();
     let card = |columns: &str| {
         let text = format!("{CARD}{columns}");
-        DatasetCard::from_toml(&text, RegistrationFacts { dataset: "d".into(), ..facts_of_a() })
+        DatasetCard::from_toml(&text, RegistrationFacts { dataset: "d".into(), ..sample_facts() })
             .unwrap()
     };
     let (before, after) = (card("[columns.x]\n"), card("[columns.x]\n[columns.y]\n"));
@@ -186,17 +186,17 @@ async fn columns_that_approved_studies_get_by_a_new_card_are_named() {
         };
         context.record(&event, Change::Decide { job: hash, decision: &decision }).await.unwrap();
     }
-    let said = study_exposure_warning(&storage, &before, &after).await.unwrap().unwrap();
+    let actual = study_exposure_warning(&storage, &before, &after).await.unwrap().unwrap();
     assert!(
-        said.contains("without further approval: y. ") && said.contains(&study[..12]),
-        "{said}"
+        actual.contains("without further approval: y. ") && actual.contains(&study[..12]),
+        "{actual}"
     );
-    assert!(!said.contains(&named[..12]), "{said}");
+    assert!(!actual.contains(&named[..12]), "{actual}");
     let same = after.to_canonical().unwrap();
     assert_eq!(study_exposure_warning(&storage, &same, &after).await.unwrap(), None);
 }
 
-fn facts_of_a() -> RegistrationFacts {
+fn sample_facts() -> RegistrationFacts {
     RegistrationFacts {
         agency: "a".into(),
         dataset: "d".into(),
@@ -208,13 +208,13 @@ fn facts_of_a() -> RegistrationFacts {
 }
 
 #[test]
-fn a_bound_that_stands_in_the_records_is_named() {
+fn card_bound_equal_to_an_extreme_gives_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     let warnings = |file: &str, table: &str, columns: &str| {
         let path = dir.path().join(file);
         std::fs::write(&path, table).unwrap();
         let records = Records::new(path, crate::datasets::records::Kind::File, None).unwrap();
-        let card = DatasetCard::from_toml(&format!("{CARD}{columns}"), facts_of_a()).unwrap();
+        let card = DatasetCard::from_toml(&format!("{CARD}{columns}"), sample_facts()).unwrap();
         check_against_table(&card, &records).map_err(|error| error.to_string())
     };
     let table = "age,sex\n31,f\n17,m\n90,f\n";

@@ -20,7 +20,7 @@ use crate::datasets::header;
 
 /// A study that was offered here.
 pub struct OfferedStudy {
-    /// Its hash, hex.
+    /// The study's hash, in hex.
     pub hash: String,
     /// When it was first offered, RFC 3339.
     pub first_seen: String,
@@ -34,11 +34,11 @@ impl OfferedStudy {
         self.with_case(context, |case| study_status(&context.policy.approval, consent, case))
     }
 
-    /// Calls `judges` with the study's current facts.
+    /// Calls `evaluate` with the study's current facts.
     fn with_case<T>(
         &self,
         context: &CommandContext,
-        judges: impl FnOnce(&StudyCase<'_>) -> T,
+        evaluate: impl FnOnce(&StudyCase<'_>) -> T,
     ) -> T {
         let dataset = &self.study.dataset;
         let version = || context.version(dataset);
@@ -51,7 +51,7 @@ impl OfferedStudy {
             dataset_version: &version,
             with_networks: false,
         };
-        judges(&case)
+        evaluate(&case)
     }
 
     /// Builds the study's brief for the data steward.
@@ -87,7 +87,7 @@ impl OfferedStudy {
         row.and_then(|row| header::column_problem(row, card)).into_iter().collect()
     }
 
-    fn short(&self) -> &str {
+    fn short_hash(&self) -> &str {
         self.hash.get(..12).unwrap_or(&self.hash)
     }
 
@@ -150,10 +150,10 @@ pub(crate) async fn find(
 /// Studies for the list: those that wait or are approved, or all.
 pub(super) async fn list(
     context: &CommandContext,
-    every: bool,
+    include_ended: bool,
 ) -> anyhow::Result<Vec<RequestStatus>> {
     let listed = load_all(context).await?.into_iter().map(|offered| offered.state(context));
-    Ok(listed.filter(|row| every || !["denied", "over"].contains(&row.state)).collect())
+    Ok(listed.filter(|row| include_ended || !["denied", "over"].contains(&row.state)).collect())
 }
 
 /// Explains a study.
@@ -209,7 +209,7 @@ pub(super) async fn draft_for_study(
     draft(context, steward, (hash, dataset), terms, Some(end)).await
 }
 
-/// Judges a signed approval of a study, and stores it if it holds.
+/// Validates a signed approval of a study, and stores it if it is valid.
 pub(super) async fn submit_for_study(
     context: &CommandContext,
     offered: &OfferedStudy,
@@ -220,8 +220,9 @@ pub(super) async fn submit_for_study(
     let (study, any_version) = (&offered.study, dataset_version == ANY_VERSION);
     let note = store(context, submission, true, |signed, consent| {
         let (policy, before) = (&context.policy.approval, &context.consent);
-        let holds = offered.with_case(context, |case| case.check_approval(policy, before, signed));
-        let holds = holds.map_err(|error| error.to_string());
+        let validity =
+            offered.with_case(context, |case| case.check_approval(policy, before, signed));
+        let validity = validity.map_err(|error| error.to_string());
         Ok(match offered.status(context, consent) {
             StudyStatus::Approved { grounds: ApprovalBasis::Study { .. }, .. } => Effect::Decisive,
             StudyStatus::Approved { grounds, .. } => {
@@ -231,30 +232,30 @@ pub(super) async fn submit_for_study(
                 bail!("{why}. No approval changes that, but another card does")
             }
             StudyStatus::Expired(why) => bail!("the {} is over: {why}", study.noun()),
-            StudyStatus::Pending(why) if holds.is_ok() => Effect::TooFew(why),
+            StudyStatus::Pending(why) if validity.is_ok() => Effect::TooFew(why),
             StudyStatus::Pending(why)
             | StudyStatus::Unreadable { why, .. }
-            | StudyStatus::Refused(why) => Effect::Void(holds.err().unwrap_or(why)),
+            | StudyStatus::Refused(why) => Effect::Void(validity.err().unwrap_or(why)),
         })
     });
     let note = note.await?;
     if let Some(project) = study.charter_project() {
-        let words = format!(
+        let receipt_text = format!(
             "{steward} approved the project {project} ({}) with {dataset} until {expires}: its jobs may spend epsilon {} together",
-            offered.short(),
+            offered.short_hash(),
             study.epsilon
         );
-        return Ok(ApprovalReceipt { summary: words, note });
+        return Ok(ApprovalReceipt { summary: receipt_text, note });
     }
-    let words = format!(
+    let receipt_text = format!(
         "{steward} approved the study {} ({}) on {dataset}, {} version, until {expires}: its jobs may spend epsilon {} together{}",
         study.title,
-        offered.short(),
+        offered.short_hash(),
         if any_version { "every" } else { "this" },
         study.epsilon,
         if own_networks { ", and use custom networks" } else { "" }
     );
-    Ok(ApprovalReceipt { summary: words, note })
+    Ok(ApprovalReceipt { summary: receipt_text, note })
 }
 
 #[cfg(test)]

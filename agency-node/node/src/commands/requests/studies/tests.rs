@@ -1,11 +1,11 @@
-//! Studies on real files: shown in plain words, listed beside jobs, and approved for no longer than they last.
+//! Tests, with real files, of showing, listing, approving and revoking studies.
 
 use time::Duration;
 
 use super::*;
 use crate::commands::requests::decide::record_refusal;
 use crate::commands::requests::request_status;
-use crate::commands::requests::tests::{context, days, render as said_of_job};
+use crate::commands::requests::tests::{context, days, render as render_job};
 use crate::consent::Decision;
 use crate::data_dir::DataDir;
 use crate::engine::StateChange;
@@ -19,7 +19,7 @@ fn render(brief: &StudyBrief) -> String {
     briefs::study_sections(brief).iter().map(ToString::to_string).collect()
 }
 
-async fn found(context: &CommandContext, hash: &str) -> OfferedStudy {
+async fn find_study(context: &CommandContext, hash: &str) -> OfferedStudy {
     find(context, &hash[..8]).await.unwrap().unwrap()
 }
 
@@ -28,14 +28,14 @@ fn thirty_days(any_version: bool) -> ApprovalTerms<'static> {
 }
 
 #[tokio::test]
-async fn a_study_is_approved_until_its_end_at_most_and_revoked() {
+async fn study_approval_expires_with_the_study_and_can_be_revoked() {
     let (_root, dir, _) = waiting().await;
     let before = context(&dir).await;
     let jane = register(&before, "jane").await;
     let soon = before.now.time().unwrap() + Duration::days(2);
     let hash = offer(&dir, |study| study.until = soon.date().to_string()).await;
     let before = context(&dir).await;
-    let study = found(&before, &hash).await;
+    let study = find_study(&before, &hash).await;
     assert_eq!(study.state(&before).state, "waits");
     approve(&before, &study, &jane, thirty_days(false)).await.unwrap();
     let after = context(&dir).await;
@@ -56,16 +56,16 @@ async fn a_study_is_approved_until_its_end_at_most_and_revoked() {
 }
 
 #[tokio::test]
-async fn networks_that_jobs_bring_are_covered_only_if_the_steward_says_so() {
+async fn approval_covers_custom_networks_only_on_request() {
     let (_root, dir, _) = waiting().await;
     let jane = register(&context(&dir).await, "jane").await;
     let hash = offer(&dir, |_| {}).await;
     for own_networks in [false, true] {
         let before = context(&dir).await;
-        let study = found(&before, &hash).await;
+        let study = find_study(&before, &hash).await;
         let terms = ApprovalTerms { own_networks, ..thirty_days(true) };
-        let said = approve(&before, &study, &jane, terms).await.unwrap().summary;
-        assert_eq!(said.contains("use custom networks"), own_networks, "{said}");
+        let summary = approve(&before, &study, &jane, terms).await.unwrap().summary;
+        assert_eq!(summary.contains("use custom networks"), own_networks, "{summary}");
         let after = context(&dir).await;
         let why = study.state(&after).why;
         assert_eq!(why.contains("including its jobs' custom networks"), own_networks, "{why}");
@@ -75,14 +75,14 @@ async fn networks_that_jobs_bring_are_covered_only_if_the_steward_says_so() {
 }
 
 #[tokio::test]
-async fn an_approval_that_would_not_hold_is_not_stored() {
+async fn invalid_study_approval_is_not_stored() {
     let (root, dir, _) = waiting().await;
     let jane = register(&context(&dir).await, "jane").await;
     let joe = register(&context(&dir).await, "joe").await;
     let hash = offer(&dir, |study| study.commercial = true).await;
     let refused = async |key: &StewardKey, terms: ApprovalTerms<'_>, words: &str| {
         let before = context(&dir).await;
-        let study = found(&before, &hash).await;
+        let study = find_study(&before, &hash).await;
         let error = approve(&before, &study, key, terms).await.unwrap_err().to_string();
         assert!(error.contains(words), "{error}");
         assert!(context(&dir).await.consent.decisions.is_empty(), "{words}");
@@ -106,17 +106,17 @@ async fn an_approval_that_would_not_hold_is_not_stored() {
     std::fs::remove_file(root.path().join("t.csv")).unwrap();
     refused(&jane, thirty_days(false), "t.csv").await;
     let before = context(&dir).await;
-    approve(&before, &found(&before, &hash).await, &jane, thirty_days(true)).await.unwrap();
+    approve(&before, &find_study(&before, &hash).await, &jane, thirty_days(true)).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_study_is_explained_in_plain_words_and_a_job_names_it() {
+async fn study_brief_is_complete_and_job_brief_names_the_study() {
     let (hash, _) = canonical(&study("Delays by hour of day"));
     let (_root, dir, job) = waiting_for(&format!("study = \"{hash}\"\n{JOB}")).await;
     let page = async |dir: &DataDir| {
         let context = context(dir).await;
         let request = context.request(&job).await.unwrap();
-        let brief = said_of_job(&context.brief(&context.parse_job(&request).unwrap()));
+        let brief = render_job(&context.brief(&context.parse_job(&request).unwrap()));
         (brief, request_status(&context, &request))
     };
     let (brief, state) = page(&dir).await;
@@ -129,7 +129,7 @@ async fn a_study_is_explained_in_plain_words_and_a_job_names_it() {
 
     dir.storage().await.unwrap().publish_card("d", 1, &card("")["d"]).await.unwrap();
     let context = context(&dir).await;
-    let study = found(&context, &hash).await;
+    let study = find_study(&context, &hash).await;
     let text = render(&study.brief(&context));
     for words in [
         "person                         researcher/ada",
@@ -154,7 +154,7 @@ async fn a_study_is_explained_in_plain_words_and_a_job_names_it() {
     let columns = "x = { about = \"a number\" }, y = { hidden = true }";
     dir.storage().await.unwrap().publish_card("d", 2, &card(columns)["d"]).await.unwrap();
     let after = self::context(&dir).await;
-    let text = render(&found(&after, &hash).await.brief(&after));
+    let text = render(&find_study(&after, &hash).await.brief(&after));
     let wanted = "  x, Y\n  ATTENTION: your card hides Y, which the study does not change\n";
     assert!(text.contains(wanted), "{text}");
     // An unknown hash is not an error, because it may belong to a job.
@@ -162,7 +162,7 @@ async fn a_study_is_explained_in_plain_words_and_a_job_names_it() {
 }
 
 #[tokio::test]
-async fn a_study_that_its_requester_has_closed_is_over_and_nobody_approves_it() {
+async fn closed_study_cannot_be_approved() {
     let (_root, dir, _) = waiting().await;
     let jane = register(&context(&dir).await, "jane").await;
     let hash = offer(&dir, |_| {}).await;
@@ -172,7 +172,7 @@ async fn a_study_that_its_requester_has_closed_is_over_and_nobody_approves_it() 
     let ended = StateChange::StudyEnded { study: hash.clone(), decision, forgotten: Vec::new() };
     context(&dir).await.storage.persist(&ended).await.unwrap();
     let after = context(&dir).await;
-    let study = found(&after, &hash).await;
+    let study = find_study(&after, &hash).await;
     let error = approve(&after, &study, &jane, thirty_days(true)).await.unwrap_err().to_string();
     assert!(error.contains("has closed it"), "{error}");
     assert_eq!(study.state(&after).state, "over");
@@ -180,7 +180,7 @@ async fn a_study_that_its_requester_has_closed_is_over_and_nobody_approves_it() 
 
 /// The daemon may be stopped while one steward refuses the study and another approves it again.
 #[tokio::test]
-async fn a_study_that_is_refused_ends_its_jobs_for_good() {
+async fn revoking_a_study_ends_its_jobs_permanently() {
     let (hash, _) = canonical(&study("Delays by hour of day"));
     let (_root, dir, job) = waiting_for(&format!("study = \"{hash}\"\n{JOB}")).await;
     offer(&dir, |_| {}).await;
@@ -189,10 +189,10 @@ async fn a_study_that_is_refused_ends_its_jobs_for_good() {
     let manifest = before.request(&job).await.unwrap().manifest;
     let accepted = StateChange::Accepted { entry: None, job: job.clone(), manifest };
     before.storage.persist(&accepted).await.unwrap();
-    approve(&before, &found(&before, &hash).await, &jane, thirty_days(true)).await.unwrap();
+    approve(&before, &find_study(&before, &hash).await, &jane, thirty_days(true)).await.unwrap();
     record_refusal(&context(&dir).await, &hash, "another purpose", true).await.unwrap();
     let after = context(&dir).await;
-    approve(&after, &found(&after, &hash).await, &jane, thirty_days(true)).await.unwrap();
+    approve(&after, &find_study(&after, &hash).await, &jane, thirty_days(true)).await.unwrap();
     let after = context(&dir).await;
     let RequestStatus { state, why, .. } =
         request_status(&after, &after.request(&job).await.unwrap());

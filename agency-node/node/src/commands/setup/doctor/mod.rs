@@ -76,9 +76,9 @@ pub(super) async fn examine(path: &Path, scope: Scope) -> Report {
     let node = Examination { dir: &dir, config: &config, policy: policy.as_ref().ok() };
     if let Err(error) = dir.identity() {
         let restore = node.command("backup restore BACKUP");
-        report.key_problem("signing-key", error, &dir.signing_key(), restore);
+        report.key_problem("signing-key", error, &dir.signing_key_file(), restore);
     } else if let Err(error) = node.check_state(&mut report).await {
-        // A backup may have an older budget book, so it is not advised for a disk that is full or read-only.
+        // A backup may have an older budget ledger, so it is not advised for a disk that is full or read-only.
         match crate::state::disk::problem(path) {
             Some(problem) => report.problem("disk", problem, format!("df -h {}", quoted(path))),
             None => report.problem("state", error, node.command("backup restore BACKUP")),
@@ -91,7 +91,7 @@ pub(super) async fn examine(path: &Path, scope: Scope) -> Report {
     report
 }
 
-/// A command of the node in this directory.
+/// Formats an `agency-node` command line for this data directory.
 fn command(data_dir: &Path, words: &str) -> String {
     format!("agency-node {words} --data-dir {}", quoted(data_dir))
 }
@@ -125,9 +125,9 @@ impl Examination<'_> {
             // `clock accept` would revive expired approvals if the clock is wrong now. The message says when to use it.
             report.problem("clock", problem, federation::SET_CLOCK);
         }
-        let (book, consent) =
+        let (ledger, consent) =
             (BudgetLedger::replay(&storage.ledger_entries().await?)?, storage.consent().await?);
-        self.check_datasets(report, &storage, &book, &consent).await?;
+        self.check_datasets(report, &storage, &ledger, &consent).await?;
         self.check_operations(report);
         self.check_federation(report, &consent).await;
         Ok(())
@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn a_clock_that_went_back_is_to_be_corrected_and_not_accepted() {
+    async fn fix_for_a_clock_rollback_is_ntp_not_clock_accept() {
         let (_root, dir) = crate::fixtures::enrolled_data_dir();
         dir.storage().await.unwrap().record_time("2999-01-01T00:00:00Z").await.unwrap();
         let report = examine(dir.path(), Scope::BeforeStart).await;

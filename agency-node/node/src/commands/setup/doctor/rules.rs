@@ -19,24 +19,24 @@ impl Examination<'_> {
         &self,
         report: &mut Report,
         storage: &Storage,
-        book: &BudgetLedger,
+        ledger: &BudgetLedger,
         consent: &Consent,
     ) -> anyhow::Result<()> {
         let (mut datasets, cards) =
-            (DatasetState::load_all(self.dir, storage, book).await?, storage.cards().await?);
+            (DatasetState::load_all(self.dir, storage, ledger).await?, storage.cards().await?);
         datasets.retain(DatasetState::is_offered);
         if datasets.is_empty() {
             let fix = self.command("dataset add NAME --path FILE");
             report.problem("dataset", "no dataset is available to jobs", fix);
         }
-        for DatasetState { row, problem, excess_rows: beyond, budget, .. } in &datasets {
+        for DatasetState { row, problem, excess_rows: excess_warning, budget, .. } in &datasets {
             let name = &row.name;
             if let Some(problem) = problem {
                 let fix = self.command(&format!("dataset map {name} --redetect"));
                 report.problem("table", format!("dataset {name}: {problem}"), fix).about(name);
             }
-            if let Some(beyond) = beyond {
-                report.note("declared-records", beyond).about(name);
+            if let Some(excess_warning) = excess_warning {
+                report.note("declared-records", excess_warning).about(name);
             }
             if let Some(budget) = budget {
                 self.check_budget(report, name, budget);

@@ -15,17 +15,18 @@ pub(super) fn without_terminator(query: &str) -> &str {
     query
 }
 
-/// One command without the `ORDER BY` at its end, unless that may decide which rows there are.
+/// Strips a query's trailing `ORDER BY`, unless `LIMIT`, `OFFSET`, `FETCH` or `DISTINCT` may make the result set depend
+/// on it.
 pub(super) fn without_order(query: &str) -> &str {
     let (mut at, mut depth, mut end, mut last) = (0, 0_i64, query.len(), ("", 0));
     while let Some(rest) = query.get(at..).filter(|rest| !rest.is_empty()) {
         let word = rest.get(..token_len(rest)).unwrap_or(rest);
-        let is = |known: &&str| word.eq_ignore_ascii_case(known);
-        if ["limit", "offset", "fetch", "distinct"].iter().any(is) {
+        let is_keyword = |known: &&str| word.eq_ignore_ascii_case(known);
+        if ["limit", "offset", "fetch", "distinct"].iter().any(is_keyword) {
             return query;
         }
         depth += i64::from(word == "(") - i64::from(word == ")");
-        if depth == 0 && is(&"by") && last.0.eq_ignore_ascii_case("order") {
+        if depth == 0 && is_keyword(&"by") && last.0.eq_ignore_ascii_case("order") {
             end = last.1;
         }
         if !word.trim().is_empty() {
@@ -105,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_order_is_left_out_where_it_chooses_no_rows() {
+    fn order_by_is_stripped_unless_it_affects_row_selection() {
         for rest in ["SELECT a FROM t ", "SELECT 'limit', rank() OVER (ORDER BY a) FROM t -- c\n"] {
             assert_eq!(without_order(rest), rest);
             assert_eq!(without_order(&format!("{rest}order\n BY a, f(b) DESC")), rest);
@@ -122,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_ends_at_a_semicolon_that_is_in_no_text_name_or_comment() {
+    fn semicolons_in_strings_identifiers_and_comments_are_ignored() {
         for whole in [
             "SELECT 1",
             "SELECT ';', 'it''s;' -- all; of it",

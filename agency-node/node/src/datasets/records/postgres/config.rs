@@ -92,14 +92,14 @@ impl Config {
             // The parser's full message quotes the line, which might contain a password.
             format!("{}; the keys are those of deploy/config/postgres.toml", e.message())
         })?;
-        let near = path.parent().unwrap_or(Path::new("."));
+        let config_dir = path.parent().unwrap_or(Path::new("."));
         let files = [
             &mut config.password_file,
             &mut config.ca,
             &mut config.client_cert,
             &mut config.client_key,
         ];
-        files.into_iter().flatten().for_each(|file| *file = near.join(&*file));
+        files.into_iter().flatten().for_each(|file| *file = config_dir.join(&*file));
         config.check()?;
         Ok(config)
     }
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sample_parses_and_mistakes_are_named() {
+    fn sample_config_parses_and_errors_name_the_cause() {
         let sample = include_str!("../../../../../../deploy/config/postgres.toml");
         let config = load(sample).unwrap();
         assert_eq!((config.port, config.tls), (5432, Some(Tls::Verify)));

@@ -1,4 +1,4 @@
-//! A connection as the registered file describes it, and a transaction that reads.
+//! Opens the configured PostgreSQL connection and a read-only transaction.
 //!
 //! Nothing in it outlasts its transaction, so that PgBouncer can lend the server's connection to others: no prepared
 //! statement has a name, and settings are local.
@@ -49,10 +49,10 @@ pub(super) async fn open(config: &Config) -> Result<(PgConnection, Vec<(String, 
             .to_owned()
     })?;
     let mut connection = connection.map_err(|e| {
-        let unnamed = config.password_file.is_none() && config.password_env.is_none();
-        let of_password =
+        let has_no_password = config.password_file.is_none() && config.password_env.is_none();
+        let is_password_error =
             e.as_database_error().is_some_and(|e| e.code().as_deref() == Some("28P01"));
-        let hint = if unnamed && of_password {
+        let hint = if has_no_password && is_password_error {
             ". The file names no password: set password_file or password_env"
         } else {
             ""
@@ -94,7 +94,7 @@ fn options(config: &Config) -> Result<PgConnectOptions, String> {
         .username(&config.user)
         .password(config.password()?.as_deref().map_or("", String::as_str))
         .application_name("agency-node")
-        // PgBouncer refuses it here.
+        // PgBouncer rejects `extra_float_digits` as a startup parameter, so the transaction sets it instead.
         .extra_float_digits(None)
         .disable_statement_logging()
         .ssl_mode(match config.tls() {

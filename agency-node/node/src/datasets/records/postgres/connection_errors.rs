@@ -9,7 +9,8 @@ pub(super) fn redacted_error(action: &str, error: &sqlx::Error) -> String {
         return format!("PostgreSQL: {action}: {problem}");
     };
     let code = database.code().unwrap_or_default();
-    // Connections, names, permissions, syntax, resources, interruptions.
+    // SQLSTATE classes whose messages quote no cell: connections, names, permissions, syntax, resources and
+    // interruptions.
     let harmless = ["08", "28", "3D", "3F", "42", "53", "55", "57", "58"];
     match code.get(..2) {
         Some(class) if harmless.contains(&class) => {

@@ -59,17 +59,17 @@ impl Query {
 
     fn connect(config: Config) -> Result<Self, DataError> {
         let (columns_out, columns) = sync_channel(1);
-        let (asks, asks_in) = sync_channel(1);
+        let (requests_out, requests_in) = sync_channel(1);
         let (batches_out, batches) = sync_channel(MAX_BUFFERED_BATCHES);
         let thread = std::thread::Builder::new().name("postgres".into());
-        let run = move || reader::run(&config, &columns_out, &asks_in, &batches_out);
+        let run = move || reader::run(&config, &columns_out, &requests_in, &batches_out);
         thread.spawn(run).map_err(|e| DataError::Database(e.to_string()))?;
-        let columns = columns.recv().unwrap_or_else(|_| Err(ENDED.into()));
+        let columns = columns.recv().unwrap_or_else(|_| Err(READER_ENDED.into()));
         let (names, types) = columns.map_err(DataError::Database)?.into_iter().unzip();
         Ok(Self {
             names,
             types,
-            requests: asks,
+            requests: requests_out,
             batches,
             statement_failed: false,
             batch: Vec::new().into_iter(),
@@ -79,16 +79,16 @@ impl Query {
     /// Requests the next set of rows from the reader thread.
     fn request(&mut self, ask: RowRequest) -> Result<(), DataError> {
         self.statement_failed = false;
-        self.requests.try_send(ask).map_err(|_| DataError::Database(ENDED.into()))
+        self.requests.try_send(ask).map_err(|_| DataError::Database(READER_ENDED.into()))
     }
 }
 
-const ENDED: &str = "PostgreSQL: the reading thread ended unexpectedly";
+const READER_ENDED: &str = "PostgreSQL: the reading thread ended unexpectedly";
 
 impl Table for Query {
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
-        let places = column_positions(&self.names, columns)?;
-        self.request(RowRequest::Columns(places))
+        let column_indices = column_positions(&self.names, columns)?;
+        self.request(RowRequest::Columns(column_indices))
     }
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
@@ -101,11 +101,11 @@ impl Table for Query {
                 // An empty batch marks the end.
                 Ok(Ok(rows)) if rows.is_empty() => return Ok(false),
                 Ok(Ok(rows)) => self.batch = rows.into_iter(),
-                Ok(Err(Failure { text, is_recoverable: is_given_up })) => {
-                    self.statement_failed = is_given_up;
+                Ok(Err(Failure { text, is_recoverable: recoverable })) => {
+                    self.statement_failed = recoverable;
                     return Err(DataError::Database(text));
                 }
-                Err(_) => return Err(DataError::Database(ENDED.into())),
+                Err(_) => return Err(DataError::Database(READER_ENDED.into())),
             }
         }
     }

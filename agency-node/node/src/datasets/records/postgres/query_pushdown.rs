@@ -37,17 +37,17 @@ pub(super) struct PushdownSession {
     query: Query,
     /// The agency's query as one command.
     text: String,
-    selects: bool,
+    uses_indexes: bool,
 }
 
 impl PushdownSession {
     pub(super) fn open(config: Config) -> Result<Self, DataError> {
         let text = without_terminator(config.query.trim()).to_owned();
-        let selects = config.questions == Some(Questions::Indexed);
-        let mut session = Self { query: Query::connect(config)?, text, selects };
+        let uses_indexes = config.questions == Some(Questions::Indexed);
+        let mut session = Self { query: Query::connect(config)?, text, uses_indexes };
         // In other encodings a cell may not convert to UTF-8, and the error would reveal that its row matched.
-        let converts = "SELECT current_setting('server_encoding') IN ('UTF8', 'LATIN1')";
-        session.selects = selects && session.is_true(converts.to_owned())?;
+        let encoding_check = "SELECT current_setting('server_encoding') IN ('UTF8', 'LATIN1')";
+        session.uses_indexes = uses_indexes && session.is_true(encoding_check.to_owned())?;
         Ok(session)
     }
 
@@ -74,7 +74,7 @@ impl PushdownSession {
     }
 
     /// Whether an index tells all texts of a column apart: under some collations `a` equals `A`.
-    fn equal_means_same(&mut self, column: usize) -> Result<bool, DataError> {
+    fn has_exact_equality(&mut self, column: usize) -> Result<bool, DataError> {
         match self.query.types.get(column) {
             Some(Type::Integer | Type::Date | Type::Plain) => Ok(true),
             Some(Type::Text) => self.is_true(format!(
@@ -97,18 +97,22 @@ impl Database for PushdownSession {
     }
 
     fn may_skip_rows(&self) -> bool {
-        self.selects
+        self.uses_indexes
     }
 
     /// A loose index scan: from each value to the next larger one, until there is none.
     fn distinct_values(&mut self, column: usize) -> Result<Option<Vec<String>>, DataError> {
-        if !self.equal_means_same(column)? {
+        if !self.has_exact_equality(column)? {
             return Ok(None);
         }
         let table = self.source().table();
-        let first =
-            |is| format!("(SELECT c{column} FROM {table} WHERE c{column} {is} ORDER BY 1 LIMIT 1)");
-        // A join, as EXPLAIN does not show a subquery there. The sign tells a blank text from the NULL at the end.
+        let first = |predicate| {
+            format!(
+                "(SELECT c{column} FROM {table} WHERE c{column} {predicate} ORDER BY 1 LIMIT 1)"
+            )
+        };
+        // Use a join, because EXPLAIN would not show a subquery there. The `=` prefix distinguishes an empty text from
+        // the final NULL.
         let statement = format!(
             "WITH RECURSIVE values_so_far (latest) AS (SELECT {} UNION ALL SELECT larger.* \
              FROM values_so_far AS so_far LEFT JOIN LATERAL {} AS larger ON true WHERE so_far.latest IS NOT NULL) \
@@ -125,10 +129,10 @@ impl Database for PushdownSession {
         if texts.pop().is_none_or(|end| !end.is_empty()) {
             return Ok(None);
         }
-        let whole = |text: &String| {
+        let untruncated = |text: &String| {
             text.strip_prefix('=').filter(|text| text.len() < MAX_VALUE_BYTES).map(str::to_owned)
         };
-        Ok(texts.iter().map(whole).collect())
+        Ok(texts.iter().map(untruncated).collect())
     }
 
     fn begin(&mut self, selection: &Selection, wanted: &ResultShape) -> Result<(), DataError> {

@@ -116,10 +116,12 @@ impl Reader<'_> {
     async fn statement(&mut self, statement: String) -> Result<(), Failure> {
         self.send(PLANNING.to_owned(), None, &mut 0).await?;
         let done = self.send(statement, None, &mut 0).await;
-        let back = sqlx::raw_sql("ROLLBACK TO SAVEPOINT asked").execute(&mut self.connection);
-        let back = tokio::time::timeout(CLOSE_TIMEOUT, back).await.is_ok_and(|back| back.is_ok());
+        let rollback = sqlx::raw_sql("ROLLBACK TO SAVEPOINT asked").execute(&mut self.connection);
+        let rollback = tokio::time::timeout(CLOSE_TIMEOUT, rollback)
+            .await
+            .is_ok_and(|rollback| rollback.is_ok());
         done.map(drop).map_err(|failure| Failure {
-            is_recoverable: failure.is_recoverable && back,
+            is_recoverable: failure.is_recoverable && rollback,
             ..failure
         })
     }
@@ -139,9 +141,9 @@ impl Reader<'_> {
         let mut fetched = sqlx::raw_sql(AssertSqlSafe(commands)).fetch(&mut self.connection);
         while let Some(row) = fetched.next().await {
             // Flush only once a further row has arrived, so that a fetch's timeout does not run while its batch waits.
-            let held = batch.len() * batch.first().map_or(0, Row::len);
+            let buffered_cells = batch.len() * batch.first().map_or(0, Row::len);
             let is_full = batch.len() >= self.config.fetch_rows as usize
-                || (column_indices.is_none() && held >= MAX_BATCH_CELLS);
+                || (column_indices.is_none() && buffered_cells >= MAX_BATCH_CELLS);
             if is_full && self.rows.send(Ok(std::mem::take(&mut batch))).is_err() {
                 return Ok(false);
             }
@@ -153,12 +155,12 @@ impl Reader<'_> {
 }
 
 impl Failure {
-    fn from_error(error: &sqlx::Error, is_late: bool) -> Self {
+    fn from_error(error: &sqlx::Error, timed_out: bool) -> Self {
         let code = error.as_database_error().and_then(|error| error.code());
         // Class 08 is a connection error. Class 57 is an operator's intervention or the timeout.
         let is_recoverable = code.is_some_and(|code| match code.get(..2) {
             Some("08") => false,
-            Some("57") => is_late && code == "57014",
+            Some("57") => timed_out && code == "57014",
             _ => true,
         });
         Self { text: redacted_error("reading", error), is_recoverable }
@@ -178,13 +180,14 @@ fn cells(row: &PgRow, column_indices: Option<&[usize]>, number: u64) -> Result<R
     let (mut out, width) = (Row::default(), column_indices.map_or(row.len(), <[usize]>::len));
     out.start(number, width);
     for at in 0..width {
-        let place =
+        let column_index =
             column_indices.and_then(|column_indices| column_indices.get(at)).copied().unwrap_or(at);
-        let value = row.try_get_raw(place)?;
+        let value = row.try_get_raw(column_index)?;
         if value.is_null() {
             continue;
         }
-        let is_bool = row.columns().get(place).is_some_and(|c| c.type_info().name() == "BOOL");
+        let is_bool =
+            row.columns().get(column_index).is_some_and(|c| c.type_info().name() == "BOOL");
         match value.as_bytes().unwrap_or_default() {
             b"t" if is_bool => out.set_text(at, b"true"),
             b"f" if is_bool => out.set_text(at, b"false"),

@@ -86,8 +86,16 @@ impl Origin for SnapshotOrigin {
     }
 
     fn open(&self, _path: &Path) -> Result<Box<dyn Table>, DataError> {
-        let (snapshot, chunk, places) = (self.0.clone(), Vec::new(), Vec::new());
-        Ok(Box::new(Rows { snapshot, at: 0, chunk, read: 0, left: 0, line: 0, places }))
+        let (snapshot, chunk, column_indices) = (self.0.clone(), Vec::new(), Vec::new());
+        Ok(Box::new(Rows {
+            snapshot,
+            next_chunk_offset: 0,
+            chunk,
+            bytes_read: 0,
+            rows_left: 0,
+            line: 0,
+            column_indices,
+        }))
     }
 
     fn fetch(&self, _path: &Path) -> Result<Option<Arc<dyn Origin>>, DataError> {
@@ -132,48 +140,49 @@ impl Snapshot {
 /// The rows of a snapshot as a table.
 struct Rows {
     snapshot: Arc<Snapshot>,
-    /// Where the next chunk is.
-    at: u64,
+    /// File offset of the next chunk.
+    next_chunk_offset: u64,
     chunk: Vec<u8>,
     /// Bytes of the chunk that are read.
-    read: usize,
+    bytes_read: usize,
     /// Rows of the chunk that are left.
-    left: u64,
+    rows_left: u64,
     line: u64,
-    places: Vec<usize>,
+    column_indices: Vec<usize>,
 }
 
 impl Table for Rows {
     fn select(&mut self, columns: &[String]) -> Result<(), DataError> {
-        self.places = column_positions(&self.snapshot.names, columns)?;
+        self.column_indices = column_positions(&self.snapshot.names, columns)?;
         Ok(())
     }
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
-        if self.left == 0 {
-            if self.at >= self.snapshot.bytes {
+        if self.rows_left == 0 {
+            if self.next_chunk_offset >= self.snapshot.bytes {
                 return Ok(false);
             }
-            let read = self.snapshot.read(self.at, &mut self.chunk);
-            (self.left, self.at) = read.map_err(|e| {
+            let read = self.snapshot.read(self.next_chunk_offset, &mut self.chunk);
+            (self.rows_left, self.next_chunk_offset) = read.map_err(|e| {
                 DataError::Database(format!("the temporary file with the rows cannot be read: {e}"))
             })?;
-            self.read = 0;
+            self.bytes_read = 0;
         }
-        self.left -= 1;
+        self.rows_left -= 1;
         self.line += 1;
-        row.start(self.line, self.places.len());
+        row.start(self.line, self.column_indices.len());
         for column in 0..self.snapshot.names.len() {
-            let rest = self.chunk.get(self.read..).unwrap_or_default();
+            let rest = self.chunk.get(self.bytes_read..).unwrap_or_default();
             let Some((length, rest)) = rest.split_first_chunk() else { break };
-            self.read += length.len();
+            self.bytes_read += length.len();
             let length = u32::from_le_bytes(*length);
             if length == NULL {
                 continue;
             }
             let text = rest.get(..length as usize).unwrap_or_default();
-            self.read += text.len();
-            let wanted = self.places.iter().enumerate().filter(|(_, place)| **place == column);
+            self.bytes_read += text.len();
+            let wanted =
+                self.column_indices.iter().enumerate().filter(|(_, place)| **place == column);
             wanted.for_each(|(at, _)| row.set_text(at, text));
         }
         Ok(true)

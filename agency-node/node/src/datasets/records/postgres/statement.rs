@@ -27,12 +27,15 @@ impl Source<'_> {
             ResultShape::Groups { columns, products } => (columns, products),
             ResultShape::Rows(columns) => {
                 let cells = list(columns.iter().map(|at| format!("c{at}")));
-                return format!("SELECT {cells} FROM {} WHERE {condition}", self.named(self.query));
+                return format!(
+                    "SELECT {cells} FROM {} WHERE {condition}",
+                    self.with_positional_columns(self.query)
+                );
             }
         };
         // Name each number once, since products repeat them. The planner inlines them.
         let mut numbers = vec!["*".to_owned()];
-        let (mut keys, mut shown) = (Vec::new(), Vec::new());
+        let (mut keys, mut outputs) = (Vec::new(), Vec::new());
         for (at, classes) in columns {
             let number = format!("{} AS x{at}", self.type_of(*at).number(&format!("c{at}")));
             if matches!(classes, Classes::Numbers { .. }) && !numbers.contains(&number) {
@@ -42,16 +45,16 @@ impl Source<'_> {
                 keys.push(key);
                 format!("v{}", keys.len() - 1)
             };
-            shown.push(self.group_representative(*at, classes, &mut key));
+            outputs.push(self.group_representative(*at, classes, &mut key));
         }
-        let by = if keys.is_empty() { "()".to_owned() } else { list(1..=keys.len()) };
+        let group_by = if keys.is_empty() { "()".to_owned() } else { list(1..=keys.len()) };
         let sums = products.iter().map(|factors| sum(factors));
         let values: Vec<String> = ["count(*)".to_owned()].into_iter().chain(sums).collect();
-        shown.extend((keys.len()..).take(values.len()).map(|at| format!("v{at}")));
+        outputs.extend((keys.len()..).take(values.len()).map(|at| format!("v{at}")));
         let values = keys.iter().chain(&values).zip(0..).map(|(of, at)| format!("{of} AS v{at}"));
         format!(
-            "SELECT {} FROM (SELECT {} FROM (SELECT {} FROM {} WHERE {condition}) AS r GROUP BY {by}) AS g",
-            list(shown),
+            "SELECT {} FROM (SELECT {} FROM (SELECT {} FROM {} WHERE {condition}) AS r GROUP BY {group_by}) AS g",
+            list(outputs),
             list(values),
             list(numbers),
             self.table(),
@@ -60,10 +63,10 @@ impl Source<'_> {
 
     /// The query as a table `q`, in any order: a sort would read every row first.
     pub(super) fn table(&self) -> String {
-        self.named(without_order(self.query))
+        self.with_positional_columns(without_order(self.query))
     }
 
-    fn named(&self, query: &str) -> String {
+    fn with_positional_columns(&self, query: &str) -> String {
         let names = list((0..self.types.len()).map(|at| format!("c{at}")));
         if names.is_empty() {
             format!("({query}\n) AS q")
@@ -87,7 +90,7 @@ impl Source<'_> {
         let (cell, of) = (format!("c{at}"), self.type_of(at));
         match classes {
             Classes::Texts => key(of.text_key(&cell)),
-            Classes::Numbers { cuts, apart } => {
+            Classes::Numbers { cuts, exact_values: apart } => {
                 // PostgreSQL sorts NaN above all numbers.
                 let cuts = list(cuts.iter().map(|cut| format!("{cut:e}")));
                 let cuts = format!("('{{-Infinity, {cuts}, Infinity, NaN}}'::float8[])");
@@ -96,9 +99,9 @@ impl Source<'_> {
                     return cut;
                 }
                 let apart = list(apart.iter().copied().map(float));
-                let own =
+                let exact_key =
                     format!("CASE WHEN x{at} IN ({apart}) THEN concat({cell}) END COLLATE \"C\"");
-                format!("coalesce({}, {cut}::text)", key(own))
+                format!("coalesce({}, {cut}::text)", key(exact_key))
             }
             Classes::Moments { offsets, periods } => {
                 let clock = of.timestamp_type();
@@ -109,11 +112,11 @@ impl Source<'_> {
                     format!("('{{{}}}'::{clock}[])", list(seconds.map(moment)))
                 };
                 // Use the node's time zone table, not the database's. The session's time zone is UTC.
-                let mut wall = format!("{cell}::{clock}");
+                let mut local_time = format!("{cell}::{clock}");
                 if !offsets.is_empty() {
                     let changes = array(&mut offsets.iter().map(|(from, _)| *from));
                     let ahead = list(offsets.iter().map(|(_, ahead)| format!("{ahead} seconds")));
-                    wall = format!(
+                    local_time = format!(
                         "{cell} + ('{{{ahead}}}'::interval[])[width_bucket({cell}, {changes})]"
                     );
                 }
@@ -121,22 +124,22 @@ impl Source<'_> {
                 let beginning = match periods {
                     Periods::From(seconds) => {
                         let cuts = array(&mut seconds.iter().copied());
-                        format!("{cuts}[{}]", period(format!("width_bucket({wall}, {cuts})")))
+                        format!("{cuts}[{}]", period(format!("width_bucket({local_time}, {cuts})")))
                     }
                     Periods::Every(unit) => {
-                        period(format!("date_trunc('{}', {wall})", unit_name(*unit)))
+                        period(format!("date_trunc('{}', {local_time})", unit_name(*unit)))
                     }
                 };
-                let own = key(format!("CASE WHEN NOT ({within}) THEN {cell} END"));
-                format!("coalesce({own}::text, {beginning}::timestamp::text)")
+                let exact_key = key(format!("CASE WHEN NOT ({within}) THEN {cell} END"));
+                format!("coalesce({exact_key}::text, {beginning}::timestamp::text)")
             }
         }
     }
 
     /// Builds a condition that compares bare columns with constants of their own types, so that indexes apply.
     fn condition(&self, selection: &Selection) -> String {
-        let joined = |parts: Vec<String>, word: &str, of_none: &str| match parts.len() {
-            0 => of_none.to_owned(),
+        let joined = |parts: Vec<String>, word: &str, if_empty: &str| match parts.len() {
+            0 => if_empty.to_owned(),
             _ => format!("({})", parts.join(word)),
         };
         let each = |parts: &[Selection]| parts.iter().map(|part| self.condition(part)).collect();
@@ -162,7 +165,9 @@ impl Source<'_> {
             }
             Selection::Moments(at, from, before) => {
                 let clock = self.type_of(*at).timestamp_type();
-                let end = |is: &str, end: i64| format!("c{at} {is} '{}'::{clock}", moment(end));
+                let end = |operator: &str, end: i64| {
+                    format!("c{at} {operator} '{}'::{clock}", moment(end))
+                };
                 range([from.map(|from| end(">=", from)), before.map(|before| end("<", before))])
             }
         }
@@ -176,18 +181,19 @@ fn sum(factors: &[Factor]) -> String {
     format!("sum(ceil({product} * {} - {})::int8)", float(FIXED_POINT_SCALE as f64), float(0.5))
 }
 
-/// Scales a number from its bounds to `[-1, 1]`. `least` and `greatest` also turn NULL and NaN into numbers.
-fn scaled(Factor { column, middle, half, .. }: &Factor) -> String {
-    let clamped =
-        |of: String, most: f64| format!("least(greatest({of}, {}), {})", float(-most), float(most));
-    let far = clamped(format!("x{column}"), 4.0 * Factor::MAX_BOUND);
-    let distance = format!("({far} - {})", float(*middle));
+/// Scales a number from its bounds to `[-1, 1]`. `min_distance` and `greatest` also turn NULL and NaN into numbers.
+fn scaled(Factor { column, middle, half_range: half, .. }: &Factor) -> String {
+    let clamped = |of: String, limit: f64| {
+        format!("least(greatest({of}, {}), {})", float(-limit), float(limit))
+    };
+    let bounded = clamped(format!("x{column}"), 4.0 * Factor::MAX_BOUND);
+    let distance = format!("({bounded} - {})", float(*middle));
     let scaled = clamped(format!("{distance} / {}", float(*half)), 1.0);
     // A smaller distance adds 0 to every sum, and its square may underflow. It can occur only if the midpoint is
     // near 0.
-    let least = half * 1e-30;
-    if middle.abs() < least {
-        format!("CASE WHEN abs({distance}) < {} THEN 0 ELSE {scaled} END", float(least))
+    let min_distance = half * 1e-30;
+    if middle.abs() < min_distance {
+        format!("CASE WHEN abs({distance}) < {} THEN 0 ELSE {scaled} END", float(min_distance))
     } else {
         scaled
     }

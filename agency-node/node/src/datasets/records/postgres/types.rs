@@ -17,7 +17,7 @@ pub(super) enum Type {
     Date,
     Timestamp,
     Instant,
-    /// Has a collation.
+    /// A text type, which has a collation.
     Text,
     /// Equal values have equal texts: `boolean`, `uuid`.
     Plain,
@@ -69,9 +69,10 @@ impl Type {
     /// The `float8` that the text of a number is read as.
     pub(super) fn number(self, cell: &str) -> String {
         match self {
-            // 0.1, and not 0.100000001490116.
+            // Cast through text, so that the value is 0.1 and not 0.100000001490116.
             Self::Single => format!("{cell}::text::float8"),
-            // The cast fails where a number is rounded to 0 or to infinity: from halfway on.
+            // The cast fails for numbers that would round to 0 or infinity, so those are handled separately, starting
+            // at the rounding midpoints.
             Self::Numeric => {
                 let tiny = format!("{:.1074} * 0.5", f64::from_bits(1));
                 let huge =
@@ -96,7 +97,7 @@ impl Type {
         }
     }
 
-    /// Such a bound as a constant that the column's index takes.
+    /// Formats a bound from `lower_bound` as an SQL constant that the column's index can use.
     pub(super) fn constant(self, bound: f64) -> String {
         match self {
             Self::Integer => (bound as i64).to_string(),
@@ -110,7 +111,7 @@ impl Type {
     }
 }
 
-/// A finite number as a constant with these bits.
+/// Formats a finite number as a bit-exact `float8` constant.
 pub(super) fn float(number: f64) -> String {
     format!("'{number:e}'::float8")
 }

@@ -35,12 +35,12 @@ impl Connector {
         const FORM: &str =
             "the endpoint must be an address like https://HOST:PORT; http:// only on this machine";
         let endpoint = Url::parse(endpoint).map_err(|_| FORM)?;
-        let is_here = endpoint.host_str().is_some_and(is_loopback_host);
+        let is_loopback = endpoint.host_str().is_some_and(is_loopback_host);
         let is_bare = endpoint.as_str() == format!("{}/", endpoint.origin().ascii_serialization());
         let mut config = base_agent_config(TIMEOUTS[1]).timeout_connect(Some(TIMEOUTS[0]));
         match endpoint.scheme() {
             "https" if is_bare => config = config.tls_config(tls_settings(authorities)?),
-            "http" if is_bare && is_here => {}
+            "http" if is_bare && is_loopback => {}
             _ => return Err(FORM.into()),
         }
         Ok(Self { agent: config.build().into(), endpoint })
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn nobody_but_the_endpoint_is_asked() {
+    async fn connector_contacts_only_its_endpoint() {
         let [endpoint, other] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
         let address = |of: &TcpListener| format!("http://{}", of.local_addr().unwrap());
         let connector = Connector::new(&address(&endpoint), None).unwrap();
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn an_endpoint_elsewhere_needs_tls_and_errors_keep_only_their_code() {
+    fn remote_endpoint_needs_tls_and_errors_keep_only_their_code() {
         for wrong in
             ["http://s3.example.gov", "https://me:hunter2@s3.example.gov", "s3.example.gov"]
         {

@@ -87,8 +87,9 @@ impl RoleSession {
 
     async fn assume_role(&self, now: OffsetDateTime) -> Result<Lease, BucketError> {
         let (identity, connector) = (self.identity.clone(), self.connector.clone());
-        let asked = tokio::task::spawn_blocking(move || request(&identity, &connector, now)).await;
-        let lease = asked.unwrap_or_else(|ended| Err(BucketError::refused(ended.to_string())));
+        let response =
+            tokio::task::spawn_blocking(move || request(&identity, &connector, now)).await;
+        let lease = response.unwrap_or_else(|ended| Err(BucketError::refused(ended.to_string())));
         lease.map_err(|BucketError { cause, text }| {
             let (role, service) = (&self.identity.role_arn, self.connector.origin());
             BucketError { cause, text: format!("assuming the role {role} at {service}: {text}") }
@@ -101,7 +102,7 @@ fn request(
     connector: &Connector,
     now: OffsetDateTime,
 ) -> Result<Lease, BucketError> {
-    let away = |text| BucketError { cause: FailureCause::Unreachable, text };
+    let unreachable_error = |text| BucketError { cause: FailureCause::Unreachable, text };
     let token = read_token(&identity.token_file).map_err(BucketError::refused)?;
     let form = [
         ("Action", "AssumeRoleWithWebIdentity"),
@@ -111,11 +112,15 @@ fn request(
         ("WebIdentityToken", token.trim()),
     ];
     let (status, body) = connector.post_form(&form).map_err(|error| {
-        let unreachable = || away(format!("{error}. Check `objects_sts_endpoint` under [store]"));
+        let unreachable =
+            || unreachable_error(format!("{error}. Check `objects_sts_endpoint` under [store]"));
         tls_trust::explain(&error, "objects_ca").map_or_else(unreachable, BucketError::refused)
     })?;
     if status.is_server_error() {
-        return Err(away(format!("{status} {}. The token service is failing", error_code(&body))));
+        return Err(unreachable_error(format!(
+            "{status} {}. The token service is failing",
+            error_code(&body)
+        )));
     }
     if !status.is_success() {
         return Err(BucketError::refused(format!(

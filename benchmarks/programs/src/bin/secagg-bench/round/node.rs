@@ -124,8 +124,12 @@ async fn session(args: &NodeProcessArgs) -> Result<()> {
             }
         }
     }
-    let due = plan.rounds + 1;
-    ensure!(party.certified == due, "the session ended after {} rounds of {due}", party.certified);
+    let expected_rounds = plan.rounds + 1;
+    ensure!(
+        party.certified == expected_rounds,
+        "the session ended after {} rounds of {expected_rounds}",
+        party.certified
+    );
     Ok(())
 }
 

@@ -44,8 +44,8 @@ pub struct Runner {
     pub hub: Hub,
     federation: Federation,
     config: ServerConfig,
-    base: RoundView,
-    at: RoundContext,
+    base_view: RoundView,
+    context: RoundContext,
     epoch: Option<EpochFacts>,
     arithmetic: Arithmetic,
     model: Model,
@@ -76,8 +76,18 @@ impl Runner {
         let base = federation.view()?;
         let arithmetic = Arithmetic::new(&federation.size, base.lane_bits, plan.rounds);
         let model = Model::initial(federation.size.dim, scratch);
-        let (at, dir) = (RoundContext::START, dir.to_owned());
-        Ok(Self { hub, federation, config, base, at, epoch: None, arithmetic, model, dir })
+        let (context, dir) = (RoundContext::START, dir.to_owned());
+        Ok(Self {
+            hub,
+            federation,
+            config,
+            base_view: base,
+            context,
+            epoch: None,
+            arithmetic,
+            model,
+            dir,
+        })
     }
 
     /// Sets up the key epoch and returns the duration in seconds.
@@ -86,8 +96,8 @@ impl Runner {
     /// If any node fails in it.
     pub fn set_up(&mut self) -> Result<f64> {
         let began = Instant::now();
-        let nobody = NodeSet::new(self.federation.size.nodes);
-        let (mut machine, mut outputs) = ServerEpoch::open(&self.config, 1, nobody);
+        let empty_set = NodeSet::new(self.federation.size.nodes);
+        let (mut machine, mut outputs) = ServerEpoch::open(&self.config, 1, empty_set);
         loop {
             if let Some(other) = self.hub.send(outputs)?.first() {
                 bail!("the epoch failed: {other:?}");
@@ -116,7 +126,7 @@ impl Runner {
     /// On any deviation from a normal round, which would invalidate the measurement.
     pub fn round(&mut self) -> Result<RoundMeasurement> {
         let epoch = self.epoch.as_ref().context("no epoch")?;
-        let view = self.at.view(&self.base);
+        let view = self.context.view(&self.base_view);
         let cohort = NodeSet::full(self.federation.size.nodes);
         let began = Instant::now();
         let (opened, machine_s) = timed(|| ServerRound::open(&self.config, epoch, view, cohort));
@@ -159,7 +169,7 @@ impl Runner {
                     self.handle_outputs(running, more)?;
                 }
                 ServerOutput::Certified(quorum) => running.certified = Some(quorum),
-                other => bail!("round {} failed: {other:?}", self.at.round),
+                other => bail!("round {} failed: {other:?}", self.context.round),
             }
         }
         Ok(())
@@ -167,10 +177,10 @@ impl Runner {
 
     fn finish_round(&mut self, running: ActiveRound) -> Result<RoundMeasurement> {
         let round_s = running.began.elapsed().as_secs_f64();
-        let round = self.at.round;
+        let round = self.context.round;
         let quorum = running.certified.context("no certificate")?;
         let (sum, error) = running.opened.context("no sum")?;
-        self.at =
+        self.context =
             RoundContext { round: round + 1, state: quorum.state_hash, previous: quorum.digest() };
         let (mut expected, mut nodes_cpu) = (Checksums::default(), CpuTime::default());
         let mut node_peak_rss_bytes = None;
@@ -180,7 +190,7 @@ impl Runner {
             nodes_cpu += report.cpu;
             node_peak_rss_bytes = node_peak_rss_bytes.max(report.peak_rss_bytes);
         }
-        let exact = self.arithmetic.checks_of_sum(&sum) == expected;
+        let exact = self.arithmetic.checksums_of_sum(&sum) == expected;
         eprintln!("round {round}: {round_s:.3} s, exact: {exact}, error {error:.2e}");
         let ActiveRound { phases, machine_s, .. } = running;
         Ok(RoundMeasurement {

@@ -99,7 +99,7 @@ impl Arithmetic {
             quantise_into_lanes(parameters, scale, clamp, rng, &mut words);
             Lanes::from(words)
         };
-        let checks = self.checks(&lanes);
+        let checks = self.checksums(&lanes);
         (lanes, checks)
     }
 
@@ -130,14 +130,14 @@ impl Arithmetic {
     }
 
     /// Computes the checksums of a vector.
-    pub fn checks(&self, lanes: &Lanes) -> Checksums {
+    pub fn checksums(&self, lanes: &Lanes) -> Checksums {
         let mut checks = Checksums::default();
         self.append_checksums(lanes, (0, lanes.len()), &mut checks);
         checks
     }
 
     /// Computes the checksums of a sum of vectors.
-    pub fn checks_of_sum(&self, sum: &PackedSum) -> Checksums {
+    pub fn checksums_of_sum(&self, sum: &PackedSum) -> Checksums {
         let mut checks = Checksums::default();
         for (index, piece) in sum.pieces().enumerate() {
             self.append_checksums(&piece, (index * CHUNK_LANES, sum.shape().length), &mut checks);
@@ -252,7 +252,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sum_of_three_is_their_mean_and_its_checks_add_up() {
+    fn sum_decodes_to_the_mean_and_checksums_are_additive() {
         for bits in [12, 16, 26, 32] {
             let size = RoundSize { nodes: 3, dim: 70_001, bits };
             let bits = LaneBits::new(bits).unwrap();
@@ -261,9 +261,9 @@ mod tests {
             let mut rng = SecretRng::danger_deterministic([1; 32]);
             let (mut sum, mut expected) = (vec![0u32; model.len()], Checksums::default());
             for node in 0..3 {
-                let own = arithmetic.apply_local_step(model.clone(), node);
-                let (lanes, checks) = arithmetic.quantise_parameters(&own, &mut rng, None);
-                assert_eq!(checks, arithmetic.checks(&lanes));
+                let local_model = arithmetic.apply_local_step(model.clone(), node);
+                let (lanes, checks) = arithmetic.quantise_parameters(&local_model, &mut rng, None);
+                assert_eq!(checks, arithmetic.checksums(&lanes));
                 assert_eq!((checks.chunks.len(), checks.samples.len()), (2, SAMPLES));
                 arithmetic.add_checksums(&mut expected, &checks);
                 let lanes: Vec<u32> = match lanes {
@@ -277,17 +277,17 @@ mod tests {
             } else {
                 Lanes::from(sum)
             };
-            assert_eq!(arithmetic.checks_of_sum(&PackedSum::from_lanes(bits, &sum)), expected);
+            assert_eq!(arithmetic.checksums_of_sum(&PackedSum::from_lanes(bits, &sum)), expected);
             let mut next = model.clone();
             assert!(arithmetic.apply(&sum, &mut next).unwrap() < arithmetic.step());
             for node in 0..2 {
-                let mut own = model.clone();
-                arithmetic.update_parameters(&sum, &mut own, node).unwrap();
-                assert_eq!(own, arithmetic.apply_local_step(next.clone(), node));
+                let mut local_model = model.clone();
+                arithmetic.update_parameters(&sum, &mut local_model, node).unwrap();
+                assert_eq!(local_model, arithmetic.apply_local_step(next.clone(), node));
             }
             if let Lanes::Wide(words) = &mut sum {
                 words[69_999] = words[69_999].wrapping_add(30);
-                assert_ne!(arithmetic.checks(&sum), expected);
+                assert_ne!(arithmetic.checksums(&sum), expected);
                 next = model;
                 assert!(arithmetic.apply(&sum, &mut next).unwrap() > arithmetic.step());
             }

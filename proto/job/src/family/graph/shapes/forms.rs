@@ -74,9 +74,9 @@ pub(super) fn expand(step: &Expand, scope: &Scope<'_>) -> ShapeResult {
 
 pub(super) fn permute(step: &Permute, scope: &Scope<'_>) -> ShapeResult {
     let shape = scope.shape(step.x)?;
-    let mut seen = step.to.clone();
-    seen.sort_unstable();
-    if !seen.iter().copied().eq(0..shape.len() as u32) {
+    let mut sorted_dims = step.to.clone();
+    sorted_dims.sort_unstable();
+    if !sorted_dims.iter().copied().eq(0..shape.len() as u32) {
         return Err(format!("`to` must name each dimension of {shape:?} once, counted from 0"));
     }
     step.to.iter().map(|dim| length(shape, *dim)).collect()
@@ -109,8 +109,8 @@ pub(super) fn cat(step: &Cat, scope: &Scope<'_>) -> ShapeResult {
     for other in others {
         let shape = scope.shape(*other)?;
         let pairs = shape.iter().zip(&whole).enumerate();
-        let mut apart = pairs.filter(|(dim, (a, b))| a != b && *dim != along);
-        if shape.len() != whole.len() || apart.next().is_some() {
+        let mut mismatches = pairs.filter(|(dim, (a, b))| a != b && *dim != along);
+        if shape.len() != whole.len() || mismatches.next().is_some() {
             return Err(format!("{whole:?} and {shape:?} differ in more than dimension {along}"));
         }
         let more = sum.checked_add(length(shape, step.dim)?);
@@ -124,13 +124,13 @@ pub(super) fn cat(step: &Cat, scope: &Scope<'_>) -> ShapeResult {
 
 pub(super) fn reduce(step: &Reduce, scope: &Scope<'_>) -> ShapeResult {
     let mut shape = scope.shape(step.x)?.to_vec();
-    let mut seen = step.dims.clone();
-    seen.sort_unstable();
-    seen.dedup();
-    if step.dims.is_empty() || seen.len() != step.dims.len() {
+    let mut sorted_dims = step.dims.clone();
+    sorted_dims.sort_unstable();
+    sorted_dims.dedup();
+    if step.dims.is_empty() || sorted_dims.len() != step.dims.len() {
         return Err("`dims` must name at least one dimension, and each once".to_owned());
     }
-    for dim in seen {
+    for dim in sorted_dims {
         length(&shape, dim)?;
         if let Some(size) = shape.get_mut(dim as usize) {
             *size = 1;

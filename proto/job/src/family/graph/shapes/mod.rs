@@ -54,8 +54,8 @@ impl Graph {
                 SpecError::new("model.steps", problem)
             })?;
         }
-        let answer = scope.values.last().filter(|_| !self.steps.is_empty());
-        if answer.is_none_or(|answer| answer.rows.is_some()) {
+        let output = scope.values.last().filter(|_| !self.steps.is_empty());
+        if output.is_none_or(|output| output.rows.is_some()) {
             let problem = "the last step must compute the output, but there is no such step";
             return Err(SpecError::new("model.steps", problem));
         }
@@ -208,8 +208,8 @@ impl<'a> Scope<'a> {
     }
 
     fn shape(&self, value: Value) -> Result<&[u64], String> {
-        let seen = self.values.get(value as usize);
-        seen.map(|seen| &*seen.shape).ok_or_else(|| format!("there is no value {value}"))
+        let info = self.values.get(value as usize);
+        info.map(|info| &*info.shape).ok_or_else(|| format!("there is no value {value}"))
     }
 
     fn tensor(&self, name: &str) -> Result<&[u64], String> {

@@ -6,18 +6,18 @@ use super::{Scope, ShapeResult, concat_shapes};
 
 pub(super) fn linear(step: &Linear, scope: &Scope<'_>) -> ShapeResult {
     let (x, weight) = (scope.shape(step.x)?, scope.tensor(&step.weight)?);
-    let ([before @ .., width], [out, reads]) = (x, weight) else {
+    let ([batch_dims @ .., width], [out, in_features]) = (x, weight) else {
         return Err(format!(
             "needs a value [.., in] and a weight [out, in], not {x:?} and {weight:?}"
         ));
     };
-    if width != reads {
+    if width != in_features {
         return Err(format!(
-            "a weight of {weight:?} reads {reads} numbers, {x:?} ends with {width}"
+            "a weight of {weight:?} reads {in_features} numbers, {x:?} ends with {width}"
         ));
     }
     scope.check_tensors([&step.bias], &[*out])?;
-    Ok(concat_shapes(before, &[*out]))
+    Ok(concat_shapes(batch_dims, &[*out]))
 }
 
 pub(super) fn norm(step: &Norm, scope: &Scope<'_>) -> ShapeResult {
@@ -76,35 +76,35 @@ pub(super) fn embedding(step: &Embedding, scope: &Scope<'_>) -> ShapeResult {
 
 pub(super) fn matmul(step: &Matmul, scope: &Scope<'_>) -> ShapeResult {
     let (x, y) = (scope.shape(step.x)?, scope.shape(step.y)?);
-    let ([before @ .., n, k], [others @ .., also, m]) = (x, y) else {
+    let ([batch_dims @ .., n, k], [y_batch_dims @ .., y_rows, m]) = (x, y) else {
         return Err(format!("needs values [.., n, k] and [.., k, m], not {x:?} and {y:?}"));
     };
-    if k != also {
-        return Err(format!("{x:?} ends with {k}, and {y:?} has {also} in its place"));
+    if k != y_rows {
+        return Err(format!("{x:?} ends with {k}, and {y:?} has {y_rows} in its place"));
     }
-    Ok(concat_shapes(&broadcast(before, others)?, &[*n, *m]))
+    Ok(concat_shapes(&broadcast(batch_dims, y_batch_dims)?, &[*n, *m]))
 }
 
 pub(super) fn attention(step: &Attention, scope: &Scope<'_>) -> ShapeResult {
     let (q, k, v) = (scope.shape(step.q)?, scope.shape(step.k)?, scope.shape(step.v)?);
     let (
-        [of_queries @ .., queries, width],
-        [of_keys @ .., keys, also_width],
-        [of_values @ .., also_keys, values],
+        [query_batch @ .., queries, width],
+        [key_batch @ .., keys, key_width],
+        [value_batch @ .., value_rows, values],
     ) = (q, k, v)
     else {
         return Err(format!(
             "needs three values of two dimensions or more, not {q:?}, {k:?}, {v:?}"
         ));
     };
-    if width != also_width || keys != also_keys {
+    if width != key_width || keys != value_rows {
         return Err(format!(
             "needs [.., queries, width], [.., keys, width] and [.., keys, values], not {q:?}, {k:?} and {v:?}"
         ));
     }
     check_finite("scale", step.scale.as_slice())?;
-    let before = broadcast(&broadcast(of_queries, of_keys)?, of_values)?;
-    let scores = concat_shapes(&before, &[*queries, *keys]);
+    let batch_dims = broadcast(&broadcast(query_batch, key_batch)?, value_batch)?;
+    let scores = concat_shapes(&batch_dims, &[*queries, *keys]);
     match step.mask {
         Some(_) if step.causal => {
             return Err("has a mask and is `causal`: put both into the mask".to_owned());
@@ -120,12 +120,12 @@ pub(super) fn attention(step: &Attention, scope: &Scope<'_>) -> ShapeResult {
         }
         None => {}
     }
-    Ok(concat_shapes(&before, &[*queries, *values]))
+    Ok(concat_shapes(&batch_dims, &[*queries, *values]))
 }
 
 pub(super) fn recurrent(step: &Recurrent, scope: &Scope<'_>) -> ShapeResult {
     let x = scope.shape(step.x)?;
-    let [n, times, reads] = x else {
+    let [n, time_steps, in_features] = x else {
         return Err(format!("reads {x:?}: needs [n, times, in]"));
     };
     let (state, gates) = (scope.tensor(&step.state_weight)?, step.kind.gates());
@@ -136,9 +136,12 @@ pub(super) fn recurrent(step: &Recurrent, scope: &Scope<'_>) -> ShapeResult {
         }
     };
     let input = scope.tensor(&step.input_weight)?;
-    if input != [*rows, *reads] {
-        return Err(format!("its input's weight is {input:?}, {:?} is needed", [rows, reads]));
+    if input != [*rows, *in_features] {
+        return Err(format!(
+            "its input's weight is {input:?}, {:?} is needed",
+            [rows, in_features]
+        ));
     }
     scope.check_tensors([&step.input_bias, &step.state_bias], &[*rows])?;
-    Ok(vec![*n, *times, *width])
+    Ok(vec![*n, *time_steps, *width])
 }

@@ -13,40 +13,55 @@ fn step(inputs: &[&[u32]], tensors: Tensors<'_>, step: Json) -> Result<Vec<u64>,
     Ok(shapes.last().unwrap().clone())
 }
 
-fn gives(inputs: &[&[u32]], tensors: Tensors<'_>, json: Json, shape: &[u64]) {
+fn assert_shape(inputs: &[&[u32]], tensors: Tensors<'_>, json: Json, shape: &[u64]) {
     assert_eq!(step(inputs, tensors, json.clone()).as_deref(), Ok(shape), "{json}");
 }
 
-fn refuses(inputs: &[&[u32]], tensors: Tensors<'_>, json: Json, says: &str) {
+fn assert_rejected(inputs: &[&[u32]], tensors: Tensors<'_>, json: Json, expected: &str) {
     let problem = step(inputs, tensors, json.clone()).unwrap_err();
-    assert!(problem.contains(says), "{json}\n{says}\n{problem}");
+    assert!(problem.contains(expected), "{json}\n{expected}\n{problem}");
 }
 
 #[test]
 fn convolutions_have_the_sizes_of_pytorch() {
-    let conv = |more: Json| {
+    let conv = |extra_fields: Json| {
         let mut step = json!({ "op": "conv", "x": 0, "weight": "w" });
-        step.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        step.as_object_mut().unwrap().extend(extra_fields.as_object().unwrap().clone());
         step
     };
     let stride = conv(json!({ "stride": [2] }));
-    gives(&[&[1, 16, 50]], &[("w", &[33, 16, 3])], stride, &[1, 33, 24]);
+    assert_shape(&[&[1, 16, 50]], &[("w", &[33, 16, 3])], stride, &[1, 33, 24]);
     let all = conv(json!({ "stride": [2, 1], "padding": [4, 2], "dilation": [3, 1], "bias": "b" }));
     let tensors: Tensors<'_> = &[("w", &[33, 16, 3, 5]), ("b", &[33])];
-    gives(&[&[1, 16, 50, 100]], tensors, all, &[1, 33, 26, 100]);
+    assert_shape(&[&[1, 16, 50, 100]], tensors, all, &[1, 33, 26, 100]);
     let deep = conv(json!({ "stride": [2, 1, 1], "padding": [4, 2, 0] }));
-    gives(&[&[1, 16, 10, 50, 100]], &[("w", &[33, 16, 3, 5, 2])], deep, &[1, 33, 8, 50, 99]);
-    gives(&[&[1, 8, 5, 5]], &[("w", &[8, 1, 3, 3])], conv(json!({ "groups": 8 })), &[1, 8, 3, 3]);
-    let back = json!({ "transposed": true, "stride": [2, 1], "padding": [4, 2] });
-    gives(&[&[1, 16, 50, 100]], &[("w", &[16, 33, 3, 5])], conv(back), &[1, 33, 93, 100]);
-    let twice = json!({
+    assert_shape(&[&[1, 16, 10, 50, 100]], &[("w", &[33, 16, 3, 5, 2])], deep, &[1, 33, 8, 50, 99]);
+    assert_shape(
+        &[&[1, 8, 5, 5]],
+        &[("w", &[8, 1, 3, 3])],
+        conv(json!({ "groups": 8 })),
+        &[1, 8, 3, 3],
+    );
+    let transposed = json!({ "transposed": true, "stride": [2, 1], "padding": [4, 2] });
+    assert_shape(
+        &[&[1, 16, 50, 100]],
+        &[("w", &[16, 33, 3, 5])],
+        conv(transposed),
+        &[1, 33, 93, 100],
+    );
+    let upsampling = json!({
         "transposed": true, "stride": [2, 2], "padding": [1, 1], "output_padding": [1, 1],
     });
-    gives(&[&[1, 16, 6, 6]], &[("w", &[16, 16, 3, 3])], conv(twice.clone()), &[1, 16, 12, 12]);
+    assert_shape(
+        &[&[1, 16, 6, 6]],
+        &[("w", &[16, 16, 3, 3])],
+        conv(upsampling.clone()),
+        &[1, 16, 12, 12],
+    );
 
     let image: &[&[u32]] = &[&[1, 16, 6, 6]];
     let weight: Tensors<'_> = &[("w", &[8, 16, 3, 3])];
-    for (more, says) in [
+    for (extra_fields, expected) in [
         (json!({ "stride": [2] }), "step 1 (conv): `stride` is [2]: one number for each of 2"),
         (
             json!({ "stride": [2, 0] }),
@@ -62,25 +77,40 @@ fn convolutions_have_the_sizes_of_pytorch() {
         ),
         (json!({ "weight": "v" }), "there is no tensor \"v\": add it to `tensors`"),
     ] {
-        refuses(image, weight, conv(more), says);
+        assert_rejected(image, weight, conv(extra_fields), expected);
     }
     let wide = json!({ "transposed": true, "output_padding": [1, 1] });
-    refuses(image, &[("w", &[16, 8, 3, 3])], conv(wide), "nothing is left of [1, 16, 6, 6]: less");
+    assert_rejected(
+        image,
+        &[("w", &[16, 8, 3, 3])],
+        conv(wide),
+        "nothing is left of [1, 16, 6, 6]: less",
+    );
     let bias: Tensors<'_> = &[("w", &[8, 16, 3, 3]), ("b", &[9])];
-    refuses(image, bias, conv(json!({ "bias": "b" })), "tensor \"b\" is [9], [8] is needed");
-    refuses(&[&[1, 16]], weight, conv(json!({})), "reads [1, 16] over 2 dimensions");
-    refuses(image, &[("w", &[8])], conv(json!({})), "its weight is [8]: needs [out, channels");
+    assert_rejected(
+        image,
+        bias,
+        conv(json!({ "bias": "b" })),
+        "tensor \"b\" is [9], [8] is needed",
+    );
+    assert_rejected(&[&[1, 16]], weight, conv(json!({})), "reads [1, 16] over 2 dimensions");
+    assert_rejected(
+        image,
+        &[("w", &[8])],
+        conv(json!({})),
+        "its weight is [8]: needs [out, channels",
+    );
 }
 
 #[test]
 fn pooling_resizing_and_padding_have_the_sizes_of_pytorch() {
     let image: &[&[u32]] = &[&[1, 16, 50, 32]];
-    let pool = |more: Json| {
+    let pool = |extra_fields: Json| {
         let mut step = json!({ "op": "pool", "x": 0, "f": "max" });
-        step.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        step.as_object_mut().unwrap().extend(extra_fields.as_object().unwrap().clone());
         step
     };
-    for (more, height, width) in [
+    for (extra_fields, height, width) in [
         (json!({ "size": [3, 3], "stride": [2, 2] }), 24, 15),
         (json!({ "size": [3, 3], "stride": [2, 2], "ceil": true }), 25, 16),
         (json!({ "size": [2, 2] }), 25, 16),
@@ -89,9 +119,9 @@ fn pooling_resizing_and_padding_have_the_sizes_of_pytorch() {
         (json!({ "size": [1, 1], "stride": [49, 32], "ceil": true }), 2, 1),
         (json!({ "to": [5, 7] }), 5, 7),
     ] {
-        gives(image, &[], pool(more), &[1, 16, height, width]);
+        assert_shape(image, &[], pool(extra_fields), &[1, 16, height, width]);
     }
-    for (more, says) in [
+    for (extra_fields, expected) in [
         (json!({}), "reads [1, 16, 50, 32] over 0 dimensions: there must be one to three"),
         (json!({ "size": [60, 2] }), "windows of [60, 2] do not fit into [1, 16, 50, 32]"),
         (
@@ -102,32 +132,57 @@ fn pooling_resizing_and_padding_have_the_sizes_of_pytorch() {
         (json!({ "to": [5, 7], "size": [2, 2] }), "leave one of them out"),
         (json!({ "to": [5, 0] }), "[5, 0] has a size of 0"),
     ] {
-        refuses(image, &[], pool(more), says);
+        assert_rejected(image, &[], pool(extra_fields), expected);
     }
     let resize = json!({ "op": "resize", "x": 0, "to": [100, 64], "f": "nearest" });
-    gives(image, &[], resize, &[1, 16, 100, 64]);
+    assert_shape(image, &[], resize, &[1, 16, 100, 64]);
     let corners =
         json!({ "op": "resize", "x": 0, "to": [9, 9], "f": "nearest", "align_corners": true });
-    refuses(image, &[], corners, "`align_corners` is not for `nearest`: leave it out");
+    assert_rejected(image, &[], corners, "`align_corners` is not for `nearest`: leave it out");
     let pad = |by: &[u32]| json!({ "op": "pad", "x": 0, "by": by });
-    gives(image, &[], pad(&[1, 2, 3, 4]), &[1, 16, 57, 35]);
-    refuses(image, &[], pad(&[1, 2, 3]), "`by` has 3 numbers: two for each of the last dimensions");
-    refuses(image, &[], pad(&[0; 10]), "`by` has 10 numbers");
+    assert_shape(image, &[], pad(&[1, 2, 3, 4]), &[1, 16, 57, 35]);
+    assert_rejected(
+        image,
+        &[],
+        pad(&[1, 2, 3]),
+        "`by` has 3 numbers: two for each of the last dimensions",
+    );
+    assert_rejected(image, &[], pad(&[0; 10]), "`by` has 10 numbers");
 }
 
 #[test]
 fn products_need_matrices_that_fit() {
     let linear = json!({ "op": "linear", "x": 0, "weight": "w", "bias": "b" });
     let tensors: Tensors<'_> = &[("w", &[7, 5]), ("b", &[7])];
-    gives(&[&[1, 3, 5]], tensors, linear.clone(), &[1, 3, 7]);
-    refuses(&[&[1, 3, 4]], tensors, linear.clone(), "a weight of [7, 5] reads 5 numbers");
-    refuses(&[&[1, 5]], &[("w", &[7]), ("b", &[7])], linear, "needs a value [.., in] and a weight");
+    assert_shape(&[&[1, 3, 5]], tensors, linear.clone(), &[1, 3, 7]);
+    assert_rejected(&[&[1, 3, 4]], tensors, linear.clone(), "a weight of [7, 5] reads 5 numbers");
+    assert_rejected(
+        &[&[1, 5]],
+        &[("w", &[7]), ("b", &[7])],
+        linear,
+        "needs a value [.., in] and a weight",
+    );
 
     let matmul = json!({ "op": "matmul", "x": 0, "y": 1 });
-    gives(&[&[1, 1, 3, 5], &[1, 4, 5, 2]], &[], matmul.clone(), &[1, 4, 3, 2]);
-    refuses(&[&[1, 3, 5], &[1, 4, 2]], &[], matmul.clone(), "[1, 3, 5] ends with 5, and [1, 4, 2]");
-    refuses(&[&[1, 3, 5], &[1]], &[], matmul.clone(), "needs values [.., n, k] and [.., k, m]");
-    refuses(&[&[1, 3, 2, 5], &[1, 4, 5, 2]], &[], matmul, "[1, 3] and [1, 4] cannot be broadcast");
+    assert_shape(&[&[1, 1, 3, 5], &[1, 4, 5, 2]], &[], matmul.clone(), &[1, 4, 3, 2]);
+    assert_rejected(
+        &[&[1, 3, 5], &[1, 4, 2]],
+        &[],
+        matmul.clone(),
+        "[1, 3, 5] ends with 5, and [1, 4, 2]",
+    );
+    assert_rejected(
+        &[&[1, 3, 5], &[1]],
+        &[],
+        matmul.clone(),
+        "needs values [.., n, k] and [.., k, m]",
+    );
+    assert_rejected(
+        &[&[1, 3, 2, 5], &[1, 4, 5, 2]],
+        &[],
+        matmul,
+        "[1, 3] and [1, 4] cannot be broadcast",
+    );
 
     let lstm = |kind: &str| {
         json!({
@@ -136,30 +191,30 @@ fn products_need_matrices_that_fit() {
         })
     };
     let tensors: Tensors<'_> = &[("i", &[12, 5]), ("s", &[12, 3]), ("b", &[12])];
-    gives(&[&[1, 9, 5]], tensors, lstm("lstm"), &[1, 9, 3]);
-    refuses(&[&[1, 9, 5]], tensors, lstm("gru"), "is [12, 3]: needs [3 * width, width]");
-    refuses(
+    assert_shape(&[&[1, 9, 5]], tensors, lstm("lstm"), &[1, 9, 3]);
+    assert_rejected(&[&[1, 9, 5]], tensors, lstm("gru"), "is [12, 3]: needs [3 * width, width]");
+    assert_rejected(
         &[&[1, 9, 4]],
         tensors,
         lstm("lstm"),
         "its input's weight is [12, 5], [12, 4] is needed",
     );
-    refuses(&[&[1, 9]], tensors, lstm("lstm"), "reads [1, 9]: needs [n, times, in]");
+    assert_rejected(&[&[1, 9]], tensors, lstm("lstm"), "reads [1, 9]: needs [n, times, in]");
 }
 
 #[test]
 fn norms_scale_channels_or_the_last_dimensions() {
-    let norm = |kind: &str, more: Json| {
+    let norm = |kind: &str, extra_fields: Json| {
         let mut step = json!({ "op": "norm", "x": 0, "kind": kind, "eps": 1e-5, "weight": "w" });
-        step.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        step.as_object_mut().unwrap().extend(extra_fields.as_object().unwrap().clone());
         step
     };
     let image: &[&[u32]] = &[&[1, 6, 4, 5]];
-    gives(image, &[("w", &[6])], norm("group", json!({ "groups": 3 })), &[1, 6, 4, 5]);
-    gives(image, &[("w", &[5])], norm("rms", json!({})), &[1, 6, 4, 5]);
-    gives(image, &[("w", &[4, 5])], norm("layer", json!({ "dims": 2 })), &[1, 6, 4, 5]);
+    assert_shape(image, &[("w", &[6])], norm("group", json!({ "groups": 3 })), &[1, 6, 4, 5]);
+    assert_shape(image, &[("w", &[5])], norm("rms", json!({})), &[1, 6, 4, 5]);
+    assert_shape(image, &[("w", &[4, 5])], norm("layer", json!({ "dims": 2 })), &[1, 6, 4, 5]);
     let weight: Tensors<'_> = &[("w", &[6])];
-    for (kind, more, says) in [
+    for (kind, extra_fields, expected) in [
         ("group", json!({}), "`groups` is missing: one group per channel gives an instance norm"),
         ("group", json!({ "groups": 4 }), "6 channels cannot be split into 4 equal groups"),
         ("group", json!({ "groups": 0 }), "6 channels cannot be split into 0 equal groups"),
@@ -171,9 +226,9 @@ fn norms_scale_channels_or_the_last_dimensions() {
         ("rms", json!({ "bias": "w" }), "has no `bias`: leave it out"),
         ("rms", json!({ "eps": -1.0 }), "`eps` is -1: must be non-negative"),
     ] {
-        refuses(image, weight, norm(kind, more), says);
+        assert_rejected(image, weight, norm(kind, extra_fields), expected);
     }
-    refuses(
+    assert_rejected(
         &[&[1]],
         weight,
         norm("group", json!({ "groups": 1 })),
@@ -183,15 +238,15 @@ fn norms_scale_channels_or_the_last_dimensions() {
 
 #[test]
 fn attention_needs_queries_keys_and_values_that_fit() {
-    let attention = |more: Json| {
+    let attention = |extra_fields: Json| {
         let mut step = json!({ "op": "attention", "q": 0, "k": 1, "v": 2 });
-        step.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        step.as_object_mut().unwrap().extend(extra_fields.as_object().unwrap().clone());
         step
     };
     let three: [&[u32]; 4] = [&[1, 2, 7, 4], &[1, 2, 9, 4], &[1, 2, 9, 3], &[1, 7, 9]];
-    gives(&three, &[], attention(json!({ "causal": true })), &[1, 2, 7, 3]);
-    gives(&three, &[], attention(json!({ "mask": 3, "adds_mask": true })), &[1, 2, 7, 3]);
-    for (more, says) in [
+    assert_shape(&three, &[], attention(json!({ "causal": true })), &[1, 2, 7, 3]);
+    assert_shape(&three, &[], attention(json!({ "mask": 3, "adds_mask": true })), &[1, 2, 7, 3]);
+    for (extra_fields, expected) in [
         (
             json!({ "mask": 3, "causal": true }),
             "has a mask and is `causal`: put both into the mask",
@@ -200,30 +255,45 @@ fn attention_needs_queries_keys_and_values_that_fit() {
         (json!({ "adds_mask": true }), "`adds_mask` without a mask: leave it out"),
         (json!({ "v": 0 }), "needs [.., queries, width], [.., keys, width] and [.., keys, values]"),
     ] {
-        refuses(&three, &[], attention(more), says);
+        assert_rejected(&three, &[], attention(extra_fields), expected);
     }
     let flat: [&[u32]; 3] = [&[1], &[1, 9, 4], &[1, 9, 3]];
-    refuses(&flat, &[], attention(json!({})), "needs three values of two dimensions or more");
+    assert_rejected(
+        &flat,
+        &[],
+        attention(json!({})),
+        "needs three values of two dimensions or more",
+    );
     let large: [&[u32]; 4] = [&[1, 7, 4], &[1, 9, 4], &[1, 9, 3], &[1, 2, 7, 9]];
-    refuses(&large, &[], attention(json!({ "mask": 3 })), "a mask of [1, 2, 7, 9] does not fit");
+    assert_rejected(
+        &large,
+        &[],
+        attention(json!({ "mask": 3 })),
+        "a mask of [1, 2, 7, 9] does not fit",
+    );
 }
 
 #[test]
-fn the_same_numbers_in_another_form() {
+fn reshaping_steps_infer_shapes_and_reject_mismatches() {
     let x: &[&[u32]] = &[&[1, 6, 4], &[1, 6, 1]];
-    gives(x, &[], json!({ "op": "reshape", "x": 0, "to": [3, 8] }), &[3, 8]);
-    gives(x, &[], json!({ "op": "permute", "x": 0, "to": [2, 0, 1] }), &[4, 1, 6]);
-    gives(
+    assert_shape(x, &[], json!({ "op": "reshape", "x": 0, "to": [3, 8] }), &[3, 8]);
+    assert_shape(x, &[], json!({ "op": "permute", "x": 0, "to": [2, 0, 1] }), &[4, 1, 6]);
+    assert_shape(
         x,
         &[],
         json!({ "op": "slice", "x": 0, "dim": 1, "from": 1, "to": 6, "step": 2 }),
         &[1, 3, 4],
     );
-    gives(x, &[], json!({ "op": "cat", "x": [0, 1, 0], "dim": 2 }), &[1, 6, 9]);
-    gives(x, &[], json!({ "op": "expand", "x": 1, "to": [2, 1, 6, 5] }), &[2, 1, 6, 5]);
-    gives(x, &[], json!({ "op": "reduce", "x": 0, "f": "mean", "dims": [2, 1] }), &[1, 1, 1]);
-    gives(x, &[], json!({ "op": "softmax", "x": 0, "dim": 2 }), &[1, 6, 4]);
-    for (step, says) in [
+    assert_shape(x, &[], json!({ "op": "cat", "x": [0, 1, 0], "dim": 2 }), &[1, 6, 9]);
+    assert_shape(x, &[], json!({ "op": "expand", "x": 1, "to": [2, 1, 6, 5] }), &[2, 1, 6, 5]);
+    assert_shape(
+        x,
+        &[],
+        json!({ "op": "reduce", "x": 0, "f": "mean", "dims": [2, 1] }),
+        &[1, 1, 1],
+    );
+    assert_shape(x, &[], json!({ "op": "softmax", "x": 0, "dim": 2 }), &[1, 6, 4]);
+    for (step, expected) in [
         (json!({ "op": "reshape", "x": 0, "to": [3, 7] }), "have different numbers of elements"),
         (
             json!({ "op": "reshape", "x": 0, "to": [1, 1, 1, 1, 1, 1, 1, 6, 4] }),
@@ -254,21 +324,31 @@ fn the_same_numbers_in_another_form() {
         (json!({ "op": "reduce", "x": 0, "f": "max", "dims": [1, 1] }), "and each once"),
         (json!({ "op": "softmax", "x": 0, "dim": 3 }), "has no dimension 3"),
     ] {
-        refuses(x, &[], step, says);
+        assert_rejected(x, &[], step, expected);
     }
 }
 
 #[test]
-fn number_by_number() {
+fn elementwise_steps_broadcast_and_validate_their_operands() {
     let x: &[&[u32]] = &[&[1, 6, 4], &[1, 6, 1], &[1, 5]];
-    gives(x, &[], json!({ "op": "map", "x": 0, "f": "clamp", "with": [0.0, 6.0] }), &[1, 6, 4]);
-    gives(x, &[], json!({ "op": "combine", "x": 1, "f": "prelu", "y": 0 }), &[1, 6, 4]);
-    gives(x, &[], json!({ "op": "combine", "x": 1, "f": "div", "number": 2 }), &[1, 6, 1]);
-    gives(x, &[], json!({ "op": "fill", "x": 1, "mask": 0, "number": "lowest" }), &[1, 6, 4]);
-    gives(x, &[], json!({ "op": "fill", "x": 0, "mask": 1, "y": 1 }), &[1, 6, 4]);
-    gives(x, &[], json!({ "op": "constant", "shape": [2, 3], "values": [1.5] }), &[2, 3]);
-    gives(x, &[], json!({ "op": "constant", "shape": [], "values": [1.5] }), &[]);
-    for (step, says) in [
+    assert_shape(
+        x,
+        &[],
+        json!({ "op": "map", "x": 0, "f": "clamp", "with": [0.0, 6.0] }),
+        &[1, 6, 4],
+    );
+    assert_shape(x, &[], json!({ "op": "combine", "x": 1, "f": "prelu", "y": 0 }), &[1, 6, 4]);
+    assert_shape(x, &[], json!({ "op": "combine", "x": 1, "f": "div", "number": 2 }), &[1, 6, 1]);
+    assert_shape(
+        x,
+        &[],
+        json!({ "op": "fill", "x": 1, "mask": 0, "number": "lowest" }),
+        &[1, 6, 4],
+    );
+    assert_shape(x, &[], json!({ "op": "fill", "x": 0, "mask": 1, "y": 1 }), &[1, 6, 4]);
+    assert_shape(x, &[], json!({ "op": "constant", "shape": [2, 3], "values": [1.5] }), &[2, 3]);
+    assert_shape(x, &[], json!({ "op": "constant", "shape": [], "values": [1.5] }), &[]);
+    for (step, expected) in [
         (json!({ "op": "map", "x": 0, "f": "pow" }), "`with` has 0 numbers, this function takes 1"),
         (json!({ "op": "map", "x": 0, "f": "clamp" }), "this function takes 1 or 2"),
         (
@@ -291,7 +371,7 @@ fn number_by_number() {
             "2 numbers for [2, 3]",
         ),
     ] {
-        refuses(x, &[], step, says);
+        assert_rejected(x, &[], step, expected);
     }
     // TOML allows numbers that JSON cannot represent.
     let step = "op = \"map\"\nx = 0\nf = \"pow\"\nwith = [inf]";
@@ -302,8 +382,8 @@ fn number_by_number() {
 }
 
 #[test]
-fn numbers_of_rows_are_looked_up_and_not_computed_with() {
-    let of = |steps: Json, tensors: Tensors<'_>| {
+fn embedding_indices_allow_lookup_but_no_arithmetic() {
+    let infer_shapes = |steps: Json, tensors: Tensors<'_>| {
         let inputs = json!([
             { "shape": [1, 4], "kind": "index", "count": 6 },
             { "shape": [1, 4], "kind": "token" },
@@ -312,23 +392,23 @@ fn numbers_of_rows_are_looked_up_and_not_computed_with() {
         let network = network(inputs, tensors, steps);
         network.shapes_for(9).map_err(|error| error.problem)
     };
-    let look = |x: u32| json!({ "op": "embedding", "x": x, "weight": "w" });
+    let embedding = |x: u32| json!({ "op": "embedding", "x": x, "weight": "w" });
     let joined = json!([
         { "op": "cat", "x": [0, 1], "dim": 1 },
         { "op": "reshape", "x": 3, "to": [1, 2, 4] },
         { "op": "permute", "x": 4, "to": [0, 2, 1] },
         { "op": "slice", "x": 5, "dim": 1, "from": 0, "to": 1 },
         { "op": "expand", "x": 6, "to": [1, 3, 2] },
-        look(7),
+        embedding(7),
     ]);
-    let rows = of(joined.clone(), &[("w", &[9, 5])]).unwrap();
+    let rows = infer_shapes(joined.clone(), &[("w", &[9, 5])]).unwrap();
     assert_eq!(rows.last().unwrap(), &[1, 3, 2, 5]);
-    let refused = |steps: Json, says: &str| {
-        let problem = of(steps, &[("w", &[8, 5])]).unwrap_err();
-        assert!(problem.contains(says), "{says}\n{problem}");
+    let refused = |steps: Json, expected: &str| {
+        let problem = infer_shapes(steps, &[("w", &[8, 5])]).unwrap_err();
+        assert!(problem.contains(expected), "{expected}\n{problem}");
     };
     refused(joined, "step 8 (embedding): its table has 8 rows, 9 are needed");
-    refused(json!([look(2)]), "value 2 does not hold embedding indices: read an input of the");
+    refused(json!([embedding(2)]), "value 2 does not hold embedding indices: read an input of the");
     refused(
         json!([{ "op": "combine", "x": 2, "f": "mul", "y": 0 }]),
         "step 3 (combine): value 0 holds embedding indices, which can only be reshaped, sliced,",
@@ -339,12 +419,12 @@ fn numbers_of_rows_are_looked_up_and_not_computed_with() {
     );
     refused(json!([{ "op": "slice", "x": 0, "dim": 1, "from": 0, "to": 1 }]), "no such step");
     let weight = json!([{ "op": "embedding", "x": 0, "weight": "w" }]);
-    let problem = of(weight, &[("w", &[8])]).unwrap_err();
+    let problem = infer_shapes(weight, &[("w", &[8])]).unwrap_err();
     assert!(problem.contains("its weight is [8]: needs [rows, width]"), "{problem}");
 }
 
 #[test]
-fn steps_read_earlier_values_and_nothing_is_left_over() {
+fn forward_references_and_unused_parts_are_rejected() {
     let x = json!([{ "shape": [1, 4] }]);
     let relu = |x: u32| json!({ "op": "map", "x": x, "f": "relu" });
     let refused = |steps: Json, tensors: Tensors<'_>| {
@@ -362,7 +442,7 @@ fn steps_read_earlier_values_and_nothing_is_left_over() {
     assert_eq!((&*field, &*problem), ("model.tensors", "\"w\": no step reads it: leave it out"));
     let (field, problem) = refused(json!([relu(0)]), &[("w", &[3, 0])]);
     assert_eq!((&*field, &*problem), ("model.tensors", "\"w\": [3, 0] has a size of 0"));
-    for (shape, says) in [
+    for (shape, expected) in [
         (json!([4]), "value 0: [4] has to begin with 1, for the one record"),
         (json!([1, 0]), "has a size of 0"),
         (json!([1, u32::MAX, u32::MAX, 2]), "too many elements"),
@@ -370,7 +450,7 @@ fn steps_read_earlier_values_and_nothing_is_left_over() {
     ] {
         let network = network(json!([{ "shape": shape }]), &[], json!([relu(0)]));
         let error = network.shapes().unwrap_err();
-        assert!(error.field == "model.inputs" && error.problem.contains(says), "{error}");
+        assert!(error.field == "model.inputs" && error.problem.contains(expected), "{error}");
     }
     // Each step doubles the value.
     let double = |x: u32| json!({ "op": "cat", "x": [x, x], "dim": 1 });

@@ -19,28 +19,30 @@ pub(super) fn conv(step: &Conv, scope: &Scope<'_>) -> ShapeResult {
         return Err(format!("its weight is {weight:?}: needs [out, channels / groups, ..]"));
     };
     let ([n, channels], sizes) = split_spatial(x, kernel.len())?;
-    let each = |name: &str, list: &[u32], default| per_dimension(name, list, sizes.len(), default);
+    let per_axis =
+        |name: &str, list: &[u32], default| per_dimension(name, list, sizes.len(), default);
     let (stride, dilation) =
-        (each("stride", &step.stride, 1)?, each("dilation", &step.dilation, 1)?);
-    let padding = each("padding", &step.padding, 0)?;
-    let output_padding = each("output_padding", &step.output_padding, 0)?;
+        (per_axis("stride", &step.stride, 1)?, per_axis("dilation", &step.dilation, 1)?);
+    let padding = per_axis("padding", &step.padding, 0)?;
+    let output_padding = per_axis("output_padding", &step.output_padding, 0)?;
     if !step.transposed && !step.output_padding.is_empty() {
         return Err("`output_padding` is for transposed convolutions: leave it out".to_owned());
     }
     let groups = u64::from(step.groups);
-    let (reads, out_channels) = if step.transposed {
+    let (in_channels, out_channels) = if step.transposed {
         (Some(*first), second.checked_mul(groups))
     } else {
         (second.checked_mul(groups), Some(*first))
     };
-    let whole = |channels: u64| channels.is_multiple_of(groups);
-    let fits =
-        |out_channels: &u64| reads == Some(channels) && whole(channels) && whole(*out_channels);
+    let is_divisible = |channels: u64| channels.is_multiple_of(groups);
+    let fits = |out_channels: &u64| {
+        in_channels == Some(channels) && is_divisible(channels) && is_divisible(*out_channels)
+    };
     let out_channels = out_channels.filter(fits).ok_or_else(|| {
         format!("a weight of {weight:?} with `groups` = {groups} does not read {channels} channels")
     })?;
     scope.check_tensors([&step.bias], &[out_channels])?;
-    let along = |i: usize| {
+    let axis = |i: usize| {
         Some(ConvAxis {
             size: *sizes.get(i)?,
             kernel: *kernel.get(i)?,
@@ -50,17 +52,17 @@ pub(super) fn conv(step: &Conv, scope: &Scope<'_>) -> ShapeResult {
             output_padding: *output_padding.get(i)?,
         })
     };
-    let given = (0..sizes.len()).map(|i| {
-        if step.transposed { along(i)?.transposed_output_size() } else { along(i)?.output_size() }
+    let output_sizes = (0..sizes.len()).map(|i| {
+        if step.transposed { axis(i)?.transposed_output_size() } else { axis(i)?.output_size() }
     });
-    let given = given.collect::<Option<Shape>>().ok_or_else(|| if step.transposed {
+    let output_sizes = output_sizes.collect::<Option<Shape>>().ok_or_else(|| if step.transposed {
         format!(
             "nothing is left of {x:?}: less `padding`, or an `output_padding` below `stride` or `dilation`"
         )
     } else {
         format!("windows of {kernel:?} do not fit into {x:?}: use smaller ones, or more `padding`")
     })?;
-    Ok(concat_shapes(&[n, out_channels], &given))
+    Ok(concat_shapes(&[n, out_channels], &output_sizes))
 }
 
 impl ConvAxis {
@@ -111,24 +113,25 @@ pub(super) fn pool(step: &Pool, scope: &Scope<'_>) -> ShapeResult {
         return Err("`padding` must be at most half of a window".to_owned());
     }
     let windows = size.iter().zip(&stride).zip(&padding);
-    let given = sizes.iter().zip(windows);
-    let given = given.map(|(all, ((size, stride), padding))| {
-        pooled_size(*all, [*size, *stride, *padding], step.ceil)
+    let output_sizes = sizes.iter().zip(windows);
+    let output_sizes = output_sizes.map(|(input_size, ((size, stride), padding))| {
+        pooled_size(*input_size, [*size, *stride, *padding], step.ceil)
     });
-    let given = given.collect::<Option<Shape>>().ok_or_else(|| {
+    let output_sizes = output_sizes.collect::<Option<Shape>>().ok_or_else(|| {
         format!("windows of {size:?} do not fit into {x:?}: use smaller ones, or more `padding`")
     })?;
-    Ok(concat_shapes(&front, &given))
+    Ok(concat_shapes(&front, &output_sizes))
 }
 
 /// Returns the number of windows along a dimension. With `ceil` the last may overhang, unless it would start in or
 /// beyond the trailing padding.
-fn pooled_size(all: u64, [size, stride, padding]: [u64; 3], ceil: bool) -> Option<u64> {
-    let padded = all.checked_add(padding.checked_mul(2)?)?;
+fn pooled_size(input_size: u64, [size, stride, padding]: [u64; 3], ceil: bool) -> Option<u64> {
+    let padded = input_size.checked_add(padding.checked_mul(2)?)?;
     let outside = if ceil { stride.checked_sub(1)? } else { 0 };
-    let further = padded.checked_add(outside)?.checked_sub(size)?.checked_div(stride)?;
-    let begins_outside = ceil && further.checked_mul(stride)? >= all.checked_add(padding)?;
-    further.checked_add(u64::from(!begins_outside))
+    let later_windows = padded.checked_add(outside)?.checked_sub(size)?.checked_div(stride)?;
+    let begins_outside =
+        ceil && later_windows.checked_mul(stride)? >= input_size.checked_add(padding)?;
+    later_windows.checked_add(u64::from(!begins_outside))
 }
 
 pub(super) fn resize(step: &Resize, scope: &Scope<'_>) -> ShapeResult {

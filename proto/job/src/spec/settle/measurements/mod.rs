@@ -50,8 +50,8 @@ pub(super) struct OpenNoise {
 }
 
 impl OpenNoise {
-    /// For a job as it was parsed from a file that `lacks` some keys of its sections. Without a target epsilon there is no
-    /// budget to divide, and the fixed defaults of the sections stay.
+    /// Finds the noise multipliers that a job file omits. `lacks` reports whether the file omits a (section, key).
+    /// Without a target epsilon there is no budget to divide, and the sections keep their fixed defaults.
     pub(super) fn new(job: &JobSpec, lacks: impl Fn(&str, &str) -> bool) -> Self {
         let is_open = |section, key| has_target(job) && lacks(section, key);
         Self {
@@ -82,12 +82,12 @@ impl OpenNoise {
     }
 
     /// Copies the open settings from the resolved job that was run.
-    pub(super) fn take_from(self, job: &mut JobSpec, ran: &JobSpec) {
+    pub(super) fn take_from(self, job: &mut JobSpec, resolved: &JobSpec) {
         if self.statistics {
-            job.privacy.statistics_noise_multiplier = ran.privacy.statistics_noise_multiplier;
+            job.privacy.statistics_noise_multiplier = resolved.privacy.statistics_noise_multiplier;
         }
-        self.set_evaluation(job, ran.evaluation.map(|section| section.noise_multiplier));
-        self.set_fairness(job, ran.fairness.as_ref().map(|section| section.noise_multiplier));
+        self.set_evaluation(job, resolved.evaluation.map(|section| section.noise_multiplier));
+        self.set_fairness(job, resolved.fairness.as_ref().map(|section| section.noise_multiplier));
     }
 
     /// Chooses the unset noise multipliers once the number of training rounds is known.
@@ -100,24 +100,25 @@ impl OpenNoise {
         {
             job.privacy.statistics_noise_multiplier = noise.max(MIN_STATISTICS_NOISE);
         }
-        let explains = job.fairness.as_ref().is_some_and(|section| section.attribution);
-        if explains {
+        let has_attribution = job.fairness.as_ref().is_some_and(|section| section.attribution);
+        if has_attribution {
             // One setting is the noise of all three rounds, and two of them compete with training.
             let releases = 2.0 * attempts / ATTRIBUTION_NOISE_FACTOR.powi(2);
             self.set_fairness(job, noise_for(releases, ATTRIBUTION_SHARE * budget, 3));
         }
-        let rest = Self { fairness: self.fairness && !explains, ..self };
-        let each = if has_holdout_split(job) && !self.composes_sequentially {
+        let rest = Self { fairness: self.fairness && !has_attribution, ..self };
+        let budget_per_kind = if has_holdout_split(job) && !self.composes_sequentially {
             rest.held_out_budget(job, budget)
         } else {
             COMPETING_SHARE * budget
         };
-        rest.set_evaluation(job, noise_for(evaluation_attempts(job), each, 3));
-        rest.set_fairness(job, noise_for(attempts, each, 3));
+        rest.set_evaluation(job, noise_for(evaluation_attempts(job), budget_per_kind, 3));
+        rest.set_fairness(job, noise_for(attempts, budget_per_kind, 3));
     }
 
-    /// What each open kind of round on held-out records may spend: an equal part of what the other rounds that read
-    /// these records leave of the budget. Training does not read them. Not positive if nothing is left.
+    /// Returns the budget of each kind of held-out round whose noise is unset: an equal part of the budget that remains
+    /// after the other rounds on those records. Training does not read them. The result is not positive if nothing
+    /// remains.
     fn held_out_budget(self, job: &JobSpec, budget: f64) -> f64 {
         let attempts = f64::from(job.secure_aggregation.max_attempts);
         let mut spent = 0.0;

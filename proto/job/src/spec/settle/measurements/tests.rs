@@ -68,8 +68,8 @@ fn held_out_records_spend_their_budget_at_no_cost_to_training() {
 fn attribution_takes_a_small_share_from_training() {
     use Operation::{Attribution, Direction, Evaluation, Fairness, Statistics};
     let job = job(0.3, &with_fairness(EVALUATION, "attribution = true"));
-    let explaining = share(&job, &[Direction, Attribution]);
-    assert!((0.078..=0.08).contains(&explaining), "{explaining}");
+    let attribution_share = share(&job, &[Direction, Attribution]);
+    assert!((0.078..=0.08).contains(&attribution_share), "{attribution_share}");
     let held_out = share(&job, &[Statistics, Evaluation, Fairness, Direction]);
     assert!((0.93..=0.95).contains(&held_out), "{held_out}");
 }
@@ -105,7 +105,7 @@ fn defaults_fit_unusual_targets_models_and_tables() {
 }
 
 #[test]
-fn explicit_settings_stay_and_open_ones_get_the_rest() {
+fn explicit_noise_is_kept_and_defaults_use_the_remaining_budget() {
     use Operation::{Evaluation, Fairness, Statistics};
     let named = with_fairness("[evaluation]\nnoise_multiplier = 6.0\n", "");
     let named =
@@ -164,19 +164,19 @@ fn defaults_follow_a_changed_epsilon_and_changed_rounds() {
 }
 
 #[test]
-fn a_file_takes_the_noise_of_the_job_that_an_earlier_release_made_of_it() {
+fn omitted_noise_is_copied_from_a_previously_resolved_job() {
     let sections = with_fairness(EVALUATION, "");
-    let (mut file, mut ran) = (job(1.0, &sections), job(1.0, &sections));
-    ran.privacy.statistics_noise_multiplier = 20.0;
-    ran.evaluation.as_mut().unwrap().noise_multiplier = 10.0;
-    ran.fairness.as_mut().unwrap().noise_multiplier = 10.0;
-    assert_ne!(file, ran);
-    file.take_open_from(&ran);
-    assert_eq!(file, ran);
+    let (mut file, mut resolved) = (job(1.0, &sections), job(1.0, &sections));
+    resolved.privacy.statistics_noise_multiplier = 20.0;
+    resolved.evaluation.as_mut().unwrap().noise_multiplier = 10.0;
+    resolved.fairness.as_mut().unwrap().noise_multiplier = 10.0;
+    assert_ne!(file, resolved);
+    file.take_open_from(&resolved);
+    assert_eq!(file, resolved);
 }
 
 #[test]
-fn invalid_settings_are_named_and_their_defaults_are_not() {
+fn errors_name_the_invalid_setting_not_derived_defaults() {
     for (from, to, field) in [
         ("epsilon = 2.0", "epsilon = -1.0", "epsilon"),
         ("epsilon = 2.0", "epsilon = nan", "epsilon"),

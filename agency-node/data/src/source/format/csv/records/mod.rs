@@ -87,8 +87,8 @@ impl<R: Read> RecordReader<R> {
     }
 
     /// Switches from the header to rows of `width` cells, and discards the evidence from the header.
-    pub(super) fn start(&mut self, width: usize, texts: MultilineMode) {
-        (self.width, self.multiline) = (width, texts);
+    pub(super) fn start(&mut self, width: usize, mode: MultilineMode) {
+        (self.width, self.multiline) = (width, mode);
         (self.seen_multiline, self.evidence) = (false, Evidence::default());
         self.quotes = QuoteEvidence::default();
     }
@@ -135,7 +135,7 @@ impl<R: Read> RecordReader<R> {
 
     /// Returns the row format for the fast path, or `None` if it cannot be used, as when every record is needed for
     /// dialect detection.
-    pub(super) fn simple_form(&self) -> Option<RowFormat> {
+    pub(super) fn fast_path_format(&self) -> Option<RowFormat> {
         let quoted = match self.multiline {
             MultilineMode::Detect(_) => return None,
             MultilineMode::SingleLine | MultilineMode::Standard(_) => false,
@@ -255,7 +255,7 @@ impl<R: Read> RecordReader<R> {
         first: LineShape,
         record: &mut Record,
     ) -> io::Result<Option<usize>> {
-        let (delimiter, width, texts) = (self.delimiter, self.width, self.multiline);
+        let (delimiter, width, mode) = (self.delimiter, self.width, self.multiline);
         let (mut last, mut open) = (end, Some(open));
         let (mut shapes, mut scratch) = (vec![first], Record::default());
         let (mut lines, mut rows, mut row_like_lines) = (1, 0, 0);
@@ -270,7 +270,7 @@ impl<R: Read> RecordReader<R> {
             let (alone, _) = parse_first_line(line, delimiter, width, &mut scratch);
             let shape = LineShape::new(alone, &scratch, width);
             lines += 1;
-            let is_over = match texts {
+            let is_over = match mode {
                 MultilineMode::Rule(rule) => rule.ends_text(&shape, lines),
                 MultilineMode::Detect(max_lines) => {
                     let is_row =
@@ -291,7 +291,7 @@ impl<R: Read> RecordReader<R> {
             is_proper &= found.is_proper;
             row_like_lines += u64::from(found.open.is_some() && shape.is_row);
             let holds_too_many =
-                matches!(texts, MultilineMode::Rule(rule) if !rule.may_hold(row_like_lines));
+                matches!(mode, MultilineMode::Rule(rule) if !rule.may_hold(row_like_lines));
             if found.has_trailing_text || holds_too_many {
                 return Ok(None);
             }
@@ -299,7 +299,7 @@ impl<R: Read> RecordReader<R> {
         }
         self.seen_multiline = true;
         self.evidence.add(&shapes, self.lines.number());
-        if let MultilineMode::Detect(_) = texts {
+        if let MultilineMode::Detect(_) = mode {
             let bytes = self.lines.slice(0, Some(last));
             self.quotes.add_text(bytes, (is_proper, escape), self.lines.number());
         }
@@ -317,9 +317,9 @@ mod tests {
     use super::super::lines::CHUNK;
     use super::*;
 
-    fn read(text: &str, texts: MultilineMode) -> Vec<(u64, RecordStatus, Vec<String>)> {
+    fn read(text: &str, mode: MultilineMode) -> Vec<(u64, RecordStatus, Vec<String>)> {
         let mut records = RecordReader::new(text.as_bytes(), b',').unwrap();
-        (records.multiline, records.width) = (texts, 2);
+        (records.multiline, records.width) = (mode, 2);
         let (mut record, mut all) = (Record::default(), Vec::new());
         loop {
             let line = records.line();
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_in_quotation_marks_hold_anything() {
+    fn quoted_cells_may_contain_delimiters_quotes_and_line_breaks() {
         let text = "a,\"b, \"\"c\"\"\",d\r\n\"x\r\ny\", \"z\" ,\"\"\r\n5\" pipe,\"a\"b,3";
         let expected: [&[&str]; 3] =
             [&["a", "b, \"c\"", "d"], &["x\r\ny", "z", ""], &["5\" pipe", "ab", "3"]];
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_that_nothing_closes_costs_its_own_row() {
+    fn unclosed_quote_invalidates_only_its_own_row() {
         // No row between two stray quotes is lost, and no part of a quoted text becomes a row.
         let rows = read("a,1\n\"b,2\nc,3\n5\",4\n\"d\",5\n", MultilineMode::SingleLine);
         assert_eq!(rows.iter().filter(|row| row.1 == RecordStatus::Whole).count(), 4);
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_of_rows_alone_is_a_mark_too_many() {
+    fn long_quoted_run_of_row_like_lines_is_treated_as_a_stray_quote() {
         let rows = "1,2\n".repeat(300);
         let found = read(&format!("3,\"frame\n{rows}4,6\"\n"), MultilineMode::Detect(u64::MAX));
         assert_eq!((found.len(), found[0].1), (302, RecordStatus::Unclosed));

@@ -11,12 +11,12 @@ struct Window {
 /// For each of `new` pixels the window over `old` ones; the weights of a window sum to 1.
 fn windows(old: usize, new: usize) -> Vec<Window> {
     let ratio = old as f32 / new as f32;
-    let reach = ratio.max(1.0);
-    let window = |place: usize| {
-        let centre = (place as f32 + 0.5) * ratio;
-        let first = ((centre - reach).floor().max(0.0) as usize).min(old - 1);
-        let end = ((centre + reach).ceil() as usize).clamp(first + 1, old);
-        let weight = |i: usize| (1.0 - ((i as f32 - (centre - 0.5)) / reach).abs()).max(0.0);
+    let radius = ratio.max(1.0);
+    let window = |output_index: usize| {
+        let centre = (output_index as f32 + 0.5) * ratio;
+        let first = ((centre - radius).floor().max(0.0) as usize).min(old - 1);
+        let end = ((centre + radius).ceil() as usize).clamp(first + 1, old);
+        let weight = |i: usize| (1.0 - ((i as f32 - (centre - 0.5)) / radius).abs()).max(0.0);
         let mut weights: Vec<f32> = (first..end).map(weight).collect();
         let total: f32 = weights.iter().sum();
         weights.iter_mut().for_each(|w| *w /= total);
@@ -28,19 +28,23 @@ fn windows(old: usize, new: usize) -> Vec<Window> {
 /// Resizes a non-empty image, first vertically and then horizontally.
 pub(super) fn resize(image: &Pixels, width: usize, height: usize) -> Pixels {
     let channels = image.channels;
-    let line = image.width * channels;
-    let mut upright = vec![0.0f32; line * height];
-    for (out, window) in upright.chunks_exact_mut(line).zip(windows(image.height, height)) {
-        for (weight, from) in
-            window.weights.iter().zip(image.values[window.first * line..].chunks_exact(line))
+    let row_length = image.width * channels;
+    let mut vertically_resized = vec![0.0f32; row_length * height];
+    for (out, window) in
+        vertically_resized.chunks_exact_mut(row_length).zip(windows(image.height, height))
+    {
+        for (weight, from) in window
+            .weights
+            .iter()
+            .zip(image.values[window.first * row_length..].chunks_exact(row_length))
         {
             out.iter_mut().zip(from).for_each(|(sum, value)| *sum += f32::from(*value) * weight);
         }
     }
-    let across = windows(image.width, width);
+    let horizontal_windows = windows(image.width, width);
     let mut values = Vec::with_capacity(width * height * channels);
-    for from in upright.chunks_exact(line) {
-        for Window { first, weights } in &across {
+    for from in vertically_resized.chunks_exact(row_length) {
+        for Window { first, weights } in &horizontal_windows {
             for channel in 0..channels {
                 let pixels = from[first * channels + channel..].iter().step_by(channels);
                 let sum = weights.iter().zip(pixels).fold(0.0, |sum, (w, value)| sum + value * w);

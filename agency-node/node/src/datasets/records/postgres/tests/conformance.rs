@@ -3,7 +3,7 @@
 
 use tributary_job::query::{Grid, Person, Tally};
 
-use super::drawn::{Dice, Half};
+use super::drawn::{CaseGenerator, MidpointRng};
 use super::server::Server;
 
 /// Number of queries per mapping and pushdown mode. `TRIBUTARY_DRAWN_QUESTIONS` raises it.
@@ -33,37 +33,43 @@ const MAPPINGS: [(&str, &[&str]); 4] = [
 ];
 
 #[test]
-fn the_database_sums_what_the_node_does() {
+fn database_sums_equal_node_sums_for_random_queries() {
     let Some(server) = Server::start() else { return };
-    let mut dice = Dice::new(1);
-    dice.table(800).iter().for_each(|statement| server.sql(None, statement));
+    let mut generator = CaseGenerator::new(1);
+    generator.table(800).iter().for_each(|statement| server.sql(None, statement));
     let more = std::env::var("TRIBUTARY_DRAWN_QUESTIONS").ok();
     let questions = more.map_or(QUESTIONS, |more| more.parse().unwrap());
     let (grid, query) = (Grid::finest(800), "SELECT * FROM t ORDER BY id");
-    let (mut wrong, mut with_rows, mut selected) = (Vec::new(), 0, 0);
+    let (mut mismatches, mut with_rows, mut selected) = (Vec::new(), 0, 0);
     for (mapping, mapped) in MAPPINGS {
-        let own = server.records_with(None, query, mapping, "").snapshot().unwrap();
-        for way in ["sums", "indexed"] {
-            let records =
-                server.records_with(None, query, mapping, &format!("questions = '{way}'"));
+        let local_snapshot = server.records_with(None, query, mapping, "").snapshot().unwrap();
+        for pushdown_mode in ["sums", "indexed"] {
+            let records = server.records_with(
+                None,
+                query,
+                mapping,
+                &format!("questions = '{pushdown_mode}'"),
+            );
             for _ in 0..questions {
-                let mut spec = dice.question(mapped);
-                if dice.below(6) == 0 {
+                let mut spec = generator.question(mapped);
+                if generator.below(6) == 0 {
                     // Row sampling depends on each row's position among the transferred rows.
-                    let records = if way == "sums" { 2 } else { 256 };
+                    let records = if pushdown_mode == "sums" { 2 } else { 256 };
                     spec.person = Some(Person { column: "who".into(), records });
                     spec.tables.push(Tally { rows: true, persons: true, ..Tally::default() });
                 }
-                let expected = own.compute_sums(&spec, &[], grid, &mut Half).unwrap();
-                let found = records.compute_sums_at_source(&spec, &[], grid, &mut Half).unwrap();
-                let case = format!("{way}\n{mapping}\n{spec:?}");
+                let expected =
+                    local_snapshot.compute_sums(&spec, &[], grid, &mut MidpointRng).unwrap();
+                let found =
+                    records.compute_sums_at_source(&spec, &[], grid, &mut MidpointRng).unwrap();
+                let case = format!("{pushdown_mode}\n{mapping}\n{spec:?}");
                 assert!(found.received.is_some(), "{case}\n{}", server.errors());
                 let pairs = found.sums.sums.iter().zip(&expected.sums).enumerate();
                 let differing: Vec<_> = pairs.filter(|(_, (a, b))| a != b).take(5).collect();
-                assert!(found.covers_all_rows || way == "indexed", "{case}");
+                assert!(found.covers_all_rows || pushdown_mode == "indexed", "{case}");
                 // If the whole table was read, the counts for the log match too.
                 if !differing.is_empty() || (found.covers_all_rows && found.sums != expected) {
-                    wrong.push(format!("{differing:?} {case}"));
+                    mismatches.push(format!("{differing:?} {case}"));
                 }
                 with_rows += usize::from(expected.sums.iter().any(|sum| *sum != 0));
                 selected += usize::from(found.sums.rows < expected.rows);
@@ -76,7 +82,7 @@ fn the_database_sums_what_the_node_does() {
         "of {}: {with_rows} with rows, {selected} selected, {summed} with values summed in SQL",
         8 * questions
     );
-    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n\n"));
     assert_eq!(server.errors(), "", "no cell makes a statement fail");
     assert!(with_rows > 4 * questions && selected > questions && summed > questions);
 }

@@ -21,7 +21,7 @@ const EXTREME: &str =
     "5e-324 -5e-324 1e-200 1e-160 1e100 -1e300 1.7976931348623157e308 -1.7976931348623157e308";
 const DECIMALS: &str = "1e400 -1e400 1e-400 2.47e-324 2.48e-324 1.7976931348623158e308 1.7976931348623159e308 \
                         9.0 9.00 -99.0 9.00000000000000000001 0.29999999999999999 64.999999999999999999";
-const WHOLE: &str = "0 1 -1 7 9 -99 65 9007199254740991 9007199254740993 -9007199254740993 \
+const INTEGERS: &str = "0 1 -1 7 9 -99 65 9007199254740991 9007199254740993 -9007199254740993 \
                      9223372036854775807 -9223372036854775808";
 const TEXTS: &str = "heart|Heart| HEART |ｈｅａｒｔ|heart\u{a0}|lung|lung\t|São|Sa\u{303}o|it's|a\\|'); --|| |NA|n/a|1|1.0|01|\
                      yes|t|-99|9|1,5|$7|2020-03-08|8.3.2020|2020-03-08T07:00:00Z";
@@ -30,7 +30,7 @@ const MOMENTS: &str = "2020-03-08 06:59:59.999999|2020-03-08 07:00|2020-11-01 05
                        2019-12-31 23:59:59.999999|2020-01-01 04:59:59|2010-11-07 02:30:59|2010-11-07 02:31|\
                        1969-12-31 23:59:59.5|1900-01-01|1900-12-31 23:59:59|1901-01-01|2099-12-31 23:59:59|2100-01-01|\
                        2071-07-01 03:30|0001-01-01|9999-12-31 23:59:59|9999-12-31";
-const NO_MOMENTS: &str =
+const INVALID_MOMENTS: &str =
     "infinity|-infinity|0044-03-15 BC|4713-01-01 BC|10000-01-01|294276-12-31 23:59:59";
 
 /// Columns with their types.
@@ -54,9 +54,9 @@ const COLUMNS: [(&str, &str); 16] = [
 ];
 
 /// A seeded generator of test cases.
-pub struct Dice(SecretRng);
+pub struct CaseGenerator(SecretRng);
 
-impl Dice {
+impl CaseGenerator {
     pub fn new(seed: u8) -> Self {
         Self(SecretRng::danger_deterministic([seed; 32]))
     }
@@ -98,7 +98,7 @@ impl Dice {
             (_, 0) => return "NULL".to_owned(),
             ("who", 1) => self.one_of(&["NA| p1 |P1|-99"], '|'),
             ("who", _) => format!("p{}", self.below(60)),
-            ("b", 1..6) => self.one_of(&[WHOLE], ' '),
+            ("b", 1..6) => self.one_of(&[INTEGERS], ' '),
             ("i" | "b", _) => (self.below(110) as i64 - 10).to_string(),
             ("f" | "r" | "n", 1) => self.one_of(&["NaN Infinity -Infinity"], ' '),
             ("f" | "r" | "n", 2..4) => self.one_of(&[NUMBERS], ' '),
@@ -112,7 +112,7 @@ impl Dice {
             ("e", _) => self.one_of(&["lung Heart heart NA"], ' '),
             ("ok", _) => self.one_of(&["t f"], ' '),
             ("span", _) => self.one_of(&["1 day|24 hours|9:00"], '|'),
-            ("d" | "ts" | "tz", 1) => self.one_of(&[NO_MOMENTS], '|'),
+            ("d" | "ts" | "tz", 1) => self.one_of(&[INVALID_MOMENTS], '|'),
             ("d" | "ts" | "tz", 2..6) => self.one_of(&[MOMENTS], '|'),
             ("d" | "ts" | "tz", _) => {
                 Moment::from_seconds(1_580_000_000 + (fraction * 3e7) as i64).to_string()
@@ -278,10 +278,11 @@ pub fn question(
     }
 }
 
-/// Makes every rounding one to the nearest step, and downwards at a tie, in whatever order rows come.
-pub struct Half;
+/// A constant generator that makes stochastic rounding go to the nearest step, and down at a tie, regardless of row
+/// order.
+pub struct MidpointRng;
 
-impl RngCore for Half {
+impl RngCore for MidpointRng {
     fn next_u32(&mut self) -> u32 {
         1 << 31
     }
@@ -295,4 +296,4 @@ impl RngCore for Half {
     }
 }
 
-impl rand_core::CryptoRng for Half {}
+impl rand_core::CryptoRng for MidpointRng {}

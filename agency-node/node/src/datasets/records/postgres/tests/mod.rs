@@ -18,15 +18,15 @@ use crate::datasets::records::{Kind, Records};
 impl Server {
     /// Writes a configuration and opens it.
     fn records(&self, query: &str, mapping: &str) -> Records {
-        self.records_by(None, query, mapping)
+        self.records_via_pool(None, query, mapping)
     }
 
     /// As [`Server::records`], through a pool.
-    fn records_by(&self, pool: Option<&str>, query: &str, mapping: &str) -> Records {
+    fn records_via_pool(&self, pool: Option<&str>, query: &str, mapping: &str) -> Records {
         self.records_with(pool, query, mapping, "fetch_rows = 3")
     }
 
-    /// The same with these further lines in the configuration.
+    /// Like `records_via_pool`, with additional lines in the configuration.
     fn records_with(&self, pool: Option<&str>, query: &str, mapping: &str, more: &str) -> Records {
         let path = self.path("query.toml");
         let (socket, port) =
@@ -72,7 +72,7 @@ const MAPPING: &str =
     "[columns.x]\n[columns.y]\nfrom = \"ill\"\nvalues = { true = \"1\", false = \"0\" }";
 
 #[test]
-fn a_query_is_a_table_and_can_do_nothing_else() {
+fn query_is_read_as_a_table_and_cannot_modify_data() {
     let Some(server) = Server::start() else { return };
     server.sql(None, TABLE);
     let records = server.records(QUERY, MAPPING);
@@ -135,14 +135,14 @@ fn one_connection_of_a_pool_is_enough_and_the_query_runs_once() {
         let _pool = server.pool(mode);
         // Another client has left a prepared statement on the shared connection.
         server.sql(Some(mode), "PREPARE sqlx_s_1 AS SELECT 1");
-        let records = server.records_by(Some(mode), QUERY, MAPPING);
-        let before = server.begun();
+        let records = server.records_via_pool(Some(mode), QUERY, MAPPING);
+        let before = server.query_count();
         assert_eq!(records.check().unwrap(), 11, "{mode}");
-        assert_eq!(server.begun(), before + 1, "{mode}");
+        assert_eq!(server.query_count(), before + 1, "{mode}");
         // A reader that stops early also releases the connection.
         drop(records.open().unwrap());
         let snapshot = records.snapshot().unwrap();
-        let before = server.begun();
+        let before = server.query_count();
         let both = [snapshot.open().unwrap(), snapshot.open().unwrap()];
         let [first, second] = both.map(|mut table| cells(table.as_mut(), &["s", "id", "r", "ill"]));
         assert_eq!((first.len(), &first), (11, &second));
@@ -155,13 +155,13 @@ fn one_connection_of_a_pool_is_enough_and_the_query_runs_once() {
         );
         assert_eq!(snapshot.check().unwrap(), 11);
         assert_eq!(snapshot.load(&spec(), &Assets::none()).unwrap().0.len(), 10);
-        assert_eq!(server.begun(), before, "{mode}: all from the rows that were fetched");
+        assert_eq!(server.query_count(), before, "{mode}: all from the rows that were fetched");
         assert_eq!(records.load(&spec(), &Assets::none()).unwrap().0.len(), 10);
     }
 }
 
 #[test]
-fn a_server_that_is_not_there_is_named() {
+fn unreachable_server_gives_a_connection_error() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("query.toml");
     let text = "host = \"127.0.0.1\"\nport = 1\ntls = \"off\"\ndatabase = \"d\"\nuser = \"u\"\nquery = \"select 1\"";

@@ -9,7 +9,7 @@ use tributary_job::query::{
     Tally, TimePart, TimeUnit,
 };
 
-use super::drawn::{Half, question};
+use super::drawn::{MidpointRng, question};
 use super::server::Server;
 use crate::datasets::records::Records;
 
@@ -22,7 +22,7 @@ const SUMS: &str = "questions = 'sums'";
 const INDEXED: &str = "questions = 'indexed'";
 const HOSTILE: &str = "x'); DROP TABLE stays; --";
 
-/// The number of rows and the sum of their cost.
+/// Builds a query for the row count and the sum of the column `cost`.
 fn cost(filter: Option<Filter>) -> QuerySpec {
     let number = |max| Column::Number { min: 0.0, max };
     let day = TimePart::Unit(TimeUnit::Day);
@@ -41,29 +41,33 @@ fn heart() -> Filter {
     Filter::In { column: "ward".into(), values: vec!["heart".into(), HOSTILE.into()] }
 }
 
-/// Counts, and compares with the node's own sums.
-fn count(records: &Records, own: &Records, spec: &QuerySpec) -> QueryOutcome {
+/// Computes a query's sums in the database, and asserts that they equal the node's.
+fn count(records: &Records, local_snapshot: &Records, spec: &QuerySpec) -> QueryOutcome {
     let grid = Grid::finest(10_000);
-    let counted = records.compute_sums_at_source(spec, &[], grid, &mut Half).unwrap();
-    assert_eq!(counted.sums.sums, own.compute_sums(spec, &[], grid, &mut Half).unwrap().sums);
+    let counted = records.compute_sums_at_source(spec, &[], grid, &mut MidpointRng).unwrap();
+    assert_eq!(
+        counted.sums.sums,
+        local_snapshot.compute_sums(spec, &[], grid, &mut MidpointRng).unwrap().sums
+    );
     counted
 }
 
 #[test]
-fn conditions_reach_indexes_where_the_agency_says_so_and_texts_of_a_question_never_do() {
+fn indexed_mode_uses_indexes_and_query_strings_never_reach_sql() {
     let Some(server) = Server::start() else { return };
     server.sql(None, STAYS);
-    let own = server.records_with(None, QUERY, "", "").snapshot().unwrap();
-    let all = count(&server.records_with(None, QUERY, "", SUMS), &own, &cost(Some(heart())));
+    let local_snapshot = server.records_with(None, QUERY, "", "").snapshot().unwrap();
+    let all =
+        count(&server.records_with(None, QUERY, "", SUMS), &local_snapshot, &cost(Some(heart())));
     assert_eq!((all.sums.rows, all.covers_all_rows, all.received), (10_000, true, Some(52)));
     for unchosen in ["", "questions = 'rows'"] {
         let rows = server.records_with(None, QUERY, "", unchosen);
-        assert_eq!(count(&rows, &own, &cost(None)).received, None);
+        assert_eq!(count(&rows, &local_snapshot, &cost(None)).received, None);
     }
     let _pool = server.pool("transaction");
     let records = server.records_with(Some("transaction"), QUERY, "", INDEXED);
     // Without an index each value would take a pass over the table.
-    assert!(count(&records, &own, &cost(Some(heart()))).covers_all_rows);
+    assert!(count(&records, &local_snapshot, &cost(Some(heart()))).covers_all_rows);
     let indexes = ["age", "cost", "dose", "at", "ward"]
         .map(|on| format!("CREATE INDEX {on} ON stays ({on});"));
     server.sql(None, &format!("{} ANALYZE stays", indexes.concat()));
@@ -76,9 +80,9 @@ fn conditions_reach_indexes_where_the_agency_says_so_and_texts_of_a_question_nev
         ("at", compare("day", Comparison::Equal, 18_263.0), 24),
     ] {
         let mut spec = cost(Some(filter));
-        assert_eq!(count(&records, &own, &spec).sums.rows, rows, "{index}");
+        assert_eq!(count(&records, &local_snapshot, &spec).sums.rows, rows, "{index}");
         let log = server.log();
-        let last = log.rsplit("statement: ").find(|said| said.contains("GROUP BY")).unwrap();
+        let last = log.rsplit("statement: ").find(|logged| logged.contains("GROUP BY")).unwrap();
         let statement = last.split_inclusive(" AS g").next().unwrap();
         // Fails unless the plan has the index.
         server.sql(
@@ -89,13 +93,13 @@ fn conditions_reach_indexes_where_the_agency_says_so_and_texts_of_a_question_nev
             ),
         );
         spec.person = Some(Person { column: "id".into(), records: 1 });
-        assert_eq!(count(&records, &own, &spec).received, Some(rows), "{index}");
+        assert_eq!(count(&records, &local_snapshot, &spec).received, Some(rows), "{index}");
     }
     assert!(!server.log().contains("DROP TABLE"));
 }
 
 #[test]
-fn on_a_coarse_grid_counts_are_exact_and_a_sum_is_one_of_the_steps_around_it() {
+fn coarse_grid_keeps_counts_exact_and_rounds_sums_to_a_neighbour() {
     let Some(server) = Server::start() else { return };
     server.sql(None, STAYS);
     let (records, spec) = (server.records_with(None, QUERY, "", SUMS), cost(None));
@@ -105,12 +109,12 @@ fn on_a_coarse_grid_counts_are_exact_and_a_sum_is_one_of_the_steps_around_it() {
         |_| records.compute_sums_at_source(&spec, &[], grid, &mut rng).unwrap().sums.sums;
     let found: std::collections::BTreeSet<_> = (0..30).map(&mut sums).collect();
     assert_eq!(found, [vec![20_000, 0, -5713], vec![20_000, 0, -5712]].into());
-    let hidden = records.compute_sums_at_source(&spec, &["Cost".into()], grid, &mut Half);
+    let hidden = records.compute_sums_at_source(&spec, &["Cost".into()], grid, &mut MidpointRng);
     assert!(hidden.unwrap_err().to_string().contains("cost"));
 }
 
 #[test]
-fn a_weighted_mean_from_the_sums_of_the_database_equals_its_own() {
+fn pushed_down_weighted_mean_matches_plain_sql() {
     let Some(server) = Server::start() else { return };
     server.sql(None, STAYS);
     let (mut spec, column, weight) = (cost(None), "cost".to_owned(), "dose".to_owned());
@@ -118,8 +122,8 @@ fn a_weighted_mean_from_the_sums_of_the_database_equals_its_own() {
     spec.tables[0].moments =
         vec![Moments { columns: vec![column.clone(), weight.clone()], products }];
     spec.answer.columns[0].formula = Formula::WeightedMean { table: 0, column, weight };
-    let own = server.records_with(None, QUERY, "", "").snapshot().unwrap();
-    let counted = count(&server.records_with(None, QUERY, "", SUMS), &own, &spec);
+    let local_snapshot = server.records_with(None, QUERY, "", "").snapshot().unwrap();
+    let counted = count(&server.records_with(None, QUERY, "", SUMS), &local_snapshot, &spec);
     assert_eq!(counted.received, Some(52), "sums by ward arrive, not 10,000 rows");
     let answer = spec.answer(&counted.sums.sums, Accuracy::exact(Grid::finest(10_000))).unwrap();
     let AnswerValue::Figure(figure) = answer.rows[0][0] else { panic!("{answer:?}") };
@@ -129,7 +133,7 @@ fn a_weighted_mean_from_the_sums_of_the_database_equals_its_own() {
 }
 
 #[test]
-fn the_database_is_not_asked_for_many_products() {
+fn query_with_too_many_products_is_summed_at_the_node() {
     let Some(server) = Server::start() else { return };
     let names: Vec<String> = (0..17).map(|at| format!("x{at}")).collect();
     let cells: Vec<String> = names.iter().map(|name| format!("i / 3.0 AS {name}")).collect();
@@ -137,9 +141,9 @@ fn the_database_is_not_asked_for_many_products() {
     let records = server.records_with(None, &query, "", SUMS);
     for (summed, received) in [(16, 1), (17, 20)] {
         let number = |name: &String| (name.clone(), Column::Number { min: 0.0, max: 9.0 });
-        let of =
+        let moments_of =
             |name: &String| Moments { columns: vec![name.clone()], products: vec![[1, 0], [2, 0]] };
-        let moments = names[..summed].iter().map(of).collect();
+        let moments = names[..summed].iter().map(moments_of).collect();
         let tables = vec![Tally { rows: true, moments, ..Tally::default() }];
         let spec = question(names.iter().map(number).collect(), None, Vec::new(), tables);
         assert_eq!(count(&records, &records, &spec).received, Some(received));
@@ -147,10 +151,10 @@ fn the_database_is_not_asked_for_many_products() {
 }
 
 #[test]
-fn rows_are_read_where_the_database_gives_up_and_not_where_somebody_cancels() {
+fn failed_pushdown_falls_back_to_rows_unless_cancelled() {
     let Some(server) = Server::start() else { return };
     server.sql(None, &STAYS.replace("10000", "12"));
-    let own = server.records_with(None, QUERY, "", "").snapshot().unwrap();
+    let local_snapshot = server.records_with(None, QUERY, "", "").snapshot().unwrap();
     // Aborts aggregating statements, but not row fetches.
     server.sql(
         None,
@@ -166,13 +170,13 @@ fn rows_are_read_where_the_database_gives_up_and_not_where_somebody_cancels() {
         let limit = format!("{SUMS}\nstatement_timeout_seconds = {seconds}");
         server.records_with(Some("transaction"), &query, "", &limit)
     };
-    assert_eq!(count(&records("room", 600), &own, &cost(None)).received, None);
-    assert_eq!(count(&records("time", 2), &own, &cost(None)).received, None);
+    assert_eq!(count(&records("room", 600), &local_snapshot, &cost(None)).received, None);
+    assert_eq!(count(&records("time", 2), &local_snapshot, &cost(None)).received, None);
     let cancelled = records("cancel", 600).compute_sums_at_source(
         &cost(None),
         &[],
         Grid::finest(12),
-        &mut Half,
+        &mut MidpointRng,
     );
     assert!(cancelled.unwrap_err().to_string().contains("57014"));
 }

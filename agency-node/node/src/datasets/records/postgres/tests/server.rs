@@ -50,7 +50,7 @@ impl Server {
     }
 
     /// How many queries of datasets were begun so far.
-    pub fn begun(&self) -> usize {
+    pub fn query_count(&self) -> usize {
         let log = std::fs::read_to_string(self.path("log")).unwrap();
         log.matches("DECLARE records").count()
     }
