@@ -67,7 +67,7 @@ pub(crate) enum Constant {
 #[derive(Debug, Clone)]
 pub(crate) enum Value {
     Number(f64),
-    Part(GroupKey),
+    GroupKey(GroupKey),
     Aggregate(Aggregate, Option<Condition>, Location),
     /// An output column, by index.
     Output(usize),
@@ -245,7 +245,7 @@ impl Value {
     fn collect_names(&self, names: &mut Names) {
         match self {
             Self::Number(_) | Self::Output(_) => {}
-            Self::Part(part) => names.add(&part.column),
+            Self::GroupKey(part) => names.add(&part.column),
             Self::Aggregate(aggregate, filter, _) => {
                 aggregate.columns().into_iter().for_each(|name| names.add(name));
                 filter.iter().for_each(|condition| condition.collect_names(names));

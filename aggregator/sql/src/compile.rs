@@ -235,7 +235,7 @@ impl<'a> Builder<'a> {
             Value::Output(index) => {
                 Ok(outputs.get(*index).cloned().unwrap_or(Formula::Number(0.0)))
             }
-            Value::Part(part) => self.group(part),
+            Value::GroupKey(part) => self.group(part),
             Value::SquareRoot(operand) => {
                 Ok(Formula::Root(Box::new(self.formula(operand, outputs)?)))
             }

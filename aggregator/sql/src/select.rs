@@ -15,8 +15,8 @@ use crate::text::{Text, run_on_parser_thread};
 use crate::value::{Scope, parse_group_key, parse_number, start_location, value};
 
 /// Only agencies can combine tables.
-const NO_JOIN: &str = "JOIN: records of two tables cannot be matched across agencies. Each agency can join before it \
-                       registers (a mapping, or a SELECT in PostgreSQL)";
+const NO_JOIN: &str = "JOIN: records of two tables cannot be matched across agencies. Each agency can join its own \
+                       tables before registering the dataset, using a mapping or a SELECT in PostgreSQL";
 
 const ONLY_SELECT: &str = "only SELECT is supported: nothing is ever written to an agency's table";
 
@@ -221,7 +221,7 @@ fn parse_group_by(
     scope: &Scope,
 ) -> Result<Vec<GroupKey>, Refusal> {
     let parts = |output: &Output| match &output.value {
-        Value::Part(part) => Some(part.clone()),
+        Value::GroupKey(part) => Some(part.clone()),
         _ => None,
     };
     let (exprs, modifiers) = match &select.group_by {
@@ -249,8 +249,8 @@ fn parse_group_by(
             };
         }
         let table_key = parse_group_key(expr, scope);
-        // A name may be a table column or an output alias. As in DuckDB, the table column wins, as far as the text
-        // shows: a name that is used as a column elsewhere is one.
+        // A name may be a table column or an output alias. The alias wins, unless it bands or takes a date part
+        // of a column with the same name. That case is rejected, because DuckDB would group by the column.
         let named = match expr {
             Expr::Identifier(name) => {
                 outputs.iter().find(|output| same_name(&output.name, &name.value))
@@ -263,7 +263,7 @@ fn parse_group_by(
                     && same_name(&named.column.text, &table_column.column.text) =>
             {
                 let problem = format!(
-                    "{} is both a column and an alias: group by its number",
+                    "{} is both a column and an alias: use its position, as in GROUP BY 1",
                     table_column.column.text
                 );
                 refuse(at, problem)

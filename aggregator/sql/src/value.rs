@@ -152,7 +152,7 @@ pub(crate) fn value(expr: &Expr, scope: &Scope) -> Result<Value, Refusal> {
         }
     }
     if let Some(part) = parse_group_key(expr, scope) {
-        return Ok(Value::Part(part));
+        return Ok(Value::GroupKey(part));
     }
     match expr {
         Expr::Nested(inner) | Expr::UnaryOp { op: UnaryOperator::Plus, expr: inner } => {

@@ -11,7 +11,8 @@ use super::layout::table_radius;
 type Float = FBig<HalfEven, 2>;
 
 /// Fractional bits of the weights. A weight of the Gaussian is the product of at most 2^19 factors,
-/// each truncated, so it is off by less than 2^-216: negligible compared with the 2^-128 of a threshold.
+/// each truncated, so it is off by less than 2^-216: negligible compared with the 2^-128 resolution
+/// of a CDF table entry.
 const FRACTION_BITS: usize = 256;
 
 /// Precision of floating-point numbers, in bits.
@@ -92,7 +93,7 @@ mod tests {
 
     #[test]
     fn known_probabilities() {
-        // From 60-digit arithmetic; the last ones only exist because thresholds have 128 bits.
+        // The expected values come from 60-digit arithmetic. The smallest need the 128-bit table entries.
         for (sigma, k, expected) in KNOWN {
             let value = tail(sigma, k);
             assert!((value / expected - 1.0).abs() < 1e-13, "sigma {sigma}, k {k}: {value}");

@@ -35,7 +35,7 @@ pub struct Scenario {
     pub job_path: PathBuf,
     /// Where the records come from.
     pub source: DataSource,
-    /// Seed of every random choice in the run. The noise protects nobody then: simulation only.
+    /// Seed of every random choice in the run. Seeded noise provides no privacy, so it is only for simulations.
     pub seed: u64,
     /// The protocol, faults, participation, attacks and defence.
     pub conditions: Conditions,

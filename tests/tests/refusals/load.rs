@@ -64,7 +64,7 @@ fn stalled_handshakes_are_closed_and_do_not_block_a_job() {
     );
     assert!(
         log.matches("connection refused").count() < UNAUTHENTICATED_CONNECTIONS,
-        "the log grows with every one"
+        "refusals must be rate-limited in the log"
     );
 }
 

@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_line_of_a_measurement_is_found() {
+    fn summary_has_idle_results_and_null_for_a_skipped_round() {
         let file = figures(&[json!({"bench": "idle", "nodes": 5, "rss_bytes_after": 3 << 20})]);
         assert_eq!(
             (&file["idle"]["nodes"], &file["idle_mib"]["with sessions"]),

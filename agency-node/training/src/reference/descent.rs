@@ -134,8 +134,8 @@ impl Descent {
         let mut first = rows.is_none().then_some(first);
         let rows = labels.len() / network.target.label_width();
         let factor = -learning_rate / rows as f32;
-        for (layer, own) in network.layers.iter_mut().zip(&mut pass.layers) {
-            let (inputs, gradients) = (&own.inputs, &mut own.gradients);
+        for (layer, buffers) in network.layers.iter_mut().zip(&mut pass.layers) {
+            let (inputs, gradients) = (&buffers.inputs, &mut buffers.gradients);
             let first = first.take();
             Arch::new().dispatch(UpdateLayer { layer, first, inputs, gradients, rows, factor });
         }

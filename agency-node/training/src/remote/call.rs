@@ -81,7 +81,8 @@ pub struct Usage {
 pub(super) struct Call {
     pub(super) network: Network,
     pub(super) method: Method,
-    /// Whether windows may be batched. A program that ignores this field computes each separately.
+    /// Whether several token sequences may share a forward pass. A program that ignores this field
+    /// computes each separately.
     #[serde(default)]
     pub(super) batched: bool,
     /// Whether the call may add records to the trainer's cache. Each call says so, since jobs can share a trainer.
@@ -96,7 +97,7 @@ pub(super) struct Call {
     pub(super) width: usize,
     /// Number of labels, f32.
     pub(super) labels: usize,
-    /// Number of units' lengths, u32; `None` if each record is a unit.
+    /// Length of the u32 array of record counts per privacy unit; `None` if each record is a unit.
     pub(super) units: Option<usize>,
 }
 
@@ -134,6 +135,7 @@ pub(super) enum Answer {
     Sum {
         length: usize,
         non_finite: usize,
+        /// Number of privacy units whose gradient was finite and within the clip norm.
         within: usize,
     },
     /// Followed by `length` f32 values.

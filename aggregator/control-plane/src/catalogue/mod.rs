@@ -67,7 +67,7 @@ pub async fn find(view: &View, criteria: &CatalogueSearch) -> Result<Vec<Entry>,
     }
 }
 
-/// Returns all visible datasets. This verifies every card's signature, so call it only once per page.
+/// Returns all visible datasets. This verifies every card's signature, so call it at most once per portal request.
 ///
 /// # Errors
 /// From the store.

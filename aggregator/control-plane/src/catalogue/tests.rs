@@ -57,8 +57,8 @@ fn search_ranks_title_above_keyword_column_and_description() {
     assert_eq!(found("delay"), ["title/d", "keyword/d", "column/d", "text/d"]);
     assert_eq!(found("DELAY train"), ["title/d", "column/d", "text/d"], "all words");
     assert_eq!(found("elay"), [""; 0], "from the beginning of a word");
-    assert_eq!(found("none"), ["none/d"], "a dataset without a card has its names");
-    assert_eq!(found(" ").len(), 5, "everything, as it was");
+    assert_eq!(found("none"), ["none/d"], "a dataset without a card is found by name");
+    assert_eq!(found(" ").len(), 5, "a blank search returns all entries");
 }
 
 #[test]

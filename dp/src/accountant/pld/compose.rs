@@ -3,7 +3,7 @@
 //! The distributions are tilted by `e^(theta loss)` before the transform, with theta at the saddle
 //! point of the wanted delta, and back afterwards: so the part of the composed distribution that
 //! determines delta is where the transform is exact, however small delta is. A transform of finite
-//! length wraps around; mass that wraps is only ever added somewhere, and mass above the window is
+//! length wraps around; wrapped mass can only increase delta, and mass above the window is
 //! bounded by Chernoff's inequality and added to delta.
 
 use super::fourier::{Complex, Fourier};
@@ -42,9 +42,9 @@ pub(super) fn epsilon(uses: &Uses, direction: Direction, delta: f64) -> Result<f
     let coarse = Composition(grids_with_step(widest / COARSE_GRID_POINTS));
     let theta = coarse.saddle_point(delta);
     let [_, mean, variance] = coarse.cumulant(theta);
-    let wanted = 12.0 * GRID_ERROR * mean.abs().max(1e-2) / ((theta + 1.0) * total);
+    let target_step_squared = 12.0 * GRID_ERROR * mean.abs().max(1e-2) / ((theta + 1.0) * total);
     let min_step = widest.max(2.0 * DEVIATIONS * variance.sqrt()) * 4.0 / MAX_POINTS;
-    let step = wanted.sqrt().min(widest / 64.0).max(min_step);
+    let step = target_step_squared.sqrt().min(widest / 64.0).max(min_step);
     let fine = Composition(grids_with_step(step));
     let mut half_width = DEVIATIONS * variance.sqrt() + 30.0 / theta + 16.0 * step;
     while half_width / step < MAX_POINTS / 2.0 {
@@ -103,8 +103,8 @@ impl Composition {
     fn epsilon_in(&self, window: &Window, theta: f64, step: f64, delta: f64) -> Option<f64> {
         let above = self.mass_above(window.high, theta);
         let infinity: f64 = self.0.iter().map(|(grid, count)| count * grid.infinity).sum();
-        let mut reached = above + infinity;
-        if above > delta * 1e-4 || reached >= delta {
+        let mut previous_delta = above + infinity;
+        if above > delta * 1e-4 || previous_delta >= delta {
             return None;
         }
         let first = (window.low / step).floor() as i64;
@@ -121,15 +121,16 @@ impl Composition {
             // The point above the window is its lowest one, wrapped around.
             let mass = if index + 1 == first + size as i64 { 0.0 } else { sum[slot].max(0.0) };
             let mass = mass * (k - theta * next).exp();
-            let now = reached + gain * (mass + discounted);
+            let current_delta = previous_delta + gain * (mass + discounted);
             discounted = (-step).exp() * (mass + discounted);
-            if now > delta || now.is_nan() {
+            if current_delta > delta || current_delta.is_nan() {
                 // Between two points delta is linear in e^epsilon.
-                let part = ((now - delta) / (now - reached)).clamp(0.0, 1.0);
+                let part =
+                    ((current_delta - delta) / (current_delta - previous_delta)).clamp(0.0, 1.0);
                 let found = index as f64 * step + (part * step.exp_m1()).ln_1p();
                 return Some(found.max(0.0));
             }
-            reached = now;
+            previous_delta = current_delta;
             if index < 0 {
                 return Some(0.0);
             }

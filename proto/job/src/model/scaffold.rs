@@ -46,8 +46,8 @@ pub(crate) fn power(base: f64, mut exponent: u32) -> f64 {
 /// The server's control variate after a round. An agency's moves by `(x - y_i) / (K eta) - c` (line 12,
 /// option II), so `c += sum / divisor - share c`: `sums` are those of x - y_i in integer units, the
 /// divisor is their scale times `K eta` times the number N of all agencies, and `share` is |S|/N. So
-/// c moves by |S|/N of the survivors' mean (line 17) and stays the mean of all c_i, whoever dropped
-/// out.
+/// c moves by |S|/N of the survivors' mean (line 17) and stays the mean of all c_i, whichever agencies
+/// dropped out.
 pub(crate) fn update_control(
     control: &mut [f32],
     sums: impl Iterator<Item = f64>,

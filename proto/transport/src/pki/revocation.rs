@@ -239,18 +239,21 @@ mod tests {
         refused.keys.clear();
         refused.members.clear();
         let south: Member = "south".parse().unwrap();
-        assert_eq!(refused.reason(&south, &old), None, "somebody else's");
+        assert_eq!(refused.reason(&south, &old), None, "north's enrolment does not affect south");
     }
 
     #[test]
     fn session_ends_on_revocation_or_re_enrolment() {
         let ada: Member = "researcher/ada".parse().unwrap();
         let mut refused = RevocationSet::default();
-        assert!(!refused.ends_session(&ada, at(1000)), "nobody knows of her");
+        assert!(!refused.ends_session(&ada, at(1000)), "the set has no entry for this member");
         refused.enrolled.insert(ada.clone(), at(1000));
         assert!(!refused.ends_session(&ada, at(1000)) && refused.ends_session(&ada, at(999)));
         refused.signed_out.insert(ada.clone(), at(1500));
-        assert!(refused.ends_session(&ada, at(1499)), "perhaps by the certificate that is revoked");
+        assert!(
+            refused.ends_session(&ada, at(1499)),
+            "the revoked certificate may have opened this session"
+        );
         assert!(!refused.ends_session(&ada, at(1500)));
         refused.members.insert(ada.clone());
         assert!(refused.ends_session(&ada, at(2000)));

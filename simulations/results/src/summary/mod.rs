@@ -180,7 +180,7 @@ pub struct Summary {
     pub seconds: BTreeMap<String, f64>,
     /// Head of the job log: its length and last hash.
     pub record_head: RecordHead,
-    /// Whether the run was a simulation: its noise follows from a seed and protects nobody.
+    /// Whether the run was a simulation, whose seeded noise provides no privacy.
     pub simulated: bool,
     /// A note on the information that epsilon does not cover, if the job's bounds and values were read from a table.
     #[serde(default, skip_serializing_if = "Option::is_none")]

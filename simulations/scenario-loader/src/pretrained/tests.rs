@@ -61,7 +61,7 @@ fn base_name_resolves_to_sizes_hashes_tokenizer_and_adapters() {
     assert_eq!(
         (text.context, text.tokenizer.vocabulary()),
         (64, 257),
-        "no more than the base reads"
+        "the context is capped at the base model's context length"
     );
     let smaller =
         JOB.replace("base = \"base\"", "base = \"base\"\nlora = { rank = 2, targets = [\"up\"] }");
@@ -149,7 +149,7 @@ fn errors_name_the_unsupported_base_or_setting() {
         (
             &gpt2(),
             JOB.replace("base = \"base\"", "base = \"base\"\nlora = { targets = [\"key\"] }"),
-            "one map of this base",
+            "one fused layer in this base model",
         ),
     ] {
         let refused = resolve_job(config, &job).unwrap_err();

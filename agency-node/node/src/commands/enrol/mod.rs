@@ -49,8 +49,8 @@ pub struct Enrol {
     /// spending is split across two budget ledgers.
     #[arg(long, value_name = "AGENCY")]
     formerly: Option<String>,
-    /// Take node.toml from this file, which has all but `aggregator`, `agency` and `aggregator_key`. A directory that is
-    /// enrolled already gets these settings and the address, needs no token and stays as it is otherwise, so the command
+    /// Template for node.toml, without `aggregator`, `agency` and `aggregator_key`. If the directory is already enrolled,
+    /// the command needs no token and updates only the settings and the aggregator's address, so it
     /// can run before every start.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["own_certificate", "own_key", "proxy"])]
     settings: Option<PathBuf>,
@@ -165,7 +165,8 @@ impl Enrol {
         println!("enrolled as {}", config.agency);
         println_hint!(
             "this directory has an empty budget ledger. If {} took part before, add its earlier spending before a \
-             job runs: `agency-node budget absorb BOOK.jsonl --key KEY`",
+             job runs: `agency-node budget absorb BOOK.jsonl --key KEY`, with the old ledger's export and its \
+             public signing key",
             config.agency
         );
         Ok(())

@@ -69,7 +69,8 @@ impl DecoderNetwork {
         let fused = [LoraTarget::Query, LoraTarget::Key, LoraTarget::Value];
         let named = fused.iter().filter(|target| targets.contains(target)).count();
         if self.kind == DecoderKind::Gpt2 && (1..3).contains(&named) {
-            Err("query, key and value are one map of this base: name all three, or none".to_owned())
+            Err("query, key and value are one fused layer in this base model: name all or none"
+                .to_owned())
         } else {
             Ok(())
         }

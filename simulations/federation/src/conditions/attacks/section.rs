@@ -186,7 +186,8 @@ impl AttackSection {
         });
         let trigger: Vec<_> = trigger.collect::<Result<_, _>>()?;
         if trigger.is_empty() {
-            Err("attacks.trigger: columns and their values, such as { x1 = 4.0 }".into())
+            Err("attacks.trigger: specify at least one column and value, such as { x1 = 4.0 }"
+                .into())
         } else {
             Ok(trigger)
         }

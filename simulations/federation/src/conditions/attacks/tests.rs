@@ -46,10 +46,12 @@ fn labels_of(table: &str) -> String {
 #[test]
 fn label_flipping_changes_only_the_attackers_tables() {
     let dir = tempfile::tempdir().unwrap();
-    let (tables, measured) =
+    let (tables, triggered_test_table) =
         tables_after(dir.path(), &["kind = \"flip-labels\"\nagencies = [\"south\"]"]);
     assert_eq!(labels_of(&tables[2]), "0101");
-    assert!([0, 1, 3, 4].iter().all(|other| tables[*other] == TABLE) && measured.is_none());
+    assert!(
+        [0, 1, 3, 4].iter().all(|other| tables[*other] == TABLE) && triggered_test_table.is_none()
+    );
     let one = "kind = \"flip-labels\"\nagencies = [\"south\"]\nfrom = 1\nto = \"0\"";
     assert_eq!(labels_of(&tables_after(dir.path(), &[one]).0[2]), "0000");
 }
@@ -59,12 +61,15 @@ fn backdoor_poisons_records_and_writes_a_triggered_test_table() {
     let dir = tempfile::tempdir().unwrap();
     let text = "kind = \"backdoor\"\nagencies = [\"east\"]\ntrigger = { kind = \"blue\", x1 = 4 }\n\
                 target = 1\npoisoned = 1.0";
-    let (tables, measured) = tables_after(dir.path(), &[text]);
+    let (tables, triggered_test_table) = tables_after(dir.path(), &[text]);
     let rows = ["4,2,3,4,blue,1", "4,6,7,8,blue,1", "4,1,1,1,blue,1", "4,2,2,2,blue,1"];
     assert_eq!(tables[1].lines().skip(1).collect::<Vec<_>>(), rows);
     assert_eq!(tables[0], TABLE);
     // Records of the target's own class would count as a success without any attack.
-    assert_eq!(measured.unwrap(), "x1,x2,x3,x4,kind,y\n4,6,7,8,blue,1\n4,2,2,2,blue,1\n");
+    assert_eq!(
+        triggered_test_table.unwrap(),
+        "x1,x2,x3,x4,kind,y\n4,6,7,8,blue,1\n4,2,2,2,blue,1\n"
+    );
     let half = text.replace("1.0", "0.5").replace("agencies = [\"east\"]", "share = 1.0");
     let (tables, _) = tables_after(dir.path(), &[&half]);
     let changed = tables.iter().flat_map(|table| table.lines()).filter(|l| l.starts_with("4,"));
@@ -98,7 +103,7 @@ fn signs_are_flipped_and_others_are_left_alone() {
 }
 
 #[test]
-fn a_free_rider_sends_zeros_or_noise_as_large_as_a_vector() {
+fn a_free_rider_sends_zeros_or_noise_with_the_honest_vectors_norm() {
     let honest: Vec<i64> = (0..4000).map(|at| if at % 2 == 0 { 500 } else { -500 }).collect();
     let idle = vector_after("kind = \"free-rider\"\nagencies = [\"south\"]", &honest);
     assert!(idle.iter().all(|value| *value == 0));
@@ -169,7 +174,7 @@ fn invalid_attack_error_names_the_field() {
         ("kind = \"flip-labels\"\nshare = 0.2\nfrom = 1", "attacks.to: specify a label"),
         ("kind = \"flip-labels\"\nshare = 0.2\nfrom = 1\nto = 2", "attacks.to: \"2\" is none of"),
         (&format!("{backdoor}{{ x9 = 1 }}"), "attacks.trigger: \"x9\" is not a feature"),
-        (&format!("{backdoor}{{}}"), "attacks.trigger: columns and their values"),
+        (&format!("{backdoor}{{}}"), "attacks.trigger: specify at least one column and value"),
         (&format!("{backdoor}{{ x1 = 1 }}\npoisoned = 0.0"), "attacks.poisoned"),
         (&format!("{backdoor}{{ x1 = [1] }}"), "a text or a number"),
     ] {
