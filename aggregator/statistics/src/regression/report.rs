@@ -4,7 +4,7 @@ use anyhow::Result;
 use serde_json::{Map, Value, json};
 use tributary_analyses::Method;
 use tributary_analyses::distributions::{Z_95, normal_p_value};
-use tributary_analyses::regression::{Counts, Family, Fit, INTERCEPT, Regression, Withheld};
+use tributary_analyses::regression::{Family, Fit, INTERCEPT, Regression, Withheld};
 use tributary_render::{Section, Table};
 
 use crate::descriptive::display::{decimals_for, format_count, format_fixed, into_fields};
@@ -221,11 +221,12 @@ pub(crate) fn report(model: &Regression, outcome: &Outcome) -> Result<Report> {
         json: into_fields(json),
         csv: to_csv(&CSV_COLUMNS, &objects),
         figure: Some(figure),
-        warnings: warnings(&terms, fit.counts, outcome),
+        warnings: warnings(&terms, &fit, outcome),
     })
 }
 
-fn warnings(terms: &[Term<'_>], counts: Counts, outcome: &Outcome) -> Vec<String> {
+fn warnings(terms: &[Term<'_>], fit: &Fit, outcome: &Outcome) -> Vec<String> {
+    let counts = fit.counts;
     let noise = outcome.sums.first().map_or(0.0, |sum| sum.noise);
     let mut warnings = Vec::new();
     let reasons: std::collections::BTreeSet<&str> =
@@ -234,6 +235,14 @@ fn warnings(terms: &[Term<'_>], counts: Counts, outcome: &Outcome) -> Vec<String
         let names: Vec<&str> =
             terms.iter().filter(|term| term.result == Err(reason)).map(|term| term.name).collect();
         warnings.push(format!("Withheld: {}. In each case {reason}.", names.join(", ")));
+    }
+    if fit.has_long_tail {
+        warnings.push(
+            "A few records may have an extreme influence, so the intervals were widened by an estimate of it. For \
+             narrower and more reliable intervals, use a larger epsilon, or the logarithm of a long-tailed column, as \
+             in log(cost + 1)."
+                .to_owned(),
+        );
     }
     if counts.left_out > 5.0 * noise {
         warnings.push(format!(

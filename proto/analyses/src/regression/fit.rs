@@ -12,6 +12,8 @@ pub struct Fit {
     pub covariance: Matrix,
     /// How much data the model used.
     pub counts: Counts,
+    /// Whether the intervals were widened markedly for extreme units that the noise may hide.
+    pub has_long_tail: bool,
 }
 
 /// One coefficient, on the scale of the linear predictor.
@@ -71,6 +73,6 @@ impl Fit {
         let terms: Vec<Estimate> =
             design.result_names().into_iter().zip(values).map(estimate).collect();
         let covariance = Matrix::from_fn(terms.len(), |a, b| covariance[(a, b)]);
-        Self { terms, covariance, counts }
+        Self { terms, covariance, counts, has_long_tail: false }
     }
 }

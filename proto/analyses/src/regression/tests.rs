@@ -313,6 +313,45 @@ fn outliers_that_the_histogram_misses_are_kept_if_the_bounds_are_wide() {
     assert!(wide < 0.6 * tight, "{wide} against {tight}");
 }
 
+/// Fits a linear model to 5,000 rows whose outcome has the bounds 0 and 2,000. It is `amount` of a normal number, and
+/// three times as much in the fifth of the rows that have `x = 1`.
+fn fit_costs(amount: fn(f64) -> f64, random: &mut Random) -> Fit {
+    let (model, mut context) = (model(Family::Linear, &["x"]), context(false, None));
+    context.variables[0].kind = VariableKind::Number { min: 0.0, max: 2000.0 };
+    context.variables[1].kind = VariableKind::Number { min: 0.0, max: 1.0 };
+    let row = |index: u32| {
+        let x = f64::from(index < 1000);
+        [((1.0 + 2.0 * x) * amount(random.normal())).min(2000.0), x, 0.0, 1.0]
+    };
+    let rows: Vec<Row> = (0..5000).map(row).collect();
+    model.fit(&context, &publish(&model, &context, &table(&rows, 1), 8.0, random)).unwrap()
+}
+
+#[test]
+fn intervals_cover_the_effect_on_a_long_tailed_outcome() {
+    let (mut random, truth) = (Random(9), 2.0 * libm::exp(1.5 * 1.5 / 2.0));
+    let (mut covered, mut bias) = (0, 0.0);
+    let mut reported = 0;
+    for _ in 0..60 {
+        let fit = fit_costs(|normal| libm::exp(1.5 * normal), &mut random);
+        let distance = (fit.terms[1].value - truth) / fit.covariance[(1, 1)].sqrt();
+        covered += u32::from(fit.terms[1].withheld.is_none() && distance.abs() < Z_95);
+        bias += distance / 60.0;
+        reported += u32::from(fit.has_long_tail);
+    }
+    // A coverage of 94 % gives 56.4 of 60, with a standard deviation of 1.8.
+    assert!(covered >= 53 && bias.abs() < 0.5, "{covered} of 60, with a bias of {bias} errors");
+    assert!(reported > 30, "{reported} of 60");
+}
+
+#[test]
+fn wide_bounds_alone_make_no_long_tail() {
+    let mut random = Random(10);
+    for _ in 0..10 {
+        assert!(!fit_costs(|normal| 50.0 + 10.0 * normal, &mut random).has_long_tail);
+    }
+}
+
 /// Fits 7,000 rows with 3,500 events at `x = 0`, and 3,000 rows with `events` at `x = 1`.
 /// With a `bound`, `x` is a number from 0 to that bound; otherwise it is a category.
 fn fit_two_levels(family: Family, bound: Option<f64>, events: u32, noise: f64, seed: u64) -> Fit {

@@ -6,6 +6,7 @@
 mod moments;
 mod newton;
 mod sandwich;
+mod tail;
 
 use moments::{Layout, MomentRound, Moments, TimeRound};
 use newton::{Newton, Shares};

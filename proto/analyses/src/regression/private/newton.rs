@@ -1,6 +1,7 @@
 //! The state of the noisy Newton iteration: the current point, the information so far, and the clip norms.
 
 use super::moments::Moments;
+use super::tail::{Tail, VISIBLE_COUNT};
 use super::{INFORMATION_ROUNDS, MEAT_ROUNDS, POOLED_MATRIX_SHARE};
 use crate::linear_algebra::{Matrix, add_scaled, dot};
 use crate::regression::design::Design;
@@ -13,6 +14,15 @@ const MAX_PREDICTOR_STEP: f64 = 1.5;
 
 /// A step that changes the linear predictor by more than this began too far from the estimate to be pooled.
 const MAX_POOLED_STEP: f64 = 0.3;
+
+/// The clip norm rises until the scores that it is expected to remove amount to at most this many standard errors.
+const MAX_CLIPPING_BIAS: f64 = 1.0;
+
+/// The result reports a long tail if the tail raises the clip norm by more than this factor.
+const LONG_TAIL_FACTOR: f64 = 1.5;
+
+/// The tail ends at a unit whose outcome is at its bound, and whose terms are this many times as long as is typical.
+const TAIL_LEVERAGE: f64 = 1.5;
 
 /// The shares of one round's squared sensitivity. The score gets the rest.
 #[derive(Debug, Clone, Copy)]
@@ -54,7 +64,12 @@ pub(super) struct Newton {
     pub dispersion: f64,
     /// The distance from the outcome's mean to the farther of its bounds.
     outcome_reach: f64,
+    /// The largest total weight of a unit's rows, where the mean row has the weight 1.
+    max_weight: f64,
     pub clip_norm: f64,
+    /// The expected total by which the units' norms exceed the final clip norm.
+    pub clipped_excess: f64,
+    pub has_long_tail: bool,
     trace_clip: f64,
 }
 
@@ -114,7 +129,11 @@ impl Newton {
             variance,
             dispersion: moments.outcome_variance,
             outcome_reach: (mean - design.outcome.range.0).max(design.outcome.range.1 - mean),
+            max_weight: f64::from(design.records_per_person.unwrap_or(1))
+                * design.weight.as_ref().map_or(1.0, |weight| weight.range.1 / moments.weight_mean),
             clip_norm: 1.0,
+            clipped_excess: 0.0,
+            has_long_tail: false,
             trace_clip: twice_size
                 .max((0.2 * twice_size.sqrt() * moments.units / information_noise).sqrt()),
         };
@@ -161,7 +180,12 @@ impl Newton {
     /// Raises the clip norm beyond the last bin of norms that stands out of the noise, so that few units are clipped.
     pub fn raise_clip_norm(&mut self, histogram: &[f64], noise: f64) {
         let bins = &histogram[..scores::NORM_BINS];
-        let mut last = bins.iter().rposition(|count| *count > 3.5 * noise).unwrap_or(0);
+        let largest_norm = TAIL_LEVERAGE
+            * (self.size() / self.variance).sqrt()
+            * self.outcome_reach
+            * self.max_weight;
+        let tail = Tail::fit(bins, noise, self.clip_norm, largest_norm);
+        let mut last = bins.iter().rposition(|count| *count > VISIBLE_COUNT * noise).unwrap_or(0);
         last += usize::from(bins.get(last + 1).is_some_and(|count| *count > 1.5 * noise));
         let end = self.clip_norm * scores::norm_bin_end(last);
         // An unbounded outcome can have a tail that is too thin to show in the histogram, and clipping it causes bias.
@@ -182,6 +206,24 @@ impl Newton {
             let cautious = (1.8 * break_even).min(2.3 * end).min(norm_at_bound / 3.0);
             self.clip_norm = self.clip_norm.max(cautious);
         }
+        if let Some(tail) = tail.filter(|_| self.is_dispersed) {
+            self.cover_tail(&tail, break_even);
+        }
+    }
+
+    /// Raises the clip norm until the bias that the tail predicts is no larger than [`MAX_CLIPPING_BIAS`].
+    fn cover_tail(&mut self, tail: &Tail, break_even: f64) {
+        let initial = self.clip_norm;
+        // The limit, a factor of 17,000, only matters for sums that make no sense.
+        for _ in 0..200 {
+            self.clipped_excess = tail.excess(self.clip_norm);
+            let error = self.pooled_score_noise() * libm::hypot(self.clip_norm, break_even);
+            if self.clipped_excess <= MAX_CLIPPING_BIAS * error {
+                break;
+            }
+            self.clip_norm *= 1.05;
+        }
+        self.has_long_tail = self.clip_norm > LONG_TAIL_FACTOR * initial;
     }
 
     pub fn bounds(&self) -> Bounds {

@@ -1,7 +1,8 @@
 //! Pools the last rounds into estimates and a covariance that covers both sampling error and noise.
 //!
 //! With the pooled parameters θ, score g, information J and meat M, and the whitening matrix W:
-//! the estimate is `θ + W' J⁻¹ g`, and its covariance is `W' J⁻¹ (M / n + noise of g + noise of J in that step) J⁻¹ W`.
+//! the estimate is `θ + W' J⁻¹ g`, and its covariance is
+//! `W' J⁻¹ (M / n + noise of g + noise of J in that step + squared clipping bias) J⁻¹ W`.
 
 use super::newton::{Measurement, Newton, shrink};
 use crate::linear_algebra::{Matrix, add_scaled, dot};
@@ -62,11 +63,16 @@ pub(super) fn estimate(
             + step_variance * step[a] * step[b]
     });
     let bread = unwhiten.times(&inverse);
-    let covariance = bread.sandwich(&noise.plus(1.0 / newton.units, &meat));
+    // The direction of the clipping bias is unknown, so its square is divided evenly among all directions.
+    let bias = newton.clipped_excess / newton.units;
+    let squared_bias = Matrix::diagonal(size, bias * bias / size as f64);
+    let covariance =
+        bread.sandwich(&noise.plus(1.0 / newton.units, &meat).plus(1.0, &squared_bias));
 
     let (scales, noise_covariance) =
         (newton.curvature_scales(&to_own_units), bread.sandwich(&noise));
     let mut fit = Fit::new(design, &values, &covariance, counts);
+    fit.has_long_tail = newton.has_long_tail;
     for (index, term) in fit.terms.iter_mut().enumerate() {
         let row = bread.row(index);
         let (scale, error) = (scales[index], covariance[(index, index)].sqrt());

@@ -1,0 +1,83 @@
+//! The tail of the scores' norms, extrapolated from their noisy histogram.
+//!
+//! A few units that the histogram's noise hides can carry much of a coefficient. A Pareto distribution, fitted to the
+//! last bins that do show, predicts how much of their scores a clip norm removes.
+
+use crate::regression::scores::{NORM_BINS, norm_bin_end};
+
+/// A bin shows if its count exceeds this multiple of the noise.
+pub(super) const VISIBLE_COUNT: f64 = 3.5;
+
+/// The fitted bins should hold this many units, plus this multiple of the noise.
+const FITTED_UNITS: f64 = 50.0;
+const FITTED_UNITS_PER_NOISE: f64 = 20.0;
+
+/// A first bin that adds this much to the chi-square belongs to the distribution's body, and is left out of the fit.
+const MAX_BIN_MISFIT: f64 = 6.0;
+
+/// A Pareto tail: `units * (start / norm)^index` units exceed a norm between `start` and `end`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Tail {
+    start: f64,
+    end: f64,
+    units: f64,
+    index: f64,
+}
+
+impl Tail {
+    /// Fits the last bins that show and all bins beyond them. The bins' ends are multiples of `scale`,
+    /// and `end` is the largest plausible norm. Returns `None` if only the first bin shows, which has no lower end.
+    pub fn fit(bins: &[f64], noise: f64, scale: f64, end: f64) -> Option<Self> {
+        let last = (1..NORM_BINS).rfind(|bin| {
+            // Noise alone occasionally lifts a single bin, so the bin before it must not look empty.
+            bins[*bin] > VISIBLE_COUNT * noise && bins[bin - 1] > 2.0 * noise
+        })?;
+        let enough = FITTED_UNITS + FITTED_UNITS_PER_NOISE * noise;
+        // The fit stops at a peak, such as that of the units with a rare event, because a tail only falls.
+        let is_first = |bin: &usize| {
+            bins[*bin..=last].iter().sum::<f64>() >= enough
+                || bins[bin - 1] < bins[*bin] - VISIBLE_COUNT * noise
+        };
+        let fit_from = |first: usize| {
+            // The indices run from 0.55 to 11.95, which avoids the pole of `excess` at 1.
+            let candidates = (5..120).map(|step| {
+                let index = (f64::from(step) + 0.5) / 10.0;
+                let (units, misfit) = fit_units(&bins[first..], noise, index);
+                (Self { start: scale * norm_bin_end(first - 1), end, units, index }, misfit)
+            });
+            candidates.filter(|(_, misfit)| misfit.is_finite()).min_by(|a, b| a.1.total_cmp(&b.1))
+        };
+        let first = (1..=last).rfind(is_first).unwrap_or(1);
+        let (mut tail, mut misfit) = fit_from(first)?;
+        for (later, later_misfit) in (first + 1..=last).filter_map(fit_from) {
+            if misfit - later_misfit < MAX_BIN_MISFIT {
+                break;
+            }
+            (tail, misfit) = (later, later_misfit);
+        }
+        Some(tail)
+    }
+
+    /// Returns the expected total by which the norms exceed `clip_norm`. The summed score loses this much if all the
+    /// clipped scores point the same way.
+    pub fn excess(&self, clip_norm: f64) -> f64 {
+        let integral = |norm: f64| {
+            self.units * norm * libm::pow(self.start / norm, self.index) / (1.0 - self.index)
+        };
+        (integral(self.end) - integral(clip_norm.min(self.end))).max(0.0)
+    }
+}
+
+/// Returns the number of units in a tail with this index, by weighted least squares, and the chi-square of that fit.
+fn fit_units(bins: &[f64], noise: f64, index: f64) -> (f64, f64) {
+    let ratio = libm::pow(norm_bin_end(0) / norm_bin_end(1), index);
+    let (mut share, mut shares, mut products, mut counts) = (1.0 - ratio, 0.0, 0.0, 0.0);
+    for count in bins {
+        let weight = 1.0 / (noise * noise + count.max(1.0));
+        shares += weight * share * share;
+        products += weight * share * count;
+        counts += weight * count * count;
+        share *= ratio;
+    }
+    (products / shares, counts - products * products / shares)
+}
