@@ -16,13 +16,13 @@ const MAX_PREDICTOR_STEP: f64 = 1.5;
 const MAX_POOLED_STEP: f64 = 0.3;
 
 /// The clip norm rises until the scores that it is expected to remove amount to at most this many standard errors.
-const MAX_CLIPPING_BIAS: f64 = 1.0;
+const MAX_CLIPPING_BIAS: f64 = 1.2;
 
 /// The result reports a long tail if the tail raises the clip norm by more than this factor.
 const LONG_TAIL_FACTOR: f64 = 1.5;
 
 /// The tail ends at a unit whose outcome is at its bound, and whose terms are this many times as long as is typical.
-const TAIL_LEVERAGE: f64 = 1.5;
+const TAIL_LEVERAGE: f64 = 1.25;
 
 /// The shares of one round's squared sensitivity. The score gets the rest.
 #[derive(Debug, Clone, Copy)]

@@ -40,12 +40,14 @@ impl Tail {
         };
         let fit_from = |first: usize| {
             // The indices run from 0.55 to 11.95, which avoids the pole of `excess` at 1.
-            let candidates = (5..120).map(|step| {
+            let mut candidates = (5..120).map(|step| {
                 let index = (f64::from(step) + 0.5) / 10.0;
                 let (units, misfit) = fit_units(&bins[first..], noise, index);
                 (Self { start: scale * norm_bin_end(first - 1), end, units, index }, misfit)
             });
-            candidates.filter(|(_, misfit)| misfit.is_finite()).min_by(|a, b| a.1.total_cmp(&b.1))
+            let least = candidates.clone().map(|(_, misfit)| misfit).fold(f64::INFINITY, f64::min);
+            // Too short a tail costs coverage, so the longest within a standard error of the best fit is taken.
+            candidates.find(|(_, misfit)| *misfit <= least + 1.0).map(|(tail, _)| (tail, least))
         };
         let first = (1..=last).rfind(is_first).unwrap_or(1);
         let (mut tail, mut misfit) = fit_from(first)?;
