@@ -10,6 +10,8 @@ pub(super) mod sign_in;
 mod tests;
 pub(super) mod unlock;
 
+use std::sync::Mutex;
+
 use anyhow::{Context, anyhow};
 use axum::Router;
 use axum::http::header::CONTENT_TYPE;
@@ -18,9 +20,9 @@ use tributary_daemon::sign_in::{BACK_CHANNEL_LOGOUT, CALLBACK_PATH, RelyingParty
 use tributary_daemon::web::{self, Cookie, Tls};
 
 use self::ceremony::Ceremonies;
-use self::unlock::UnlockedBy;
 use super::Desk;
 use crate::config::{Config, DeskConfig};
+use crate::consent::Passkey;
 use crate::data_dir::DataDir;
 
 /// The only script of the desk.
@@ -50,7 +52,8 @@ pub(super) struct Steward {
     /// When the session began, Unix seconds.
     since: i64,
     pub(super) ceremonies: Ceremonies,
-    unlocked_by: UnlockedBy,
+    /// The passkey that has unlocked the session. Removing that passkey locks the session again.
+    unlocked_by: Mutex<Option<Passkey>>,
 }
 
 impl Service {

@@ -3,7 +3,7 @@
 //! A pending sign-in is stored only in the browser's cookie, as `SECRET:NEXT`, so unauthenticated requests create no
 //! server state.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use axum::extract::{Form, Query, State};
 use axum::http::header::REFRESH;
@@ -18,7 +18,6 @@ use tributary_daemon::sign_in::{
 };
 
 use super::ceremony::Ceremonies;
-use super::unlock::UnlockedBy;
 use super::{Service, Steward};
 use crate::desk::{Desk, PageContent};
 
@@ -121,7 +120,7 @@ fn admit(desk: &Desk, service: &Service, claims: Claims) -> Result<Steward, Refu
         email,
         since,
         ceremonies: Ceremonies::default(),
-        unlocked_by: UnlockedBy::default(),
+        unlocked_by: Mutex::default(),
     })
 }
 

@@ -41,7 +41,7 @@ async fn signed_in(dir: &DataDir, name: &str) -> Site {
         email: String::new(),
         since: 0,
         ceremonies: Ceremonies::default(),
-        unlocked_by: UnlockedBy::default(),
+        unlocked_by: Mutex::default(),
     };
     let answer =
         listening.desk.sessions.sign_in(&HeaderMap::new(), Some(Arc::new(steward))).unwrap();

@@ -3,7 +3,7 @@
 //! These checks have no noise and cost no budget. They tell whether a value occurs in a column, and whether a number is its
 //! minimum or maximum. The provider's staff can obtain a sign-in, so a sign-in alone must not run them.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::PoisonError;
 
 use axum::Extension;
 use axum::extract::Query;
@@ -21,10 +21,6 @@ use crate::desk::gate::{Visit, refused};
 /// The page's address.
 pub const PAGE: &str = "/unlock";
 
-/// The passkey that has unlocked a session. Removing that passkey locks the session again.
-#[derive(Default)]
-pub struct UnlockedBy(Mutex<Option<Passkey>>);
-
 /// Explains why this visitor may not check the records of `dataset`; `None` if they may. `next` is the page to return to.
 pub fn access_denied_notice(
     visit: &Visit,
@@ -39,7 +35,7 @@ pub fn access_denied_notice(
             html! { p { "Only the data stewards of " (dataset) " can check its records." } },
         );
     }
-    let used = steward.unlocked_by.0.lock().unwrap_or_else(PoisonError::into_inner);
+    let used = steward.unlocked_by.lock().unwrap_or_else(PoisonError::into_inner);
     if used.is_some() && used.as_ref() == context.consent.passkeys.get(&steward.name) {
         return None;
     }
@@ -74,7 +70,7 @@ pub async fn finish(
 ) -> Result<PageContent, PageContent> {
     let (steward, key) = (visit.signed_in()?, registered_passkey(visit).await?);
     key.verify(challenge, &reply.signed_data()?, &reply.signature).map_err(unconfirmed)?;
-    *steward.unlocked_by.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(key);
+    *steward.unlocked_by.lock().unwrap_or_else(PoisonError::into_inner) = Some(key);
     tracing::info!(steward = %steward.name, "a passkey has unlocked the checks of records");
     Ok(PageContent::new("The checks are unlocked", html! { p { a href=(next) { "Continue" } } }))
 }
