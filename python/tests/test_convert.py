@@ -109,7 +109,7 @@ class Converting(unittest.TestCase):
         self.assertIn('"sex" has a value label in 2 cells and none in 1', self.warnings)
         self.assertEqual(self.convert(path, "--no-labels"), cells(pyreadstat.read_sav(path)[0]))
         self.assertEqual(self.convert(path, "--codes", "SEX"), {**expected, "sex": [1, 2, None, 3]})
-        self.assertIn('is "sex" meant', self.refusal(path, "--codes", "sexx"))
+        self.assertIn('did you mean "sex"', self.refusal(path, "--codes", "sexx"))
 
     def test_sas_catalogs_dates_and_special_missing_values(self):
         columns = {"sex": [1, 2, "A"], "state": ["AK", "NY", "AK"], "age": [34, "Z", "_"], "day": [23435, None, -1]}

@@ -139,7 +139,7 @@ fn a_query_goes_to_local_files_or_to_agencies() {
     let no_dataset = ["no agency has a dataset visits", "`tributary catalogue search`"];
     expect(working_dir, &format!("query --data-dir central {COUNT}"), 1, &no_dataset);
     expect(working_dir, &format!("TRIBUTARY_AGGREGATOR_DIR=central query {COUNT}"), 1, &no_dataset);
-    let no_identity = ["ada", "make an identity with `tributary connect`"];
+    let no_identity = ["ada", "create an identity with `tributary connect`"];
     expect(working_dir, &format!("query --identity ada {COUNT}"), 1, &no_identity);
     expect(working_dir, &format!("TRIBUTARY_IDENTITY=ada query {COUNT}"), 1, &no_identity);
     // An option outranks the environment.

@@ -46,8 +46,7 @@ pub fn parse_secure_url(text: &str) -> Result<Url, String> {
     match url.scheme() {
         "https" => Ok(url),
         "http" if url.host_str().is_some_and(is_loopback_host) => Ok(url),
-        _ => Err("https, since an eavesdropper on an unencrypted connection could also sign in"
-            .to_owned()),
+        _ => Err("must use https, since an eavesdropper on http could also sign in".to_owned()),
     }
 }
 

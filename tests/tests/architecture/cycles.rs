@@ -20,7 +20,7 @@ const KNOWN_CYCLES: &[&str] = &[
     "agency-node/data: query, report",
     "agency-node/node: commands, desk",
     "agency-node/node: data_dir, renewal",
-    "agency-node/torch: compute, kept, private, workers",
+    "agency-node/torch: compute, frozen_cache, private, workers",
     "aggregator/control-plane: jobs, view",
     "aggregator/sql: compare, range",
     "aggregator/sql: condition, value",

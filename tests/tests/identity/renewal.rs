@@ -69,7 +69,8 @@ fn an_operator_renews_by_hand_with_the_certificate_or_with_a_token() {
         std::fs::write(&file, token).unwrap();
         node.call(&["renew", "--token-file", file.to_str().unwrap()])
     };
-    renew(&federation.aggregator.token("south")).refused(&["token is for south", "north's"]);
+    renew(&federation.aggregator.token("south"))
+        .refused(&["token is for south", "belongs to north"]);
     let ada = federation.aggregator.call(&["role", "token", "--role", "auditor", "--name", "ada"]);
     renew(&ada.last_line()).refused(&["token is for auditor/ada"]);
     assert_eq!(serial(node), second);

@@ -82,7 +82,7 @@ fn published_dataset_card_is_found_in_the_catalogue() {
             .ok()
             .contains("300 records declared; the agency has published no card")
     );
-    show("west/toy", "croissant").refused(&["no card"]);
+    show("west/toy", "croissant").refused(&["no dataset card"]);
     show("north/none", "text").refused(&["north does not offer a dataset none"]);
     let whole: Value = serde_json::from_str(&show("north/toy", "json").ok()).unwrap();
     assert_eq!(whole["card"]["facts"]["records"], 300);

@@ -117,7 +117,9 @@ impl<'a> Columns<'a> {
                     out.duration = value as f32 + 0.0;
                 }
                 _ => {
-                    return Err(RowProblem::NoDuration { is_invalid_date: row.is_invalid_date(at) });
+                    return Err(RowProblem::NoDuration {
+                        is_invalid_date: row.is_invalid_date(at),
+                    });
                 }
             }
         }

@@ -211,7 +211,7 @@ mod tests {
         assert_eq!(Config::parse(GOOD).unwrap().sign_in.unwrap().certificate_hours, 12);
         for (from, to, expected) in [
             ("[portal]\nlisten = \"127.0.0.1:8443\"\n", "", "add a section [portal]"),
-            ("https://login", "http://login", "sign_in.issuer: https"),
+            ("https://login", "http://login", "sign_in.issuer: must use https"),
             ("login.example", "login.example/.well-known/openid-configuration", "address alone"),
             ("\"t\"", "\"\"", "sign_in.client: is empty"),
             ("\"operator\"", "\"admin\"", "group ops: a role is one of"),

@@ -49,7 +49,7 @@ fn check_address(address: &str) -> Result<(), String> {
         (Some(host), _) if is_host(host) => Ok(()),
         (_, Some(host)) if is_host(host) && is_loopback(host) => Ok(()),
         (_, Some(host)) if is_host(host) => {
-            Err("https, since an eavesdropper on http could also sign in".into())
+            Err("must use https, since an eavesdropper on http could also sign in".into())
         }
         _ => Err(expected_form.into()),
     }

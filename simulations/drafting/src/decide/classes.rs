@@ -68,7 +68,7 @@ pub(crate) fn target(
         _ if names.len() > max => return Err(too_many()),
         _ if request.is_event => {
             return Err(format!(
-                "column {name:?} has {}, but with --duration the target has two values. Name the event with --event, and \
+                "column {name:?} has {}, but with --duration the target must have two values. Name the event with --event, and \
                  all other values mean censored",
                 quote_values(values.iter().copied())
             ));

@@ -66,7 +66,7 @@ fn british_and_american_spellings_are_aliases() {
     // This also holds when the rest of the file is invalid.
     assert_eq!(mistakes(&american.replace("[model]", "[modl]")).len(), 1);
     let both = british.replace("optimiser", "optimizer = \"adam\"\noptimiser");
-    assert!(mistakes(&both)[0].starts_with("training.optimizer: is `optimiser`"));
+    assert!(mistakes(&both)[0].starts_with("training.optimizer: is an alias of `optimiser`"));
     let text = include_str!("../../../../../simulations/scenarios/babble-job.toml");
     let other = text.replace("[data.text.tokenizer]", "[data.text.tokeniser]");
     assert_ne!(text, other);

@@ -132,7 +132,7 @@ async fn study_brief_is_complete_and_job_brief_names_the_study() {
     let study = find_study(&context, &hash).await;
     let text = render(&study.brief(&context));
     for words in [
-        "person                         researcher/ada",
+        "person                       researcher/ada",
         "research of any kind",
         "commercial  no",
         "there is no document of an ethics committee",
