@@ -151,10 +151,13 @@ fn router(desk: Arc<Desk>) -> Router {
         Authentication::Link(_) => {
             Router::new().route(ENTER, get(pages::enter::ask).post(pages::enter::enter))
         }
-        Authentication::SignIn(_) => service::routes().route(
-            service::passkey::CONFIRM,
-            post(pages::confirm::confirm).get(web::ignore_sign_out_get),
-        ),
+        Authentication::SignIn(_) => service::routes()
+            .route(service::passkey::PAGE, get(service::passkey::page))
+            .route(service::unlock::PAGE, get(service::unlock::page))
+            .route(
+                service::passkey::CONFIRM,
+                post(pages::confirm::confirm).get(web::ignore_sign_out_get),
+            ),
     };
     entrance
         .route(STYLE_PATH, get(|| async { web::stylesheet_response(SITE_STYLE) }))

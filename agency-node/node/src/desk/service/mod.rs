@@ -98,7 +98,7 @@ impl Steward {
     }
 }
 
-/// The pages that only the service has.
+/// Returns the routes of the sign-in flow and of the passkey script.
 pub(super) fn routes() -> Router<std::sync::Arc<Desk>> {
     let script = ([(CONTENT_TYPE, "text/javascript; charset=utf-8")], include_str!("passkey.js"));
     Router::new()
@@ -106,8 +106,6 @@ pub(super) fn routes() -> Router<std::sync::Arc<Desk>> {
         .route(SIGN_IN_PATH, get(sign_in::begin))
         .route(CALLBACK_PATH, get(sign_in::back))
         .route(BACK_CHANNEL_LOGOUT, post(sign_in::logout_by_provider))
-        .route(passkey::PAGE, get(passkey::page))
-        .route(unlock::PAGE, get(unlock::page))
 }
 
 /// Returns the problems that prevent stewards from using the `[desk]` service, if one is configured. Contacts the
