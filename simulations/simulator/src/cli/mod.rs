@@ -575,7 +575,7 @@ pub struct FinishArgs {
     /// Folder that `aggregator job export` wrote.
     #[arg(long, value_name = "RUNDIR")]
     pub run: PathBuf,
-    /// The job file that was submitted. Options of `aggregator job submit`, such as --study, are read from RUNDIR.
+    /// The job file that was submitted. Any further options of `aggregator job submit`, such as --study, are read from RUNDIR.
     #[arg(long, value_name = "JOB.toml")]
     pub job: PathBuf,
     /// Folder with AGENCY/train.csv for each agency, and test.csv.
