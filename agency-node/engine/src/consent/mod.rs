@@ -1,6 +1,6 @@
 //! The agency's consent: data stewards, their approvals and other decisions, and the pinned keys of other agencies.
 //!
-//! [`judge_job`](judge::judge_job) checks a job against this state and the policy at the offer, before every round and
+//! [`judge_job`] checks a job against this state and the policy at the offer, before every round and
 //! before every charge. The caller supplies the decisions and the time, so this module uses no database or clock. An
 //! approval is trusted because a registered steward signed it, not because it is stored.
 
