@@ -216,7 +216,7 @@ class Walk:
         operator.follow("Its job")
         operator.press("Cancel this job")
         operator.press("Cancel the job")
-        operator.waits_for("failed")
+        operator.waits_for("cancelled, round")
 
     def joins_a_project(self) -> None:
         """A project waits at the desk until its steward decides, and only its member finds its page."""
