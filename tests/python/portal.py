@@ -32,7 +32,7 @@ SHORT_JOB = pathlib.Path(__file__).parents[2] / "simulations/scenarios/demo/port
 SECTIONS = {
     "researcher/joe": ["Catalogue", "Ask", "Train", "Projects", "Studies", "Jobs", "Notifications"],
     "operator/bob": ["Catalogue", "Ask", "Train", "Projects", "Studies", "Jobs", "Notifications", "Operations"],
-    "auditor/eve": ["Catalogue", "Projects", "Studies", "Jobs", "Notifications"],
+    "auditor/eve": ["Catalogue", "Projects", "Studies", "Jobs"],
 }
 FOR_SOME = ["/ask", "/studies/new", "/models/{job}/model-card.json", "/models/{job}/release.tar"]
 EVERYWHERE = ["/catalogue", "/catalogue/b6/flights", "/studies", "/jobs", "/jobs/{job}", "/models/{job}"]
