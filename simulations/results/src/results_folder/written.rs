@@ -217,7 +217,7 @@ mod tests {
         assert!(put("3").is_err() && written.unmodified().unwrap().is_empty());
         // Writing identical content loses nothing, so it is allowed.
         put("mine").unwrap();
-        assert!(written.unmodified().unwrap().is_empty(), "and it is still somebody's own");
+        assert!(written.unmodified().unwrap().is_empty(), "it still counts as a user file");
     }
 
     #[test]

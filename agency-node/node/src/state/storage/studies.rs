@@ -169,7 +169,7 @@ mod tests {
         storage.mark_steward_asked("a").await.unwrap();
         storage.mark_notified("a").await.unwrap();
         deny(&storage, "a").await;
-        assert_eq!(storage.count_pending_studies().await.unwrap(), 0, "somebody has decided");
+        assert_eq!(storage.count_pending_studies().await.unwrap(), 0, "the study is decided");
         // The node judges again, and finds that the decision does not hold any more.
         assert!(storage.mark_steward_asked("a").await.unwrap());
         assert_eq!(storage.waiting_for_steward().await.unwrap(), ["a"]);

@@ -138,7 +138,7 @@ mod tests {
         assert_eq!((all.last(), all.before(4)), (Some(4), (4, expected.into())));
 
         let mut corrupted = one.clone();
-        corrupted[1] = "whoever reads this fails".to_owned();
+        corrupted[1] = "this text does not parse".to_owned();
         assert!(read(&corrupted, ReadMode::Whole).await.is_err());
         // Concurrent tests may have evicted this job from the cache.
         let mut used_cache = false;

@@ -131,7 +131,7 @@ mod tests {
             store.submit(&id, "toy", "", "researcher/ada", 1, None).await.unwrap();
             assert_eq!(last_round(&store, &id).await.unwrap(), None);
             let lines =
-                ["whoever reads this fails".into(), line(KIND_ROUND, 6), line(KIND_ROUND, 7)];
+                ["this text does not parse".into(), line(KIND_ROUND, 6), line(KIND_ROUND, 7)];
             let record = (0..).zip(lines.into_iter().chain((0..others).map(|_| line("abort", 8))));
             let commit = Commit { log_entries: record.collect(), ..Commit::default() };
             store.commit(&id, &commit).await.unwrap();
