@@ -45,6 +45,18 @@ impl Aggregator {
         self.start(variables).wait_for_log("aggregator serves", SHORT_TIMEOUT);
     }
 
+    /// Waits until the catalogue lists a dataset of each agency. The aggregator stores a node's datasets shortly after
+    /// the session has opened, and refuses studies and queries about them until then.
+    pub fn wait_for_catalogue(&self, agencies: &[&str]) {
+        eventually("the catalogue lists every agency", SHORT_TIMEOUT, || {
+            let entries = self.daemon.json(&["catalogue", "search"]).unwrap();
+            let is_listed = |agency: &&str| {
+                entries.as_array().into_iter().flatten().any(|entry| entry["agency"] == *agency)
+            };
+            if agencies.iter().all(is_listed) { Ok(()) } else { Err(entries) }
+        });
+    }
+
     /// A one-time token for an agency.
     pub fn token(&self, agency: &str) -> String {
         self.daemon.create_token(agency).unwrap()

@@ -71,10 +71,11 @@ impl Federation {
         federation
     }
 
-    /// Starts every node and waits for its session.
+    /// Starts every node and waits until its session is open and its datasets are in the catalogue.
     pub fn serve_nodes(&mut self) {
         self.nodes.iter_mut().for_each(Node::serve);
         self.nodes.iter_mut().for_each(Node::wait_for_session);
+        self.aggregator.wait_for_catalogue(&self.agencies());
     }
 
     /// A folder for a test's own files.
