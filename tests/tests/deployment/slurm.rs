@@ -96,12 +96,12 @@ impl Drop for Slurm {
     }
 }
 
-/// The process whose command line ends like this.
-fn process(ending: &str) -> Option<String> {
+/// Returns the ID of the process whose command line mentions `folder` and ends with `ending`.
+fn find_process(folder: &Path, ending: &str) -> Option<String> {
     fs::read_dir("/proc").unwrap().flatten().find_map(|entry| {
         let line = fs::read(entry.path().join("cmdline")).ok()?;
         let line = String::from_utf8_lossy(&line).replace('\0', " ");
-        let is_match = line.trim_end().ends_with(ending);
+        let is_match = line.contains(folder.to_str()?) && line.trim_end().ends_with(ending);
         is_match.then(|| entry.file_name().to_string_lossy().into_owned())
     })
 }
@@ -138,7 +138,7 @@ fn slurm_runs_a_sweep_and_requeues_a_killed_task() {
     assert!(stdout.contains("in 2 tasks"), "{stdout}");
 
     let killed = eventually("start the second task", SHORT_TIMEOUT, || {
-        process("--task 1/2").ok_or_else(|| slurm.queue())
+        find_process(folder.path(), "--task 1/2").ok_or_else(|| slurm.queue())
     });
     call(Command::new("kill").args(["-KILL", &killed])).ok();
     // Slurm lets two minutes pass before it starts a job again.
