@@ -1,11 +1,11 @@
-//! The sections on privacy: what was spent, who is protected against whom, and what is not covered.
+//! The sections on privacy: the epsilon spent, the guarantee against each adversary, and its limits.
 
 use maud::{Markup, PreEscaped, html};
 use tributary_dp::Adversary;
 use tributary_render::Column::{Number, Text};
 use tributary_render::{rounds, table};
 
-use super::sentences::describe_odds;
+use super::sentences::{describe_odds, privacy_unit};
 use crate::summary::Summary;
 
 /// Renders the section that charts epsilon by round.
@@ -30,15 +30,15 @@ pub fn spent(s: &Summary) -> Markup {
             h2 { "Privacy spent" }
             @if let Some(warning) = &s.not_covered { p { b { (warning) } } }
             p.note {
-                "Every agency charges its budget ledger before it sends a vector. The curve is the epsilon per \
-                 record after each round, according to the job log; the dashed line is the maximum of the approved \
-                 plan."
+                "Every agency charges its budget ledger before it sends a vector. The curve is the epsilon per "
+                (privacy_unit(s))
+                " after each round, according to the job log; the dashed line is the maximum of the approved plan."
             }
             (PreEscaped(rounds::spent_chart(&s.epsilon_by_round, plan).html("privacy")))
             p {
                 (format!(
-                    "The job log shows {} attempts, {shown:.2} of the {plan:.2} that the agencies reserved and that \
-                     the statement claims: only the aggregator vouches for the job log.",
+                    "The job log shows {} attempts, which cost epsilon {shown:.2}. The privacy statement reports the \
+                     {plan:.2} that the agencies reserved, because only the aggregator vouches for the job log.",
                     s.attempts
                 ))
             }
@@ -46,16 +46,17 @@ pub fn spent(s: &Summary) -> Markup {
     }
 }
 
-/// The privacy statement in words.
+/// Renders the section that explains the privacy statement. It is empty without differential privacy.
 pub fn guarantees(s: &Summary) -> Markup {
     if s.epsilon.is_none() {
         return Markup::default();
     }
+    let unit = privacy_unit(s);
     let columns = [
-        Text("against"),
-        Number("noise shares it does not know"),
+        Text("adversary"),
+        Number("noise shares unknown to the adversary"),
         Number("epsilon"),
-        Text("in words"),
+        Text("interpretation"),
     ];
     let rows: Vec<Vec<Markup>> = s
         .epsilon_against
@@ -83,21 +84,23 @@ pub fn guarantees(s: &Summary) -> Markup {
             h2 { "Who is protected against whom" }
             p {
                 (format!(
-                    "The guarantee is about one record: whether or not it was in an agency's table. An adversary who \
-                     sees everything that this job released, and knows all other records, learns little about that \
-                     one: the odds of its presence change by a bounded factor, except with probability {:e}. The \
+                    "The guarantee is about one {unit}: whether or not that {unit}'s data were used. An adversary who \
+                     sees everything that this job released, and knows all other data, learns little about that \
+                     {unit}: the odds of participation change by a bounded factor, except with probability {:e}. The \
                      factor depends on the adversary, because a colluding agency knows its own share of the noise.",
                     s.delta
                 ))
             }
             (table("Epsilon by adversary", &columns, &rows))
-            h3 { "How" }
+            h3 { "Mechanism" }
             ul {
-                li {
-                    "In each training round every record takes part with probability " (s.sampling_rate) ", independently and \
-                     in secret."
+                @if s.sampling_rate < 1.0 {
+                    li {
+                        "In each training round every " (unit) " is sampled with probability " (s.sampling_rate)
+                        ", independently and in secret."
+                    }
                 }
-                li { "A record's gradient is clipped to norm " (s.clip_norm) ", which limits its influence." }
+                li { "Each " (unit) "'s contribution is clipped to norm " (s.clip_norm) ", which limits its influence." }
                 li {
                     "Every agency adds its own share of discrete Gaussian noise before its vector is masked; the noise \
                      multiplier that is charged is " @if let Some(z) = s.noise_multiplier { (format!("{z:.3}")) } "."
@@ -113,12 +116,13 @@ pub fn guarantees(s: &Summary) -> Markup {
                 li {
                     "What is public by design: column names, categories, bounds, declared record counts, who took part when."
                 }
-                li {
-                    "A person with records at several agencies, or several records at one: each record is protected singly."
+                li { "A person with records at several agencies: each agency's data are protected separately." }
+                @if unit == "record" {
+                    li { "A person with several records at one agency: each record is protected separately." }
                 }
                 li { "Other jobs on the same data: the agency's budget ledger adds them up." }
                 li {
-                    "The comparison on this page: the figures of the pooled model and of each agency alone were computed from \
+                    "The comparison on this page: the metrics of the pooled model and of each agency alone were computed from \
                      the raw tables, and are not part of the release."
                 }
             }

@@ -6,6 +6,15 @@ pub use tributary_value::number::format_thousands;
 use crate::summary::Summary;
 use crate::summary::trend::Convergence;
 
+/// Returns the noun for the privacy unit of the run's mode.
+pub fn privacy_unit(s: &Summary) -> &'static str {
+    match s.mode.as_str() {
+        "person" => "person",
+        "silo" => "agency",
+        _ => "record",
+    }
+}
+
 /// Returns the sentence that replaces an unfavourable comparison if more training might reverse it.
 fn convergence_caveat(s: &Summary) -> Option<&'static str> {
     match s.convergence() {
@@ -26,9 +35,9 @@ const LOSS_TOLERANCE: f64 = 0.01;
 pub fn headline(s: &Summary) -> String {
     let (n, private) = (s.agencies.len(), s.epsilon.is_some());
     let privacy_phrase = if private {
-        "with a privacy guarantee for every record"
+        format!("with a privacy guarantee for every {}", privacy_unit(s))
     } else {
-        "without differential privacy"
+        "without differential privacy".to_owned()
     };
     let plain = format!("{n} agencies trained one model together, {privacy_phrase}.");
     match &s.calibration {

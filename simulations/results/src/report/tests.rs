@@ -171,6 +171,17 @@ fn report_has_every_section_and_lists_incidents() {
 }
 
 #[test]
+fn privacy_sections_name_the_unit_of_the_mode() {
+    for (mode, unit) in [("record", "record"), ("person", "person"), ("silo", "agency")] {
+        let html = page(&Summary { mode: mode.into(), ..example() }, &record());
+        for phrase in ["guarantee for every", "epsilon per", "guarantee is about one"] {
+            assert!(html.contains(&format!("{phrase} {unit}")), "{mode}: {phrase}");
+        }
+        assert_eq!(html.contains("each record is protected separately"), mode == "record");
+    }
+}
+
+#[test]
 fn remarks_are_shown_and_escaped() {
     let remarks = vec!["counts were <cut off>".to_owned()];
     let page = page(&Summary { remarks, ..example() }, &record());
