@@ -156,3 +156,16 @@ fn a_mistake_in_the_condition_has_its_position_in_the_option() {
     let error = crate::AnalysisQuestion::new(&request, &options).err().unwrap();
     assert!(format!("{error:#}").starts_with("--where: line 1, column 14:"), "{error:#}");
 }
+
+#[test]
+fn only_a_long_tailed_outcome_gets_a_warning_with_the_remedy() {
+    let warnings = |outcome: fn(f64) -> f64| {
+        let mut random = Random(5);
+        let row = |index: u32| [outcome(random.normal()), 0.0, f64::from(index % 2), 0.0, 1.0];
+        let rows: Vec<Row> = (0..5000).map(row).collect();
+        run(&["time ~ arm"], &rows, 8.0).unwrap().warnings.join("\n")
+    };
+    let log_normal = warnings(|normal| (0.02 * (1.8 * normal).exp()).min(40.0));
+    assert!(log_normal.contains("log(cost + 1)"), "{log_normal}");
+    assert_eq!(warnings(|normal| 10.0 + normal), "");
+}
