@@ -23,7 +23,7 @@ const CHAPTER: &str = "CHAPTER ";
 const EXPECTED_OUTPUT: [(&str, &[&str]); 6] = [
     ("Set up", &["enrolled as nih"]),
     (
-        "1. A model",
+        "1. Train a model",
         &[
             "`tributary study request` asks for access under these terms",
             "all rounds are certified",
@@ -33,11 +33,11 @@ const EXPECTED_OUTPUT: [(&str, &[&str]); 6] = [
     ),
     // The query runs on local tables first, and then at the agencies.
     (
-        "2. A question",
+        "2. Run an SQL query",
         &["5 agencies, 30,000 rows. Cost to each agency", "5 agencies. Cost to each agency"],
     ),
     (
-        "3. A study and a signed release",
+        "3. Request a study and release a model",
         &[
             "no commercial use",
             "approved by 5 of 5",
@@ -49,7 +49,7 @@ const EXPECTED_OUTPUT: [(&str, &[&str]); 6] = [
         ],
     ),
     (
-        "4. A gap between women and men",
+        "4. Investigate a fairness gap",
         &[
             "NUMBERS ABOUT THIS AGENCY ALONE",
             "at least 0.8: FAIL",
@@ -84,14 +84,14 @@ fn tutorial_runs_from_start_to_finish() {
     let text = String::from_utf8_lossy(&model);
     assert!(text.contains("tributary.held_out") && text.contains("accuracy_within"));
 
-    let answers = chapter(&stdout, "2. A question");
+    let answers = chapter(&stdout, "2. Run an SQL query");
     let intervals = answers.matches("95 % interval").count();
     assert!(intervals >= 4, "two answers with two intervals each: {answers}");
-    let release = chapter(&stdout, "3. A study and a signed release");
+    let release = chapter(&stdout, "3. Request a study and release a model");
     assert_eq!(release.matches("Everything that was checked holds.").count(), 2, "{release}");
 
     // The two agencies whose tables lack women come first.
-    let gap = chapter(&stdout, "4. A gap between women and men");
+    let gap = chapter(&stdout, "4. Investigate a fairness gap");
     let (_, agencies) = gap.split_once("\n  without  ").unwrap();
     let first = agencies.lines().skip(1).take(2).filter_map(|line| line.split_whitespace().next());
     let mut first: Vec<&str> = first.collect();
@@ -113,11 +113,11 @@ fn a_project_is_made_joined_used_and_closed() {
     let end = "## Beside it\n```sh\ntributary node study list --data-dir usda --all --json\nkill $(jobs -p)\nwait\n```\n";
     let stdout = run_page(&[set_up, &page("central/projects.md"), end].concat(), dir.path());
     for (title, expected) in [
-        ("Make one", &["project returns is created"][..]),
-        ("Agencies join", &["approved the project returns", "joined until "]),
-        ("Work in it", &["4 of 5 agencies", "researcher/ada  project returns"]),
-        ("Who sees what", &["\n[]\n"]),
-        ("Change members, close it", &["researcher/ada  project returns", "returns is closed"]),
+        ("Create a project", &["project returns is created"][..]),
+        ("Join as an agency", &["approved the project returns", "joined until "]),
+        ("Work in a project", &["4 of 5 agencies", "researcher/ada  project returns"]),
+        ("Project isolation", &["\n[]\n"]),
+        ("Change or close a project", &["researcher/ada  project returns", "returns is closed"]),
         // An agency that was not included has received nothing.
         ("Beside it", &["[]\n"]),
     ] {
@@ -170,7 +170,7 @@ fn five_agencies_with_five_file_formats_train_and_answer() {
     ];
     let stdout = run_page(&parts.concat(), dir.path());
     assert!(
-        chapter(&stdout, "1. A model").contains("Everything that was checked holds."),
+        chapter(&stdout, "1. Train a model").contains("Everything that was checked holds."),
         "{stdout}"
     );
     let count = chapter(&stdout, "Count")

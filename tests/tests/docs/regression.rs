@@ -11,10 +11,10 @@ fn the_guide_fits_every_family() {
     let dir = tempfile::tempdir().unwrap();
     let output = run_script(&script(&page("researchers/regression.md")), dir.path());
     for (title, expected) in [
-        ("A first model", &["without noise", "odds ratio", "stage=3", "sex=female"][..]),
-        ("Families", &["age:sex=male", "rate ratio", "hazard ratio", "stage=1"]),
+        ("Fit a model", &["without noise", "odds ratio", "stage=3", "sex=female"][..]),
+        ("Model families", &["age:sex=male", "rate ratio", "hazard ratio", "stage=1"]),
         ("Persons, weights and agencies", &["clustered by person", "agency=west"]),
-        ("Without noise", &["\"records\": 15000", "\"covariance\""]),
+        ("Fit without noise", &["\"records\": 15000", "\"covariance\""]),
     ] {
         let output = chapter(&output, title);
         assert!(expected.iter().all(|text| output.contains(text)), "{title}: {output}");

@@ -12,12 +12,12 @@ fn guide_writes_synthetic_tables_that_queries_and_jobs_can_use() {
     let output = run_script(&script(&page("researchers/synthetic.md")), dir.path());
     for (title, expected) in [
         (
-            "From the cards",
+            "Rows from dataset cards",
             &["No privacy budget was spent", "not for conclusions", "ear, nose"][..],
         ),
-        ("From a measurement", &["Noise in a count", "For every two columns", "ear, nose"]),
-        ("More rows for free", &["5,000", "No privacy budget was spent"]),
-        ("Persons", &["patient, ", "patients"]),
+        ("Rows from noisy counts", &["Noise in a count", "For every two columns", "ear, nose"]),
+        ("Reuse the counts", &["5,000", "No privacy budget was spent"]),
+        ("Person-level privacy", &["patient, ", "patients"]),
     ] {
         let output = chapter(&output, title);
         assert!(expected.iter().all(|text| output.contains(text)), "{title}: {output}");
