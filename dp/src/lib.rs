@@ -47,5 +47,5 @@ pub use rng::SecretRng;
 pub use rotation::Rotation;
 pub use statement::{
     AdversaryClaim, Claims, Identification, Mode, PrivacyStatement, ReleaseClaim, STATEMENT_FORMAT,
-    SamplerClaim, Simulation, TABLE_BOUNDS_WARNING, Unit,
+    SamplerClaim, Simulation, TABLE_BOUNDS_WARNING, Unit, Wording,
 };

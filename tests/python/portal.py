@@ -183,7 +183,7 @@ class Walk:
         self.ada.go(f"/jobs/{self.job}")
         self.ada.waits_for("all rounds are certified")
         self.ada.follow("Its model")
-        self.ada.reads("Where it comes from", "no commercial use (from b6)", "auc")
+        self.ada.reads("Data lineage", "no commercial use (from b6)", "auc")
         self.picture("portal-model", self.ada)
         with tempfile.TemporaryDirectory() as folder:
             release = self.ada.download("Signed release", pathlib.Path(folder))

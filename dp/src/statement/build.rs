@@ -1,22 +1,39 @@
 //! Builds a statement from the job's public parameters.
 
-use super::promises;
 use super::{
     AdversaryClaim, Claims, Identification, Mode, PrivacyStatement, ReleaseClaim, STATEMENT_FORMAT,
-    SamplerClaim, Unit,
+    SamplerClaim, Unit, Wording,
 };
+use super::{legacy, promises};
 use crate::accountant::orders;
 use crate::budget::{Accountant, Adversary, JobPrivacy, ReleaseSeries};
 use crate::error::DpError;
 use crate::mechanism::NoiseScope;
 
 impl PrivacyStatement {
-    /// The statement of a private job.
+    /// Builds the statement of a private job in the standard wording.
     ///
     /// # Errors
     /// If the accountant refuses the job's parameters.
     pub fn for_job(job: &JobPrivacy, about: Identification) -> Result<Self, DpError> {
-        Self::for_job_in_format(format_for(job.accountant), job, about)
+        Self::for_job_in(Wording::Standard, job, about)
+    }
+
+    /// Builds the statement of a private job in the given wording.
+    ///
+    /// # Errors
+    /// As [`Self::for_job`].
+    pub fn for_job_in(
+        wording: Wording,
+        job: &JobPrivacy,
+        about: Identification,
+    ) -> Result<Self, DpError> {
+        Self::for_job_in_format(format_for(job.accountant, wording), job, about)
+    }
+
+    /// Returns the wording of the statement's stored text.
+    pub fn wording(&self) -> Wording {
+        legacy::wording_for_format(self.format)
     }
 
     /// Builds the statement of a private job in the given format.
@@ -25,27 +42,34 @@ impl PrivacyStatement {
         job: &JobPrivacy,
         about: Identification,
     ) -> Result<Self, DpError> {
-        let mut statement = Self { format, ..Self::for_plain_job(about) };
+        let mut statement = Self::for_plain_job_in_format(format, about);
+        let wording = statement.wording();
         let (unit, noise) = (statement.about.unit, job.main.release.parameters.noise);
         statement.mode = Mode::new(unit, noise);
-        statement.adjacency = promises::adjacency(unit).to_owned();
+        statement.adjacency = promises::adjacency(unit, wording).to_owned();
         statement.claims = Some(Claims::from_job(format, job, unit)?);
         statement.not_covered = promises::not_covered(format);
-        statement.trust = to_strings(&promises::trust(noise));
+        statement.trust = to_strings(&promises::trust(noise, wording));
         Ok(statement)
     }
 
     /// Builds the statement of a job in mode `none`, which states that there is no differential privacy.
     pub fn for_plain_job(about: Identification) -> Self {
-        Self::for_plain_job_in_format(STATEMENT_FORMAT, about)
+        Self::for_plain_job_in(Wording::Standard, about)
+    }
+
+    /// Builds the statement of a job in mode `none` in the given wording.
+    pub fn for_plain_job_in(wording: Wording, about: Identification) -> Self {
+        Self::for_plain_job_in_format(wording.pick(STATEMENT_FORMAT, legacy::LAST_FORMAT), about)
     }
 
     /// Builds the statement of a job in mode `none` in the given format.
     pub(super) fn for_plain_job_in_format(format: u32, about: Identification) -> Self {
+        let wording = legacy::wording_for_format(format);
         let trust = if format < 3 {
-            promises::trust(NoiseScope::Distributed)
+            promises::trust(NoiseScope::Distributed, wording)
         } else {
-            promises::PLAIN_TRUST.to_vec()
+            wording.pick(promises::PLAIN_TRUST, legacy::PLAIN_TRUST).to_vec()
         };
         Self {
             format,
@@ -54,9 +78,11 @@ impl PrivacyStatement {
             about,
             simulation: None,
             bounds_from_table: false,
-            adjacency: promises::adjacency(Unit::Record).to_owned(),
+            adjacency: promises::adjacency(Unit::Record, wording).to_owned(),
             claims: None,
-            not_covered: to_strings(&promises::NONE_NOT_COVERED),
+            not_covered: to_strings(
+                &wording.pick(promises::NONE_NOT_COVERED, legacy::NONE_NOT_COVERED),
+            ),
             trust: to_strings(&trust),
             cryptography: to_strings(&promises::CRYPTOGRAPHY),
         }
@@ -65,11 +91,12 @@ impl PrivacyStatement {
 
 impl Claims {
     fn from_job(format: u32, job: &JobPrivacy, unit: Unit) -> Result<Self, DpError> {
+        let wording = legacy::wording_for_format(format);
         let charged = job.epsilon()?;
         let has_room = job.releases().any(|planned| planned.release.parameters.room.is_some());
         let adversaries = Adversary::for_format(format)
             .into_iter()
-            .map(|a| AdversaryClaim::from_job(job, a))
+            .map(|adversary| AdversaryClaim::from_job(job, adversary))
             .collect::<Result<_, _>>()?;
         Ok(Self {
             epsilon: charged.epsilon,
@@ -84,9 +111,11 @@ impl Claims {
             sampling: promises::sampling(
                 unit,
                 job.releases().any(|planned| !planned.part.is_all()),
+                wording,
             ),
-            mechanism: promises::mechanism(&job.main.release.parameters, has_room),
-            floating_point: promises::floating_point(&job.main.release.parameters).to_owned(),
+            mechanism: promises::mechanism(&job.main.release.parameters, has_room, wording),
+            floating_point: promises::floating_point(&job.main.release.parameters, wording)
+                .to_owned(),
         })
     }
 }
@@ -114,13 +143,14 @@ impl ReleaseClaim {
 
 /// Returns the oldest format that can express the statement, so that older software can still read the statements of
 /// older jobs.
-pub(super) fn format_for(accountant: Accountant) -> u32 {
-    match accountant {
-        Accountant::Renyi => 2,
-        Accountant::Losses => 3,
+pub(super) fn format_for(accountant: Accountant, wording: Wording) -> u32 {
+    match (wording, accountant) {
+        (Wording::Legacy, Accountant::Renyi) => 2,
+        (Wording::Legacy, Accountant::Losses) => 3,
+        (Wording::Standard, _) => STATEMENT_FORMAT,
     }
 }
 
-fn to_strings(words: &[&str]) -> Vec<String> {
-    words.iter().map(|w| (*w).to_owned()).collect()
+fn to_strings(lines: &[&str]) -> Vec<String> {
+    lines.iter().map(|line| (*line).to_owned()).collect()
 }

@@ -61,14 +61,14 @@ mod tests {
         let full = plain.with_estimates().unwrap();
         full.verify().unwrap();
         let text = serde_json::to_string(&full).unwrap();
-        let back: PrivacyStatement = serde_json::from_str(&text).unwrap();
-        assert_eq!(back, full);
+        let parsed: PrivacyStatement = serde_json::from_str(&text).unwrap();
+        assert_eq!(parsed, full);
         for i in 0..4 {
             let mut tampered = full.clone();
             let claim = &mut tampered.claims.as_mut().unwrap().adversaries[i];
-            let honest = claim.pld_estimate.unwrap();
-            assert!(honest < claim.guarantee.as_ref().unwrap().epsilon.epsilon);
-            claim.pld_estimate = Some(honest * 0.999);
+            let estimate = claim.pld_estimate.unwrap();
+            assert!(estimate < claim.guarantee.as_ref().unwrap().epsilon.epsilon);
+            claim.pld_estimate = Some(estimate * 0.999);
             assert!(tampered.verify().unwrap_err().to_string().contains("pld_estimate"), "{i}");
         }
         let none = PrivacyStatement::for_plain_job(about).with_estimates().unwrap();

@@ -5,11 +5,13 @@
 
 mod build;
 mod estimate;
+mod legacy;
 mod promises;
 mod simulation;
 mod table_bounds;
 mod text;
 mod verify;
+mod wording;
 
 use serde::{Deserialize, Serialize};
 
@@ -19,10 +21,15 @@ use crate::mechanism::{NoiseScope, Release};
 
 pub use simulation::Simulation;
 pub use table_bounds::TABLE_BOUNDS_WARNING;
+pub use wording::Wording;
 
-/// The newest statement format. Format 1 stated the guarantee against the public assuming no dropouts. Format 3 is used
-/// for jobs accounted by loss distributions, jobs without noise and simulations. All other jobs use format 2.
-pub const STATEMENT_FORMAT: u32 = 3;
+/// The newest statement format.
+///
+/// - 1: states the guarantee against the public assuming no dropouts.
+/// - 2: allows for dropouts in that guarantee.
+/// - 3: adds accounting by privacy loss distributions, simulations, and trust assumptions for jobs without noise.
+/// - 4: has the fields and claims of format 3 in [`Wording::Standard`].
+pub const STATEMENT_FORMAT: u32 = 4;
 
 /// A job's privacy mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +37,7 @@ pub const STATEMENT_FORMAT: u32 = 3;
 pub enum Mode {
     /// Distributed noise; differential privacy for one record.
     Record,
-    /// Distributed noise; differential privacy for all of a person's records in a silo.
+    /// Distributed noise; differential privacy for all of a person's records at one agency.
     Person,
     /// Every node adds the whole noise; for one record, or for a person.
     RecordLocal,
@@ -48,7 +55,7 @@ pub enum Mode {
 pub enum Unit {
     /// One record.
     Record,
-    /// All records of a person in one silo, summed before clipping.
+    /// All records of a person at one agency, summed before clipping.
     Person,
     /// Everything that one agency contributes to a round.
     Silo,
@@ -129,15 +136,15 @@ pub struct Claims {
     pub orders: Vec<u32>,
     /// Renyi curve of the whole job against the aggregator with the tolerated colluders.
     pub rdp: RdpCurve,
-    /// The four adversaries.
+    /// The guarantee against each of the four adversaries.
     pub adversaries: Vec<AdversaryClaim>,
     /// Every kind of release, with its count and parameters. The last is the job's main release.
     pub releases: Vec<ReleaseClaim>,
     /// How units are sampled.
     pub sampling: String,
-    /// The mechanism in words.
+    /// A description of the privacy mechanism.
     pub mechanism: String,
-    /// Why floating point does not break the sensitivity.
+    /// How the sensitivity accounts for floating-point error.
     pub floating_point: String,
 }
 

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{PrivacyStatement, STATEMENT_FORMAT};
+use super::{PrivacyStatement, legacy};
 
 /// How agencies were simulated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,20 +15,25 @@ pub enum Simulation {
     Unmasked,
 }
 
-const NOISE: &str = "this run, whose noise follows from a public seed and protects nobody: the numbers are those of a real \
-job with the same plan";
+/// The first statement format with the field `simulation`.
+const FIRST_SIMULATION_FORMAT: u32 = 3;
 
-const NO_NOISE: &str = "this run, of which one machine has had every record and every vector";
+const SIMULATED_NOISE: &str = "this simulation: its noise is generated from a public seed and \
+    gives no protection; the numbers describe a real job with the same plan";
 
-const MACHINE: &str =
-    "this run: the machine that simulated it has had every agency's records and randomness";
+const SIMULATED_WITHOUT_NOISE: &str =
+    "this simulation: one machine had access to every record and every vector";
 
-const NO_MASKS: &str = "this run: none, since vectors were added without masks";
+const SIMULATION_TRUST: &str =
+    "this simulation: the machine that ran it had access to every agency's records and randomness";
+
+const NO_MASKS: &str = "this simulation: none, because vectors were summed without masks";
 
 impl PrivacyStatement {
     /// Marks the statement as that of a simulation, and labels the assumptions that apply only to a real job.
     #[must_use]
     pub fn simulated(mut self, simulation: Simulation) -> Self {
+        let wording = self.wording();
         let has_noise = self.claims.is_some();
         let is_unmasked = simulation == Simulation::Unmasked;
         let label_as_real_job_only = |lines: &mut Vec<String>, first: &str| {
@@ -40,28 +45,44 @@ impl PrivacyStatement {
             }
             lines.insert(0, first.to_owned());
         };
-        label_as_real_job_only(&mut self.trust, MACHINE);
+        label_as_real_job_only(
+            &mut self.trust,
+            wording.pick(SIMULATION_TRUST, legacy::SIMULATION_TRUST),
+        );
         if let Some(claims) = &mut self.claims {
             // A simulation's generator has a public seed.
             claims.sampling = format!("a real job: {}", claims.sampling);
         }
         if is_unmasked {
-            label_as_real_job_only(&mut self.cryptography, NO_MASKS);
+            label_as_real_job_only(
+                &mut self.cryptography,
+                wording.pick(NO_MASKS, legacy::NO_MASKS),
+            );
         }
         if is_unmasked && !has_noise {
             // The remaining limitations concern masking.
             self.not_covered.truncate(1);
         }
-        self.not_covered.insert(0, if has_noise { NOISE } else { NO_NOISE }.to_owned());
-        Self { format: STATEMENT_FORMAT, simulation: Some(simulation), ..self }
+        let limitation = if has_noise {
+            wording.pick(SIMULATED_NOISE, legacy::SIMULATED_NOISE)
+        } else {
+            wording.pick(SIMULATED_WITHOUT_NOISE, legacy::SIMULATED_WITHOUT_NOISE)
+        };
+        self.not_covered.insert(0, limitation.to_owned());
+        Self {
+            format: self.format.max(FIRST_SIMULATION_FORMAT),
+            simulation: Some(simulation),
+            ..self
+        }
     }
 
-    /// Returns the guarantee as a sentence without its numbers. `whom` describes the privacy unit.
-    pub(super) fn guarantee_sentence(&self, whom: &str) -> String {
+    /// Returns the guarantee as a sentence without its numbers. `unit` describes the privacy unit.
+    pub(super) fn guarantee_sentence(&self, unit: &str) -> String {
         match (&self.claims, self.simulation) {
-            (Some(_), None) => format!("Whether {whom} took part is protected"),
+            (Some(_), None) => format!("This job provides differential privacy for {unit}"),
             (Some(_), Some(_)) => format!(
-                "A SIMULATION, which protects nobody. In a real job with its plan, whether {whom} took part is protected"
+                "This is a SIMULATION and gives no protection. A real job with the same plan \
+                 provides differential privacy for {unit}"
             ),
             (None, None) => {
                 "This job runs in mode \"none\": secure aggregation hides a node's vector within one sum, and there is NO \
@@ -69,12 +90,13 @@ impl PrivacyStatement {
                     .to_owned()
             }
             (None, Some(Simulation::Masked)) => {
-                "A SIMULATION in mode \"none\": vectors were masked on one machine, and there is NO differential privacy."
+                "This is a SIMULATION in mode \"none\": vectors were masked on one machine, and \
+                 there is NO differential privacy."
                     .to_owned()
             }
             (None, Some(Simulation::Unmasked)) => {
-                "A SIMULATION in mode \"none\": vectors were added without noise and without masks. There is NO differential \
-                 privacy, and nothing hides a vector."
+                "This is a SIMULATION in mode \"none\": vectors were added without noise and \
+                 without masks. There is NO differential privacy, and nothing hides a vector."
                     .to_owned()
             }
         }
@@ -103,9 +125,7 @@ mod tests {
             statement.summary_sentences().concat() + &serde_json::to_string(statement).unwrap()
         };
         let contains = |statement: &PrivacyStatement, words: &str| text(statement).contains(words);
-        assert!(
-            !contains(&real, "noise they promised") && contains(&real, "secure aggregation hides")
-        );
+        assert!(!contains(&real, "noise shares") && contains(&real, "secure aggregation hides"));
         let unmasked = real.clone().simulated(Simulation::Unmasked);
         for words in ["secure aggregation hides", "X25519", "hidden within", "masks secret", "seed"]
         {
@@ -117,7 +137,7 @@ mod tests {
 
         let private = PrivacyStatement::for_job(&example(20, 17, 2), identification()).unwrap();
         let noisy = private.clone().simulated(Simulation::Unmasked);
-        assert!(contains(&noisy, "protects nobody") && contains(&noisy, "a real job: X25519"));
+        assert!(contains(&noisy, "gives no protection") && contains(&noisy, "a real job: X25519"));
         assert!(contains(&noisy, "a real job: Poisson"));
         assert_eq!(noisy.job(), private.job());
         for statement in [&real, &unmasked, &masked, &private, &noisy] {

@@ -1,4 +1,4 @@
-//! Tests that a statement round-trips through JSON and verifies, and that verification detects any single improved
+//! Tests that a statement round-trips through JSON and verifies, and that verification detects any single altered
 //! claim.
 
 use serde_json::{Value, json};
@@ -45,8 +45,8 @@ fn job() -> JobPrivacy {
         count: 3,
         part: Part::All,
     };
-    let alone = JobPrivacy::new("training", release(1000, 2.0, 0.04), 300, 1e-6);
-    JobPrivacy { others: vec![statistics], ..alone }
+    let training_only = JobPrivacy::new("training", release(1000, 2.0, 0.04), 300, 1e-6);
+    JobPrivacy { others: vec![statistics], ..training_only }
 }
 
 fn statement() -> PrivacyStatement {
@@ -61,13 +61,13 @@ fn reread(value: Value) -> Result<PrivacyStatement, String> {
 fn round_trip_and_verification() {
     let statement = statement();
     let text = serde_json::to_string_pretty(&statement).unwrap();
-    let back: PrivacyStatement = serde_json::from_str(&text).unwrap();
-    assert_eq!(back, statement);
-    back.verify().unwrap();
-    let epsilon = back.recompute().unwrap();
+    let parsed: PrivacyStatement = serde_json::from_str(&text).unwrap();
+    assert_eq!(parsed, statement);
+    parsed.verify().unwrap();
+    let epsilon = parsed.recompute().unwrap();
     assert_eq!(epsilon, job().epsilon().unwrap());
-    assert_eq!(back.claims.as_ref().unwrap().epsilon, epsilon.epsilon);
-    assert_eq!(back.job().unwrap(), job());
+    assert_eq!(parsed.claims.as_ref().unwrap().epsilon, epsilon.epsilon);
+    assert_eq!(parsed.job().unwrap(), job());
 }
 
 #[test]
@@ -119,9 +119,9 @@ fn verification_detects_every_tampered_claim() {
         let verdict = reread(changed).and_then(|s| s.verify().map_err(|e| e.to_string()));
         assert!(verdict.is_err(), "{pointer} was changed unnoticed");
     }
-    let mut missing = original;
-    missing.pointer_mut(first).unwrap()["extra"] = json!(1);
-    assert!(reread(missing).is_err(), "unknown fields are accepted");
+    let mut with_unknown_field = original;
+    with_unknown_field.pointer_mut(first).unwrap()["extra"] = json!(1);
+    assert!(reread(with_unknown_field).is_err(), "unknown fields are accepted");
 }
 
 /// Format 1 states the guarantee against the public assuming no dropouts.
@@ -152,7 +152,7 @@ fn pld_statement_has_lower_epsilon_and_detects_tampering() {
         let others = vec![old.others[0].clone(), evaluation];
         let main = ReleaseSeries { part: part(Part::Trained), ..old.main.clone() };
         let job = JobPrivacy { others, main, accountant, ..old.clone() };
-        PrivacyStatement::for_job(&job, about()).unwrap()
+        PrivacyStatement::for_job_in(Wording::Legacy, &job, about()).unwrap()
     };
     let epsilon = |s: &PrivacyStatement| s.claims.as_ref().unwrap().epsilon;
     let renyi = evaluated(Accountant::Renyi, false);
@@ -163,9 +163,9 @@ fn pld_statement_has_lower_epsilon_and_detects_tampering() {
     assert_eq!([renyi.format, together.format, partitioned.format], [2, 3, 3]);
     for statement in [&renyi, &together, &partitioned] {
         let text = serde_json::to_string(statement).unwrap();
-        let back: PrivacyStatement = serde_json::from_str(&text).unwrap();
-        back.verify().unwrap();
-        assert_eq!(&back, statement);
+        let parsed: PrivacyStatement = serde_json::from_str(&text).unwrap();
+        parsed.verify().unwrap();
+        assert_eq!(&parsed, statement);
     }
     let claims = partitioned.claims.as_ref().unwrap();
     assert!(claims.releases.iter().any(|claim| claim.name().contains("(of held-out units)")));
@@ -209,7 +209,7 @@ fn mode_none_states_no_guarantee() {
 
 /// Each mode has its own description, and no statement verifies under another mode.
 #[test]
-fn a_statement_for_every_mode() {
+fn statement_verifies_only_under_its_own_mode() {
     let statement_for = |unit, noise| {
         let mut job = job();
         for planned in job.others.iter_mut().chain([&mut job.main]) {
@@ -221,17 +221,17 @@ fn a_statement_for_every_mode() {
     let all = [
         (Unit::Record, NoiseScope::Distributed, Mode::Record, "one record"),
         (Unit::Person, NoiseScope::Distributed, Mode::Person, "one person"),
-        (Unit::Record, NoiseScope::Local, Mode::RecordLocal, "nobody else is trusted"),
+        (Unit::Record, NoiseScope::Local, Mode::RecordLocal, "no other party is trusted"),
         (Unit::Person, NoiseScope::Local, Mode::RecordLocal, "one person"),
         (Unit::Silo, NoiseScope::Distributed, Mode::Silo, "one agency"),
-        (Unit::Record, NoiseScope::Central, Mode::Central, "yardstick"),
+        (Unit::Record, NoiseScope::Central, Mode::Central, "baseline"),
     ];
-    for (unit, noise, mode, words) in all {
+    for (unit, noise, mode, expected_text) in all {
         let statement = statement_for(unit, noise);
         assert_eq!(statement.mode, mode);
         statement.verify().unwrap();
         let text = statement.summary_sentences().concat() + &statement.trust.concat();
-        assert!(text.contains(words), "{mode:?}: {text}");
+        assert!(text.contains(expected_text), "{mode:?}: {text}");
         for other in [Mode::Record, Mode::RecordLocal, Mode::Central] {
             let mut changed = statement.clone();
             changed.mode = other;
@@ -247,14 +247,14 @@ fn a_statement_for_every_mode() {
 #[test]
 fn a_coarser_scale_is_described_and_verified() {
     let mut job = job();
-    let usual = job.others[0].release.clone();
-    let parameters = ReleaseParameters { room: Some(1e8), ..usual.parameters.clone() };
+    let default_release = job.others[0].release.clone();
+    let parameters = ReleaseParameters { room: Some(1e8), ..default_release.parameters.clone() };
     job.others[0].release = Release::derive(&parameters).unwrap();
-    assert!(job.others[0].release.scale < usual.scale);
+    assert!(job.others[0].release.scale < default_release.scale);
     let mut statement = PrivacyStatement::for_job(&job, about()).unwrap();
     statement.verify().unwrap();
     assert!(statement.claims.as_ref().unwrap().mechanism.contains("`room`"));
-    statement.claims.as_mut().unwrap().releases[0].release.scale = usual.scale;
+    statement.claims.as_mut().unwrap().releases[0].release.scale = default_release.scale;
     assert!(statement.verify().is_err());
 }
 
@@ -272,6 +272,34 @@ fn exact_encoding_is_described_and_verified() {
     let statement = PrivacyStatement::for_job(&job, about).unwrap();
     statement.verify().unwrap();
     let claims = statement.claims.unwrap();
-    assert!(claims.mechanism.contains("whole number") && !claims.mechanism.contains("sqrt(d)"));
-    assert!(claims.floating_point.starts_with("a value is a whole number"));
+    assert!(claims.mechanism.contains("to an integer") && !claims.mechanism.contains("sqrt(d)"));
+    assert!(claims.floating_point.starts_with("each value is converted to an integer"));
+}
+
+#[test]
+fn each_wording_verifies_only_under_its_own_format() {
+    let job = JobPrivacy { accountant: Accountant::Losses, ..job() };
+    let statements = |wording| {
+        let private = PrivacyStatement::for_job_in(wording, &job, about()).unwrap();
+        let simulated = private.clone().simulated(Simulation::Unmasked);
+        [private, simulated, PrivacyStatement::for_plain_job_in(wording, about())]
+    };
+    let adversaries =
+        |statement: &PrivacyStatement| statement.claims.clone().map(|claims| claims.adversaries);
+    for (legacy, standard) in
+        statements(Wording::Legacy).into_iter().zip(statements(Wording::Standard))
+    {
+        assert_eq!((legacy.format, standard.format), (3, 4));
+        legacy.verify().unwrap();
+        standard.verify().unwrap();
+        assert_eq!(adversaries(&legacy), adversaries(&standard));
+        for tampered in [
+            PrivacyStatement { format: 4, ..legacy.clone() },
+            PrivacyStatement { format: 3, ..standard.clone() },
+            PrivacyStatement { format: 5, ..standard.clone() },
+            PrivacyStatement { trust: legacy.trust, ..standard },
+        ] {
+            assert!(tampered.verify().is_err(), "{tampered:?}");
+        }
+    }
 }

@@ -6,16 +6,16 @@ use super::{Claims, PrivacyStatement, ReleaseClaim, TABLE_BOUNDS_WARNING, Unit};
 impl PrivacyStatement {
     /// Returns the guarantee with its numbers, followed by any caveats.
     pub fn summary_sentences(&self) -> Vec<String> {
-        let table = self.bounds_from_table.then(|| TABLE_BOUNDS_WARNING.to_owned());
+        let bounds_warning = self.bounds_from_table.then(|| TABLE_BOUNDS_WARNING.to_owned());
         let Some(claims) = &self.claims else {
-            return [self.guarantee_sentence("nobody")].into_iter().chain(table).collect();
+            return [self.guarantee_sentence("nobody")].into_iter().chain(bounds_warning).collect();
         };
         let unit = match self.about.unit {
             Unit::Record => "one record",
-            Unit::Person => "one person (all records of the person in one silo)",
+            Unit::Person => "one person (all records of the person at one agency)",
             Unit::Silo => "one agency (everything that it contributes)",
         };
-        let promise = format!(
+        let guarantee = format!(
             "{} with epsilon = {:.4}, delta = {:e} over the whole job ({}, {}).",
             self.guarantee_sentence(unit),
             claims.epsilon,
@@ -23,10 +23,10 @@ impl PrivacyStatement {
             self.adjacency,
             claims.nature
         );
-        [promise]
+        [guarantee]
             .into_iter()
             .chain(promises::warning(self.mode).map(str::to_owned))
-            .chain(table)
+            .chain(bounds_warning)
             .collect()
     }
 }

@@ -29,16 +29,20 @@ impl PrivacyStatement {
     pub fn job(&self) -> Result<JobPrivacy, DpError> {
         let claims = self.claims.as_ref().ok_or(DpError::NoGuarantee)?;
         let Some((main, others)) = claims.releases.split_last() else {
-            return Err(mismatch("releases", &0, &"one entry at least"));
+            return Err(mismatch("releases", &0, &"at least one entry"));
         };
         let mut kinds = BTreeSet::new();
-        let bad =
+        let invalid =
             claims.releases.iter().find(|r| !is_valid_kind(&r.kind) || !kinds.insert(&r.kind));
-        if let Some(ReleaseClaim { kind, .. }) = bad {
-            return Err(mismatch("release kind", kind, &"one plain word, once"));
+        if let Some(ReleaseClaim { kind, .. }) = invalid {
+            return Err(mismatch(
+                "release kind",
+                kind,
+                &"a unique label of lower-case letters and hyphens",
+            ));
         }
         if let Some(ReleaseClaim { kind, .. }) = others.iter().find(|r| r.count == 0) {
-            return Err(mismatch("releases", kind, &"charged once at least"));
+            return Err(mismatch("releases", kind, &"charged at least once"));
         }
         let planned = |claim: &ReleaseClaim| {
             let ReleaseClaim { kind, count, part, release, .. } = claim.clone();
@@ -58,14 +62,17 @@ impl PrivacyStatement {
     pub fn verify(&self) -> Result<(), DpError> {
         let about = self.about.clone();
         // A statement in an earlier format is compared with that format's texts.
-        let earlier = |newest: u32| self.format.clamp(1, newest);
+        let stated_format_up_to = |newest: u32| self.format.clamp(1, newest);
         let derived = match self.mode {
-            Mode::None => Self::for_plain_job_in_format(earlier(STATEMENT_FORMAT), about),
+            Mode::None => {
+                Self::for_plain_job_in_format(stated_format_up_to(STATEMENT_FORMAT), about)
+            }
             _ => {
                 let job = self.job()?;
+                let newest = format_for(job.accountant, self.wording());
                 let format = match job.accountant {
-                    Accountant::Renyi => earlier(format_for(job.accountant)),
-                    Accountant::Losses => format_for(job.accountant),
+                    Accountant::Renyi => stated_format_up_to(newest),
+                    Accountant::Losses => newest,
                 };
                 Self::for_job_in_format(format, &job, about)?
             }
@@ -125,11 +132,12 @@ fn compare(stated: &Claims, derived: &Claims) -> Result<(), DpError> {
         check_equal("release kind", &stated.kind, &derived.kind)?;
         check_equal("release part", &stated.part, &derived.part)?;
         check_equal("sampler", &stated.sampler.name, &derived.sampler.name)?;
-        let (tv, expected) = (stated.sampler.total_variation, derived.sampler.total_variation);
-        check_close("total_variation", tv, expected)?;
+        let (variation, expected) =
+            (stated.sampler.total_variation, derived.sampler.total_variation);
+        check_close("total_variation", variation, expected)?;
         // Deserialising derives a release again; one that was changed in memory is caught here.
-        let again = crate::mechanism::Release::derive(&stated.release.parameters)?;
-        check_equal("release", &stated.release, &again)?;
+        let rederived = crate::mechanism::Release::derive(&stated.release.parameters)?;
+        check_equal("release", &stated.release, &rederived)?;
     }
     check_equal("sampling", &stated.sampling, &derived.sampling)?;
     check_equal("mechanism", &stated.mechanism, &derived.mechanism)?;
@@ -143,12 +151,12 @@ fn compare_guarantee(stated: &Guarantee, derived: &Guarantee) -> Result<(), DpEr
     let (s, d) = (&stated.delta_terms, &derived.delta_terms);
     check_close("delta_terms.rounding", s.rounding, d.rounding)?;
     // e^epsilon magnifies a difference of 1e-9 in a large epsilon.
-    let magnified = 1.0 + d.at_epsilon;
-    check_within("delta_terms.sampler", s.sampler, d.sampler, magnified)?;
+    let tolerance_factor = 1.0 + d.at_epsilon;
+    check_within("delta_terms.sampler", s.sampler, d.sampler, tolerance_factor)?;
     check_close("delta_terms.masking", s.masking, d.masking)?;
-    check_within("delta_terms.cryptography", s.cryptography, d.cryptography, magnified)?;
+    check_within("delta_terms.cryptography", s.cryptography, d.cryptography, tolerance_factor)?;
     check_close("delta_terms.at_epsilon", s.at_epsilon, d.at_epsilon)?;
-    check_within("delta_terms.remaining", s.remaining, d.remaining, magnified)
+    check_within("delta_terms.remaining", s.remaining, d.remaining, tolerance_factor)
 }
 
 /// Compares estimates with a wider tolerance, because Fourier transforms round differently on other processors.

@@ -39,5 +39,6 @@ pub use release::schedule::Schedule;
 pub use release::{EvaluationPoint, ModelSelection};
 pub use spec::JobSpec;
 pub use tributary_analyses as analyses;
+pub use tributary_dp::Wording;
 pub use tributary_ledger::canonical_json;
 pub use version::Version;

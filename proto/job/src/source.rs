@@ -87,7 +87,7 @@ pub struct SignedWithdrawal {
 pub struct SourceError(pub String);
 
 impl ApprovalKind {
-    /// Returns the description used in provenance documents.
+    /// Returns the description used in provenance documents. Verification compares it, so never reword it.
     #[must_use]
     pub fn description(self) -> &'static str {
         match self {

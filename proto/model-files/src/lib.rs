@@ -8,6 +8,7 @@ pub mod card;
 pub mod description;
 pub mod export;
 pub mod hugging_face;
+mod legacy;
 pub mod peft;
 pub mod provenance;
 pub mod xgboost;

@@ -13,10 +13,6 @@ use tributary_model_files::card::{self, ModelCard, first_difference};
 
 use crate::lineage;
 
-/// The warning on the card of a simulated run.
-const SIMULATION_WARNING: &str =
-    "A simulation: its noise follows from a public seed, and nothing it put out is protected.";
-
 /// The card of a run.
 ///
 /// # Errors
@@ -24,7 +20,8 @@ const SIMULATION_WARNING: &str =
 pub fn build(replayed: &Replay) -> Result<ModelCard, SimulationError> {
     let card = ModelCard::from_state(&replayed.job, &replayed.state, replayed.sums());
     let mut card = card.map_err(|e| SimulationError::evidence("model card", e))?;
-    card.warning = replayed.job.manifest().is_simulated().then(|| SIMULATION_WARNING.to_owned());
+    card.warning =
+        replayed.job.manifest().is_simulated().then(|| card.simulation_warning().to_owned());
     // A simulation without noise may sum a cohort or groups of agencies, and the evidence does not record their
     // minimum size.
     if replayed.record.unmasked && replayed.job.plan().privacy.is_none() {

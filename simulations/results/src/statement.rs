@@ -44,9 +44,9 @@ pub fn build(Replay { job, record, .. }: &Replay) -> Result<PrivacyStatement, Si
                     return Err(SimulationError::evidence("record", text));
                 }
             }
-            PrivacyStatement::for_job(reserved, about).map_err(refuse)?
+            PrivacyStatement::for_job_in(job.wording(), reserved, about).map_err(refuse)?
         }
-        None => PrivacyStatement::for_plain_job(about),
+        None => PrivacyStatement::for_plain_job_in(job.wording(), about),
     };
     let statement = match (job.manifest().is_simulated(), record.unmasked) {
         (false, _) => statement,
@@ -113,6 +113,9 @@ pub fn check(path: &Path, replayed: &Replay) -> Result<PrivacyStatement, Simulat
         if claimed != charged {
             return Err(refuse("its parameters are not those of the job".into()));
         }
+    }
+    if stated.wording() != derived.wording() {
+        return Err(refuse("its format does not match the job's manifest version".into()));
     }
     Ok(stated)
 }

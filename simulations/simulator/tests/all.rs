@@ -7,6 +7,7 @@ mod effects;
 mod experiment;
 mod families;
 mod groups;
+mod legacy_wording;
 mod release;
 mod spoken;
 mod stopping;

@@ -67,13 +67,11 @@ fn passing_gate_skips_attribution_and_shows_in_report_and_card() {
     for part in ["7 of 9 certified", "left no gap to explain", "computed again", ": PASS"] {
         assert!(verdict.contains(part), "{part}: {verdict}");
     }
-    assert!(!verdict.contains("let it out"), "{verdict}");
+    assert!(!verdict.contains("waiver"), "{verdict}");
     let read = |name: &str| std::fs::read_to_string(dir.path().join(name)).unwrap();
     let report = read("report.html");
     assert!(report.contains("<h2>Groups of people</h2>") && report.contains("accuracy by kind"));
-    assert!(
-        read("model-card.md").contains("**The model treats groups as alike as its job asks.**")
-    );
+    assert!(read("model-card.md").contains("**The model passed the fairness gate.**"));
 }
 
 #[test]
@@ -85,7 +83,7 @@ fn failed_gate_gets_attribution_and_a_forged_card_is_rejected() {
     let attribution = found.attribution.as_ref().unwrap();
     assert_eq!((attribution.agencies.len(), attribution.is_ranked_only), (5, true));
     let verdict = verify(dir.path(), None).unwrap().to_string();
-    for part in ["What this cannot say: which records.", "names nobody who let it out"] {
+    for part in ["does not identify individual records.", "records no waiver"] {
         assert!(verdict.contains(part), "{part}: {verdict}");
     }
 
@@ -104,6 +102,7 @@ fn failed_gate_gets_attribution_and_a_forged_card_is_rejected() {
     assert!(forged.contains(".fairness.checked.verdict"), "{forged}");
     let waiver = json!({"by": "operator/bob", "at": "2026-12-21T10:00:00Z", "reason": "A pilot"});
     let waived = verify_with_card(&|card| card["fairness"]["waiver"] = waiver.clone()).unwrap();
-    let caveat = "NOT CHECKED, the card's word alone: operator/bob let it out on 2026-12-21";
-    assert!(waived.contains(caveat) && !waived.contains("names nobody"), "{waived}");
+    let caveat =
+        "NOT CHECKED, stated only by the model card: operator/bob granted a waiver on 2026-12-21";
+    assert!(waived.contains(caveat) && !waived.contains("records no waiver"), "{waived}");
 }

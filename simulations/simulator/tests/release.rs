@@ -302,9 +302,10 @@ fn release_verification_shows_the_fairness_verdict_and_waiver() {
     released.write_with(|_| (), |card| card.fairness = fairness);
     let (findings, text) = verdict(&dir, None, None);
     assert!(findings.is_empty(), "{findings:?}");
-    for part in
-        ["groups    Its groups were never compared", "; operator/bob let it out on 2026-12-21"]
-    {
+    for part in [
+        "groups    The groups were never compared",
+        "; operator/bob granted a waiver on 2026-12-21",
+    ] {
         assert!(text.contains(part), "{part}: {text}");
     }
 }

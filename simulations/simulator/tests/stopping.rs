@@ -120,7 +120,7 @@ fn job_without_improvement_stops_early_and_verifies() {
     let report = std::fs::read_to_string(dir.join("report.html")).unwrap();
     assert!(report.contains("id=\"evaluations\"") && report.contains("The job ended early"));
     let card = std::fs::read_to_string(dir.join("model-card.md")).unwrap();
-    for part in ["A simulation", "Not for any decision", "| north | 6000 |", "Dunn 1961"] {
+    for part in ["from a simulation", "Not for any decision", "| north | 6000 |", "Dunn 1961"] {
         assert!(card.contains(part), "{part}: {card}");
     }
 }

@@ -286,10 +286,10 @@ fn card_of_an_unmasked_run_without_noise_omits_min_survivors() {
     };
     let text = statement(dir.path());
     assert!(text.contains("without noise and without masks") && !text.contains("X25519"), "{text}");
-    assert!(statement(RESULTS.path()).contains("A SIMULATION, which protects nobody"));
+    assert!(statement(RESULTS.path()).contains("a SIMULATION and gives no protection"));
     // With noise, the card states the plan's minimum number of agencies per sum.
     let card = std::fs::read_to_string(RESULTS.path().join("model-card.md")).unwrap();
-    assert!(card.contains("; no sum of fewer than 4 of them was opened."), "{card}");
+    assert!(card.contains("; every unmasked sum included at least 4 agencies."), "{card}");
 }
 
 #[test]

@@ -57,7 +57,7 @@ const EXPECTED_OUTPUT: [(&str, &[&str]); 6] = [
             "Private report",
             "at least 0.8: PASS",
             "its card states who allowed that",
-            "**It left all the same**",
+            "**The model was released under a waiver**",
         ],
     ),
     (
@@ -65,7 +65,7 @@ const EXPECTED_OUTPUT: [(&str, &[&str]); 6] = [
         &[
             "visits is withdrawn",
             "nih/visits is in 4 models and 2 answers",
-            "this model has seen them",
+            "they contributed to this model",
         ],
     ),
 ];

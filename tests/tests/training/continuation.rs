@@ -64,7 +64,7 @@ fn new_job_continues_from_the_model_of_a_cancelled_job() {
     let stdout = verify(&run).ok();
     assert!(stdout.contains(&format!("certified model of job {}", before.job.hash())), "{stdout}");
     let card = fs::read_to_string(run.join("model-card.md")).unwrap();
-    assert!(card.contains(&format!("went on from the model of job `{}`", before.job.hash())));
+    assert!(card.contains(&format!("continued from the model of job `{}`", before.job.hash())));
     let mut file = read_model(&model, &after.job.plan().layout).unwrap();
     file.metadata.remove(KEY_FROM_JOB).unwrap();
     write_model(&model, &after.job.plan().layout, &file.parameters, &file.metadata).unwrap();

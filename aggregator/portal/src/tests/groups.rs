@@ -21,10 +21,10 @@ async fn pages_show_a_failed_fairness_gate_and_its_waiver() {
     for path in ["/models/unfair", "/jobs/unfair"] {
         let page = site.get(path, &ada).await;
         for part in [
-            "The model does not treat groups as alike as its job asks.",
+            "The model failed the fairness gate.",
             "male 0.800, female 0.500; difference 0.3",
             "<svg",
-            "Figures by sex",
+            "Metrics by sex",
         ] {
             assert!(page.contains(part), "{path}, {part}: {page}");
         }
@@ -33,7 +33,7 @@ async fn pages_show_a_failed_fairness_gate_and_its_waiver() {
     let bob = actor("operator/bob");
     waive(&site.store, "unfair", &format!("A pilot {SCRIPT}"), None, &bob).await.unwrap();
     let page = site.get("/models/unfair", &ada).await;
-    for part in ["operator/bob let it out on", "A pilot &lt;script&gt;", files[0]] {
+    for part in ["operator/bob granted a waiver on", "A pilot &lt;script&gt;", files[0]] {
         assert!(page.contains(part), "{part}: {page}");
     }
     assert!(!page.contains("<script") && !page.contains("does not leave the aggregator"));

@@ -20,7 +20,7 @@ async fn signed_release_downloads_as_one_tar_and_records_the_recipient() {
     let site = Site::start("").await;
     let ada = site.sign_in("researcher/ada").await;
     let page = site.get("/models/over", &ada).await;
-    assert!(page.contains("/models/over/release.tar") && page.contains("Where it comes from"));
+    assert!(page.contains("/models/over/release.tar") && page.contains("Data lineage"));
     assert!(page.contains("north/toy"), "{page}");
     for file in ["release.tar", "model.safetensors"] {
         let head = site.send("HEAD", &format!("/models/over/{file}"), &ada, "").await;

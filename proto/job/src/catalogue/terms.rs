@@ -47,7 +47,7 @@ enum Detail {
     Words,
 }
 
-/// Code, DUO number, description and argument type.
+/// Code, DUO number, description and argument type. Model cards store the description, so never reword it.
 type Code = (&'static str, u32, &'static str, Detail);
 
 static PERMISSIONS: [Code; 5] = [

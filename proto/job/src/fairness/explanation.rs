@@ -2,6 +2,8 @@
 
 use super::gate::Criterion;
 use super::pair::{Pair, Remedy, Verdict};
+use crate::Wording;
+use crate::version::legacy;
 
 /// Needing more than this multiple of the records counts as infeasible.
 const MAX_FEASIBLE_FACTOR: f64 = 1000.0;
@@ -12,14 +14,28 @@ pub(super) fn explain_verdict(
     criterion: &Criterion<'_>,
     name: &dyn Fn(usize) -> String,
     noise: f64,
+    wording: Wording,
 ) -> String {
     let verdict = criterion.verdict();
-    let certain = "whatever noise and the choice of records have done";
+
     match (&criterion.worst, verdict) {
         (Some(pair), Verdict::Fail) => {
-            format!("{} and {} are too far apart, {certain}", name(pair.low), name(pair.high))
+            let (low, high) = (name(pair.low), name(pair.high));
+            wording.pick(
+                format!(
+                    "the gap between {low} and {high} exceeds the limit, even allowing for \
+                    noise and sampling error"
+                ),
+                legacy::gap_exceeds_limit(&low, &high),
+            )
         }
-        (Some(_), Verdict::Pass) => format!("no two groups are too far apart, {certain}"),
+        (Some(_), Verdict::Pass) => wording
+            .pick(
+                "every gap between groups is within the limit, even allowing for noise and \
+                 sampling error",
+                legacy::GAPS_WITHIN_LIMIT,
+            )
+            .to_owned(),
         (worst, _) => {
             let too_few = criterion.small_groups.iter().map(|(group, too_few)| {
                 let (name, records) = (name(*group), too_few.records.max(0.0).floor());
@@ -35,30 +51,44 @@ pub(super) fn explain_verdict(
             let too_few = (!too_few.is_empty())
                 .then(|| format!("too few {kind}records of {}", too_few.join(", ")));
             let inconclusive = worst.filter(|pair| pair.verdict == Verdict::Inconclusive);
-            let inconclusive = inconclusive.map(|pair| explain_inconclusive(&pair, name, noise));
+            let inconclusive =
+                inconclusive.map(|pair| explain_inconclusive(&pair, name, noise, wording));
             let reasons: Vec<String> = too_few.into_iter().chain(inconclusive).collect();
             reasons.join("; ")
         }
     }
 }
 
-fn explain_inconclusive(pair: &Pair, name: &dyn Fn(usize) -> String, noise: f64) -> String {
+fn explain_inconclusive(
+    pair: &Pair,
+    name: &dyn Fn(usize) -> String,
+    noise: f64,
+    wording: Wording,
+) -> String {
     let (low, high) = (name(pair.low), name(pair.high));
-    let Remedy { records, noise: reduced_noise } = pair.remedy();
-    if !records.is_finite() || records > MAX_FEASIBLE_FACTOR {
-        return format!(
-            "{low} and {high} are just as far apart as they may be: no number of records decides that"
+    let Remedy { records: factor, noise: reduced_noise } = pair.remedy();
+    if !factor.is_finite() || factor > MAX_FEASIBLE_FACTOR {
+        return wording.pick(
+            format!(
+                "the gap between {low} and {high} is so close to the limit that no feasible \
+                number of records would give a conclusive verdict"
+            ),
+            legacy::gap_at_limit(&low, &high),
         );
     }
     // Round in the direction that makes the verdict conclusive.
-    let records = (records * 10.0).ceil() / 10.0;
+    let factor = (factor * 10.0).ceil() / 10.0;
     let reduced_noise = reduced_noise
         .map(|reduced_noise| (reduced_noise * noise * 10.0).floor() / 10.0)
         .filter(|reduced_noise| *reduced_noise > 0.0);
-    let alternative =
-        reduced_noise.map(|reduced_noise| format!(", or a noise multiplier of {reduced_noise:.1}"));
-    format!(
-        "if the figures stay, {records:.1} times as many held-out records would decide about {low} and {high}{}",
-        alternative.unwrap_or_default()
+    let alternative = reduced_noise
+        .map(|reduced_noise| format!(", or a noise multiplier of {reduced_noise:.1}"))
+        .unwrap_or_default();
+    wording.pick(
+        format!(
+            "at the current estimates, a conclusive verdict on {low} and {high} needs \
+            {factor:.1} times as many held-out records{alternative}"
+        ),
+        legacy::remedy(&low, &high, factor, &alternative),
     )
 }

@@ -28,7 +28,7 @@ impl Job {
     #[must_use]
     pub fn fairness(&self, state: &ModelState) -> Option<GateResult> {
         let (gate, sums) = self.plan().gate.as_ref().zip(state.kept_sums.as_ref())?;
-        Some(gate.evaluate(sums.first()?))
+        Some(gate.evaluate(sums.first()?, self.wording()))
     }
 
     /// Returns the attribution; `None` if that round has not run or has no usable result.

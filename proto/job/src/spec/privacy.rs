@@ -2,10 +2,11 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tributary_dp::{Compact, NoiseScope};
+use tributary_dp::{Compact, NoiseScope, Wording};
 
 use super::{Mistakes, SpecError, require};
 use crate::serde_defaults::not_given;
+use crate::version::legacy;
 
 /// The privacy unit and threat model.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -58,27 +59,35 @@ impl PrivacyMode {
         }
     }
 
+    /// Describes the guarantee in the wording of a job's model card.
+    pub fn guarantee_in(self, wording: Wording) -> &'static str {
+        wording.pick(self.guarantee(), legacy::guarantee(self))
+    }
+
     /// Describes the guarantee in a sentence. Model cards store this text, so never reword it.
     pub fn guarantee(self) -> &'static str {
         match self {
             Self::Record => {
-                "hides whether one record took part from the aggregator with the tolerated colluders, \
-                 from every agency and from the public; the agencies' noise adds up"
+                "protects the presence of any one record against the aggregator (even if it \
+                 colludes with the tolerated number of agencies), every agency and the public; \
+                 the agencies' noise shares add up"
             }
             Self::Person => {
-                "hides whether one person took part (all of their records at an agency) from the \
-                 aggregator with the tolerated colluders, from every agency and from the public"
+                "protects the presence of any one person (all of their records at one agency) \
+                 against the aggregator (even if it colludes with the tolerated number of \
+                 agencies), every agency and the public"
             }
             Self::RecordLocal => {
-                "hides whether one record (or person) took part from everybody, even if all other \
-                 agencies and the aggregator work together; costs the square root of the number of \
-                 agencies in noise"
+                "protects the presence of any one record (or person) against everyone, even if \
+                 the aggregator and all other agencies collude; the noise is larger by the square \
+                 root of the number of agencies"
             }
             Self::Silo => {
-                "hides what a whole agency contributed from the aggregator with the tolerated \
-                 colluders, from every other agency and from the public"
+                "protects an agency's whole contribution against the aggregator (even \
+                if it colludes with the tolerated number of agencies), every other agency and the \
+                public"
             }
-            Self::Central => "trusts the aggregator with everything: a yardstick of simulations",
+            Self::Central => "trusts the aggregator completely, as a baseline for simulations",
             Self::None => "hides an agency's vector within one sum; no differential privacy",
         }
     }

@@ -1,6 +1,6 @@
 //! Calibration in words, tables and a chart, for model cards and for the reports of simulations.
 //!
-//! Verifying a card compares its Markdown with this text, so a change of wording invalidates cards on file.
+//! Verifying a card compares its Markdown with this text, so a change of wording invalidates stored cards.
 
 use serde::{Deserialize, Serialize};
 use tributary_job::evaluation::{
@@ -37,9 +37,9 @@ impl CardCalibration {
         if !data.has_label() || data.is_language_model() {
             return None;
         }
-        let measures =
+        let is_evaluation =
             |round| job.plan().operation(round).is_some_and(|o| o.operation.is_evaluation());
-        let mut evaluations = sums.iter().filter(|(round, _)| measures(*round));
+        let mut evaluations = sums.iter().filter(|(round, _)| is_evaluation(*round));
         let sum = choice.evaluation.and_then(|number| evaluations.nth(number as usize));
         let measured = sum.and_then(|(_, sum)| job.calibration(sum, &state.normalisation));
         Some(measured.map_or(Self::NotMeasured, Self::Measured))
@@ -62,7 +62,7 @@ impl CardCalibration {
     }
 }
 
-/// A section about a measurement on a test table, without its warnings.
+/// Returns the section for calibration measured on a test table, without its warnings.
 #[must_use]
 pub fn section(calibration: &Calibration) -> Section {
     describe(Section::new(TITLE), calibration)
@@ -98,7 +98,7 @@ pub fn warnings(calibration: &Calibration) -> Vec<String> {
     warnings
 }
 
-/// A mean prediction beside the observed mean.
+/// Formats a mean prediction beside the observed mean.
 #[must_use]
 pub fn format_mean(kind: PredictionKind, mean: &Mean) -> String {
     let Comparison { predicted, observed, .. } = mean.overall;
@@ -180,8 +180,8 @@ fn chart(Calibration { kind, curve, .. }: &Calibration) -> Chart {
     };
     let bound = |value: f64| if kind.is_probability() { value.clamp(0.0, 1.0) } else { value };
     let observed = |group: &Comparison| {
-        let ends = (bound(group.observed - group.margin), bound(group.observed + group.margin));
-        (group.predicted, mark(group, group.observed).with_interval("margin", ends))
+        let interval = (bound(group.observed - group.margin), bound(group.observed + group.margin));
+        (group.predicted, mark(group, group.observed).with_interval("margin", interval))
     };
     chart.line("observed", curve.iter().map(observed));
     let diagonal = curve.iter().map(|group| (group.predicted, mark(group, group.predicted)));
@@ -189,7 +189,7 @@ fn chart(Calibration { kind, curve, .. }: &Calibration) -> Chart {
     chart
 }
 
-/// A probability as a percentage, or an amount, with at least two or four significant digits.
+/// Formats a probability as a percentage with at least two significant digits, and any other value with at least four.
 fn format_value(kind: PredictionKind, value: f64) -> String {
     let decimals = |value: f64, digits: i32| {
         if value.is_normal() {

@@ -7,7 +7,9 @@ use tributary_job::evaluation::{Interval, Keep, Metric, SelectionRules, optimism
 use tributary_job::{EvaluationPoint, ModelSelection};
 use tributary_job::{Job, LabelScale, ModelState};
 
-/// [`SQUARED_ERROR`](tributary_job::evaluation::SQUARED_ERROR) as the name of a figure.
+use crate::legacy;
+
+/// [`SQUARED_ERROR`](tributary_job::evaluation::SQUARED_ERROR) as the name of a metric.
 const MEAN_SQUARED_ERROR: &str = "mean_squared_error";
 
 /// All metric names under which a loss can appear.
@@ -64,54 +66,86 @@ pub(super) fn quality(
     let chosen = choice.evaluation.and_then(|e| evaluations.get(e as usize));
     let point = chosen.or(evaluations.last())?;
     let (pointwise, simultaneous) = (point.measured?, point.among_all?);
+    let wording = job.wording();
     let data = &job.spec().data;
-    let (language_model, numbers) = (data.is_language_model(), data.learns_numbers());
+    let (is_language_model, has_numeric_target) = (data.is_language_model(), data.learns_numbers());
     let losses = (pointwise.log_loss, simultaneous.log_loss);
     let scale = LabelScale::from_data(data, &state.normalisation);
-    let regression_figures = regression::figures((job.spec(), state), (&pointwise, &simultaneous));
-    let loss = match language_model {
-        true => figure(
+    let regression_figures =
+        regression::figures((job.spec(), state), (&pointwise, &simultaneous), wording);
+    let loss = if is_language_model {
+        figure(
             "bits_per_token",
-            "bits a token, a window's mean counted up to 11.5",
-            "largest variance of a window's loss with this mean (Bhatia and Davis 2000), as if its tokens \
-             were one draw, and the noise: wide",
+            wording
+                .pick("bits per token; each window's mean is clipped at 11.5", legacy::BITS_UNIT),
+            wording.pick(
+                "maximum variance of a window's loss with this mean (Bhatia and Davis 2000), \
+                 treating each window as one observation, plus the noise variance; conservative",
+                legacy::BITS_METHOD,
+            ),
             (nats_to_bits(&losses.0), nats_to_bits(&losses.1)),
-        ),
-        false if numbers => figure(
+        )
+    } else if has_numeric_target {
+        figure(
             MEAN_SQUARED_ERROR,
-            "squares of the scaled numbers, a record's mean counted up to 8",
-            "largest variance of an error between 0 and 8 with this mean (Bhatia and Davis 2000), and the \
-             noise: wide",
+            wording.pick(
+                "squared units of the scaled targets; each record's mean is clipped at 8",
+                legacy::SCALED_ERROR_UNIT,
+            ),
+            wording.pick(
+                "maximum variance of an error between 0 and 8 with this mean (Bhatia and Davis \
+                 2000), plus the noise variance; conservative",
+                legacy::SCALED_ERROR_METHOD,
+            ),
             losses,
-        ),
-        false => figure(
+        )
+    } else {
+        figure(
             "log_loss",
-            "nats a record, each counted up to 8",
-            "largest variance of a loss between 0 and 8 with this mean (Bhatia and Davis 2000), and the \
-             noise: wide",
+            wording.pick("nats per record; each loss is clipped at 8", legacy::LOG_LOSS_UNIT),
+            wording.pick(
+                "maximum variance of a loss between 0 and 8 with this mean (Bhatia and Davis \
+                 2000), plus the noise variance; conservative",
+                legacy::LOG_LOSS_METHOD,
+            ),
             losses,
-        ),
+        )
     };
-    let perplexity = language_model.then(|| {
-        let method = "that of the bits";
+    let perplexity = is_language_model.then(|| {
+        let method = wording
+            .pick("transformed from the interval of bits per token", legacy::PERPLEXITY_METHOD);
         let intervals = (perplexity(&losses.0), perplexity(&losses.1));
-        figure("perplexity", "tokens that are as probable as the right one", method, intervals)
+        figure(
+            "perplexity",
+            wording.pick("effective number of equally likely tokens", legacy::PERPLEXITY_UNIT),
+            method,
+            intervals,
+        )
     });
-    let unit = if language_model { "share of tokens" } else { "share of records" };
+    let unit = if is_language_model { "share of tokens" } else { "share of records" };
     let accuracy = pointwise.accuracy.zip(simultaneous.accuracy).map(|intervals| {
-        let method =
-            "binomial with two records added each way (Agresti and Coull 1998), and the noise";
+        let method = wording.pick(
+            "adjusted binomial interval (Agresti and Coull 1998), plus the noise variance",
+            legacy::ACCURACY_METHOD,
+        );
         figure("accuracy", unit, method, intervals)
     });
     let auc = pointwise.auc.zip(simultaneous.auc).map(|intervals| {
-        let method = "Hanley and McNeil 1982, and the noise by first order; from binned scores";
+        let method = wording.pick(
+            "Hanley and McNeil 1982 on binned scores, with noise propagated by the delta method",
+            legacy::AUC_METHOD,
+        );
         figure("auc", "probability", method, intervals)
     });
-    let calibration = pointwise.calibration_error.zip(simultaneous.calibration_error).map(|intervals| {
-        let method = "all that noise and the choice of records can do to it (triangle inequality); a lower \
-                      end of 0 means that nothing but noise may be seen";
-        figure("calibration_error", "probability", method, intervals)
-    });
+    let calibration =
+        pointwise.calibration_error.zip(simultaneous.calibration_error).map(|intervals| {
+            let method = wording.pick(
+                "bound on noise and sampling error (triangle inequality); a lower limit of 0 \
+                 means that the measured error may be noise alone",
+                legacy::CALIBRATION_METHOD,
+            );
+            figure("calibration_error", "probability", method, intervals)
+        });
     let figures: Vec<Figure> = match &scale {
         Some(_) => regression_figures,
         None => {
@@ -120,13 +154,13 @@ pub(super) fn quality(
     };
     let optimism =
         job.plan().rules.filter(|rules| influences_selection(rules, choice)).and_then(|rules| {
-            let measured = match rules.metric {
+            let selection_metric = match rules.metric {
                 Metric::LogLoss => {
                     figures.iter().find(|figure| LOSSES.contains(&figure.name.as_str()))
                 }
                 metric => figures.iter().find(|figure| figure.name == metric.name()),
             };
-            let Figure { name, interval, .. } = measured?;
+            let Figure { name, interval, .. } = selection_metric?;
             // The half-width is 1.96 standard deviations. Use the wider side, because the other may be clamped.
             let half_width = (interval.high - interval.value).max(interval.value - interval.low);
             Some((name.clone(), optimism(half_width / 1.96, choice.readings)))

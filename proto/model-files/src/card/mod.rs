@@ -22,9 +22,10 @@ use tributary_job::catalogue::InheritedTerms;
 use tributary_job::family::graph::Target;
 use tributary_job::plan::PlanError;
 use tributary_job::spec::PrivacyMode;
-use tributary_job::{Job, JobSpec, ModelState, Operation};
+use tributary_job::{Job, JobSpec, ModelState, Operation, Wording};
 
 use crate::export::ExportError;
+use crate::legacy;
 use crate::provenance::Lineage;
 
 pub use base::Base;
@@ -33,8 +34,8 @@ pub use difference::first_difference;
 pub use fairness::Fairness;
 pub use figures::{Figure, Quality};
 
-/// Format identifier and version.
-pub const FORMAT: &str = "tributary-model-card/1";
+/// Format identifier and version. Version 1 has the same fields in [`Wording::Legacy`].
+pub const FORMAT: &str = "tributary-model-card/2";
 /// Name of the machine-readable card file.
 pub const JSON: &str = "model-card.json";
 /// Name of the human-readable card file.
@@ -44,7 +45,7 @@ pub const MARKDOWN: &str = "model-card.md";
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ModelCard {
-    /// [`FORMAT`].
+    /// [`FORMAT`], or its version 1 for jobs up to manifest version 12.
     pub format: String,
     /// Hash of the job, hex.
     pub job_hash: String,
@@ -112,13 +113,13 @@ pub struct Model {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Training {
-    /// Training rounds that the released parameters have seen.
+    /// Number of training rounds that produced the released parameters.
     pub rounds: u32,
     /// Training rounds that were run.
     pub rounds_run: u32,
     /// Training rounds of the plan.
     pub rounds_planned: u32,
-    /// Certified secure rounds in all.
+    /// Total number of certified rounds.
     pub secure_rounds: u32,
     /// Whether the evaluations ended the job before its last round.
     pub stopped_early: bool,
@@ -194,13 +195,14 @@ impl ModelCard {
         sums: impl IntoIterator<Item = (u32, &'a [u8])>,
     ) -> Result<Self, PlanError> {
         let (manifest, spec, plan) = (job.manifest(), job.spec(), job.plan());
+        let wording = job.wording();
         let choice = plan.model_selection(state);
         let sums: Vec<_> = sums.into_iter().filter(|(round, _)| *round < state.completed).collect();
         let evaluations = job.evaluation_points(sums.iter().copied());
         let author = spec.card.clone().unwrap_or_default();
         let named = manifest.roster.iter().map(|r| (r.agency.clone(), r.declared_records));
         Ok(Self {
-            format: FORMAT.into(),
+            format: wording.pick(FORMAT, legacy::CARD_FORMAT).into(),
             job_hash: job.hash().to_string(),
             job: spec.name.clone(),
             description: spec.description.clone(),
@@ -212,7 +214,7 @@ impl ModelCard {
                 parameters: plan.full_layout().total() as u64,
                 personal: plan.personal_names(),
                 inputs: inputs(spec),
-                label: label(spec),
+                label: label(spec, wording),
                 tokens: spec.data.is_language_model(),
                 target: target(spec),
                 base: Base::from_job(job),
@@ -223,7 +225,7 @@ impl ModelCard {
                 rounds_planned: plan.schedule.training,
                 secure_rounds: state.completed,
                 stopped_early: choice.stopped,
-                choice: text::describe_choice(plan, &choice),
+                choice: text::describe_choice(plan, &choice, wording),
                 from_job: manifest.start.as_ref().map(|start| start.job.clone()),
             },
             quality: figures::quality((job, state), &choice, &evaluations),
@@ -241,10 +243,25 @@ impl ModelCard {
         })
     }
 
+    /// Returns the wording of the card and of the documents that are generated from it.
+    pub(crate) fn wording(&self) -> Wording {
+        if self.format == legacy::CARD_FORMAT { Wording::Legacy } else { Wording::Standard }
+    }
+
+    /// Returns the text for [`Self::warning`] if the job was simulated.
+    #[must_use]
+    pub fn simulation_warning(&self) -> &'static str {
+        self.wording().pick(
+            "This model comes from a simulation. Any noise was generated from a public seed, so \
+             none of the outputs are protected.",
+            legacy::SIMULATION_WARNING,
+        )
+    }
+
     /// Adds the fairness details that only the aggregator can supply. Has no effect if the job does not compare groups.
     #[must_use]
     pub fn with_stated_fairness(self, stated: Option<Fairness>) -> Self {
-        let fairness = self.fairness.map(|found| found.with_stated(stated.unwrap_or_default()));
+        let fairness = self.fairness.map(|derived| derived.with_stated(stated.unwrap_or_default()));
         Self { fairness, ..self }
     }
 
@@ -267,7 +284,7 @@ impl ModelCard {
     /// Serialises the card as deterministic JSON.
     ///
     /// # Errors
-    /// If a figure cannot be written as JSON.
+    /// If a metric cannot be written as JSON.
     pub fn to_json(&self) -> Result<String, ExportError> {
         let text = serde_json::to_string_pretty(self);
         text.map(|text| text + "\n").map_err(|e| ExportError::Header(e.to_string()))
@@ -304,20 +321,22 @@ fn inputs(spec: &JobSpec) -> Vec<String> {
 }
 
 /// Returns the names of either the target features or the input features.
-fn columns(spec: &JobSpec, learned: bool) -> impl Iterator<Item = String> {
-    let uses = spec.feature_uses().into_iter().filter(move |feature| feature.is_target == learned);
+fn columns(spec: &JobSpec, is_target: bool) -> impl Iterator<Item = String> {
+    let uses =
+        spec.feature_uses().into_iter().filter(move |feature| feature.is_target == is_target);
     uses.map(|feature| feature.name())
 }
 
 /// Returns the label column, or a description of the target if there is no label.
-fn label(spec: &JobSpec) -> String {
+fn label(spec: &JobSpec, wording: Wording) -> String {
     let data = &spec.data;
     match &data.text {
-        Some(text) if data.is_language_model() => {
-            if text.masked { "hidden tokens" } else { "the next token" }.to_owned()
+        Some(text) if data.is_language_model() && text.masked => {
+            wording.pick("masked tokens", legacy::MASKED_TOKENS).to_owned()
         }
+        Some(_) if data.is_language_model() => "the next token".to_owned(),
         _ => match target(spec) {
-            Some(Target::Inputs) => "what it reads".to_owned(),
+            Some(Target::Inputs) => wording.pick("its own inputs", legacy::OWN_INPUTS).to_owned(),
             Some(Target::Features) => columns(spec, true).collect::<Vec<_>>().join(", "),
             None => data.label.column.clone(),
         },
@@ -337,7 +356,7 @@ fn privacy(job: &Job) -> Result<Privacy, PlanError> {
     let fairness_operations = Operation::ALL.into_iter().filter(|kind| kind.compares_groups());
     Ok(Privacy {
         mode: spec.privacy.mode.name().to_owned(),
-        promise: spec.privacy.mode.guarantee().to_owned(),
+        promise: spec.privacy.mode.guarantee_in(job.wording()).to_owned(),
         unit: unit(spec.privacy.mode, spec.data.person_column.is_some()).to_owned(),
         epsilon: plan.epsilon()?.map(|e| e.epsilon),
         delta: spec.privacy.delta,
@@ -348,12 +367,12 @@ fn privacy(job: &Job) -> Result<Privacy, PlanError> {
     })
 }
 
-fn unit(mode: PrivacyMode, persons: bool) -> &'static str {
+fn unit(mode: PrivacyMode, has_person_column: bool) -> &'static str {
     match mode {
         PrivacyMode::None => "nobody",
         PrivacyMode::Silo => "an agency",
         PrivacyMode::Person => "a person",
-        PrivacyMode::RecordLocal | PrivacyMode::Central if persons => "a person",
+        PrivacyMode::RecordLocal | PrivacyMode::Central if has_person_column => "a person",
         PrivacyMode::Record | PrivacyMode::RecordLocal | PrivacyMode::Central => "a record",
     }
 }

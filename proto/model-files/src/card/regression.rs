@@ -1,53 +1,84 @@
 //! Metrics of regression and count models, in the unit of the label column.
 
 use tributary_job::evaluation::{EvaluationMetrics, Interval, RegressionMetrics};
-use tributary_job::{JobSpec, LabelRange, ModelState};
+use tributary_job::{JobSpec, LabelRange, ModelState, Wording};
 
 use super::figures::{Figure, figure};
+use crate::legacy;
 
 /// Converts an evaluation to the label's unit. Empty for other label types or if noise hides the result.
 pub(super) fn figures(
     (spec, state): (&JobSpec, &ModelState),
     (pointwise, simultaneous): (&EvaluationMetrics, &EvaluationMetrics),
+    wording: Wording,
 ) -> Vec<Figure> {
     let Some(range) = LabelRange::from_label(&spec.data.label) else { return Vec::new() };
     let scale = range.scale(&state.normalisation);
-    let (column, counts) = (&spec.data.label.column, matches!(range, LabelRange::Count { .. }));
-    let [explained, loss, dispersion_name, unit] = if counts {
-        ["explained_deviance", MEAN_DEVIANCE, "deviance", "nats, doubled"]
+    let (column, is_count) = (&spec.data.label.column, matches!(range, LabelRange::Count { .. }));
+    let [explained, loss, dispersion_name, unit] = if is_count {
+        [
+            "explained_deviance",
+            MEAN_DEVIANCE,
+            "deviance",
+            wording.pick("twice the log-likelihood ratio in nats", legacy::DEVIANCE_UNIT),
+        ]
     } else {
-        ["r_squared", "mean_squared_error", "variance", "squares of the label's unit"]
+        [
+            "r_squared",
+            "mean_squared_error",
+            "variance",
+            wording.pick("squared units of the label", legacy::SQUARED_ERROR_UNIT),
+        ]
     };
-    let misses = pointwise.misses.zip(simultaneous.misses);
-    let intervals = misses
+    let errors = pointwise.misses.zip(simultaneous.misses);
+    let intervals = errors
         .and_then(|(pointwise, simultaneous)| pointwise.explained.zip(simultaneous.explained));
-    let share = intervals.map(|intervals| {
+    let explained_share = intervals.map(|intervals| {
         figure(
             explained,
             &format!("share of the {dispersion_name}"),
-            "largest variances of both errors with these means, as if they were off together, and the noise: wide",
+            wording.pick(
+                "maximum variances of the model's and the baseline's errors with these means, \
+                 assuming worst-case correlation, plus the noise variance; conservative",
+                legacy::EXPLAINED_METHOD,
+            ),
             intervals,
         )
     });
-    let absolute = |misses: RegressionMetrics| scale_interval(&misses.absolute, scale.deviation);
-    let absolute = misses.map(|(pointwise, simultaneous)| {
+    let absolute = |errors: RegressionMetrics| scale_interval(&errors.absolute, scale.deviation);
+    let absolute = errors.map(|(pointwise, simultaneous)| {
         figure(
             "mean_absolute_error",
-            &format!("unit of {column}, each counted up to 4 standard deviations"),
-            "binomial with two records added each way (Agresti and Coull 1998), which is the widest, and the noise",
+            &wording.pick(
+                format!("unit of {column}; each error is clipped at 4 standard deviations"),
+                legacy::absolute_error_unit(column),
+            ),
+            wording.pick(
+                "adjusted binomial interval (Agresti and Coull 1998), which is the worst case, \
+                 plus the noise variance",
+                legacy::ABSOLUTE_ERROR_METHOD,
+            ),
             (absolute(pointwise), absolute(simultaneous)),
         )
     });
-    let in_unit =
+    let loss_in_label_unit =
         |measured: &EvaluationMetrics| scale_interval(&measured.log_loss, scale.loss_normaliser());
-    let losses = (in_unit(pointwise), in_unit(simultaneous));
+    let losses = (loss_in_label_unit(pointwise), loss_in_label_unit(simultaneous));
+    let reference = if is_count { "variance-to-mean ratio (at least 1)" } else { "variance" };
     let loss = figure(
         loss,
-        &format!("{unit}, each counted up to 16 times what is usual"),
-        "largest variance of an error with this mean (Bhatia and Davis 2000), and the noise: wide",
+        &wording.pick(
+            format!("{unit}; each loss is clipped at 16 times the label's {reference}"),
+            legacy::regression_loss_unit(unit),
+        ),
+        wording.pick(
+            "maximum variance of an error with this mean (Bhatia and Davis 2000), plus the noise \
+             variance; conservative",
+            legacy::REGRESSION_LOSS_METHOD,
+        ),
         losses,
     );
-    [share, Some(loss), absolute].into_iter().flatten().collect()
+    [explained_share, Some(loss), absolute].into_iter().flatten().collect()
 }
 
 pub(super) const MEAN_DEVIANCE: &str = "mean_poisson_deviance";

@@ -64,13 +64,13 @@ fn card(text: &str, evaluations: &[(i64, i64)]) -> ModelCard {
     while let Some(operation) = job.plan().next(&state) {
         let sum = match operation.operation {
             Operation::Evaluation => {
-                let Some((right, loss)) = next.next() else { break };
-                let wrong = (1000 - right) / 2;
+                let Some((correct, loss)) = next.next() else { break };
+                let wrong = (1000 - correct) / 2;
                 // Put all records in the outermost bins of each class.
                 let bins = operation.vector_len as usize / 2;
                 let mut records = vec![0; 2 * bins + 1];
                 (records[0], records[2 * bins - 1], records[2 * bins]) =
-                    (right / 2, right / 2, *loss);
+                    (correct / 2, correct / 2, *loss);
                 (records[bins - 1], records[bins]) = (wrong, wrong);
                 records.iter().map(|v| (*v as f64 * operation.scale()) as i64).collect()
             }
@@ -88,7 +88,7 @@ fn card_reports_the_best_of_three_evaluations() {
     let card = card(JOB, &[(700, 80), (800, 60), (750, 70)]);
     let quality = card.quality.as_ref().unwrap();
     assert_eq!((card.training.rounds, card.training.rounds_run), (4, 6));
-    assert!(card.training.choice.contains("log_loss, the 2nd"), "{}", card.training.choice);
+    assert!(card.training.choice.contains("log_loss, from the 2nd"), "{}", card.training.choice);
     assert_eq!((quality.measured_after, quality.readings, quality.of_released), (4, 3, true));
     let figure = |name: &str| quality.figures.iter().find(|f| f.name == name).unwrap();
     assert!((figure("accuracy").interval.value - 0.8).abs() < 1e-4);
@@ -104,14 +104,14 @@ fn card_reports_the_best_of_three_evaluations() {
     for part in [
         "Tells &lt;good> from \\*bad\\*.",
         "| accuracy | 0.8000 |",
-        "whichever was chosen",
+        "simultaneous interval",
         "Dunn 1961",
         "| 2 | 1000 | 0.7000 ±",
         "Epsilon 1.9",
-        "9 of evaluation",
+        "9 for evaluation",
         "5 agencies with 5000 declared records",
-        "simulate verify",
-        "The job does not say.",
+        "tributary model verify",
+        "Not specified in the job.",
     ] {
         assert!(text.contains(part), "{part} is missing:\n{text}");
     }
@@ -122,10 +122,10 @@ fn card_reports_the_best_of_three_evaluations() {
 /// The unit of the loss depends on the type of job, not on a column's name.
 #[test]
 fn label_name_does_not_affect_the_loss_unit() {
-    let job = JOB.replace("column = \"y\"", "column = \"hidden tokens\"");
+    let job = JOB.replace("column = \"y\"", "column = \"masked tokens\"");
     let text = card(&job, &[(700, 80), (800, 60), (750, 70)]).to_string();
-    assert!(text.contains("hidden tokens") && text.contains("log loss, nats"), "{text}");
-    assert!(!text.contains("windows of text") && !text.contains("bits a token"), "{text}");
+    assert!(text.contains("masked tokens") && text.contains("log loss, nats"), "{text}");
+    assert!(!text.contains("windows of text") && !text.contains("bits per token"), "{text}");
 }
 
 #[test]
@@ -144,9 +144,9 @@ fn numeric_targets_report_squared_error_and_no_accuracy() {
     assert_eq!(names, ["mean_squared_error"]);
     let page = card.to_string();
     for part in [
-        "| reads | x |",
+        "| inputs | x |",
         "| predicts | cost |",
-        "by mean squared error, the 2nd",
+        "best mean squared error, from the 2nd",
         "| mean_squared_error | 0.4800 |",
         "| after training round | records | mean squared error |",
     ] {
@@ -158,7 +158,9 @@ fn numeric_targets_report_squared_error_and_no_accuracy() {
     let read = text.replace("\"features\"", "\"inputs\"").replace("[1, 1]", "[1, 2]");
     let read = read.replace("shape = [1, 2], initial", "shape = [2, 2], initial");
     let page = self::card(&read, &[]).to_string();
-    assert!(page.contains("| reads | x, cost |") && page.contains("| predicts | what it reads |"));
+    assert!(
+        page.contains("| inputs | x, cost |") && page.contains("| predicts | its own inputs |")
+    );
 }
 
 #[test]
@@ -199,8 +201,8 @@ fn card_lists_personalised_tensors() {
         (2, &["layers.0.bias".into()][..])
     );
     let page = card.to_string();
-    assert!(page.contains("| not in this file | layers.0.bias:"), "{page}");
-    assert!(page.contains("with the tensors that it keeps for itself"), "{page}");
+    assert!(page.contains("| personalised tensors | layers.0.bias:"), "{page}");
+    assert!(page.contains("with its own personalised tensors"), "{page}");
     assert!(!self::card(JOB, &[(700, 80)]).to_json().unwrap().contains("personal"));
 }
 
@@ -211,7 +213,7 @@ fn card_of_a_continued_model_warns_that_privacy_costs_add_up() {
     let card = ModelCard::from_state(&job, &job.initial_state(), []).unwrap();
     let page = card.to_string();
     let other = "ab".repeat(32);
-    for part in [format!("| went on from | the model of job `{other}` |"), "add up".to_owned()] {
+    for part in [format!("| continued from | the model of job `{other}` |"), "add up".to_owned()] {
         assert!(page.contains(&part), "{part}: {page}");
     }
     assert!(!self::card(JOB, &[(700, 80)]).to_json().unwrap().contains("from_job"));
@@ -223,7 +225,7 @@ fn single_evaluation_needs_no_selection_correction() {
     let quality = once.quality.as_ref().unwrap();
     assert_eq!((quality.readings, quality.optimism.is_none()), (1, true));
     assert!(quality.figures.iter().all(|f| f.interval == f.among_all));
-    assert!(!once.to_string().contains("whichever was chosen"));
+    assert!(!once.to_string().contains("simultaneous interval"));
 }
 
 #[test]
@@ -254,4 +256,18 @@ fn card_warns_of_poor_or_unmeasured_calibration() {
     assert!(unmeasured.to_string().contains("Calibration was not measured"));
     let older = ModelCard { calibration: None, ..unmeasured };
     assert!(!(older.to_string() + &older.to_json().unwrap()).contains("alibration"));
+}
+
+#[test]
+fn manifest_version_selects_the_card_format_and_wording() {
+    for (version, format, row) in [
+        (12, "tributary-model-card/1", "| chosen | the last state"),
+        (13, "tributary-model-card/2", "| model selection | the final model"),
+    ] {
+        let job = Job::new(Manifest { version, ..manifest(JOB) }).unwrap();
+        let card = ModelCard::from_state(&job, &job.initial_state(), []).unwrap();
+        let parsed: ModelCard = serde_json::from_str(&card.to_json().unwrap()).unwrap();
+        assert_eq!(parsed.format, format);
+        assert!(parsed.to_string().contains(row), "{parsed}");
+    }
 }

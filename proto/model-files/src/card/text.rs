@@ -3,11 +3,12 @@
 use std::fmt;
 
 use tributary_job::evaluation::{EvaluationMetrics, Interval, Keep, SQUARED_ERROR};
-use tributary_job::{EvaluationPoint, ModelSelection, Plan};
+use tributary_job::{EvaluationPoint, ModelSelection, Plan, Wording};
 use tributary_render::{Section, Table, Text, escape_markdown};
 
 use super::figures::nats_to_bits;
-use super::{CardCalibration, Fairness, Figure, ModelCard, Origin, Quality};
+use super::{CardCalibration, Figure, JSON, ModelCard, Origin, Quality};
+use crate::legacy;
 
 /// Formats an evaluation's metric cells; `None` if the evaluation has no usable result.
 type CellFormatter = fn(&EvaluationMetrics) -> Option<Vec<String>>;
@@ -16,16 +17,26 @@ type CellFormatter = fn(&EvaluationMetrics) -> Option<Vec<String>>;
 const ABSOLUTE_ERROR_HEADING: &str = "mean absolute error, in standard deviations of the label";
 
 /// How the released parameters were chosen.
-pub(super) fn describe_choice(plan: &Plan, choice: &ModelSelection) -> String {
+pub(super) fn describe_choice(plan: &Plan, choice: &ModelSelection, wording: Wording) -> String {
     let keep_best_rules = plan.rules.filter(|rules| rules.keep == Keep::Best);
     match (keep_best_rules, choice.evaluation) {
-        (Some(rules), Some(evaluation)) => format!(
-            "the best of the evaluations by {}, the {}; by noisy readings, so another may be as good",
-            rules.metric_name(),
-            ordinal(evaluation + 1)
-        ),
-        (Some(_), None) => "the last state: no evaluation could be read".to_owned(),
-        (None, _) => "the last state".to_owned(),
+        (Some(rules), Some(evaluation)) => {
+            let (metric, position) = (rules.metric_name(), ordinal(evaluation + 1));
+            wording.pick(
+                format!(
+                    "the model with the best {metric}, from the {position} evaluation; \
+                    evaluations are noisy, so another model may be equally good"
+                ),
+                legacy::best_model(metric, &position),
+            )
+        }
+        (Some(_), None) => wording
+            .pick(
+                "the final model, because no evaluation had a usable result",
+                legacy::FINAL_MODEL_BY_DEFAULT,
+            )
+            .to_owned(),
+        (None, _) => wording.pick("the final model", legacy::FINAL_MODEL).to_owned(),
     }
 }
 
@@ -36,107 +47,158 @@ impl fmt::Display for ModelCard {
         if let Some(warning) = &self.warning {
             writeln!(f, "\n{}", Text::strong(warning).markdown())?;
         }
-        self.sections().iter().try_for_each(|section| write!(f, "\n{}", section.markdown()))
+        let sections = self.sections_in(self.wording());
+        sections.iter().try_for_each(|section| write!(f, "\n{}", section.markdown()))
     }
 }
 
 impl ModelCard {
-    /// Returns the card's sections, without the title, description and warning.
+    /// Returns the card's sections for display, without the title, description and warning.
     #[must_use]
     pub fn sections(&self) -> Vec<Section> {
-        let author = |title: &str, text: &Option<String>| {
-            Section::new(title).paragraph(text.as_deref().unwrap_or("The job does not say."))
+        self.sections_in(Wording::Standard)
+    }
+
+    fn sections_in(&self, wording: Wording) -> Vec<Section> {
+        let unspecified = wording.pick("Not specified in the job.", legacy::UNSPECIFIED);
+        let author_section = |title: &str, text: &Option<String>| {
+            Section::new(title).paragraph(text.as_deref().unwrap_or(unspecified))
         };
-        let unmeasured =
-            "Not measured on the agencies' records, or nothing could be read under the noise.";
-        let quality = self.quality.as_ref().map(|quality| self.quality_section(quality));
+        let unmeasured = wording.pick(
+            "Not measured on the agencies' records, or the result was indistinguishable from \
+             noise.",
+            legacy::NOT_MEASURED,
+        );
+        let quality = self.quality.as_ref().map(|quality| self.quality_section(quality, wording));
         let before = [
-            author("Intended use", &self.intended_use),
-            author("Limits", &self.limits),
-            self.model_section(),
+            author_section("Intended use", &self.intended_use),
+            author_section("Limits", &self.limits),
+            self.model_section(wording),
             quality.unwrap_or_else(|| Section::new("Quality").paragraph(unmeasured)),
         ];
         let calibration = self.calibration.iter().map(CardCalibration::section);
         let middle = calibration
-            .chain(self.evaluations_section())
-            .chain(self.fairness.as_ref().map(Fairness::card_section));
-        let after = [self.privacy_section(), self.data_section(), recompute_section()];
+            .chain(self.evaluations_section(wording))
+            .chain(self.fairness.as_ref().map(|fairness| fairness.card_section(wording)));
+        let after = [
+            self.privacy_section(wording),
+            self.data_section(wording),
+            verification_section(wording),
+        ];
         before.into_iter().chain(middle).chain(after).collect()
     }
 
-    fn model_section(&self) -> Section {
+    fn model_section(&self, wording: Wording) -> Section {
         let (model, training) = (&self.model, &self.training);
         let personal = match &model.personal[..] {
             [] => Text::default(),
-            names => Text::from(format!(
-                "{}: every agency trains its own and keeps them; a new one begins with those that the job's seed gives",
-                names.join(", ")
+            names => Text::from(wording.pick(
+                format!(
+                    "{}: not in the model file, because each agency trains and keeps its own; a \
+                     new agency initialises them from the job's seed",
+                    names.join(", ")
+                ),
+                legacy::personalised_tensors(names),
             )),
         };
-        let early = if training.stopped_early { "; its evaluations ended the job" } else { "" };
+        let early_stop = if training.stopped_early {
+            wording.pick("; stopped early based on the evaluations", legacy::STOPPED_EARLY)
+        } else {
+            ""
+        };
         let trained = format!(
-            "{} rounds; {} of {} were run{early}",
+            "{} rounds; {} of {} were run{early_stop}",
             training.rounds, training.rounds_run, training.rounds_planned
         );
-        let from = training.from_job.as_ref().map(|job| format!("the model of job `{job}`"));
+        let predecessor = training.from_job.as_ref().map(|job| format!("the model of job `{job}`"));
         let facts = [
             (
                 "family",
                 Text::from_markdown(format!("{}, {} parameters", model.family, model.parameters)),
             ),
-            ("not in this file", personal),
-            ("reads", Text::from(model.inputs.join(", "))),
+            (wording.pick("personalised tensors", legacy::PERSONALISED), personal),
+            (wording.pick("inputs", legacy::INPUTS), Text::from(model.inputs.join(", "))),
             ("predicts", Text::from(&model.label)),
             ("trained", Text::from(trained)),
-            ("went on from", Text::from_markdown(from.unwrap_or_default())),
-            ("chosen", Text::from_markdown(&training.choice)),
+            (
+                wording.pick("continued from", legacy::CONTINUED_FROM),
+                Text::from_markdown(predecessor.unwrap_or_default()),
+            ),
+            (
+                wording.pick("model selection", legacy::SELECTION),
+                Text::from_markdown(&training.choice),
+            ),
             ("job", Text::from_markdown(format!("`{}`", self.job_hash))),
         ];
         let base = model.base.iter().flat_map(super::Base::facts);
         Section::new("The model").facts(facts.into_iter().chain(base))
     }
 
-    fn quality_section(&self, quality: &Quality) -> Section {
+    fn quality_section(&self, quality: &Quality, wording: Wording) -> Section {
         let record_unit = if self.model.tokens { "windows of text" } else { "records" };
-        let intro = format!(
-            "On about {:.0} {record_unit} of the agencies that no round of this job trained on, after {} training rounds. Every \
-             count carries noise of {:.1} {record_unit} (one standard deviation). Intervals hold in 95 of 100 cases.",
-            quality.records, quality.measured_after, quality.noise
+        let intro = wording.pick(
+            format!(
+                "Evaluated on about {:.0} {record_unit} that the agencies held out from this \
+                 job's training, after {} training rounds. The noise in each count has a standard \
+                 deviation of {:.1} {record_unit}. Intervals are 95 % confidence intervals.",
+                quality.records, quality.measured_after, quality.noise
+            ),
+            legacy::quality_intro(quality, record_unit),
         );
         let personal = if self.model.personal.is_empty() {
             ""
         } else {
-            "Each agency measured the model with the tensors that it keeps for itself."
+            wording.pick(
+                "Each agency evaluated the model with its own personalised tensors.",
+                legacy::PERSONALISED_EVALUATION,
+            )
         };
         let unmeasured_note = if quality.of_released {
             ""
         } else {
-            "**The released model was not measured**: the job ended after another training round."
+            wording.pick(
+                "**The released model was not measured**: training continued after this \
+                 evaluation.",
+                legacy::RELEASED_NOT_MEASURED,
+            )
         };
-        let several = quality.readings > 1;
-        let wide = |text: &str| several.then(|| text.to_owned());
-        let headings = ["figure", "value", "95 % interval"].into_iter().map(str::to_owned);
-        let headings = headings.chain(wide("whichever was chosen"));
-        let headings: Vec<String> = headings.chain(["unit", "how"].map(str::to_owned)).collect();
+        let has_several_evaluations = quality.readings > 1;
+        let optional_cell = |text: &str| has_several_evaluations.then(|| text.to_owned());
+        let headings = [wording.pick("metric", legacy::METRIC), "value", "95 % interval"]
+            .into_iter()
+            .map(str::to_owned);
+        let headings = headings.chain(optional_cell(
+            wording.pick("simultaneous interval", legacy::SIMULTANEOUS_INTERVAL),
+        ));
+        let headings: Vec<String> = headings
+            .chain(["unit", wording.pick("interval method", legacy::METHOD)].map(str::to_owned))
+            .collect();
         let row = |figure: &Figure| {
             let Figure { name, unit, interval, among_all, method } = figure;
             let numbers = [name.clone(), format!("{:.4}", interval.value), format_range(interval)];
-            let cells = numbers.into_iter().chain(wide(&format_range(among_all)));
+            let cells = numbers.into_iter().chain(optional_cell(&format_range(among_all)));
             cells.chain([unit.clone(), method.clone()]).map(Text::from_markdown).collect::<Vec<_>>()
         };
-        let mut planned = if several {
-            format!(
-                "The job planned {} evaluations. The wide intervals hold for all of them at once (Bonferroni; Dunn 1961), and \
-                 so for whichever was chosen.",
-                quality.readings
+        let mut selection_note = if has_several_evaluations {
+            wording.pick(
+                format!(
+                    "The job planned {} evaluations. The simultaneous intervals hold for all of \
+                     them at once (Bonferroni; Dunn 1961), so they remain valid after model \
+                     selection.",
+                    quality.readings
+                ),
+                legacy::simultaneous_intervals(quality),
             )
         } else {
             String::new()
         };
         if let Some((metric, amount)) = &quality.optimism {
-            planned += &format!(
-                "\nThe best of several noisy readings looks better than it is: here by at most {amount:.4} in {metric}, on \
-                 average."
+            selection_note += &wording.pick(
+                format!(
+                    "\nSelecting the best of several noisy evaluations gives an optimistic \
+                    estimate. The expected bias in {metric} is at most {amount:.4}."
+                ),
+                legacy::selection_bias(metric, *amount),
             );
         }
         let table = Table::new_text("Quality of the model", headings);
@@ -145,17 +207,19 @@ impl ModelCard {
             .paragraph(personal)
             .paragraph(Text::from_markdown(unmeasured_note))
             .table(table.rows(quality.figures.iter().map(row)))
-            .paragraph(Text::from_markdown(planned))
+            .paragraph(Text::from_markdown(selection_note))
     }
 
     /// Returns the headings and cell formatter of the evaluations table.
-    fn evaluation_columns(&self) -> (&'static [&'static str], CellFormatter) {
+    fn evaluation_columns(&self, wording: Wording) -> (Vec<&'static str>, CellFormatter) {
         let mut measured = self.evaluations.iter().filter_map(|point| point.measured.as_ref());
         if self.model.target.is_some() {
-            return (&["records", SQUARED_ERROR], |m| Some(vec![format_with_margin(&m.log_loss)]));
+            return (vec!["records", SQUARED_ERROR], |m| {
+                Some(vec![format_with_margin(&m.log_loss)])
+            });
         }
         if measured.any(|m| m.misses.is_some()) {
-            return (&["records", "share explained", ABSOLUTE_ERROR_HEADING], |m| {
+            return (vec!["records", "share explained", ABSOLUTE_ERROR_HEADING], |m| {
                 Some(vec![
                     format_optional(m.misses?.explained),
                     format_with_margin(&m.misses?.absolute),
@@ -163,7 +227,8 @@ impl ModelCard {
             });
         }
         if self.model.tokens {
-            (&["windows", "accuracy", "bits a token", "AUC"], |m| {
+            let loss = wording.pick("bits per token", legacy::BITS_PER_TOKEN);
+            (vec!["windows", "accuracy", loss, "AUC"], |m| {
                 Some(vec![
                     format_optional(m.accuracy),
                     format_with_margin(&nats_to_bits(&m.log_loss)),
@@ -171,7 +236,7 @@ impl ModelCard {
                 ])
             })
         } else {
-            (&["records", "accuracy", "log loss, nats", "AUC"], |m| {
+            (vec!["records", "accuracy", "log loss, nats", "AUC"], |m| {
                 Some(vec![
                     format_optional(m.accuracy),
                     format_with_margin(&m.log_loss),
@@ -182,26 +247,28 @@ impl ModelCard {
     }
 
     /// Returns the table of all evaluations; `None` if there are fewer than two.
-    fn evaluations_section(&self) -> Option<Section> {
-        let (headings, figures) = self.evaluation_columns();
+    fn evaluations_section(&self, wording: Wording) -> Option<Section> {
+        let (headings, figures) = self.evaluation_columns(wording);
         let row = |point: &EvaluationPoint| {
-            let found = point.measured.as_ref().and_then(|m| Some((m.records, figures(m)?)));
-            let cells = match found {
+            let metrics = point.measured.as_ref().and_then(|m| Some((m.records, figures(m)?)));
+            let cells = match metrics {
                 Some((records, figures)) => {
                     [format!("{records:.0}")].into_iter().chain(figures).collect()
                 }
-                None => vec!["drowned in noise".to_owned()],
+                None => {
+                    vec![wording.pick("too noisy to report", legacy::NO_USABLE_RESULT).to_owned()]
+                }
             };
             [point.trained.to_string()].into_iter().chain(cells).collect::<Vec<String>>()
         };
-        let headings = ["after training round"].iter().chain(headings).copied();
+        let headings = ["after training round"].into_iter().chain(headings);
         let table = Table::new_numeric("Evaluations over rounds", headings);
         let section = Section::new("Evaluations over rounds");
         (self.evaluations.len() > 1)
             .then(|| section.table(table.rows(self.evaluations.iter().map(row))))
     }
 
-    fn privacy_section(&self) -> Section {
+    fn privacy_section(&self, wording: Wording) -> Section {
         let privacy = &self.privacy;
         let section = Section::new("Privacy")
             .paragraph(Text::from_markdown(format!(
@@ -213,39 +280,60 @@ impl ModelCard {
             return section.paragraph(Text::strong("No differential privacy."));
         };
         let [statistics, training, evaluation] = privacy.releases;
-        let groups = match privacy.comparisons {
+        let fairness = match privacy.comparisons {
             0 => String::new(),
-            count => format!(", {count} that compare groups"),
+            count => {
+                wording.pick(format!(", {count} for fairness"), legacy::fairness_attempts(count))
+            }
         };
-        let cost = format!(
-            "Epsilon {epsilon:.4} at delta {:e} for {} in this job, against the aggregator with the tolerated colluders. It \
-             counts every attempt that was reserved, used or not: {statistics} of statistics, {training} of training, \
-             {evaluation} of evaluation{groups}. The privacy statement (`privacy-statement.json`) has the other adversaries \
-             and can be recomputed.",
-            privacy.delta, privacy.unit
-        );
-        let before = self.training.from_job.as_ref().map(|job| {
+        let cost = wording.pick(
             format!(
-                "**That is this job alone.** It went on from the model of job `{job}`: for data that was in both, what that job \
-                 released counts as well, and the costs add up."
+                "Epsilon {epsilon:.4} at delta {:e} applies to {} in this job, against an \
+                 aggregator that colludes with the tolerated number of agencies. It includes \
+                 every reserved attempt, whether or not it was used: {statistics} for statistics, \
+                 {training} for training, {evaluation} for evaluation{fairness}. The privacy \
+                 statement (`privacy-statement.json`) covers the other adversaries and can be \
+                 recomputed.",
+                privacy.delta, privacy.unit
+            ),
+            legacy::privacy_cost(privacy, epsilon, &fairness),
+        );
+        let composition_note = self.training.from_job.as_ref().map(|job| {
+            wording.pick(
+                format!(
+                    "**This epsilon covers this job only.** Training continued from the model \
+                    of job `{job}`. For data used in both jobs, that job's releases also count, \
+                    and the privacy costs add up."
+                ),
+                legacy::composition_note(job),
             )
         });
         section
             .paragraph(Text::from_markdown(cost))
-            .paragraph(Text::from_markdown(before.unwrap_or_default()))
+            .paragraph(Text::from_markdown(composition_note.unwrap_or_default()))
     }
 
-    fn data_section(&self) -> Section {
+    fn data_section(&self, wording: Wording) -> Section {
         let silos = &self.silos;
-        let least = match silos.min_survivors {
+        let minimum_note = match silos.min_survivors {
             0 => String::new(),
-            least => format!("; no sum of fewer than {least} of them was opened"),
+            minimum => wording.pick(
+                format!("; every unmasked sum included at least {minimum} agencies"),
+                legacy::minimum_survivors(minimum),
+            ),
         };
-        let unnamed =
-            if silos.named.is_empty() { "\nThe job does not let this card name them." } else { "" };
-        let intro = format!(
-            "{} agencies with {} declared records together{least}.{unnamed}",
-            silos.agencies, silos.declared_records
+        let unnamed = if silos.named.is_empty() {
+            wording.pick("\nThe job does not permit naming the agencies.", legacy::AGENCIES_UNNAMED)
+        } else {
+            ""
+        };
+        let intro = wording.pick(
+            format!(
+                "The job had {} agencies with {} declared records in \
+                 total{minimum_note}.{unnamed}",
+                silos.agencies, silos.declared_records
+            ),
+            legacy::data_intro(silos, &minimum_note, unnamed),
         );
         let table = Table::new_numeric("Agencies", ["agency", "declared records"]);
         let rows = silos.named.iter().map(|(name, records)| [name.clone(), records.to_string()]);
@@ -254,36 +342,53 @@ impl ModelCard {
         let Some(Origin { terms, markings, withdrawn }) = &self.origin else { return section };
         let terms = match terms.describe() {
             none if none.is_empty() => none,
-            words => format!("The terms of these data hold for the model, too: {words}."),
+            terms => wording.pick(
+                format!("The model inherits the datasets' terms of use: {terms}."),
+                legacy::inherited_terms(&terms),
+            ),
         };
         let marked = match &markings[..] {
             [] => String::new(),
-            markings => format!("They are marked {}.", markings.join("; ")),
+            markings => wording.pick(
+                format!("The datasets are marked {}.", markings.join("; ")),
+                legacy::markings(markings),
+            ),
         };
         let withdrawal_note = match &withdrawn[..] {
             [] => String::new(),
-            days => format!(
-                "**Data that the model has seen were withdrawn** ({}). No further job uses them; to be without them a model has \
-                 to be trained again.",
-                escape_markdown(&days.join(", "))
+            dates => wording.pick(
+                format!(
+                    "**Data used to train this model were withdrawn** ({}). No further job uses \
+                     them, but removing their influence requires retraining the model.",
+                    escape_markdown(&dates.join(", "))
+                ),
+                legacy::withdrawal_note(dates),
             ),
         };
         section.paragraph(terms).paragraph(marked).paragraph(Text::from_markdown(withdrawal_note))
     }
 }
 
-fn recompute_section() -> Section {
-    Section::new("Recompute")
-        .paragraph(Text::from_markdown(format!(
-            "Every figure here follows from the job's evidence (`aggregator job export`): manifest, signed record and published \
-             sums. With `model.safetensors` and `{}` in the folder of the evidence",
-            super::JSON
+fn verification_section(wording: Wording) -> Section {
+    Section::new(wording.pick("Verification", legacy::VERIFICATION))
+        .paragraph(Text::from_markdown(wording.pick(
+            format!(
+                "Every number on this card is derived from the job's evidence (`tributary job \
+                export`): the manifest, the signed job log and the published sums. Put \
+                `model.safetensors` and `{}` in the evidence folder and run:",
+                JSON
+            ),
+            legacy::verification_intro(),
         )))
-        .command("simulate verify --run EVIDENCE")
-        .paragraph(
-            "recomputes every state from the sums, which evaluation was best and whether the job was over, and compares the \
-             model and this card with it. Compare the job's hash with the one that the agencies approved.",
+        .command(
+            wording.pick("tributary model verify --run EVIDENCE", legacy::VERIFICATION_COMMAND),
         )
+        .paragraph(wording.pick(
+            "This command recomputes every model state, the best evaluation and the stopping \
+             decision from the sums, and checks the model and this card against them. Also \
+             compare the job's hash with the one that the agencies approved.",
+            legacy::VERIFICATION_EFFECT,
+        ))
 }
 
 fn format_optional(interval: Option<Interval>) -> String {
@@ -301,12 +406,12 @@ pub(super) fn format_with_margin(interval: &Interval) -> String {
 }
 
 fn ordinal(n: u32) -> String {
-    let end = match (n % 10, n % 100) {
+    let suffix = match (n % 10, n % 100) {
         (_, 11..=13) => "th",
         (1, _) => "st",
         (2, _) => "nd",
         (3, _) => "rd",
         _ => "th",
     };
-    format!("{n}{end}")
+    format!("{n}{suffix}")
 }

@@ -77,7 +77,7 @@ impl DatasetUse {
     pub(super) fn codes(&self) -> Vec<&str> {
         let (permissions, modifiers) = match (&self.card, &self.together) {
             (Some(card), _) => (from_ref(&card.terms.permission), &card.terms.modifiers),
-            (None, Some(all)) => (&all.terms.permissions[..], &all.terms.modifiers),
+            (None, Some(merged)) => (&merged.terms.permissions[..], &merged.terms.modifiers),
             (None, None) => return Vec::new(),
         };
         permissions.iter().chain(modifiers).map(String::as_str).collect()
@@ -86,13 +86,13 @@ impl DatasetUse {
     /// Returns the terms that the model inherits from this entry.
     pub(super) fn terms(&self) -> Vec<Terms> {
         let card = self.card.iter().map(|card| card.terms.clone());
-        card.chain(self.together.iter().flat_map(|all| split_terms(&all.terms))).collect()
+        card.chain(self.together.iter().flat_map(|merged| split_terms(&merged.terms))).collect()
     }
 
     /// Returns the dataset's markings.
     pub(crate) fn markings(&self) -> Vec<&str> {
         let card = self.card.iter().map(|card| card.marking.as_str());
-        let together = self.together.iter().flat_map(|all| &all.markings).map(String::as_str);
+        let together = self.together.iter().flat_map(|merged| &merged.markings).map(String::as_str);
         card.chain(together).filter(|marking| !marking.is_empty()).collect()
     }
 }

@@ -1,6 +1,7 @@
 //! The CycloneDX 1.6 bill of materials: the model with its card, and each dataset with its custodian.
 
 use serde_json::{Map, Value, json};
+use tributary_job::Wording;
 use tributary_job::catalogue::DatasetCard;
 use tributary_job::evaluation::Interval;
 use tributary_job::family::graph::Target;
@@ -8,22 +9,29 @@ use tributary_job::spec::printable;
 
 use super::lineage::{DatasetUse, Lineage};
 use crate::card::{Fairness, ModelCard};
+use crate::legacy;
 
 /// The model's `bom-ref`.
 const MODEL: &str = "model";
 
 /// Builds the bill of materials from the model file's SHA-256 digest and the release time.
-pub(super) fn document(lineage: &Lineage, card: &ModelCard, model: &str, at: &str) -> Value {
+pub(super) fn document(
+    lineage: &Lineage,
+    card: &ModelCard,
+    model: &str,
+    released_at: &str,
+) -> Value {
     let datasets: Vec<String> =
         lineage.datasets_in_model().map(|(job, used)| used.address(job)).collect();
-    let components = lineage.datasets_in_model().map(|(job, used)| dataset(job, used));
+    let components =
+        lineage.datasets_in_model().map(|(job, used)| dataset(job, used, card.wording()));
     json!({
         "$schema": "http://cyclonedx.org/schema/bom-1.6.schema.json",
         "bomFormat": "CycloneDX",
         "specVersion": "1.6",
         "version": 1,
         "metadata": {
-            "timestamp": at,
+            "timestamp": released_at,
             "tools": {"components": [{"type": "application", "name": "tributary"}]},
             "component": component(lineage, card, model, &datasets),
         },
@@ -33,7 +41,7 @@ pub(super) fn document(lineage: &Lineage, card: &ModelCard, model: &str, at: &st
 }
 
 fn component(lineage: &Lineage, card: &ModelCard, model: &str, datasets: &[String]) -> Value {
-    let earlier = lineage.jobs().skip(1).map(|job| {
+    let ancestors = lineage.jobs().skip(1).map(|job| {
         json!({
             "type": "machine-learning-model",
             "name": job.job,
@@ -41,9 +49,9 @@ fn component(lineage: &Lineage, card: &ModelCard, model: &str, datasets: &[Strin
             "description": job.description,
         })
     });
-    let earlier: Vec<Value> = earlier.collect();
+    let ancestors: Vec<Value> = ancestors.collect();
     let terms = lineage.terms.describe();
-    let mut out = json!({
+    let mut object = json!({
         "type": "machine-learning-model",
         "bom-ref": MODEL,
         "name": lineage.job,
@@ -52,23 +60,29 @@ fn component(lineage: &Lineage, card: &ModelCard, model: &str, datasets: &[Strin
         "hashes": [{"alg": "SHA-256", "content": model}],
         "modelCard": model_card(card, datasets),
     });
-    insert_if(&mut out, "licenses", license(&terms), !terms.is_empty());
-    insert_if(&mut out, "pedigree", json!({"ancestors": earlier}), !earlier.is_empty());
-    out
+    insert_if(&mut object, "licenses", license(&terms), !terms.is_empty());
+    insert_if(&mut object, "pedigree", json!({"ancestors": ancestors}), !ancestors.is_empty());
+    object
 }
 
 fn model_card(card: &ModelCard, datasets: &[String]) -> Value {
+    let wording = card.wording();
     let is_self_supervised = card.model.tokens || card.model.target == Some(Target::Inputs);
     let approach = if is_self_supervised { "self-supervised" } else { "supervised" };
     let refs: Vec<Value> = datasets.iter().map(|dataset| json!({"ref": dataset})).collect();
-    let measured = card.quality.as_ref();
+    let quality = card.quality.as_ref();
     let mut limits: Vec<&str> = card.limits.as_deref().into_iter().collect();
-    if measured.is_some_and(|quality| !quality.of_released) {
-        limits.push("The figures are of an earlier state: the released model was not measured.");
+    if quality.is_some_and(|quality| !quality.of_released) {
+        limits.push(wording.pick(
+            "The metrics are from an earlier round: the released model was not measured.",
+            legacy::METRICS_OF_EARLIER_ROUND,
+        ));
     }
+    let privacy_risk =
+        wording.pick("Disclosure of information about the training records", legacy::PRIVACY_RISK);
     let mut considerations = json!({
         "ethicalConsiderations": [{
-            "name": "What the model gives away about the records that it has seen",
+            "name": privacy_risk,
             "mitigationStrategy": privacy(card),
         }],
     });
@@ -79,7 +93,8 @@ fn model_card(card: &ModelCard, datasets: &[String]) -> Value {
         card.intended_use.is_some(),
     );
     insert_if(&mut considerations, "technicalLimitations", json!(limits), !limits.is_empty());
-    let assessments = card.fairness.as_ref().map(assessments).unwrap_or_default();
+    let assessments =
+        card.fairness.as_ref().map(|fairness| assessments(fairness, wording)).unwrap_or_default();
     insert_if(
         &mut considerations,
         "fairnessAssessments",
@@ -87,12 +102,12 @@ fn model_card(card: &ModelCard, datasets: &[String]) -> Value {
         !assessments.is_empty(),
     );
     // The format allows one interval, so use the simultaneous one, which is valid after model selection.
-    let figures = measured.iter().flat_map(|quality| &quality.figures);
+    let figures = quality.iter().flat_map(|quality| &quality.figures);
     let figures = figures.map(|figure| metric(&figure.name, &figure.among_all));
     let by_group = card.fairness.as_ref().map(group_metrics).unwrap_or_default();
     let metrics: Vec<Value> = figures.chain(by_group).collect();
-    let is_measured = measured.is_some() || !metrics.is_empty();
-    let mut out = json!({
+    let is_measured = quality.is_some() || !metrics.is_empty();
+    let mut object = json!({
         "modelParameters": {
             "approach": {"type": approach},
             "task": format!("predicts {}", card.model.label),
@@ -102,12 +117,12 @@ fn model_card(card: &ModelCard, datasets: &[String]) -> Value {
         "considerations": considerations,
     });
     insert_if(
-        &mut out,
+        &mut object,
         "quantitativeAnalysis",
         json!({"performanceMetrics": metrics}),
         is_measured,
     );
-    out
+    object
 }
 
 fn metric(name: &str, interval: &Interval) -> Value {
@@ -125,33 +140,34 @@ fn group_metrics(fairness: &Fairness) -> Vec<Value> {
     });
     let metrics = groups.flat_map(|(column, group)| {
         group.figures.iter().map(move |(name, interval)| {
-            let mut out = metric(name.name(), interval);
+            let mut object = metric(name.name(), interval);
             insert_if(
-                &mut out,
+                &mut object,
                 "slice",
                 json!(printable(&format!("{column}: {}", group.name))),
                 true,
             );
-            out
+            object
         })
     });
     metrics.collect()
 }
 
 /// Returns one fairness assessment per gate criterion, with its groups and verdict.
-fn assessments(fairness: &Fairness) -> Vec<Value> {
-    let mitigation = fairness.mitigation();
+fn assessments(fairness: &Fairness, wording: Wording) -> Vec<Value> {
+    let mitigation = fairness.mitigation(wording);
     let Some(checked) = &fairness.checked else {
         return vec![
-            json!({"harms": fairness.verdict_sentence(), "mitigationStrategy": mitigation}),
+            json!({"harms": fairness.verdict_sentence_in(wording), "mitigationStrategy": mitigation}),
         ];
     };
-    let assessments = checked.lines.iter().zip(fairness.lines()).map(|(line, in_words)| {
-        let mut out = json!({"harms": in_words.to_string(), "mitigationStrategy": mitigation});
+    let assessments = checked.lines.iter().zip(fairness.lines()).map(|(line, description)| {
+        let mut object =
+            json!({"harms": description.to_string(), "mitigationStrategy": mitigation});
         let groups = line.groups.as_ref().map(|(low, high)| format!("{low}, {high}"));
         let groups = printable(&format!("{}: {}", line.line.by, groups.unwrap_or_default()));
-        insert_if(&mut out, "groupAtRisk", json!(groups), line.groups.is_some());
-        out
+        insert_if(&mut object, "groupAtRisk", json!(groups), line.groups.is_some());
+        object
     });
     assessments.collect()
 }
@@ -175,42 +191,46 @@ fn privacy(card: &ModelCard) -> String {
 }
 
 /// Builds a dataset component, with the governance and markings from its dataset card.
-fn dataset(job: &Lineage, used: &DatasetUse) -> Value {
+fn dataset(job: &Lineage, used: &DatasetUse, wording: Wording) -> Value {
     let (address, name, card) = (used.address(job), used.name(), used.card.as_ref());
     let facts = used.facts(job).into_iter();
     let facts =
         facts.map(|(name, value)| json!({"name": format!("tributary:{name}"), "value": value}));
-    let mut content = json!({"type": "dataset", "name": name, "governance": governance(used)});
+    let mut content =
+        json!({"type": "dataset", "name": name, "governance": governance(used, wording)});
     let marking = used.markings().join("; ");
     insert_if(&mut content, "classification", json!(marking), !marking.is_empty());
-    let mut out = json!({
+    let mut object = json!({
         "type": "data",
         "bom-ref": address,
         "name": name,
         "data": [content],
         "properties": facts.collect::<Vec<_>>(),
     });
-    insert_if(&mut out, "version", json!(used.versions.join(", ")), !used.versions.is_empty());
+    insert_if(&mut object, "version", json!(used.versions.join(", ")), !used.versions.is_empty());
     if let Some(DatasetCard { description, terms, .. }) = card {
-        insert_if(&mut out, "description", json!(description), true);
-        insert_if(&mut out, "licenses", license(&terms.describe()), true);
+        insert_if(&mut object, "description", json!(description), true);
+        insert_if(&mut object, "licenses", license(&terms.describe()), true);
     }
-    let terms = used.together.as_ref().map(|all| all.terms.describe()).unwrap_or_default();
-    insert_if(&mut out, "licenses", license(&terms), !terms.is_empty());
-    out
+    let terms = used.together.as_ref().map(|merged| merged.terms.describe()).unwrap_or_default();
+    insert_if(&mut object, "licenses", license(&terms), !terms.is_empty());
+    object
 }
 
-fn governance(used: &DatasetUse) -> Value {
+fn governance(used: &DatasetUse, wording: Wording) -> Value {
     let custodian = match &used.together {
-        Some(all) => format!("{} agencies that the job lets nobody name", all.agencies),
+        Some(merged) => wording.pick(
+            format!("{} agencies, which the job does not permit naming", merged.agencies),
+            legacy::unnamed_custodians(merged),
+        ),
         None => used.agency.clone(),
     };
-    let mut out = json!({"custodians": [{"organization": {"name": custodian}}]});
+    let mut object = json!({"custodians": [{"organization": {"name": custodian}}]});
     if let Some(card) = &used.card {
         let contact = json!({"name": card.contact.name, "email": card.contact.email});
-        insert_if(&mut out, "stewards", json!([{"contact": contact}]), true);
+        insert_if(&mut object, "stewards", json!([{"contact": contact}]), true);
     }
-    out
+    object
 }
 
 /// Terms of use have no licence identifier, so they are given as a name.

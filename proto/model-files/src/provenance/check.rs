@@ -107,8 +107,8 @@ impl ReleaseChecker<'_> {
         }
     }
 
-    fn require(&mut self, holds: bool, file: &str, problem: impl Into<String>) {
-        if !holds {
+    fn require(&mut self, condition: bool, file: &str, problem: impl Into<String>) {
+        if !condition {
             self.report(file, problem);
         }
     }
@@ -162,18 +162,18 @@ impl ReleaseChecker<'_> {
                 "has a format that this software does not support",
             );
             self.require(!job.is_question, LINEAGE, "belongs to a query, which has no model");
-            let names = job.datasets.iter().any(|used| used.together.is_none());
+            let names_agencies = job.datasets.iter().any(|used| used.together.is_none());
             let problem = "names agencies, although their job does not permit that";
-            self.require(!(job.hides_agencies && names), LINEAGE, problem);
+            self.require(!(job.hides_agencies && names_agencies), LINEAGE, problem);
             let problem = "its terms are not those of its datasets";
             self.require(job.terms == job.inherited_terms(predecessors), LINEAGE, problem);
             for used in &job.datasets {
                 let hash = used.card.as_ref().map(|card| {
                     card.to_canonical().map(|text| card_digest(text.as_bytes()).to_string()).ok()
                 });
-                let same = hash.is_none_or(|hash| hash.is_some() && hash == used.card_hash);
+                let matches = hash.is_none_or(|hash| hash.is_some() && hash == used.card_hash);
                 self.require(
-                    same,
+                    matches,
                     LINEAGE,
                     format!("the card of {} does not match its hash", used.name()),
                 );
@@ -187,31 +187,31 @@ impl ReleaseChecker<'_> {
             Ok(metadata) => metadata,
             Err(error) => return self.report(MODEL, format!("not safetensors: {error}")),
         };
-        let from = lineage.earlier.first().map(|from| &from.job_hash);
-        let same = metadata.get(KEY_JOB) == Some(&lineage.job_hash);
-        self.require(same, MODEL, format!("the model of another job than {LINEAGE}"));
-        let same = metadata.get(KEY_FROM_JOB) == from;
-        self.require(same, MODEL, format!("continues a different job than {LINEAGE} states"));
+        let predecessor = lineage.earlier.first().map(|predecessor| &predecessor.job_hash);
+        let matches = metadata.get(KEY_JOB) == Some(&lineage.job_hash);
+        self.require(matches, MODEL, format!("belongs to a different job than {LINEAGE}"));
+        let matches = metadata.get(KEY_FROM_JOB) == predecessor;
+        self.require(matches, MODEL, format!("continues a different job than {LINEAGE} states"));
     }
 
     fn check_card(&mut self, lineage: &Lineage, card: &ModelCard, same_documents_version: bool) {
-        let from = lineage.earlier.first().map(|from| &from.job_hash);
-        let same = card.job_hash == lineage.job_hash && card.training.from_job.as_ref() == from;
-        self.require(same, card::JSON, format!("the card of another job than {LINEAGE}"));
-        let same = card.clone().with_lineage(lineage).origin == card.origin;
-        self.require(same, card::JSON, format!("has other terms than {LINEAGE}"));
+        let predecessor = lineage.earlier.first().map(|predecessor| &predecessor.job_hash);
+        let matches =
+            card.job_hash == lineage.job_hash && card.training.from_job.as_ref() == predecessor;
+        self.require(matches, card::JSON, format!("belongs to a different job than {LINEAGE}"));
+        let matches = card.clone().with_lineage(lineage).origin == card.origin;
+        self.require(matches, card::JSON, format!("has different terms of use than {LINEAGE}"));
         let may_release = card.fairness.as_ref().is_none_or(Fairness::may_release);
         let problem = "the model did not pass its job's gate, and the card records no waiver";
         self.require(may_release, card::JSON, problem);
-        let same = card.silos.named.is_empty() == lineage.hides_agencies;
-        let problem =
-            format!("{LINEAGE} names agencies and this one does not, or the other way round");
-        self.require(same, card::JSON, problem);
+        let matches = card.silos.named.is_empty() == lineage.hides_agencies;
+        let problem = format!("disagrees with {LINEAGE} on whether agencies are named");
+        self.require(matches, card::JSON, problem);
         match self.files.get(card::MARKDOWN) {
             None => self.report(card::MARKDOWN, "missing"),
             Some(page) if same_documents_version => {
-                let same = *page == card.to_string().into_bytes();
-                self.require(same, card::MARKDOWN, format!("not the text of {}", card::JSON));
+                let matches = *page == card.to_string().into_bytes();
+                self.require(matches, card::MARKDOWN, format!("does not match {}", card::JSON));
             }
             Some(_) => {}
         }
@@ -227,12 +227,12 @@ impl ReleaseChecker<'_> {
             .unwrap_or_default();
         let documents = FILES.into_iter().chain([MODEL, card::JSON, card::MARKDOWN]);
         let documents: Vec<&str> =
-            documents.chain(self.findings.iter().map(|one| &*one.file)).collect();
+            documents.chain(self.findings.iter().map(|finding| &*finding.file)).collect();
         let others = files.iter().filter(|(name, _)| !documents.contains(&name.as_str()));
         for (name, content) in others.collect::<Vec<_>>() {
             match regenerated.iter().find(|(file, _)| file == name) {
-                Some((_, same)) => {
-                    self.require(content == same, name, format!("not what {MODEL} gives"));
+                Some((_, expected)) => {
+                    self.require(content == expected, name, format!("does not match {MODEL}"));
                 }
                 None => self.report(name, "not part of a release: its content cannot be verified"),
             }
@@ -241,7 +241,7 @@ impl ReleaseChecker<'_> {
 
     fn compare(&mut self, file: &str, stated: &Value, expected: &Value) {
         if let Some(pointer) = first_difference(stated, expected, "") {
-            self.report(file, format!("{pointer} is not what {LINEAGE} and {} give", card::JSON));
+            self.report(file, format!("{pointer} does not match {LINEAGE} and {}", card::JSON));
         }
     }
 
@@ -251,7 +251,7 @@ impl ReleaseChecker<'_> {
         let datasets = lineage.datasets_in_model().map(|(job, used)| used.id(job));
         let mut names = datasets.chain([lineage.job_hash.clone(), model.to_owned()]);
         if let Some(name) = names.find(|name| !text.contains(name)) {
-            self.report(file, format!("says nothing of {name}"));
+            self.report(file, format!("does not mention {name}"));
         }
     }
 }

@@ -37,7 +37,7 @@ struct Signature {
     sig: String,
 }
 
-/// The statement about a model's file with this SHA-256, released at this time.
+/// Builds the in-toto statement from the model file's SHA-256 digest and the release time.
 pub(super) fn statement(lineage: &Lineage, model_sha256: &str, released_at: &str) -> Value {
     let dataset = |(job, used): (&Lineage, &super::DatasetUse)| {
         let facts = used.facts(job).into_iter();
@@ -101,14 +101,15 @@ impl Envelope {
     /// Returns the statement and whether the given key signed it.
     pub(super) fn open(&self, pem: &str, verify: Verify<'_>) -> Result<(Value, bool), String> {
         if self.payload_type != PAYLOAD_TYPE {
-            return Err(format!("holds no {PAYLOAD_TYPE}"));
+            return Err(format!("the payload type is not {PAYLOAD_TYPE}"));
         }
-        let payload = STANDARD.decode(&self.payload).map_err(|e| format!("its payload: {e}"))?;
+        let payload =
+            STANDARD.decode(&self.payload).map_err(|e| format!("invalid payload: {e}"))?;
         let statement =
-            serde_json::from_slice(&payload).map_err(|e| format!("its payload: {e}"))?;
+            serde_json::from_slice(&payload).map_err(|e| format!("invalid payload: {e}"))?;
         let message = pre_authentication_encoding(&payload);
-        let is_signed = self.signatures.iter().any(|one| {
-            STANDARD.decode(&one.sig).is_ok_and(|sig| verify(pem, &message, &sig).is_ok())
+        let is_signed = self.signatures.iter().any(|signature| {
+            STANDARD.decode(&signature.sig).is_ok_and(|sig| verify(pem, &message, &sig).is_ok())
         });
         Ok((statement, is_signed))
     }

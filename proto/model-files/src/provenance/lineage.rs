@@ -86,29 +86,36 @@ pub struct DatasetUse {
 
 impl Lineage {
     /// Builds a job's lineage from its certified rounds with their survivors, the source statements (oldest first) and
-    /// the withdrawal dates by agency. `seen` is the result of [`Self::rounds_seen`], and `from` is the predecessor
-    /// job's lineage.
+    /// the withdrawal dates by agency. `model_rounds` is the result of [`Self::rounds_seen`], and `predecessor` is the
+    /// lineage of the job that this one continues.
     ///
     /// # Errors
-    /// If a source statement was not signed for this job by one of its agencies, or `from` is not the predecessor in
+    /// If a source statement was not signed for this job by one of its agencies, or `predecessor` does not match
     /// the manifest.
     pub fn from_rounds(
         job: &Job,
-        seen: u32,
+        model_rounds: u32,
         rounds: &[(u32, Vec<String>)],
         sources: &[SignedSource],
         withdrawn: &BTreeMap<String, String>,
-        from: Option<Self>,
+        predecessor: Option<Self>,
     ) -> Result<Self, ProvenanceError> {
         let mut rounds_by_agency: BTreeMap<&str, Vec<u32>> = BTreeMap::new();
-        for (round, survivors) in rounds.iter().filter(|(round, _)| *round < seen) {
+        for (round, survivors) in rounds.iter().filter(|(round, _)| *round < model_rounds) {
             for agency in survivors {
                 rounds_by_agency.entry(agency.as_str()).or_default().push(*round);
             }
         }
         let rounds_by_agency =
             rounds_by_agency.iter().map(|(agency, rounds)| (*agency, &rounds[..])).collect();
-        Self::from_agency_rounds(job, seen, &rounds_by_agency, sources, withdrawn, from)
+        Self::from_agency_rounds(
+            job,
+            model_rounds,
+            &rounds_by_agency,
+            sources,
+            withdrawn,
+            predecessor,
+        )
     }
 
     /// Builds a lineage from each agency's ordered list of the model's rounds in which it was a survivor.
@@ -117,21 +124,21 @@ impl Lineage {
     /// As [`Self::from_rounds`].
     pub fn from_agency_rounds(
         job: &Job,
-        seen: u32,
+        model_rounds: u32,
         rounds_by_agency: &BTreeMap<&str, &[u32]>,
         sources: &[SignedSource],
         withdrawn: &BTreeMap<String, String>,
-        from: Option<Self>,
+        predecessor: Option<Self>,
     ) -> Result<Self, ProvenanceError> {
         let (spec, manifest) = (job.spec(), job.manifest());
         let start = manifest.start.as_ref().map(|start| start.job.clone());
-        if start != from.as_ref().map(|from| from.job_hash.clone()) {
+        if start != predecessor.as_ref().map(|predecessor| predecessor.job_hash.clone()) {
             return Err(ProvenanceError::Predecessor(start));
         }
         let mut stated: BTreeMap<String, Vec<VerifiedSource>> = BTreeMap::new();
         for source in sources {
-            let one = VerifiedSource::verify(source, job)?;
-            stated.entry(one.statement.agency.clone()).or_default().push(one);
+            let verified = VerifiedSource::verify(source, job)?;
+            stated.entry(verified.statement.agency.clone()).or_default().push(verified);
         }
         let dataset = |member: &RosterEntry| {
             let rounds = rounds_by_agency.get(member.agency.as_str()).copied();
@@ -147,10 +154,10 @@ impl Lineage {
             description: spec.description.clone(),
             is_question: spec.query.is_some(),
             hides_agencies: !spec.card.as_ref().is_some_and(|card| card.name_agencies),
-            rounds: seen,
+            rounds: model_rounds,
             datasets: manifest.roster.iter().map(dataset).collect(),
             terms: InheritedTerms::default(),
-            earlier: from.map(Self::into_jobs).unwrap_or_default(),
+            earlier: predecessor.map(Self::into_jobs).unwrap_or_default(),
         };
         lineage.terms = lineage.inherited_terms(&lineage.earlier);
         Ok(lineage)
@@ -185,16 +192,17 @@ impl Lineage {
     /// Iterates over the datasets that contributed to the model, each with its job.
     pub fn datasets_in_model(&self) -> impl Iterator<Item = (&Self, &DatasetUse)> {
         self.jobs().flat_map(|job| {
-            let seen = job.datasets.iter().filter(|used| used.rounds > 0);
-            seen.map(move |used| (job, used))
+            let contributing = job.datasets.iter().filter(|used| used.rounds > 0);
+            contributing.map(move |used| (job, used))
         })
     }
 
-    /// Combines the terms of this job's datasets with those of the newest job in `before`.
-    pub(super) fn inherited_terms(&self, before: &[Self]) -> InheritedTerms {
-        let seen = self.datasets.iter().filter(|used| used.rounds > 0);
-        let terms = seen.flat_map(DatasetUse::terms);
-        let terms = terms.chain(before.first().into_iter().flat_map(|job| split_terms(&job.terms)));
+    /// Combines the terms of this job's datasets with those of the newest job in `predecessors`.
+    pub(super) fn inherited_terms(&self, predecessors: &[Self]) -> InheritedTerms {
+        let contributing = self.datasets.iter().filter(|used| used.rounds > 0);
+        let terms = contributing.flat_map(DatasetUse::terms);
+        let terms =
+            terms.chain(predecessors.first().into_iter().flat_map(|job| split_terms(&job.terms)));
         InheritedTerms::combine(&terms.collect::<Vec<Terms>>())
     }
 }
@@ -203,18 +211,20 @@ impl DatasetUse {
     fn new(member: &RosterEntry, dataset: &str, rounds: &[u32], stated: &[VerifiedSource]) -> Self {
         // The latest statement before a round applies to it. A node that was upgraded during the job has no statement
         // for the early rounds, so its first one is used.
-        let before = |round: &u32| stated.iter().rposition(|one| one.from_round <= *round);
-        let applicable: BTreeSet<usize> = rounds.iter().map(|r| before(r).unwrap_or(0)).collect();
+        let latest_before =
+            |round: &u32| stated.iter().rposition(|verified| verified.from_round <= *round);
+        let applicable: BTreeSet<usize> =
+            rounds.iter().map(|round| latest_before(round).unwrap_or(0)).collect();
         let applicable: Vec<&VerifiedSource> =
-            applicable.into_iter().filter_map(|at| stated.get(at)).collect();
+            applicable.into_iter().filter_map(|index| stated.get(index)).collect();
         let mut versions: Vec<String> = Vec::new();
-        for one in &applicable {
-            if !versions.contains(&one.statement.dataset_version) {
-                versions.push(one.statement.dataset_version.clone());
+        for verified in &applicable {
+            if !versions.contains(&verified.statement.dataset_version) {
+                versions.push(verified.statement.dataset_version.clone());
             }
         }
         let last = applicable.last().copied().or(stated.last());
-        let statement = last.map(|one| &one.statement);
+        let statement = last.map(|verified| &verified.statement);
         Self {
             agency: member.agency.clone(),
             dataset: dataset.to_owned(),
@@ -224,7 +234,7 @@ impl DatasetUse {
             approval: statement.map(|stated| stated.approval),
             study: statement.and_then(|stated| stated.study.clone()),
             until: statement.and_then(|stated| stated.until.clone()),
-            card: last.and_then(|one| one.card.clone()),
+            card: last.and_then(|verified| verified.card.clone()),
             card_hash: statement.and_then(|stated| stated.card.clone()),
             withdrawn: None,
             together: None,
@@ -251,7 +261,7 @@ impl DatasetUse {
     pub(super) fn facts(&self, job: &Lineage) -> Vec<(&'static str, String)> {
         let facts = [
             ("job", Some(job.job_hash.clone())),
-            ("agencies", self.together.as_ref().map(|all| all.agencies.to_string())),
+            ("agencies", self.together.as_ref().map(|merged| merged.agencies.to_string())),
             ("rounds", Some(format!("{} of {}", self.rounds, job.rounds))),
             ("declared_records", Some(self.declared_records.to_string())),
             ("version", Some(self.versions.join(", "))),

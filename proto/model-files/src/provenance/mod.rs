@@ -48,8 +48,8 @@ pub const SIGNED_KEY: &str = "release-key.json";
 pub const SIGNATURE: &str = "model.sig";
 
 /// Version of the generated documents, including the Markdown card and the companion files for other libraries.
-/// Increase it with every change of wording or format. Documents of other versions are checked for their subject only,
-/// not word for word.
+/// Increase it whenever the same card, lineage and model would give different documents. Documents of other versions
+/// are checked for their subject only, not word for word.
 const DOCUMENTS_VERSION: &str = "2";
 
 /// The files that distinguish a signed release from a plain export, which also has the model and its card.
@@ -104,7 +104,7 @@ pub enum ProvenanceError {
     /// The card cannot be written.
     #[error(transparent)]
     Export(#[from] ExportError),
-    /// Something cannot be written as JSON.
+    /// A document cannot be written as JSON.
     #[error("a release cannot be written: {0}")]
     Json(String),
     /// Signing failed.

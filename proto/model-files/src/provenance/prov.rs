@@ -11,7 +11,7 @@ const AGGREGATOR: &str = "tributary:aggregator";
 #[derive(Default)]
 struct Document(Map<String, Value>);
 
-/// The history of a model whose file has this SHA-256, released at this time.
+/// Builds the PROV document from the model file's SHA-256 digest and the release time.
 pub(super) fn document(lineage: &Lineage, model_sha256: &str, released_at: &str) -> Value {
     let mut document = Document::default();
     document.put("prefix", "tributary", json!("tributary:"));
@@ -59,16 +59,16 @@ fn entity(job: &Lineage) -> String {
 
 impl Document {
     fn put(&mut self, kind: &str, id: &str, value: Value) {
-        let all = self.0.entry(kind).or_insert_with(|| Value::Object(Map::new()));
-        if let Some(all) = all.as_object_mut() {
-            all.insert(id.to_owned(), value);
+        let records = self.0.entry(kind).or_insert_with(|| Value::Object(Map::new()));
+        if let Some(records) = records.as_object_mut() {
+            records.insert(id.to_owned(), value);
         }
     }
 
     /// Adds a relation under a generated identifier, which PROV-JSON requires.
     fn relate(&mut self, kind: &str, endpoints: Value) {
-        let others = self.0.get(kind).and_then(Value::as_object).map_or(0, Map::len);
-        self.put(kind, &format!("_:{kind}{}", others + 1), endpoints);
+        let count = self.0.get(kind).and_then(Value::as_object).map_or(0, Map::len);
+        self.put(kind, &format!("_:{kind}{}", count + 1), endpoints);
     }
 
     fn agent(&mut self, id: &str, kind: &str, name: &str) {

@@ -58,17 +58,18 @@ pub(super) fn sign(
     }))
 }
 
-/// The hashes that a signed statement gives, by file.
+/// Returns the hashes in a signed statement, by file name.
 pub(super) fn hashes(statement: &Value) -> Result<BTreeMap<String, String>, String> {
     if statement["predicateType"] != PREDICATE {
-        return Err("signs no model".to_owned());
+        return Err("is not a model signature".to_owned());
     }
     let resources = statement["predicate"]["resources"].as_array().into_iter().flatten();
-    let one = |resource: &Value| {
+    let parse_resource = |resource: &Value| {
         let text = |field: &str| resource[field].as_str().map(str::to_owned);
         let hash = text("digest").filter(|_| resource["algorithm"] == "sha256");
         Some((text("name")?, hash?))
     };
-    let hashes = resources.map(|resource| one(resource).ok_or("names a file without its SHA-256"));
+    let hashes = resources
+        .map(|resource| parse_resource(resource).ok_or("names a file without its SHA-256"));
     Ok(hashes.collect::<Result<_, _>>()?)
 }

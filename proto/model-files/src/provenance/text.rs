@@ -21,12 +21,9 @@ impl Lineage {
     /// Returns one section of datasets for this job and for each predecessor.
     #[must_use]
     pub fn sections(&self) -> Vec<Section> {
-        let section = |(at, (job, predecessors)): (usize, (&Self, &[Self]))| {
-            let title = if at == 0 {
-                "Where it comes from"
-            } else {
-                "It went on from the model of this job"
-            };
+        let section = |(index, (job, predecessors)): (usize, (&Self, &[Self]))| {
+            let title =
+                if index == 0 { "Data lineage" } else { "Data lineage of the preceding job" };
             let rounds = if job.rounds == 1 { "round" } else { "rounds" };
             let terms = job.describe_terms(predecessors).into_iter().map(|line| ("terms", line));
             let facts = [
@@ -43,12 +40,15 @@ impl Lineage {
     fn withdrawal_warning(&self) -> Option<String> {
         let has_withdrawal =
             self.datasets.iter().any(|used| used.rounds > 0 && used.withdrawn.is_some());
-        let (result_noun, verb) =
-            if self.is_question { ("answer", "ask") } else { ("model", "train") };
+        let (result_noun, remedy) = if self.is_question {
+            ("answer", "run the query again")
+        } else {
+            ("model", "retrain it")
+        };
         has_withdrawal.then(|| {
             format!(
-                "Withdrawn data are used no more, but this {result_noun} has seen them: {verb} again to have one without \
-                 them."
+                "Withdrawn data are no longer used, but they contributed to this \
+                {result_noun}. To exclude them, {remedy}."
             )
         })
     }
@@ -60,8 +60,8 @@ impl Lineage {
         let uses = uses.filter(|used| used.rounds > 0);
         let (without_card, with_terms): (Vec<&DatasetUse>, Vec<&DatasetUse>) =
             uses.partition(|used| used.card.is_none() && used.together.is_none());
-        let from = |has: &dyn Fn(&DatasetUse) -> bool| {
-            let agencies = with_terms.iter().filter(|used| has(used));
+        let agency_note = |applies_to: &dyn Fn(&DatasetUse) -> bool| {
+            let agencies = with_terms.iter().filter(|used| applies_to(used));
             let agencies: Vec<&str> = agencies.map(|used| used.agency.as_str()).collect();
             if agencies.len() == with_terms.len() {
                 String::new()
@@ -73,12 +73,12 @@ impl Lineage {
         for UseTerm { code, words, .. } in self.terms.uses() {
             let detail = code.split_once(':').map_or("", |(_, detail)| detail);
             let words = if is_plain(detail) { printable(&words) } else { quoted(&words) };
-            parts.push(words + &from(&|used| used.codes().contains(&code.as_str())));
+            parts.push(words + &agency_note(&|used| used.codes().contains(&code.as_str())));
         }
         let markings: BTreeSet<&str> = with_terms.iter().flat_map(|used| used.markings()).collect();
         for marking in markings {
             let text = if is_plain(marking) { printable(marking) } else { quoted(marking) };
-            parts.push(text + &from(&|used| used.markings().contains(&marking)));
+            parts.push(text + &agency_note(&|used| used.markings().contains(&marking)));
         }
         let mut lines = Vec::new();
         if !parts.is_empty() {
@@ -87,18 +87,18 @@ impl Lineage {
         let without_card: Vec<&str> =
             without_card.iter().map(|used| used.agency.as_str()).collect();
         if !without_card.is_empty() {
-            lines.push(format!("not known of {}: no card", join_names(&without_card)));
+            lines.push(format!("unknown for {}: no dataset card", join_names(&without_card)));
         }
         let mut together = with_terms.iter().filter_map(|used| used.together.as_ref());
-        if together.any(|all| all.without_card > 0) {
-            lines.push("not known of all: some datasets have no card".to_owned());
+        if together.any(|merged| merged.without_card > 0) {
+            lines.push("incomplete: some datasets have no card".to_owned());
         }
         lines
     }
 
     fn table(&self) -> Table {
-        let seen = if self.is_question { "in the answer" } else { "in the model" };
-        let headings = ["dataset", "card", "version", seen, "approval"];
+        let usage = if self.is_question { "in the answer" } else { "in the model" };
+        let headings = ["dataset", "card", "version", usage, "approval"];
         let rows = self.datasets.iter().map(|used| used.row(self.rounds));
         Table::new_text(format!("Datasets of the job {}", self.job), headings).rows(rows)
     }
@@ -116,43 +116,45 @@ impl DatasetUse {
         let version = match &self.versions[..] {
             [] => "-".to_owned(),
             [only] => short_hash(only),
-            [.., last] => format!("{}, {} before", short_hash(last), self.versions.len() - 1),
+            [.., last] => format!("{}, {} earlier", short_hash(last), self.versions.len() - 1),
         };
-        let seen = match self.rounds {
+        let usage = match self.rounds {
             0 => "no".to_owned(),
-            seen => format!("{seen} of {rounds} rounds"),
+            count => format!("{count} of {rounds} rounds"),
         };
         let name = match &self.together {
-            Some(all) => format!("{} agencies", all.agencies),
+            Some(merged) => format!("{} agencies", merged.agencies),
             None => self.name(),
         };
         [
             name,
             self.card_hash.as_deref().map_or_else(|| "-".to_owned(), short_hash),
             version,
-            seen,
+            usage,
             self.describe_approval(),
         ]
     }
 
     fn describe_approval(&self) -> String {
         let study = self.study.as_deref().unwrap_or_default();
-        let mut words = match self.approval {
+        let mut text = match self.approval {
             Some(ApprovalKind::Policy) => "the agency's policy".to_owned(),
             Some(ApprovalKind::Steward) => "a steward".to_owned(),
             Some(ApprovalKind::Study) => format!("study {}", short_hash(study)),
-            None if self.together.is_some() => "not told: the job names no agency".to_owned(),
+            None if self.together.is_some() => {
+                "withheld: the job does not permit naming agencies".to_owned()
+            }
             // The node ran an older version, or its source statement was omitted.
-            None => "not said".to_owned(),
+            None => "not reported".to_owned(),
         };
         if let Some(day) = self.until.as_deref().map(|until| until.get(..10).unwrap_or(until)) {
-            words += &format!(", until {day}");
+            text += &format!(", until {day}");
         }
         if let Some(day) = &self.withdrawn {
-            let some = if self.together.is_some() { "some of it " } else { "" };
-            words += &format!("; {some}withdrawn on {day}");
+            let extent = if self.together.is_some() { "partly " } else { "" };
+            text += &format!("; {extent}withdrawn on {day}");
         }
-        words
+        text
     }
 }
 

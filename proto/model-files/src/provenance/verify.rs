@@ -10,8 +10,8 @@ use rustls_pki_types::pem::PemObject as _;
 /// If the key is malformed or the signature is invalid.
 pub fn verify_release(public_pem: &str, message: &[u8], signature: &[u8]) -> Result<(), String> {
     let key = SubjectPublicKeyInfoDer::from_pem_slice(public_pem.as_bytes());
-    let key = key.map_err(|_| "the release key is no public key in PEM")?;
+    let key = key.map_err(|_| "the release key is not a public key in PEM format")?;
     let key = UnparsedPublicKey::new(&ECDSA_P384_SHA384_ASN1, &*key);
-    let holds = key.verify(message, signature);
-    holds.map_err(|_| "the signature is not one of this key".to_owned())
+    let result = key.verify(message, signature);
+    result.map_err(|_| "the signature does not match this key".to_owned())
 }

@@ -127,7 +127,7 @@ async fn only_a_blocked_model_can_be_waived() {
     assert!(refused.contains("ended before its groups were compared"), "{refused}");
     waive(&store, "short", "A pilot", None, &actor("local/root (uid 0)")).await.unwrap();
     let card = export::trained_model(&store, &short).await.unwrap().card;
-    assert!(card.to_string().contains("local/root (uid 0) let it out on"), "{card}");
+    assert!(card.to_string().contains("local/root (uid 0) granted a waiver on"), "{card}");
 }
 
 /// After many tries, a model may pass the gate by chance.
@@ -189,7 +189,7 @@ async fn status_of_a_finished_job_includes_fairness_results() {
     assert_eq!(remote.specification.as_deref(), Some(job_file_with_gate().as_str()));
     waive_as(&store, "unfair", "operator/bob").await.unwrap();
     let text = super::status(&store, "unfair", None).await.unwrap().section().to_string();
-    assert!(text.contains("groups        fail, let out by operator/bob (`"), "{text}");
+    assert!(text.contains("groups        fail, waived by operator/bob (`"), "{text}");
     let listed = queue::statuses(&View::whole(&store)).await.unwrap();
     assert!(listed.iter().all(|status| status.fairness.is_none()));
 }

@@ -11,6 +11,7 @@ use super::figures::{GroupFigures, figures};
 use super::pair::{Pair, Verdict};
 use super::rates::{Rate, RateParameters, TooFewRecords};
 use super::spec::{FairnessSpec, GateSpec};
+use crate::Wording;
 use crate::evaluation::{Interval, z_score, z_score_with};
 use crate::spec::GroupSpec;
 
@@ -84,7 +85,7 @@ pub(super) struct Criterion<'a> {
 impl Gate {
     /// Evaluates the gate on a fairness sum.
     #[must_use]
-    pub fn evaluate(&self, sum: &[i64]) -> GateResult {
+    pub fn evaluate(&self, sum: &[i64], wording: Wording) -> GateResult {
         let records = self.in_records(sum);
         let lines = self.evaluate_criteria(&records);
         let to_result = |criterion: &Criterion<'_>| {
@@ -95,7 +96,12 @@ impl Gate {
                 verdict: criterion.verdict(),
                 value: criterion.worst.map(|pair| pair.interval),
                 groups: criterion.worst.map(|pair| (name(pair.low), name(pair.high))),
-                why: explanation::explain_verdict(criterion, &name, self.spec.noise_multiplier),
+                why: explanation::explain_verdict(
+                    criterion,
+                    &name,
+                    self.spec.noise_multiplier,
+                    wording,
+                ),
             }
         };
         let verdict = lines.iter().map(Criterion::verdict).max();

@@ -39,7 +39,7 @@ fn worst_criterion_sets_the_verdict_and_each_is_explained() {
     let gate = gate(lines, 10.0);
     let women = counts([[3500.0, 1500.0], [1500.0, 1500.0]], 3000.0);
     let men = counts([[4100.0, 900.0], [900.0, 2100.0]], 3000.0);
-    let result = gate.evaluate(&sum(&gate, &[women, men, men]));
+    let result = gate.evaluate(&sum(&gate, &[women, men, men]), Wording::Standard);
     let verdicts: Vec<Verdict> = result.lines.iter().map(|line| line.verdict).collect();
     assert_eq!(
         (result.verdict, &verdicts[..]),
@@ -48,7 +48,10 @@ fn worst_criterion_sets_the_verdict_and_each_is_explained() {
     let failed = &result.lines[1];
     assert_eq!(failed.groups.as_ref().map(|(low, _)| low.as_str()), Some("female"));
     assert!((failed.value.unwrap().value - 5.0 / 7.0).abs() < 0.01);
-    assert!(failed.why.contains("too far apart"), "{}", failed.why);
+    assert!(failed.why.contains("exceeds the limit"), "{}", failed.why);
+    let legacy = gate.evaluate(&sum(&gate, &[women, men, men]), Wording::Legacy);
+    let ending = " are too far apart, whatever noise and the choice of records have done";
+    assert!(legacy.lines[1].why.ends_with(ending), "{legacy:?}");
     let groups = &result.figures[0].groups;
     let names: Vec<&str> = groups.iter().map(|group| group.name.as_str()).collect();
     assert_eq!(names, ["female", "male", "x", crate::fairness::OTHER]);
@@ -58,8 +61,11 @@ fn worst_criterion_sets_the_verdict_and_each_is_explained() {
     assert_eq!(serde_json::from_str::<GateResult>(&json).unwrap(), result);
     // A small group does not hide a failure, but prevents the model from passing.
     let few = counts([[20.0, 5.0], [5.0, 10.0]], 15.0);
-    assert_eq!(gate.evaluate(&sum(&gate, &[women, men, few])).verdict, Verdict::Fail);
-    let result = gate.evaluate(&sum(&gate, &[men, men, few]));
+    assert_eq!(
+        gate.evaluate(&sum(&gate, &[women, men, few]), Wording::Standard).verdict,
+        Verdict::Fail
+    );
+    let result = gate.evaluate(&sum(&gate, &[men, men, few]), Wording::Standard);
     assert_eq!(result.verdict, Verdict::Inconclusive);
     assert!(result.lines[0].why.contains("too few records of x (about 40, 100 are needed)"));
     let positive = "too few positive records of x (about 15, 71 are needed)";
@@ -70,7 +76,7 @@ fn worst_criterion_sets_the_verdict_and_each_is_explained() {
     assert_eq!(needed, [100.0, 71.0]);
     // Just below the bound.
     let near = counts([[4100.0, 900.0], [1250.0, 1750.0]], 3000.0);
-    let result = gate.evaluate(&sum(&gate, &[near, men, men]));
+    let result = gate.evaluate(&sum(&gate, &[near, men, men]), Wording::Standard);
     assert_eq!(result.lines[1].verdict, Verdict::Inconclusive);
     assert!(result.lines[1].why.contains("times as many held-out records"), "{result:?}");
 }
@@ -140,7 +146,7 @@ fn intervals_reach_their_nominal_coverage() {
             let normal = (-2.0 * uniform().ln()).sqrt() * (std::f64::consts::TAU * uniform()).cos();
             *value += (gate.sigma * gate.scale * normal).round() as i64;
         }
-        let result = gate.evaluate(&noisy);
+        let result = gate.evaluate(&noisy, Wording::Standard);
         let holds = |(line, truth): (&GateLine, f64)| {
             let Interval { low, high, .. } = line.value.unwrap();
             low <= truth && truth <= high

@@ -2,11 +2,13 @@
 
 use std::fmt;
 
+use tributary_job::Wording;
 use tributary_job::evaluation::Interval;
 use tributary_job::fairness::{GateLine, GateResult, Metric, Verdict};
 use tributary_job::spec::printable;
 
 use super::Fairness;
+use crate::legacy;
 
 /// One gate criterion as text. Group names are untrusted, so line breaks and terminal control characters are
 /// neutralised.
@@ -24,27 +26,42 @@ impl Fairness {
     /// Returns the verdict as a sentence without a full stop.
     #[must_use]
     pub fn verdict_sentence(&self) -> &'static str {
+        self.verdict_sentence_in(Wording::Standard)
+    }
+
+    pub(crate) fn verdict_sentence_in(&self, wording: Wording) -> &'static str {
         match self.verdict() {
-            Some(Verdict::Pass) => "The model treats groups as alike as its job asks",
-            Some(Verdict::Fail) => "The model does not treat groups as alike as its job asks",
-            Some(Verdict::Inconclusive) => {
-                "Nobody can tell whether the model treats groups as alike as its job asks"
+            Some(Verdict::Pass) => {
+                wording.pick("The model passed the fairness gate", legacy::GATE_PASSED)
             }
-            None => "Its groups were never compared: the job ended before that",
+            Some(Verdict::Fail) => {
+                wording.pick("The model failed the fairness gate", legacy::GATE_FAILED)
+            }
+            Some(Verdict::Inconclusive) => {
+                wording.pick("The fairness gate was inconclusive", legacy::GATE_INCONCLUSIVE)
+            }
+            None => wording.pick(
+                "The groups were never compared, because the job ended before its fairness round",
+                legacy::GATE_NOT_EVALUATED,
+            ),
         }
     }
 
     /// Returns a multiple-testing warning; `None` if there were no earlier jobs.
     #[must_use]
-    pub fn earlier_jobs_warning(&self) -> Option<String> {
+    pub fn earlier_jobs_warning(&self, wording: Wording) -> Option<String> {
         let jobs = match self.earlier {
             0 => return None,
             1 => "One job".to_owned(),
-            many => format!("{many} jobs"),
+            count => format!("{count} jobs"),
         };
-        Some(format!(
-            "{jobs} before this one compared groups, too, for the same label of the same dataset, or ended before that. \
-             Whoever tries often enough has a model that passes by chance."
+        Some(wording.pick(
+            format!(
+                "{jobs} before this one also had a fairness gate for the same dataset and \
+                label, whether or not it was evaluated. With enough attempts, a model can pass by \
+                chance."
+            ),
+            legacy::earlier_jobs_warning(&jobs),
         ))
     }
 
@@ -67,7 +84,7 @@ impl Line {
                 ("difference", format!("at most {}", max_difference.unwrap_or_default()))
             }
         };
-        let found = match (&line.groups, &line.value) {
+        let comparison = match (&line.groups, &line.value) {
             (Some((low, high)), Some(Interval { value, low: from, high: to })) => {
                 let describe = |group: &str| match group_value(checked, by, group, metric) {
                     Some(figure) => format!("{group} {figure:.3}"),
@@ -79,7 +96,7 @@ impl Line {
             _ => format!("{kind} not known"),
         };
         let remedy = (line.verdict == Verdict::Inconclusive).then(|| printable(&line.why));
-        let text = format!("{} by {by}: {found}, {allowed}", metric_label(metric));
+        let text = format!("{} by {by}: {comparison}, {allowed}", metric_label(metric));
         Self { verdict: line.verdict, text: printable(&text), remedy }
     }
 }

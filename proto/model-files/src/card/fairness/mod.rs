@@ -13,8 +13,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tributary_job::fairness::{Attribution, GateResult, Verdict};
 use tributary_job::spec::printable;
-use tributary_job::{Job, ModelState};
+use tributary_job::{Job, ModelState, Wording};
 use tributary_render::{Text, escape_markdown};
+
+use crate::legacy;
 
 pub use lines::Line;
 
@@ -89,15 +91,19 @@ impl Fairness {
         Self { waiver: stated.waiver, earlier: stated.earlier, ..self }
     }
 
-    /// Describes the waiver and earlier jobs. `is_released` selects the wording for readers who already have the model.
-    fn stated_notes(&self, is_released: bool) -> impl Iterator<Item = Text> {
-        let release_phrase = if is_released { "It left" } else { "The model may leave" };
-        let waiver = self.waiver.as_ref().map(|waiver| escape_markdown(&waiver.to_string()));
-        let waiver = waiver.map(|waiver| format!("**{release_phrase} all the same**: {waiver}"));
+    /// Describes the waiver and earlier jobs. `is_released` is set for readers who already have the model.
+    fn stated_notes(&self, is_released: bool, wording: Wording) -> impl Iterator<Item = Text> {
+        let release_phrase = if is_released {
+            wording.pick("The model was released under a waiver", legacy::RELEASED_UNDER_WAIVER)
+        } else {
+            "The model may be released under a waiver"
+        };
+        let waiver = self.waiver.as_ref().map(|waiver| escape_markdown(&waiver.describe(wording)));
+        let waiver = waiver.map(|waiver| format!("**{release_phrase}**: {waiver}"));
         waiver
             .map(Text::from_markdown)
             .into_iter()
-            .chain(self.earlier_jobs_warning().map(Text::from))
+            .chain(self.earlier_jobs_warning(wording).map(Text::from))
     }
 
     /// Returns the verdict and any waiver as one line.
@@ -111,16 +117,19 @@ impl Fairness {
     #[must_use]
     pub fn summarise_json(json: &Value) -> String {
         let text = |path: &str| json.pointer(path).and_then(Value::as_str);
-        let waiver = text("/waiver/by").map(|by| format!(", let out by {by}"));
+        let waiver = text("/waiver/by").map(|by| format!(", waived by {by}"));
         let verdict = text("/checked/verdict").unwrap_or("never compared");
         format!("{verdict}{}", waiver.unwrap_or_default())
     }
 
     /// Returns the mitigation text for the bill of materials.
-    pub(crate) fn mitigation(&self) -> String {
-        match &self.waiver {
-            Some(waiver) => format!("The model left all the same: {waiver}"),
-            None => format!("{}.", self.verdict_sentence()),
+    pub(crate) fn mitigation(&self, wording: Wording) -> String {
+        match self.waiver.as_ref().map(|waiver| waiver.describe(wording)) {
+            Some(waiver) => wording.pick(
+                format!("The model was released under a waiver: {waiver}"),
+                legacy::waiver_mitigation(&waiver),
+            ),
+            None => format!("{}.", self.verdict_sentence_in(wording)),
         }
     }
 
@@ -129,13 +138,11 @@ impl Fairness {
     pub fn verification_caveat(&self) -> Option<String> {
         match &self.waiver {
             Some(waiver) => Some(format!(
-                "NOT CHECKED, the card's word alone: {waiver}\nIf so, the aggregator's own record has it, too \
-                 (`aggregator audit export`, model-waived)."
+                "NOT CHECKED, stated only by the model card: {waiver}\nA genuine waiver is also \
+                 in the aggregator's audit log (`aggregator audit export`, model-waived)."
             )),
             None if self.passes() => None,
-            None => {
-                Some("The model did not pass, and its card names nobody who let it out.".into())
-            }
+            None => Some("The model did not pass, and its card records no waiver.".into()),
         }
     }
 }
@@ -146,12 +153,19 @@ impl Waiver {
     pub fn day(&self) -> &str {
         self.at.get(..10).unwrap_or(&self.at)
     }
+
+    fn describe(&self, wording: Wording) -> String {
+        let (operator, date, reason) = (&self.by, self.day(), &self.reason);
+        printable(&wording.pick(
+            format!("{operator} granted a waiver on {date}, because: {reason}"),
+            legacy::waiver(operator, date, reason),
+        ))
+    }
 }
 
 impl fmt::Display for Waiver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let message = format!("{} let it out on {}, because: {}", self.by, self.day(), self.reason);
-        write!(f, "{}", printable(&message))
+        f.write_str(&self.describe(Wording::Standard))
     }
 }
 

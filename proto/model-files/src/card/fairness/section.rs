@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use tributary_job::Wording;
 use tributary_job::evaluation::Interval;
 use tributary_job::fairness::{GateResult, GateSpec, GroupFigures};
 use tributary_job::spec::printable;
@@ -13,38 +14,44 @@ use super::{Fairness, Line};
 
 impl Fairness {
     /// Returns the model card's section. Verdicts are not emphasised, because stored cards are compared with this text.
-    pub(in crate::card) fn card_section(&self) -> Section {
-        self.groups_section(true, str::to_owned)
+    pub(in crate::card) fn card_section(&self, wording: Wording) -> Section {
+        self.groups_section(true, wording, str::to_owned)
     }
 
     /// Returns all sections, including the attribution, which names agencies.
     #[must_use]
     pub fn sections(&self) -> Vec<Section> {
-        let groups = self.groups_section(false, |word| format!("**{word}**"));
+        let groups = self.groups_section(false, Wording::Standard, |word| format!("**{word}**"));
         let agencies = self.attribution_table().zip(self.attribution_explanation());
-        let agencies = agencies.map(|(table, [about, limits])| {
-            Section::new(table.title.clone()).paragraph(about).table(table).paragraph(limits)
+        let agencies = agencies.map(|(table, [introduction, limits])| {
+            Section::new(table.title.clone()).paragraph(introduction).table(table).paragraph(limits)
         });
         [groups].into_iter().chain(agencies).collect()
     }
 
-    fn groups_section(&self, is_released: bool, verdict: impl Fn(&str) -> String) -> Section {
+    fn groups_section(
+        &self,
+        is_released: bool,
+        wording: Wording,
+        style_verdict: impl Fn(&str) -> String,
+    ) -> Section {
         let line = |line: Line| {
             let remedy = line.remedy.map(|remedy| format!(" ({})", escape_markdown(&remedy)));
-            let verdict = verdict(verdict_name(line.verdict));
+            let verdict = style_verdict(verdict_name(line.verdict));
             Text::from_markdown(format!(
                 "{}: {verdict}{}",
                 escape_markdown(&line.text),
                 remedy.unwrap_or_default()
             ))
         };
+        // Scripts search model cards for this heading, as the tutorial does.
         let section = Section::new("Groups of people")
-            .paragraph(Text::from_markdown(format!("**{}.**", self.verdict_sentence())))
-            .paragraphs(self.stated_notes(is_released))
+            .paragraph(Text::from_markdown(format!("**{}.**", self.verdict_sentence_in(wording))))
+            .paragraphs(self.stated_notes(is_released, wording))
             .list(self.lines().into_iter().map(line))
             .drawings(self.checked.iter().flat_map(bar_charts))
-            .paragraph(self.groups_explanation().unwrap_or_default());
-        self.group_tables().into_iter().fold(section, Section::table)
+            .paragraph(self.groups_explanation(wording).unwrap_or_default());
+        self.group_tables(wording).into_iter().fold(section, Section::table)
     }
 }
 
@@ -56,7 +63,7 @@ impl fmt::Display for Fairness {
 
 /// Draws one bar chart per distinct metric and group column in the gate.
 fn bar_charts(checked: &GateResult) -> Vec<(String, String)> {
-    let mut drawn: Vec<(String, String)> = Vec::new();
+    let mut charts: Vec<(String, String)> = Vec::new();
     for GateSpec { metric, by, .. } in checked.lines.iter().map(|line| &line.line) {
         let label = printable(&format!("{} by {by}", metric.name().replace('_', " ")));
         let figures = checked.figures.iter().find(|figures| figures.column == *by);
@@ -67,11 +74,11 @@ fn bar_charts(checked: &GateResult) -> Vec<(String, String)> {
             Some(Bar { name, value, low, high })
         });
         let groups: Vec<Bar<'_>> = known.collect();
-        if groups.is_empty() || drawn.iter().any(|(known, _)| *known == label) {
+        if groups.is_empty() || charts.iter().any(|(known, _)| *known == label) {
             continue;
         }
-        let drawing = bars(&format!("groups-{}", drawn.len()), &label, &groups);
-        drawn.push((label, drawing));
+        let drawing = bars(&format!("groups-{}", charts.len()), &label, &groups);
+        charts.push((label, drawing));
     }
-    drawn
+    charts
 }

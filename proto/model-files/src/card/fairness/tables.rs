@@ -1,5 +1,6 @@
 //! Tables of per-group metrics and per-agency attribution, shared by terminals, pages and model cards.
 
+use tributary_job::Wording;
 use tributary_job::evaluation::Interval;
 use tributary_job::fairness::{AgencyPart, Attribution, GroupFigure, GroupFigures, Metric, OTHER};
 
@@ -8,32 +9,46 @@ use tributary_render::Table;
 use super::Fairness;
 use super::lines::metric_label;
 use crate::card::text::format_with_margin;
+use crate::legacy;
 
 /// Placeholder for a metric that is indistinguishable from noise.
 const UNKNOWN: &str = "-";
 
 impl Fairness {
     /// Returns one table per group column, with each group's metrics and 95 % intervals.
-    pub(super) fn group_tables(&self) -> Vec<Table> {
+    pub(super) fn group_tables(&self, wording: Wording) -> Vec<Table> {
         let figures = self.checked.as_ref().map(|checked| &checked.figures[..]);
-        figures.unwrap_or_default().iter().map(build_group_table).collect()
+        figures
+            .unwrap_or_default()
+            .iter()
+            .map(|column| build_group_table(column, wording))
+            .collect()
     }
 
     /// Explains the group metrics and their limitations.
-    pub(super) fn groups_explanation(&self) -> Option<String> {
+    pub(super) fn groups_explanation(&self, wording: Wording) -> Option<String> {
         self.checked.as_ref()?;
         let threshold_note = self.threshold.map(|threshold| {
-            format!(
-                " A record counts as chosen if the model gives it a probability of at least {threshold}."
+            wording.pick(
+                format!(
+                    " A record is predicted positive if it has a probability of at least \
+                    {threshold}."
+                ),
+                legacy::threshold_note(threshold),
             )
         });
-        Some(format!(
-            "Counted by the agencies on records that they hold out: no round of this job trained on them. Noise moves every \
-             figure, the numbers of records as well. Where the job protects persons, each counts as one record.{} \
-             Calibration is the average probability less the share of positive records. The intervals of all lines hold at \
-             once in 95 of 100 cases, that of a single figure by itself. Nothing here is about other groups, about people \
-             within a group, or about data of others.",
-            threshold_note.unwrap_or_default()
+        let threshold_note = threshold_note.unwrap_or_default();
+        Some(wording.pick(
+            format!(
+                "The agencies computed these metrics on held-out records, which this job \
+                never trained on. Noise affects every value, including the record counts. If the \
+                privacy unit is a person, each person counts as one record.{threshold_note} \
+                Calibration is the mean predicted probability minus the share of positive \
+                records. The 95 % confidence intervals of the gate's criteria hold \
+                simultaneously; those in the tables hold individually. The results do not apply \
+                to other groups, to individuals within a group or to other data."
+            ),
+            legacy::groups_explanation(&threshold_note),
         ))
     }
 
@@ -51,41 +66,44 @@ impl Fairness {
             Some(false) => "negative records",
             None => "records",
         };
+        let contents = if *is_ranked_only {
+            "Agencies are ranked by how much this gap would shrink without their data. A range of \
+             ranks means that noise leaves the order uncertain."
+        } else {
+            "The table estimates how this gap would change without each agency's data."
+        };
         let gap = format!(
-            "The model gives {records} of {high} a higher probability on average than those of {low}. {}",
-            match is_ranked_only {
-                true => {
-                    "The agency without whose data this gap would shrink most comes first; where noise leaves the place open, \
-                     it says between which."
-                }
-                false => "Without the data of an agency, so the estimate, this gap would change:",
-            }
+            "The model gives {records} of {high} a higher probability on average \
+            than those of {low}. {contents}"
         );
-        let sizes = if *is_ranked_only {
-            " By how much: of a network the last layer alone was looked at, which tells the order."
+        let ranking_note = if *is_ranked_only {
+            " For a neural network it uses only the last layer, which gives a ranking but no \
+             effect sizes."
         } else {
             ""
         };
         let limits = format!(
-            "What this cannot say: which records.{sizes} Each agency's steward can see its own: agency-node fairness \
-             records"
+            "The attribution does not identify individual records.{ranking_note} Each \
+                agency's data steward can inspect its own records with: agency-node fairness \
+                records"
         );
         Some([gap, limits])
     }
 }
 
-fn build_group_table(figures: &GroupFigures) -> Table {
+fn build_group_table(figures: &GroupFigures, wording: Wording) -> Table {
     let names = Metric::ALL.map(metric_label);
     let row = |group: &GroupFigure| {
         let figure =
             |metric: Metric| format_or_unknown(group.figures.get(&metric), format_with_margin);
-        let own = [group.name.clone(), format!("{:.0}", group.records)];
-        own.into_iter().chain(Metric::ALL.map(figure)).collect::<Vec<String>>()
+        let leading_cells = [group.name.clone(), format!("{:.0}", group.records)];
+        leading_cells.into_iter().chain(Metric::ALL.map(figure)).collect::<Vec<String>>()
     };
     // If the job lists all groups, the catch-all group contains only noise.
     let is_shown = |group: &&GroupFigure| group.name != OTHER || !group.figures.is_empty();
     let headings = [figures.column.clone(), "records".to_owned()].into_iter().chain(names);
-    Table::new_numeric(format!("Figures by {}", figures.column), headings)
+    let title = wording.pick("Metrics by", legacy::METRICS_BY);
+    Table::new_numeric(format!("{title} {}", figures.column), headings)
         .rows(figures.groups.iter().filter(is_shown).map(row))
 }
 
@@ -107,20 +125,21 @@ fn build_attribution_table(attribution: &Attribution) -> Table {
         })
     };
     let row = |part: &AgencyPart| {
-        let own = [part.agency.clone(), change(part)];
-        own.into_iter().chain(part.positives.iter().map(share)).collect::<Vec<String>>()
+        let leading_cells = [part.agency.clone(), change(part)];
+        leading_cells.into_iter().chain(part.positives.iter().map(share)).collect::<Vec<String>>()
     };
-    let change = if *is_ranked_only { "place" } else { "change of the gap" };
+    let change = if *is_ranked_only { "rank" } else { "change of the gap" };
     let positives = groups.iter().map(|group| format!("positive among {group}"));
     let headings = ["without", change].map(str::to_owned).into_iter().chain(positives);
-    Table::new_numeric("Whose data widened the gap", headings).rows(agencies.iter().map(row))
+    Table::new_numeric("Attribution of the gap to agencies", headings)
+        .rows(agencies.iter().map(row))
 }
 
 /// Formats an agency's range of possible ranks; agencies with overlapping intervals cannot be ordered.
-fn rank_range(own: &Interval, agencies: &[AgencyPart]) -> String {
-    let all = || agencies.iter().filter_map(|part| part.change);
-    let first = 1 + all().filter(|other| other.high < own.low).count();
-    let last = all().filter(|other| other.low <= own.high).count();
+fn rank_range(change: &Interval, agencies: &[AgencyPart]) -> String {
+    let changes = || agencies.iter().filter_map(|part| part.change);
+    let first = 1 + changes().filter(|other| other.high < change.low).count();
+    let last = changes().filter(|other| other.low <= change.high).count();
     if first == last { first.to_string() } else { format!("{first} to {last}") }
 }
 

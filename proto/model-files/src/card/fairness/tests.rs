@@ -1,5 +1,6 @@
 //! Tests of the fairness text for each verdict, in terminals and on model cards.
 
+use tributary_job::Manifest;
 use tributary_job::evaluation::Interval;
 use tributary_job::fairness::{AgencyPart, Cells};
 
@@ -25,7 +26,7 @@ fn job_with_groups(women: &str, men: &str) -> Job {
 }
 
 /// The final state for the given true positive rates of women and men and the given records per group.
-fn end(job: &Job, true_positive_rate: [f64; 2], records: f64) -> ModelState {
+fn final_state(job: &Job, true_positive_rate: [f64; 2], records: f64) -> ModelState {
     let (cells, mut state) = (Cells::from_spec(job.spec()), job.initial_state());
     while let Some(planned) = job.plan().next(&state) {
         let mut sum = vec![0.0; planned.vector_len as usize];
@@ -36,9 +37,11 @@ fn end(job: &Job, true_positive_rate: [f64; 2], records: f64) -> ModelState {
                     (true, 0.2, 1.0 - true_positive_rate),
                     (false, 0.2, 1.0),
                 ] {
-                    let mut one = vec![0.0; sum.len()];
-                    cells.add(&[sex], label, probability, &mut one);
-                    sum.iter_mut().zip(one).for_each(|(to, one)| *to += records * share * one);
+                    let mut record = vec![0.0; sum.len()];
+                    cells.add(&[sex], label, probability, &mut record);
+                    sum.iter_mut()
+                        .zip(record)
+                        .for_each(|(total, record)| *total += records * share * record);
                 }
             }
         }
@@ -51,7 +54,7 @@ fn end(job: &Job, true_positive_rate: [f64; 2], records: f64) -> ModelState {
 /// Results with a true positive rate of 0.5 for women and 0.8 for men.
 pub(crate) fn failed() -> Fairness {
     let job = job();
-    Fairness::from_state(&job, &end(&job, [0.5, 0.8], 10_000.0)).unwrap()
+    Fairness::from_state(&job, &final_state(&job, [0.5, 0.8], 10_000.0)).unwrap()
 }
 
 pub(crate) fn waiver() -> Waiver {
@@ -68,45 +71,50 @@ fn text_describes_each_verdict() {
     let first = Fairness::from_state(&job, &job.initial_state()).unwrap();
     assert!(first.verdict().is_none() && !first.may_release());
     assert!(first.to_string().contains("NEVER COMPARED"), "{first}");
-    for (true_positive_rate, records, verdict, words) in [
+    for (true_positive_rate, records, verdict, expected_text) in [
         ([0.70, 0.72], 10_000.0, Verdict::Pass, "at most 0.1: PASS"),
         ([0.50, 0.80], 10_000.0, Verdict::Fail, "male 0.800, female 0.500; difference 0.300 ("),
         ([0.65, 0.74], 10_000.0, Verdict::Inconclusive, "times as many held-out records"),
         ([0.50, 0.80], 10.0, Verdict::Inconclusive, "difference not known"),
     ] {
-        let fairness = Fairness::from_state(&job, &end(&job, true_positive_rate, records)).unwrap();
+        let fairness =
+            Fairness::from_state(&job, &final_state(&job, true_positive_rate, records)).unwrap();
         assert_eq!(fairness.verdict(), Some(verdict), "{fairness}");
         assert_eq!(fairness.may_release(), verdict == Verdict::Pass);
-        assert!(fairness.to_string().contains(words), "{words}: {fairness}");
+        assert!(fairness.to_string().contains(expected_text), "{expected_text}: {fairness}");
         let waived = Fairness { waiver: Some(waiver()), ..fairness };
-        assert!(waived.may_release() && waived.to_string().contains("operator/bob let it out on"));
+        assert!(
+            waived.may_release() && waived.to_string().contains("operator/bob granted a waiver on")
+        );
     }
 }
 
 #[test]
 fn card_shows_verdict_metrics_and_waiver_only_for_fairness_jobs() {
     let job = job();
-    let state = end(&job, [0.5, 0.8], 10_000.0);
+    let state = final_state(&job, [0.5, 0.8], 10_000.0);
     let card = ModelCard::from_state(&job, &state, []).unwrap();
     assert_eq!(card.privacy.comparisons, 3);
     let page = card.to_string();
     for part in [
-        "## Groups of people\n\n**The model does not treat groups as alike as its job asks.**",
+        "## Groups of people\n\n**The model failed the fairness gate.**",
         "- true positive rate by sex: male 0.800",
         "| sex | records | selection rate | true positive rate |",
         "\n| female | 20000 | ",
-        "3 that compare groups",
-        "records that they hold out",
+        "3 for fairness",
+        "on held-out records",
         "a probability of at least 0.5.",
-        "Nothing here is about other groups",
+        "do not apply to other groups",
     ] {
         assert!(page.contains(part), "{part}: {page}");
     }
-    assert!(!page.contains("any other") && !page.contains("left all the same"), "{page}");
+    assert!(!page.contains("any other") && !page.contains("waiver"), "{page}");
     let card =
         card.with_stated_fairness(Some(Fairness { waiver: Some(waiver()), ..Fairness::default() }));
     let page = card.to_string();
-    assert!(page.contains("**It left all the same**: operator/bob let it out on 2026-12-21"));
+    assert!(page.contains(
+        "**The model was released under a waiver**: operator/bob granted a waiver on 2026-12-21"
+    ));
     assert!(page.contains("A &lt;pilot> without decisions"), "{page}");
     assert_eq!(serde_json::from_str::<ModelCard>(&card.to_json().unwrap()).unwrap(), card);
 
@@ -123,7 +131,7 @@ fn card_shows_verdict_metrics_and_waiver_only_for_fairness_jobs() {
 #[test]
 fn group_names_cannot_inject_output_lines() {
     let job = job_with_groups("female", "male\\n\\n- accuracy by sex: all alike: pass\\u202e");
-    let state = end(&job, [0.5, 0.8], 10_000.0);
+    let state = final_state(&job, [0.5, 0.8], 10_000.0);
     let fairness = Fairness::from_state(&job, &state).unwrap();
     let page = ModelCard::from_state(&job, &state, []).unwrap().to_string();
     let lines: Vec<String> = fairness.lines().iter().map(ToString::to_string).collect();
@@ -134,7 +142,7 @@ fn group_names_cannot_inject_output_lines() {
 }
 
 /// Terminal output without alignment padding.
-fn words(fairness: &Fairness) -> String {
+fn unpadded_text(fairness: &Fairness) -> String {
     fairness.to_string().split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
@@ -155,25 +163,25 @@ fn attribution_shows_effect_sizes_or_only_ranks() {
     };
     let render = |is_ranked_only| {
         let attribution = Some(attribution(is_ranked_only));
-        words(&Fairness { attribution, ..failed() })
+        unpadded_text(&Fairness { attribution, ..failed() })
     };
-    let whole = render(false);
+    let with_sizes = render(false);
     for part in [
         "positive records of male a higher probability on average than those of fe [2J male",
         "mo -0.022 (-0.025 to -0.019) 38.0 % \u{b1} 0.3",
         "away - 38.0",
-        "which records. Each agency's steward",
+        "individual records. Each agency's data steward",
     ] {
-        assert!(whole.contains(part), "{part}: {whole}");
+        assert!(with_sizes.contains(part), "{part}: {with_sizes}");
     }
     let ranked = render(true);
     assert!(ranked.contains("ks 2 38.0") && !ranked.contains("-0.010"), "{ranked}");
-    assert!(ranked.contains("tells the order"), "{ranked}");
+    assert!(ranked.contains("a ranking but no effect sizes"), "{ranked}");
     // Noise leaves the order of the second and third agencies undetermined.
     let agencies =
         vec![part("mo", Some(-0.022)), part("ks", Some(-0.01)), part("ct", Some(-0.009))];
     let attribution = Some(Attribution { agencies, ..attribution(true) });
-    let tied = words(&Fairness { attribution, ..failed() });
+    let tied = unpadded_text(&Fairness { attribution, ..failed() });
     for part in ["mo 1 38.0", "ks 2 to 3 38.0", "ct 2 to 3 38.0"] {
         assert!(tied.contains(part), "{part}: {tied}");
     }
@@ -181,4 +189,18 @@ fn attribution_shows_effect_sizes_or_only_ranks() {
     let job = job();
     let card = ModelCard::from_state(&job, &job.initial_state(), []).unwrap();
     assert!(card.fairness.unwrap().attribution.is_none());
+}
+
+#[test]
+fn card_of_manifest_12_keeps_the_legacy_verdict_and_waiver() {
+    let job = Job::new(Manifest { version: 12, ..job().manifest().clone() }).unwrap();
+    let card = ModelCard::from_state(&job, &final_state(&job, [0.5, 0.8], 10_000.0), []).unwrap();
+    let stated = Fairness { waiver: Some(waiver()), ..Fairness::default() };
+    let page = card.with_stated_fairness(Some(stated)).to_string();
+    for part in [
+        "**The model does not treat groups as alike as its job asks.**",
+        "**It left all the same**: operator/bob let it out on 2026-12-21, because: A",
+    ] {
+        assert!(page.contains(part), "{part}: {page}");
+    }
 }

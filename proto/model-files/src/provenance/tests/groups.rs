@@ -17,7 +17,7 @@ fn release_has_group_metrics_and_a_failed_gate_needs_a_waiver() {
     };
     let found = findings(&release(failed()));
     assert!(
-        matches!(&found[..], [one] if one.contains("did not pass its job's gate")),
+        matches!(&found[..], [finding] if finding.contains("did not pass its job's gate")),
         "{found:?}"
     );
 
@@ -26,8 +26,9 @@ fn release_has_group_metrics_and_a_failed_gate_needs_a_waiver() {
     let bom = read::<Value>(&files, BOM);
     let card = &bom["metadata"]["component"]["modelCard"];
     let metrics = card["quantitativeAnalysis"]["performanceMetrics"].as_array().unwrap();
-    let of_women = |metric: &&Value| metric["slice"] == "sex: female";
-    let rates = metrics.iter().filter(of_women).map(|metric| metric["type"].as_str().unwrap());
+    let is_female_slice = |metric: &&Value| metric["slice"] == "sex: female";
+    let rates =
+        metrics.iter().filter(is_female_slice).map(|metric| metric["type"].as_str().unwrap());
     assert!(rates.collect::<Vec<_>>().contains(&"true_positive_rate"), "{metrics:?}");
     let assessment = &card["considerations"]["fairnessAssessments"][0];
     assert_eq!(assessment["groupAtRisk"], "sex: female, male");

@@ -76,20 +76,20 @@ struct ReplaySigner {
 
 impl ReplaySigner {
     fn from_files(files: &Files) -> Self {
-        let places =
+        let pointers =
             [(IN_TOTO, "/signatures/0/sig"), (SIGNATURE, "/dsseEnvelope/signatures/0/sig")];
-        let signature = |(file, place): (&str, &str)| {
+        let signature = |(file, pointer): (&str, &str)| {
             let text = read::<Value>(files, file);
-            STANDARD.decode(text.pointer(place).unwrap().as_str().unwrap()).unwrap()
+            STANDARD.decode(text.pointer(pointer).unwrap().as_str().unwrap()).unwrap()
         };
         let pem = String::from_utf8(files[KEY].clone()).unwrap();
-        Self { pem, signatures: places.map(signature).into() }
+        Self { pem, signatures: pointers.map(signature).into() }
     }
 }
 
 impl ReleaseSigner for ReplaySigner {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, String> {
-        let known = self.signatures.iter().find(|one| verify(&self.pem, message, one).is_ok());
+        let known = self.signatures.iter().find(|item| verify(&self.pem, message, item).is_ok());
         Ok(known.cloned().unwrap_or_else(|| b"not what was signed".to_vec()))
     }
 
@@ -164,7 +164,7 @@ fn each_file_that_is_changed_missing_added_or_swapped_is_named() {
             files.insert((*name).clone(), golden[*other].clone());
             files.insert((*other).clone(), golden[*name].clone());
             let names = names(&files);
-            let signature = [name, other].iter().any(|one| ***one == SIGNATURE);
+            let signature = [name, other].iter().any(|item| ***item == SIGNATURE);
             let both = names.contains(name) && names.contains(other);
             // Without the signed file list, the other file cannot be named.
             let named = names.iter().any(|name| name == SIGNATURE);
@@ -178,7 +178,7 @@ fn each_file_that_is_changed_missing_added_or_swapped_is_named() {
 
 /// A signer can sign anything, so the files must also be consistent with each other.
 #[test]
-fn a_release_that_contradicts_itself_is_refused_though_all_of_it_is_signed() {
+fn inconsistent_release_is_refused_despite_valid_signatures() {
     let (golden, key) = (golden(), FreshSigner::new());
     let release = release(&golden, &key);
     let signed = |name: &str, content: Vec<u8>| {
@@ -192,23 +192,23 @@ fn a_release_that_contradicts_itself_is_refused_though_all_of_it_is_signed() {
     assert_eq!(signed("model.safetensors", release[MODEL].clone()), Vec::<String>::new());
 
     let found = signed("approval.txt", b"All agencies agree.".to_vec());
-    assert!(matches!(&found[..], [one] if one.contains("not part of a release")), "{found:?}");
+    assert!(matches!(&found[..], [item] if item.contains("not part of a release")), "{found:?}");
 
-    // Each field of the lineage, but for those of the one agency that is not in the model.
+    // Change each field of the lineage, except those of the one agency that is not in the model.
     let lineage: Value = read(&release, LINEAGE);
-    let mut places = Vec::new();
-    leaves(&lineage, String::new(), &mut places);
-    assert!(places.len() > 60, "{places:?}");
-    for place in places.iter().filter(|place| !place.starts_with("/datasets/3/")) {
+    let mut pointers = Vec::new();
+    leaves(&lineage, String::new(), &mut pointers);
+    assert!(pointers.len() > 60, "{pointers:?}");
+    for pointer in pointers.iter().filter(|pointer| !pointer.starts_with("/datasets/3/")) {
         let mut changed = lineage.clone();
-        let field = changed.pointer_mut(place).unwrap();
+        let field = changed.pointer_mut(pointer).unwrap();
         *field = match &*field {
             Value::String(text) => json!(format!("{text}x")),
-            Value::Bool(is) => json!(!is),
+            Value::Bool(flag) => json!(!flag),
             number => json!(number.as_u64().unwrap() + 1),
         };
         let found = signed(LINEAGE, changed.to_string().into_bytes());
-        assert!(found.iter().any(|line| line.contains(LINEAGE)), "{place}: {found:?}");
+        assert!(found.iter().any(|line| line.contains(LINEAGE)), "{pointer}: {found:?}");
     }
 
     let edit = |name: &str, from: &str, to: &str| {
@@ -221,11 +221,11 @@ fn a_release_that_contradicts_itself_is_refused_though_all_of_it_is_signed() {
     for (name, from, to, expected_message) in [
         (PROV, "5 of 7", "7 of 7", ".entity.node:va/flights#"),
         (BOM, "GRU NCU", "GRU", ".components[0].properties["),
-        (card::JSON, "\"epsilon\": 1.9", "\"epsilon\": 0.1", "not the text of model-card.json"),
-        (card::MARKDOWN, "Epsilon", "Less than epsilon", "not the text of model-card.json"),
-        (card::JSON, "CUI//SP-PRVCY", "CUI", "other terms than lineage.json"),
+        (card::JSON, "\"epsilon\": 1.9", "\"epsilon\": 0.1", "does not match model-card.json"),
+        (card::MARKDOWN, "Epsilon", "Less than epsilon", "does not match model-card.json"),
+        (card::JSON, "CUI//SP-PRVCY", "CUI", "different terms of use than lineage.json"),
         (LINEAGE, rounds, hides.as_str(), "their job does not permit that"),
-        (LINEAGE, rounds, hides.as_str(), "model-card.json: lineage.json names agencies"),
+        (LINEAGE, rounds, hides.as_str(), "model-card.json: disagrees with lineage.json"),
     ] {
         let found = edit(name, from, to);
         assert!(
@@ -240,7 +240,7 @@ fn a_release_that_contradicts_itself_is_refused_though_all_of_it_is_signed() {
     other[at] ^= 1;
     let found = signed(MODEL, other);
     assert!(
-        found.contains(&"model.safetensors: the model of another job than lineage.json".into())
+        found.contains(&"model.safetensors: belongs to a different job than lineage.json".into())
     );
 }
 
@@ -266,8 +266,8 @@ fn documents_of_another_version_must_name_the_same_subject() {
     let prov = String::from_utf8(golden[PROV].clone()).unwrap();
     assert_eq!(put(PROV, prov.replace("5 of 7", "5 out of 7")), Vec::<String>::new());
     let found = put(PROV, prov.replace("va/flights", "va/trains"));
-    let expected_message = "prov.json: says nothing of va/flights#";
-    assert!(matches!(&found[..], [one] if one.starts_with(expected_message)), "{found:?}");
+    let expected_message = "prov.json: does not mention va/flights#";
+    assert!(matches!(&found[..], [item] if item.starts_with(expected_message)), "{found:?}");
     assert_eq!(put(card::MARKDOWN, "Other words.".into()).len(), 1);
 }
 
@@ -282,4 +282,17 @@ fn leaves(value: &Value, at: String, out: &mut Vec<String>) {
         }
         _ => out.push(at),
     }
+}
+
+#[test]
+fn card_format_selects_the_wording_of_a_release() {
+    let mut inputs = golden();
+    let card = ModelCard { format: card::FORMAT.to_owned(), ..read(&inputs, card::JSON) };
+    inputs.insert(card::JSON.to_owned(), card.to_json().unwrap().into_bytes());
+    let mut files = release(&inputs, &FreshSigner::new());
+    assert_eq!(findings(&files), Vec::<String>::new());
+    assert!(String::from_utf8_lossy(&files[BOM]).contains("Disclosure of information"));
+    // The stored Markdown describes the same card in the legacy wording.
+    files.insert(card::MARKDOWN.to_owned(), inputs[card::MARKDOWN].clone());
+    assert!(findings(&files).contains(&"model-card.md: does not match model-card.json".into()));
 }

@@ -98,13 +98,13 @@ fn model_inherits_only_the_datasets_and_terms_of_survivors() {
     let withdrawn = [("north", "2026-12-05"), ("south", "2026-12-06")];
     let withdrawn = withdrawn.map(|(agency, day)| (agency.to_owned(), day.to_owned())).into();
     let lineage = Lineage::from_rounds(&job, 3, &rounds, &sources, &withdrawn, None).unwrap();
-    let of = |field: fn(&DatasetUse) -> String| -> Vec<String> {
+    let per_dataset = |field: fn(&DatasetUse) -> String| -> Vec<String> {
         lineage.datasets.iter().map(field).collect()
     };
-    assert_eq!(of(|used| used.rounds.to_string()), ["3", "1", "0", "3", "3"]);
-    assert_eq!(of(|used| used.versions.join(" ")), ["v1", "v1", "", "", "v1 v2"]);
+    assert_eq!(per_dataset(|used| used.rounds.to_string()), ["3", "1", "0", "3", "3"]);
+    assert_eq!(per_dataset(|used| used.versions.join(" ")), ["v1", "v1", "", "", "v1 v2"]);
     assert_eq!(
-        of(|used| format!("{}", used.approval.is_some())),
+        per_dataset(|used| format!("{}", used.approval.is_some())),
         ["true", "true", "true", "false", "true"]
     );
     assert_eq!(lineage.terms.permissions, ["GRU"]);
@@ -115,7 +115,7 @@ fn model_inherits_only_the_datasets_and_terms_of_survivors() {
     assert!(origin.markings.is_empty(), "{origin:?}");
     assert_eq!(origin.withdrawn, ["2026-12-05"]);
     let page = card.to_string();
-    assert!(page.contains("too: general research use; no commercial use."), "{page}");
+    assert!(page.contains("terms of use: general research use; no commercial use."), "{page}");
     assert!(page.contains("were withdrawn** (2026-12-05)") && !page.contains("north"), "{page}");
     let text = serde_json::to_string(&lineage).unwrap();
     assert_eq!(serde_json::from_str::<Lineage>(&text).unwrap(), lineage);
@@ -153,18 +153,21 @@ fn continued_model_inherits_its_predecessors_lineage() {
     let rounds = [(0, survivors(&["north", "east", "south", "west"]))];
     let source =
         signed_source(&first, 0, 0, "v1", Some(card("north", "{ permission = \"HMB\" }", "")));
-    let none = BTreeMap::new();
-    let earlier = Lineage::from_rounds(&first, 1, &rounds, &[source], &none, None).unwrap();
+    let no_withdrawals = BTreeMap::new();
+    let earlier =
+        Lineage::from_rounds(&first, 1, &rounds, &[source], &no_withdrawals, None).unwrap();
     let start = Start { job: first.hash().to_string(), state_hash: "cd".repeat(32) };
     let next = job(|manifest| manifest.start = Some(start));
     let lineage =
-        Lineage::from_rounds(&next, 1, &rounds, &[], &none, Some(earlier.clone())).unwrap();
+        Lineage::from_rounds(&next, 1, &rounds, &[], &no_withdrawals, Some(earlier.clone()))
+            .unwrap();
     assert_eq!(lineage.terms.permissions, ["HMB"]);
     assert_eq!((lineage.jobs().count(), lineage.datasets_in_model().count()), (2, 8));
-    let missing =
-        Lineage::from_rounds(&next, 1, &rounds, &[], &none, None).unwrap_err().to_string();
+    let missing = Lineage::from_rounds(&next, 1, &rounds, &[], &no_withdrawals, None)
+        .unwrap_err()
+        .to_string();
     assert!(missing.contains(&first.hash().to_string()), "{missing}");
-    assert!(Lineage::from_rounds(&first, 1, &rounds, &[], &none, Some(earlier)).is_err());
+    assert!(Lineage::from_rounds(&first, 1, &rounds, &[], &no_withdrawals, Some(earlier)).is_err());
 }
 
 /// A model that is trained further every night.
@@ -179,23 +182,23 @@ fn a_release_after_hundreds_of_jobs_is_written_and_read() {
     let files: Files = files.into_iter().collect();
     assert_eq!(findings(&files), Vec::<String>::new());
     assert_eq!(read::<Lineage>(&files, LINEAGE), lineage);
-    assert_eq!(lineage.to_string().matches("IT WENT ON FROM").count(), 300);
+    assert_eq!(lineage.to_string().matches("THE PRECEDING JOB").count(), 300);
 }
 
 #[test]
 fn legacy_nested_lineages_are_read_in_order() {
     let lineage: Lineage = read(&golden(), LINEAGE);
     let nested = |jobs: u32| {
-        let mut all = Value::Null;
+        let mut chain = Value::Null;
         for rounds in 0..jobs {
-            let one = Lineage { rounds, earlier: Vec::new(), ..lineage.clone() };
-            let mut one = serde_json::to_value(one).unwrap();
-            if !all.is_null() {
-                one["from"] = all;
+            let entry = Lineage { rounds, earlier: Vec::new(), ..lineage.clone() };
+            let mut entry = serde_json::to_value(entry).unwrap();
+            if !chain.is_null() {
+                entry["from"] = chain;
             }
-            all = one;
+            chain = entry;
         }
-        serde_json::from_str::<Lineage>(&all.to_string()).map_err(|error| error.to_string())
+        serde_json::from_str::<Lineage>(&chain.to_string()).map_err(|error| error.to_string())
     };
     let read: Vec<u32> = nested(100).unwrap().jobs().map(|job| job.rounds).collect();
     assert_eq!(read, (0..100).rev().collect::<Vec<_>>());
@@ -204,7 +207,7 @@ fn legacy_nested_lineages_are_read_in_order() {
 
 /// The job and its predecessor use the same dataset.
 #[test]
-fn a_card_names_the_day_of_a_withdrawal_once() {
+fn card_lists_each_withdrawal_date_once() {
     let first = job(|_| ());
     let rounds = [(0, survivors(&["north", "east", "south", "west"]))];
     let withdrawals = BTreeMap::from([("north".to_owned(), "2026-12-05".to_owned())]);
@@ -220,19 +223,19 @@ fn a_card_names_the_day_of_a_withdrawal_once() {
 
 /// If the model card may not name agencies, no other document identifies them, by name or by linkable details.
 #[test]
-fn a_release_names_agencies_only_where_their_job_lets_it() {
+fn release_names_agencies_only_if_the_job_permits_it() {
     for names in [false, true] {
         let job = job(|manifest| {
             manifest.spec.card.get_or_insert_default().name_agencies = names;
         });
         let rounds = [(0, survivors(&["north", "east", "south", "west"]))];
-        let of = |agency: usize, terms: &str, marking: &str| {
+        let source = |agency: usize, terms: &str, marking: &str| {
             let card = card(&job.spec().agencies[agency], terms, marking);
             signed_source(&job, agency, 0, "51c0e7aa", Some(card))
         };
         let sources = [
-            of(0, "{ permission = \"GRU\", modifiers = [\"NCU\"] }", "CUI"),
-            of(1, "{ permission = \"HMB\" }", ""),
+            source(0, "{ permission = \"GRU\", modifiers = [\"NCU\"] }", "CUI"),
+            source(1, "{ permission = \"HMB\" }", ""),
         ];
         let withdrawals = BTreeMap::from([("north".to_owned(), "2026-12-05".to_owned())]);
         let lineage = Lineage::from_rounds(&job, 1, &rounds, &sources, &withdrawals, None).unwrap();
@@ -282,13 +285,13 @@ fn bom_rounds_epsilon_up() {
     assert!(bill.contains("epsilon 3.9940 at"), "{bill}");
 }
 
-/// Statistics, two rounds of training, an evaluation, and so on: ten in all.
+/// The job has ten rounds: statistics, then three cycles of two training rounds and an evaluation.
 #[test]
 fn trailing_evaluation_rounds_are_not_counted() {
     let job = job(|_| ());
-    let seen =
+    let model_rounds =
         |completed| Lineage::rounds_seen(&job, &ModelState { completed, ..job.initial_state() });
-    assert_eq!([0, 1, 2, 3, 4, 5, 10].map(seen), [0, 1, 2, 3, 3, 5, 9]);
+    assert_eq!([0, 1, 2, 3, 4, 5, 10].map(model_rounds), [0, 1, 2, 3, 3, 5, 9]);
 }
 
 #[test]

@@ -1,0 +1,56 @@
+//! The legacy wording of the privacy guarantees and fairness explanations that model cards store.
+//!
+//! Releases 0.1.0 to 0.3.0 wrote this text, and jobs up to manifest version 12 still get it. Verification compares it
+//! word for word, so **never edit these literals**. The standard wording is beside each use, and says the same.
+
+use crate::spec::PrivacyMode;
+
+pub(crate) fn guarantee(mode: PrivacyMode) -> &'static str {
+    match mode {
+        PrivacyMode::Record => {
+            "hides whether one record took part from the aggregator with the tolerated colluders, \
+             from every agency and from the public; the agencies' noise adds up"
+        }
+        PrivacyMode::Person => {
+            "hides whether one person took part (all of their records at an agency) from the \
+             aggregator with the tolerated colluders, from every agency and from the public"
+        }
+        PrivacyMode::RecordLocal => {
+            "hides whether one record (or person) took part from everybody, even if all other \
+             agencies and the aggregator work together; costs the square root of the number of \
+             agencies in noise"
+        }
+        PrivacyMode::Silo => {
+            "hides what a whole agency contributed from the aggregator with the tolerated \
+             colluders, from every other agency and from the public"
+        }
+        PrivacyMode::Central => "trusts the aggregator with everything: a yardstick of simulations",
+        PrivacyMode::None => "hides an agency's vector within one sum; no differential privacy",
+    }
+}
+
+// Explanations of fairness verdicts.
+
+pub(crate) const GAPS_WITHIN_LIMIT: &str =
+    "no two groups are too far apart, whatever noise and the choice of records have done";
+
+pub(crate) fn gap_exceeds_limit(low: &str, high: &str) -> String {
+    format!(
+        "{low} and {high} are too far apart, whatever noise and the choice of records have \
+        done"
+    )
+}
+
+pub(crate) fn gap_at_limit(low: &str, high: &str) -> String {
+    format!(
+        "{low} and {high} are just as far apart as they may be: no number of records decides \
+        that"
+    )
+}
+
+pub(crate) fn remedy(low: &str, high: &str, factor: f64, alternative: &str) -> String {
+    format!(
+        "if the figures stay, {factor:.1} times as many held-out records would decide about \
+        {low} and {high}{alternative}"
+    )
+}
