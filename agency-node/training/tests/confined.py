@@ -5,6 +5,8 @@
 FOLDER has ``assets/base``, ``key`` and ``device``. Run by agency-node/training/src/remote/python_tests.rs; needs no PyTorch.
 """
 
+import ctypes
+import errno
 import json
 import os
 import socket
@@ -22,6 +24,17 @@ def attempt(action):
     except PermissionError:
         return "denied"
     return "possible"
+
+
+def change_metadata(path):
+    """Makes the system calls that Python's library never uses. Raises PermissionError only if all are refused."""
+    current_folder, name = -100, bytes(path)
+    calls = [(466, current_folder, name, 0, b"user.x")]  # removexattrat
+    if os.uname().machine == "x86_64":  # utime, utimes and futimesat
+        calls += [(132, name, None), (235, name, None), (261, current_folder, name, None)]
+    syscall = ctypes.CDLL(None, use_errno=True).syscall
+    if all(syscall(*call) == -1 and ctypes.get_errno() == errno.EPERM for call in calls):
+        raise PermissionError
 
 
 def main():
@@ -49,6 +62,7 @@ def main():
         "changed base": lambda: (folder / "assets/base").write_text("y"),
         "caller's environment": Path(f"/proc/{os.getppid()}/environ").read_bytes,
         "mode": lambda: (folder / "key").chmod(0o777),
+        "metadata": lambda: change_metadata(folder / "key"),
         "socket": socket.socket,
         "socket pair": lambda: socket.socketpair(type=socket.SOCK_DGRAM),
         "program": lambda: subprocess.run([sys.executable, "-V"], check=False),

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 mod calls {
     /// System calls that fail with "not permitted": those that reach other programs, machines or processes' memory, and those
     /// that would get around the other restrictions.
-    pub(super) const REFUSED: [libc::c_long; 59] = [
+    pub(super) const REFUSED: [libc::c_long; 60] = [
         libc::SYS_socket,
         // An unconnected datagram socket of a pair could send to any socket in the file system.
         libc::SYS_socketpair,
@@ -71,15 +71,22 @@ mod calls {
         libc::SYS_lremovexattr,
         libc::SYS_fremovexattr,
         libc::SYS_utimensat,
-        // `fchmodat2` and `setxattrat`, which have these numbers on every architecture.
+        // `fchmodat2`, `setxattrat` and `removexattrat`, which have these numbers on every architecture.
         452,
         463,
+        466,
     ];
 
     /// Legacy variants of the refused calls, on architectures that have them.
     #[cfg(target_arch = "x86_64")]
-    pub(super) const REFUSED_LEGACY: [libc::c_long; 3] =
-        [libc::SYS_chmod, libc::SYS_chown, libc::SYS_lchown];
+    pub(super) const REFUSED_LEGACY: [libc::c_long; 6] = [
+        libc::SYS_chmod,
+        libc::SYS_chown,
+        libc::SYS_lchown,
+        libc::SYS_utime,
+        libc::SYS_utimes,
+        libc::SYS_futimesat,
+    ];
     #[cfg(not(target_arch = "x86_64"))]
     pub(super) const REFUSED_LEGACY: [libc::c_long; 0] = [];
 

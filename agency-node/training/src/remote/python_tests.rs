@@ -44,13 +44,13 @@ fn sandbox_allows_only_base_models_libraries_and_devices() {
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     child.stdin.take().unwrap().write_all(json!(confinement).to_string().as_bytes()).unwrap();
     let found: Value = serde_json::from_slice(&child.wait_with_output().unwrap().stdout).unwrap();
-    assert_eq!((&found["calls"], &found["tried"]), (&json!(true), &json!(15)));
+    assert_eq!((&found["calls"], &found["tried"]), (&json!(true), &json!(16)));
     let possible = found["possible"].as_array().unwrap();
     if found["files"] == true {
         assert_eq!(*possible, ["base", "device", "import"]);
     } else {
         println!("skipped in part: this kernel has no Landlock");
-        for action in ["mode", "socket", "thread's socket", "program", "signal"] {
+        for action in ["mode", "metadata", "socket", "thread's socket", "program", "signal"] {
             assert!(!possible.contains(&json!(action)), "{action}");
         }
     }
