@@ -169,7 +169,9 @@ fn compute_results(
             progress(&format!("{round}, measured on {done} of {records} test records"));
         })
     })?;
-    if replayed.job.spec() != task.job {
+    // A manifest omits the settings that its version implies.
+    let secure_aggregation = task.job.secure_aggregation.for_version(replayed.job.plan().version);
+    if *replayed.job.spec() != (JobSpec { secure_aggregation, ..task.job.clone() }) {
         return Err(SimulationError::Job {
             path: task.job_path.to_owned(),
             problem: format!("the run in {} belongs to another job", task.run.root().display()),
