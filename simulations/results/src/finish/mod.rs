@@ -170,7 +170,8 @@ fn compute_results(
         })
     })?;
     // A manifest omits the settings that its version implies.
-    let secure_aggregation = task.job.secure_aggregation.for_version(replayed.job.plan().version);
+    let secure_aggregation =
+        task.job.secure_aggregation.for_version(replayed.job.plan().main().version);
     if *replayed.job.spec() != (JobSpec { secure_aggregation, ..task.job.clone() }) {
         return Err(SimulationError::Job {
             path: task.job_path.to_owned(),
