@@ -106,7 +106,7 @@ def lay_scripts(profile: str) -> None:
     if (libtorch / "lib").is_dir():
         programs["tributary-torch"] = TRAINER
     else:
-        print(f"without {TRAINER}: no libtorch is here", file=sys.stderr)
+        print(f"without {TRAINER}: libtorch was not found", file=sys.stderr)
     # With `simulate`, which maturin then finds compiled.
     command = ["cargo", "build", "--locked", "--profile", profile]
     command += [word for package, name in programs.items() for word in ("--package", package, "--bin", name)]

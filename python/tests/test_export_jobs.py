@@ -125,8 +125,8 @@ class Modules(unittest.TestCase):
             tributary.load(module, model)
         self.assertEqual(
             str(refused.exception),
-            "this released model is not that of Sequential: it lacks 1.bias, 1.weight; the module has no 2.bias; "
-            "of another shape are 0.weight",
+            "this released model does not match Sequential: it lacks 1.bias, 1.weight; the module has no 2.bias; "
+            "the shapes differ for 0.weight",
         )
         self.assertTrue(all(torch.equal(value, before[name]) for name, value in module.state_dict().items()))
 
@@ -150,11 +150,11 @@ class Modules(unittest.TestCase):
         self.assertTrue(torch.equal(loaded(records), loaded(records)))
         other = Waves()
         before = {name: value.clone() for name, value in other.state_dict().items()}
-        with self.assertRaisesRegex(ValueError, r"not that of Waves.* norms.*load\(tributary.group_norm\(module\)"):
+        with self.assertRaisesRegex(ValueError, r"does not match Waves.* norms.*load\(tributary.group_norm\(module\)"):
             tributary.load(other, model)
         self.assertTrue(all(torch.equal(value, before[name]) for name, value in other.state_dict().items()))
         tributary.group_norm(other)
-        with self.assertRaisesRegex(ValueError, "let phases be what they were when the module was exported"):
+        with self.assertRaisesRegex(ValueError, "restore phases to the values at export"):
             tributary.load(other, model)
         other.phases.copy_(module.phases)
         self.assertTrue(torch.equal(tributary.load(other, model)(records), loaded(records)))

@@ -162,7 +162,7 @@ class Refusals(unittest.TestCase):
         told = self.told(Images(norm=nn.BatchNorm2d(4)), IMAGE)
         self.assertEqual(
             told.splitlines()[0],
-            "norm is a BatchNorm2d: it mixes the records of a batch, so none has a gradient of its own. "
+            "norm is a BatchNorm2d: it mixes the records of a batch, so per-record gradients do not exist. "
             "tributary.group_norm(model) puts GroupNorm in its place",
         )
         self.assertRegex(told.splitlines()[1], r"^  at test_export_refusals.py:\d+: return self.head\(self.norm\(x\)")
@@ -174,23 +174,23 @@ class Refusals(unittest.TestCase):
         self.check(Counting(), ROW, 'forward() changes the buffer "seen": between two batches', "self.seen += 1")
 
     def test_ways_and_shapes_that_depend_on_a_record(self):
-        self.check(Branching(), ROW, "takes another way depending on a record: use torch.where", "x.sum() > 0")
+        self.check(Branching(), ROW, "has data-dependent control flow: use torch.where", "x.sum() > 0")
         self.check(Picking(), ROW, "depends on the record: multiply by a mask instead", "x[x > 0]")
         self.check(Reading(), ROW, "a number in Python, depends on the record", ".item()")
 
     def test_records_that_see_each_other(self):
-        self.check(Centred(), ROW, "records change each other's answers (by 0.", "own dimensions", "x - x.mean(0)")
+        self.check(Centred(), ROW, "records in a batch affect each other's outputs (by 0.", "own dimensions", "x - x.mean(0)")
 
     def test_random_numbers(self):
-        self.check(Noisy(), ROW, "draws random numbers: only nn.Dropout is known", "torch.randn_like(x)")
-        self.check(Images(norm=nn.Dropout2d(0.2)), IMAGE, "only nn.Dropout is known", "in norm")
+        self.check(Noisy(), ROW, "draws random numbers: only nn.Dropout is supported", "torch.randn_like(x)")
+        self.check(Images(norm=nn.Dropout2d(0.2)), IMAGE, "only nn.Dropout is supported", "in norm")
 
     def test_leaving_pytorch(self):
-        self.check(Leaving(), ROW, "leaves PyTorch: use its own functions in the place of NumPy's", "numpy.sort")
+        self.check(Leaving(), ROW, "computes outside PyTorch: replace NumPy functions with torch functions", "numpy.sort")
 
     def test_unknown_operators(self):
-        unknown = "uses aten.topk.default, which Tributary does not know"
-        self.check(Sorting(), ROW, unknown, "x.topk(4)", "known are: abs, ")
+        unknown = "uses aten.topk.default, which Tributary does not support"
+        self.check(Sorting(), ROW, unknown, "x.topk(4)", "supported operators: abs, ")
 
     def test_the_guide_lists_what_is_known(self):
         guide = (Path(__file__).parents[2] / "docs/researchers/models.md").read_text(encoding="utf-8")
@@ -200,26 +200,26 @@ class Refusals(unittest.TestCase):
 
     def test_dropout_within_attention(self):
         layer = nn.TransformerEncoderLayer(4, 2, 8, dropout=0.1, batch_first=True)
-        told = "attention drops out inside (0.1)"
+        told = "attention has internal dropout (0.1)"
         self.check(Attending(layer=layer), WORDS, told, "in layer.self_attn", "self_attn.dropout = 0.0")
         layer.self_attn.dropout = 0.0
         network = tributary.export(Attending(layer=layer), WORDS)
         self.assertEqual([step["share"] for step in network.steps if step["op"] == "dropout"], [0.1] * 3)
 
     def test_tables_that_no_input_fills(self):
-        told = "a table's row is computed: give its number to forward()"
+        told = "an embedding index is computed: pass the index to forward()"
         self.check(Choosing(table=nn.Embedding(2, 1)), ROW, told, "in table")
         shared = Shared(small=nn.Embedding(3, 2), large=nn.Embedding(5, 2))
-        told = "argument 1 of forward() chooses from tables of 3 and 5 rows"
+        told = "argument 1 of forward() indexes embeddings of 3 and 5 rows"
         self.check(shared, torch.zeros(1, 2, dtype=torch.long), told)
 
     def test_states_that_no_step_gives(self):
-        self.check(Ending(lstm=nn.LSTM(4, 4, batch_first=True)), WORDS, "the cells of an LSTM", "in lstm")
+        self.check(Ending(lstm=nn.LSTM(4, 4, batch_first=True)), WORDS, "the cell state of an LSTM", "in lstm")
 
     def test_texts_of_several_lengths(self):
         table, words = nn.Embedding(9, 4), torch.tensor([[3, 1, 0, 0]])
         bag = Bag(table=nn.EmbeddingBag(9, 4))
-        told = "uses nn.EmbeddingBag, whose texts lie behind one another", "nn.Embedding and mean(1)"
+        told = "uses nn.EmbeddingBag, which concatenates a batch's texts", "nn.Embedding and mean(1)"
         self.check(bag, (words[0], torch.tensor([0])), *told, "self.table(words, starts)", text=True)
         lstm = nn.LSTM(4, 4, batch_first=True)
         self.check(Packing(lstm=lstm), WORDS, "packs sequences of several lengths", "as they are")
@@ -227,15 +227,15 @@ class Refusals(unittest.TestCase):
         tributary.export(Weighing(table=table, count=nn.Embedding(9, 1)), words, text=True)
 
     def test_gradients_that_are_kept_back(self):
-        told = "keeps a gradient from scores.weight, which a job cannot say: leave detach() and no_grad() out"
+        told = "blocks the gradient of scores.weight, which a job cannot express: remove detach() and no_grad()"
         self.check(Stopping(scores=nn.Linear(4, 4)), ROW, told)
 
     def test_answers_that_no_job_learns(self):
-        self.check(Naming(), ROW, "answers with a dict: return the logits alone")
-        self.check(Mapping(), ROW, "the shape [1, 1, 2]", "it has to be [1, outputs]", "numbers needs `target`")
-        told = "answers otherwise in evaluation than its steps do"
+        self.check(Naming(), ROW, "returns a dict: return the logits alone")
+        self.check(Mapping(), ROW, "the shape [1, 1, 2]", "the output has to be [1, outputs]", "autoencoder needs `target`")
+        told = "differs from its exported graph in evaluation mode"
         self.check(Scaled(), ROW, told, "let forward() do the same in training and in evaluation")
-        self.check(nn.Linear(4, 2), ROW, "answers with 2 numbers, and there are 3 intervals", intervals=[1, 2, 3])
+        self.check(nn.Linear(4, 2), ROW, "returns 2 outputs, and there are 3 intervals", intervals=[1, 2, 3])
 
     def test_probabilities_in_the_place_of_logits(self):
         for last in (nn.Sigmoid(), nn.Softmax(dim=1)):
@@ -243,10 +243,10 @@ class Refusals(unittest.TestCase):
         tributary.export(nn.Sequential(nn.Linear(4, 2), nn.LogSoftmax(dim=1)), ROW)
 
     def test_numbers_that_an_answer_cannot_come_close_to(self):
-        told = "reads 4 numbers and answers with 2: with target=\"inputs\" it gives back what it has read"
-        self.check(nn.Linear(4, 2), ROW, told, 'there is target="features"', target="inputs")
+        told = "reads 4 numbers and returns 2: with target=\"inputs\" it must reconstruct its inputs"
+        self.check(nn.Linear(4, 2), ROW, told, 'use target="features"', target="inputs")
         table = nn.Sequential(nn.Embedding(5, 2), nn.Flatten(), nn.Linear(4, 2))
-        told = "argument 1 of forward() chooses rows of a table, and no number comes close to a row"
+        told = "argument 1 of forward() holds embedding indices, which cannot be a regression target"
         self.check(table, torch.zeros(1, 2, dtype=torch.long), told, 'of the kind "category"', target="inputs")
         self.check(nn.Linear(4, 4), ROW, "leave `target` out, or `text`", text=True, target="inputs")
         self.check(nn.Linear(4, 2), ROW, "and not both", intervals=[1, 2], target="features")
@@ -275,14 +275,14 @@ class Refusals(unittest.TestCase):
             steps.zero_grad()
             (module(records)[:, 0] - records[:, 0] * records[:, 1]).square().mean().backward()
             steps.step()
-        with self.assertWarnsRegex(UserWarning, "trained weights are lost: 0.weight.*learns from the beginning"):
+        with self.assertWarnsRegex(UserWarning, "trained weights are lost: 0.weight.*is trained from scratch"):
             tributary.export(module, torch.rand(1, 20))
 
     def test_what_no_job_holds(self):
         large = Normed(norm=nn.Identity())
         large.norm.forward = lambda x, numbers=torch.rand(1, 70_000): (x.sum(1, True) * numbers)[:, :4]
         self.check(large, ROW, "70,000 constant numbers: a job holds", "[1, 70000]")
-        self.check(nn.Linear(4, 2), ROW, "no input is a picture [2, 2, 1]", picture=(2, 2, 1))
+        self.check(nn.Linear(4, 2), ROW, "no input matches the image shape [2, 2, 1]", picture=(2, 2, 1))
 
     def test_a_modules_own_mistakes_are_its_own(self):
         with self.assertRaisesRegex(RuntimeError, "shapes cannot be multiplied"):

@@ -128,7 +128,7 @@ class Tables(unittest.TestCase):
 
     def test_what_is_no_table_is_refused_with_the_reason(self):
         for table, error, reason in [
-            (7, TypeError, "a table is a file name"),
+            (7, TypeError, "a table must be a file name"),
             ({"age": 30, "ward": "skin"}, TypeError, "'age' must be a one-dimensional"),
             ({"age": [30], "ward": []}, ValueError, "differ in length"),
             (numpy.zeros(2), ValueError, "reshape"),

@@ -56,7 +56,7 @@ class Predictions(unittest.TestCase):
 
     def test_numbers_that_are_learned_get_the_units_of_their_columns_back(self):
         model = self.run_.model
-        self.assertRaisesRegex(ValueError, "has learned a label", model.numbers, model.inputs(self.test))
+        self.assertRaisesRegex(ValueError, "predicts a label", model.numbers, model.inputs(self.test))
 
         def learning(**network):
             return dataclasses.replace(model, description={**model.description, "model": network})

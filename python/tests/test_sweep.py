@@ -45,7 +45,7 @@ class Sweeps(unittest.TestCase):
         self.assertEqual(names, ["pooled, no privacy", "none", "record"])
         (bars,) = axes.containers
         self.assertEqual(list(bars.lines[0].get_xdata()), [1, 8])
-        self.assertRaisesRegex(KeyError, "there is no epsilons, but problem", self.sweep.plot, "epsilons")
+        self.assertRaisesRegex(KeyError, "there is no column epsilons; the columns are problem", self.sweep.plot, "epsilons")
 
     def test_a_legend_stays_within_its_picture(self):
         name = "none, defence.groups 10, defence.kind trimmed-mean-of-groups, defence.trim 0.3"

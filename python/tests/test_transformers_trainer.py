@@ -117,8 +117,8 @@ class Guards(unittest.TestCase):
         for settings, has_labels, expected in [
             ({"model_type": "own", **named}, False, "never run"),
             ({"model_type": "llama", "quantization_config": {"quant_method": "awq"}}, False, "stored quantised"),
-            ({"model_type": "electra"}, False, "does not write texts"),
-            ({"model_type": "gemma3_text", "use_bidirectional_attention": True}, False, "does not write texts"),
+            ({"model_type": "electra"}, False, "cannot generate text"),
+            ({"model_type": "gemma3_text", "use_bidirectional_attention": True}, False, "cannot generate text"),
             ({"model_type": "llama", "num_hidden_layers": 10**7}, False, "above 1024"),
             ({"model_type": "whisper"}, True, "not an encoder of texts or images"),
             ([], False, "not a JSON object"),

@@ -429,7 +429,7 @@ fn a_job_that_misstates_its_base_is_refused_when_the_model_is_opened() {
             &|request| request.architecture.as_mut().unwrap().positions *= 2,
             "the job states positions",
         ),
-        (&|request| request.maps[0].name = "lm_head".into(), "no linear map lm_head"),
+        (&|request| request.maps[0].name = "lm_head".into(), "no linear layer lm_head"),
         (&|request| request.weights = vec![other.clone()], "missing or misshapen"),
         (
             &|request| request.config.clone_from(&outside),

@@ -20,7 +20,7 @@ CELLS_PER_CHUNK = 200_000
 SPECIAL = re.compile(r'[",;|\t\r\n]')
 ONE_DAY = datetime.timedelta(days=1)
 ACCEPTED = (
-    "a table is a file name, a frame of pandas or polars, an Arrow table, a dictionary of columns, a list of rows or a "
+    "a table must be a file name, a frame of pandas or polars, an Arrow table, a dictionary of columns, a list of rows or a "
     "two-dimensional array"
 )
 

@@ -32,9 +32,9 @@ class SimulationError(RuntimeError):
 
     def __init__(self, message: str, code: int, folder: Optional[Path] = None) -> None:
         super().__init__(message)
-        #: Its exit code: 3 if evidence was refused, negative if a signal has ended it.
+        #: The simulator's exit code: 3 if evidence failed verification, negative if a signal ended the process.
         self.code = code
-        #: The results folder, which may have what was finished before.
+        #: The results folder, which may contain partial results.
         self.folder = folder
 
     def __reduce__(self) -> tuple[Any, ...]:

@@ -30,7 +30,7 @@ def _present(table: Mapping[str, Any]) -> list[tuple[str, Any]]:
     unnamed = next((name for name in table if not isinstance(name, str)), None)
     if unnamed is not None:
         # As the rows of a data frame are.
-        raise TypeError(f"a setting has a name, and not {unnamed!r}: a data frame is `table` or `test` of a partition")
+        raise TypeError(f"a setting's key must be a string, not {unnamed!r}: a data frame is `table` or `test` of a partition")
     plain = ((name, _plain(value)) for name, value in table.items())
     return [(name if BARE.fullmatch(name) else _text(name), value) for name, value in plain if value is not None]
 
@@ -59,7 +59,7 @@ def _value(value: Any, spread: bool = False) -> str:
         return "[" + ", ".join(entries) + "]"
     if hasattr(value, "forward"):
         name = type(value).__name__
-        raise TypeError(f"a job's model is what tributary.export(module, example) returns, and not the module {name}")
+        raise TypeError(f"a job's model must be what tributary.export(module, example) returns, and not the module {name}")
     raise TypeError(f"a scenario may contain strings, numbers, lists and dictionaries, not {value!r}")
 
 

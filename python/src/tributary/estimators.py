@@ -87,7 +87,7 @@ class _FederatedEstimator(BaseEstimator):  # type: ignore[misc]
 
     @property
     def feature_importances_(self) -> NDArray[numpy.float64]:
-        """Each column's share of the total gain of all splits. Only trees have it."""
+        """Each column's share of the total gain of all splits. Only tree models have this attribute."""
         check_is_fitted(self)
         if self.model_.description["model"]["family"] != "trees":
             raise AttributeError("only trees have feature_importances_: use sklearn.inspection.permutation_importance")

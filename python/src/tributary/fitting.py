@@ -40,9 +40,9 @@ class Fitted:
 
     #: The run: ``run.rounds``, ``run.privacy``, ``run.model`` and all other results.
     run: Run
-    #: The labels, in the order of the columns of ``predict_proba``. Of a regression there are none.
+    #: The labels, in the order of the columns of ``predict_proba``. ``None`` for a regression.
     classes_: Optional[NDArray[Any]]
-    #: What ``fit`` decided about the table. Each has a ``topic``, a ``column``, a ``text``, the ``option`` that changes it,
+    #: The decisions of ``fit`` about the table. Each has a ``topic``, a ``column``, a ``text``, the ``option`` that changes it,
     #: and whether it is a ``warning``.
     decisions: tuple[dict[str, Any], ...] = ()
     #: The column names that an array to predict may stand for.
@@ -257,7 +257,7 @@ def _weights(given: Given, class_weight: Union[Mapping[Any, float], str, None]) 
     if isinstance(class_weight, Mapping):
         return {_training.CLASS_WEIGHTS: {given.label_text(label): weight for label, weight in class_weight.items()}}
     if class_weight != "balanced" or given.labels is None:
-        raise ValueError('class_weight is a dictionary of weights by label or, for a table in memory, "balanced"')
+        raise ValueError('class_weight must be a dictionary of weights by label or, for a table in memory, "balanced"')
     return {_training.CLASS_WEIGHTS: _training.balanced_weights(given.labels.values)}
 
 

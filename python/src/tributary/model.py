@@ -32,10 +32,10 @@ class Model:
 
     #: Parameters by name, in the order of the file.
     tensors: dict[str, NDArray[Any]]
-    #: What the file says about itself: ``model`` is the network as the job describes it, ``data`` its columns,
-    #: ``normalisation`` their means and scales, ``job_hash`` what it was trained by.
+    #: The file's metadata: ``model`` is the network as the job describes it, ``data`` its columns,
+    #: ``normalisation`` their means and scales, and ``job_hash`` identifies the training job.
     description: dict[str, Any]
-    #: Where it was read from.
+    #: The file that the model was read from.
     path: Optional[Path] = None
     #: That file and the run's summary as they were then, by name: the model outlives them, and pickles contain it.
     _copies: Optional[dict[str, bytes]] = field(default=None, compare=False)
@@ -120,7 +120,7 @@ class Model:
 
         network = self.description["model"]
         if "target" not in network:
-            raise ValueError("this model has learned a label, and no columns of numbers")
+            raise ValueError("this model predicts a label, not numeric columns: use predict()")
         read = sum(math.prod(value["shape"]) for value in network["inputs"])
         learned = list(scales(self.description))[read if network["target"] == "features" else 0 :]
         array = numpy.asarray(answers.detach().cpu() if hasattr(answers, "detach") else answers, "float64")

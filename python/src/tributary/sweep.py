@@ -81,7 +81,7 @@ def sweep(
     except SimulationError as error:
         # The program writes the table of the other runs before it reports those that failed.
         if _file_version(folder / RUNS) not in (None, earlier_table):
-            others = f"{error}\nthe others are in tributary.Sweep({str(folder)!r})"
+            others = f"{error}\nthe successful runs are in tributary.Sweep({str(folder)!r})"
             raise SimulationError(others, error.code, folder) from None
         raise
     except BaseException:
@@ -156,7 +156,7 @@ class Sweep:
         x = x if x in first else re.sub(r"^(training|privacy)\.", "", x)
         for name, there in ((x, first), (y, table)):
             if name not in there:
-                raise KeyError(f"there is no {name}, but {', '.join(map(str, there))}")
+                raise KeyError(f"there is no column {name}; the columns are {', '.join(map(str, there))}")
         if ax is None:
             try:
                 from matplotlib import pyplot

@@ -112,7 +112,7 @@ class Local(unittest.TestCase):
                 "dept",
             ),
             (lambda: self.federation.job("../x"), "no job"),
-            (lambda: tributary.local(self.root / "none"), "is no folder"),
+            (lambda: tributary.local(self.root / "none"), "is not a folder"),
             (tributary.connect, "no-identity"),
         ]:
             with (

@@ -75,7 +75,7 @@ class Remote(unittest.TestCase):
             study = request(self.plain, "Refused")
             study.wait(120, at_least=3)
         study.close()
-        self.assertRaisesRegex(tributary.FederationError, "is over", study.wait)
+        self.assertRaisesRegex(tributary.FederationError, "has ended", study.wait)
 
     def test_questions_and_analyses_are_found_again_by_their_job(self):
         restarted = tributary.connect(progress=False)

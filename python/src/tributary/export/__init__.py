@@ -66,11 +66,11 @@ def export(
 
     check_options(target, text, intervals)
     if not isinstance(module, torch.nn.Module):
-        raise TypeError(f"module is a torch.nn.Module, such as Net() of a class Net, and not {module!r}")
+        raise TypeError(f"module must be a torch.nn.Module, such as Net() of a class Net, and not {module!r}")
     records = tuple(example) if isinstance(example, (list, tuple)) else (example,)
     if not records or not all(isinstance(record, torch.Tensor) for record in records):
         kind = type(example).__name__
-        raise TypeError(f"example is one record as forward() reads it, such as torch.zeros(1, 7), and not this {kind}")
+        raise TypeError(f"example must be one input record, such as torch.zeros(1, 7), not this {kind}")
     known = None if base is None else find(base, module)
     with whole_tables(module), fixed_norms(module, known is not None):
         return exported(module, records, picture, text, list(intervals), target, microbatch, known)

@@ -92,7 +92,7 @@ def complete(
     except ExportError as problem:
         raise ValueError(f"{problem}. Say where the public weights are: load(module, file, base=FOLDER)") from problem
     if _sha256(path) != base["file"]["sha256"]:
-        raise ValueError(f"{path} is another file than the one that this model was trained on")
+        raise ValueError(f"{path} differs from the base weights that this model was trained on")
     there = {name: value.float() if value.is_floating_point() else value for name, value in _read(path)}
     whole = {tensor["name"]: there[tensor.get("from", tensor["name"])] for tensor in base.get("frozen", [])}
     begun = {tensor["name"]: there[tensor["base"]] for tensor in section["tensors"] if "base" in tensor}
@@ -132,7 +132,7 @@ def _read(path: Path) -> Iterator[tuple[str, Tensor]]:
     try:
         from safetensors import SafetensorError, safe_open
     except ImportError as missing:
-        raise ImportError("trained weights need: pip install safetensors") from missing
+        raise ImportError("loading pretrained weights needs safetensors: pip install safetensors") from missing
     try:
         with safe_open(path, framework="pt") as file:
             for name in file.keys():

@@ -41,7 +41,7 @@ def try_once(module: nn.Module, example: Sequence[Tensor]) -> None:
         for hook in hooks:
             hook.remove()
     if not isinstance(made, Tensor):
-        raise Place().error(f"forward() answers with a {type(made).__name__}: return the logits alone")
+        raise Place().error(f"forward() returns a {type(made).__name__}: return the logits alone")
 
 
 def made_up(example: Sequence[Tensor], rows: Sequence[int]) -> list[Tensor]:
@@ -72,8 +72,8 @@ def see_each_other(module: nn.Module, records: Sequence[Tensor]) -> None:
     apart = difference(alone, together)
     if apart > ROUNDING:
         raise _first_mixed(module, records).error(
-            f"records change each other's answers (by {apart:.2g}): take means and the like over a record's own "
-            "dimensions, never over the first one"
+            f"records in a batch affect each other's outputs (by {apart:.2g}): reduce only over a record's own "
+            "dimensions, never over the batch dimension"
         )
 
 
@@ -114,7 +114,7 @@ def same_answers(module: nn.Module, network: Network, records: Sequence[Tensor],
     apart = distance(module, network, _held(module), records, pictures)
     if apart > ROUNDING:
         raise Place().error(
-            f"the module answers otherwise in evaluation than its steps do (by {apart:.2g}): let forward() do the same "
+            f"the module differs from its exported graph in evaluation mode (by {apart:.2g}): let forward() do the same "
             "in training and in evaluation, except for dropout. If it does, please report this as a bug in Tributary"
         )
     record = [value[:1] for value in records]
@@ -144,7 +144,7 @@ def _same_gradient(module: nn.Module, network: Network, record: Sequence[Tensor]
     for name, left, right in zip(tensors, own, by_steps):
         if difference(left / largest, right / largest) > 10 * ROUNDING:
             raise Place().error(
-                f"forward() keeps a gradient from {name}, which a job cannot say: leave detach() and no_grad() out"
+                f"forward() blocks the gradient of {name}, which a job cannot express: remove detach() and no_grad()"
             )
 
 

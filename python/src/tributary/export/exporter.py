@@ -65,7 +65,7 @@ def exported(
         raise ExportError("every parameter is frozen, so there is nothing to learn")
     if frozen and base is None:
         raise ExportError(
-            f"{frozen[0]} is frozen, and a job holds no weights: let it have a gradient, or specify in `base` which public "
+            f"{frozen[0]} is frozen, and a job holds no weights: set requires_grad, or specify in `base` which public "
             "model it is from"
         )
     known = base.names if base else {}
@@ -73,7 +73,7 @@ def exported(
     pictures = [_is_picture(value, picture) for value in example]
     if picture and not any(pictures):
         shape = [1, picture[2], *picture[:2]]
-        raise ExportError(f"no input is a picture {list(picture)}: forward() has to read {shape}")
+        raise ExportError(f"no input matches the image shape {list(picture)}: forward() has to read {shape}")
     try:
         check.try_once(module, example)
     except RuntimeError as problem:
@@ -82,7 +82,7 @@ def exported(
         if not batches:
             raise
         raise ExportError(
-            f"forward() reads batches, and no example of the shape {batches[0]} ({problem}). If that is one record, "
+            f"forward() needs a batch, and accepts no example of the shape {batches[0]} ({problem}). If that is one record, "
             "write example[None]"
         ) from problem
     to, answer = steps_of(module, example, pictures, known, any_shape=target is not None)
@@ -90,7 +90,7 @@ def exported(
         answer = given_back(to, answer, example, pictures)
     steps, read = to.finish(answer)
     if steps and target is None and _is_probability(steps[-1]):
-        raise ExportError("forward() ends with probabilities, and a job's loss takes logits: leave the last step out")
+        raise ExportError("forward() ends with probabilities, and a job's loss takes logits: remove the final activation")
     unread = [number for number, _ in enumerate(example) if number not in read]
     if unread:
         raise ExportError(f"forward() does not use its argument {unread[0] + 1}: leave it out")
@@ -99,7 +99,7 @@ def exported(
     tensors = _tensors(module, used, known)
     network = Network(_inputs(to, example, text), steps, tensors, intervals, microbatch, target, section)
     if intervals and answer.shape[1] != len(intervals):
-        raise ExportError(f"forward() answers with {answer.shape[1]} numbers, and there are {len(intervals)} intervals")
+        raise ExportError(f"forward() returns {answer.shape[1]} outputs, and there are {len(intervals)} intervals")
     _check_size(network)
     records = check.made_up(example, [min(to.tables.get(value, {0})) for value in to.inputs])
     check.see_each_other(module, records)
@@ -126,8 +126,8 @@ def _inputs(to: Steps, example: tuple[Tensor, ...], text: bool) -> list[dict[str
         elif rows and len(rows) > 1:
             sizes = " and ".join(map(str, sorted(rows)))
             raise ExportError(
-                f"argument {number + 1} of forward() chooses from tables of {sizes} rows: give each its own argument, "
-                "or give all tables the same size"
+                f"argument {number + 1} of forward() indexes embeddings of {sizes} rows: give each its own argument, "
+                "or give all embeddings the same size"
             )
         elif rows:
             inputs[-1].update(kind="index", count=min(rows))
@@ -145,16 +145,16 @@ def _tensors(module: nn.Module, used: set[str], known: Mapping[str, str]) -> lis
         count = sum(module.get_parameter(name).numel() for name in trained)
         others = f" and {len(trained) - 1} others" if len(trained) > 1 else ""
         warnings.warn(
-            f"trained weights are lost: {trained[0]}{others}, {count:,} numbers in all. A job holds a network without "
-            f"weights: {'save the module as it is, and name that file by' if known else 'say by'} `base`"
-            f"{'' if known else ' which public model they are from'}, or it learns from the beginning",
+            f"trained weights are lost: {trained[0]}{others}, {count:,} values in all. A job holds a network without "
+            f"weights: {'save the module as it is, and pass that file as' if known else 'specify in'} `base`"
+            f"{'' if known else ' which public model they are from'}, or it is trained from scratch",
             stacklevel=4,
         )
     tensors: list[dict[str, Any]] = []
     for name, parameter in own:
         if name not in used:
             drop = "freeze it by requires_grad_(False)" if known else "drop it"
-            raise ExportError(f"forward() does not use the parameter {name}, so nothing is learned there: {drop}")
+            raise ExportError(f"forward() does not use the parameter {name}, so it cannot be trained: {drop}")
         tensors.append({"name": name, "shape": list(parameter.shape) or [1]})
         if name in known:
             # What is learned is the difference from the file.

@@ -31,7 +31,7 @@ def write_job(path: Union[str, os.PathLike[str]], base: Union[str, os.PathLike[s
     the network fits the job's data.
     """
     if not isinstance(model, Network):
-        raise TypeError(f"model is what tributary.export(module, example) returns, and not a {type(model).__name__}")
+        raise TypeError(f"model must be what tributary.export(module, example) returns, and not a {type(model).__name__}")
     text = Path(base).read_text(encoding="utf-8")
     Path(path).write_text(_with_model(text, model.to_toml()), encoding="utf-8")
 

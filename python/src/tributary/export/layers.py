@@ -68,15 +68,15 @@ def norm(
     **_: Any,
 ) -> Value:
     if running_mean is not None:
-        raise Refused("a norm keeps running means over records: leave track_running_stats out")
+        raise Refused("a normalisation layer keeps running statistics over records: leave track_running_stats out")
     fields = {
         "kind": "group" if kind == "instance" else kind,
         "groups": result[1] if kind == "instance" else num_groups,
         "dims": len(normalized_shape) if len(normalized_shape) > 1 else None,
         # That of single precision, as PyTorch has it.
         "eps": torch.finfo(torch.float32).eps if eps is None else eps,
-        "weight": name("the scale of a norm", weight),
-        "bias": name("the shift of a norm", bias),
+        "weight": name("the weight of a normalisation layer", weight),
+        "bias": name("the bias of a normalisation layer", bias),
     }
     return to.add("norm", result, x=to.value(x), **fields)
 
@@ -100,7 +100,7 @@ def fixed_norm(
     """A batch norm that keeps its means: each channel has a scale and a shift."""
     if training or running_mean is None or running_var is None:
         raise Refused(
-            "forward() calls batch_norm: it mixes the records of a batch, so none has a gradient of its own. "
+            "forward() calls batch_norm: it mixes the records of a batch, so per-record gradients do not exist. "
             "tributary.group_norm(model) puts GroupNorm in its place; with `base` it keeps its running statistics"
         )
     x = to.value(x)
@@ -145,11 +145,11 @@ def attention(
 ) -> Value:
     if dropout_p > 0:
         raise Refused(
-            f"attention drops out inside ({dropout_p:g}), which Tributary does not support: set the dropout of the "
+            f"attention has internal dropout ({dropout_p:g}), which Tributary does not support: set the dropout of the "
             "attention alone to 0 (of a TransformerEncoderLayer: `layer.self_attn.dropout = 0.0`)"
         )
     if enable_gqa:
-        raise Refused("attention has fewer keys than queries (enable_gqa): repeat keys and values before it")
+        raise Refused("attention has fewer key heads than query heads (enable_gqa): repeat keys and values before it")
     adds = False
     if isinstance(attn_mask, torch.Tensor):
         # Usual masks are 0 and minus infinity, and the most usual one has a word of its own.

@@ -78,10 +78,10 @@ def loaded(
     other = [name for name in state if name not in own]
     # PyTorch has parameters without dimensions, jobs have none.
     shapes = [name for name in state.keys() & own.keys() if (*state[name].shape,) != ((*own[name].shape,) or (1,))]
-    problems = {"it lacks": missing, "the module has no": other, "of another shape are": shapes}
+    problems = {"it lacks": missing, "the module has no": other, "the shapes differ for": shapes}
     if any(problems.values()):
         told = "; ".join(f"{what} {', '.join(sorted(names))}" for what, names in problems.items() if names)
-        raise ValueError(f"this released model is not that of {type(module).__name__}: {told}")
+        raise ValueError(f"this released model does not match {type(module).__name__}: {told}")
     refuse_another(module, section, state)
     module.load_state_dict(state, strict=False)
     return module.eval()

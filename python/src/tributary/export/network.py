@@ -18,19 +18,19 @@ MICROBATCH = 32
 class Network:
     """The computation graph that ``tributary.export`` creates from a module."""
 
-    #: What it reads: each takes the next numbers of a record's features. Values 0, 1, ...
+    #: The graph's inputs, numbered from 0. They take consecutive ranges of a record's features.
     inputs: list[dict[str, Any]]
-    #: What happens to one record: each step gives the next value, the last one the answer.
+    #: The operations on one record. Each produces the next numbered value, and the last produces the output.
     steps: list[dict[str, Any]]
-    #: Its tensors, in the order of the released file.
+    #: The parameter tensors, in the order of the released file.
     tensors: list[dict[str, Any]]
-    #: Ends of the intervals, of a network that learns times to an event.
+    #: The end of each time interval, for a time-to-event model.
     intervals: list[float] = field(default_factory=list)
-    #: Records that a node computes at a time: its memory, not the result.
+    #: The number of records that a node processes at a time. It affects memory use, not the result.
     microbatch: int = MICROBATCH
-    #: ``"inputs"`` or ``"features"``, of an autoencoder or a regression: what the answer has to come close to.
+    #: The values to predict: ``"inputs"`` for an autoencoder, or ``"features"`` for a regression.
     target: Optional[str] = None
-    #: The file that it begins with, and which of its tensors stay as they are there.
+    #: The file with the pretrained weights, and the list of its frozen tensors.
     base: Optional[dict[str, Any]] = None
 
     @property

@@ -30,7 +30,7 @@ def recurrent(
     result: Sequence[Any],
     **_: Any,
 ) -> list[Optional[Value]]:
-    """The states at all times, and those at the end; nothing for the cells of an LSTM."""
+    """The states at all times, and those at the end; nothing for the cell state of an LSTM."""
     before = hx if isinstance(hx, (list, tuple)) else [hx]
     if not all(isinstance(state, torch.Tensor) and not state.any() for state in before):
         raise Refused("a recurrent layer has a custom initial state: put that in front of the sequence")

@@ -42,7 +42,7 @@ def refuse_another(module: nn.Module, section: Optional[Mapping[str, Any]], stat
     if found:
         name, apart = type(module).__name__, min(found)
         raise ValueError(
-            f"this released model is not that of {name}: with the same parameters {name} gives other answers (by "
+            f"this released model does not match {name}: with the same parameters {name} gives different outputs (by "
             f"{apart:.2g}). {_advice(module, state, base)}"
         )
 
@@ -72,8 +72,8 @@ def _tensors(module: nn.Module, state: Mapping[str, Tensor]) -> dict[str, Tensor
 
 def _advice(module: nn.Module, state: Mapping[str, Tensor], base: Any) -> str:
     if not base and any(isinstance(part, _BatchNorm) for part in module.modules()):
-        return "It has batch norms, which no released model has: tributary.load(tributary.group_norm(module), ...)"
+        return "Released models have no batch norms, so use tributary.load(tributary.group_norm(module), ...)"
     buffers = [name for name, _ in module.named_buffers() if name not in state]
     if buffers:
-        return f"A model holds no buffers: let {', '.join(buffers)} be what they were when the module was exported"
+        return f"A released model stores no buffers: restore {', '.join(buffers)} to the values at export"
     return "Load it into the module that was exported"

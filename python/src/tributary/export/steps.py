@@ -76,8 +76,8 @@ class Steps:
                 raise Refused(
                     "integer inputs can only index an nn.Embedding: pass inputs for "
                     "arithmetic as floating-point numbers",
-                    "to leave the padding of texts out, let the network learn what each token counts: with "
-                    "count = nn.Embedding(tokens, 1) it is (count(x).softmax(1) * h).sum(1) in place of h.mean(1)",
+                    "to leave the padding of texts out, let the network learn a weight for each token: with "
+                    "count = nn.Embedding(tokens, 1), use (count(x).softmax(1) * h).sum(1) in place of h.mean(1)",
                 )
             self._rows[made] = {source for value in read for source in self._rows[value]}
         return made
@@ -89,7 +89,7 @@ class Steps:
     def choose(self, x: Value, count: int) -> None:
         """Notes that a value chooses from a table of so many rows."""
         if x not in self._rows:
-            raise Refused("a table's row is computed: give its number to forward() as it is")
+            raise Refused("an embedding index is computed: pass the index to forward() as it is")
         for source in self._rows[x]:
             self.tables[source].add(count)
 
@@ -150,7 +150,7 @@ class Steps:
         """``x``, but where the mask is not 0 something else."""
         number = _number(filling, x)
         if number == math.inf:
-            raise Refused("fills with infinity: a job holds finite numbers, and minus infinity")
+            raise Refused("fills with infinity: a job supports only finite numbers and minus infinity")
         if number is None:
             return self.add("fill", x.shape, x=x, mask=mask, y=self.value(filling))
         return self.add("fill", x.shape, x=x, mask=mask, number="lowest" if number == -math.inf else number)

@@ -19,7 +19,7 @@ def check_options(target: Optional[str], text: bool, intervals: Sequence[float])
     if target is None:
         return
     if target not in TARGETS:
-        raise ExportError(f'target is "inputs" or "features", and not {target!r}')
+        raise ExportError(f'target must be "inputs" or "features", and not {target!r}')
     if text:
         raise ExportError("text tokens cannot be a regression target: leave `target` out, or `text`")
     if intervals:
@@ -31,14 +31,14 @@ def given_back(to: Steps, answer: Value, example: Sequence[Tensor], pictures: Se
     if to.tables:
         number = min(value.number for value in to.tables) + 1
         raise ExportError(
-            f"argument {number} of forward() chooses rows of a table, and no number comes close to a row: use "
+            f"argument {number} of forward() holds embedding indices, which cannot be a regression target: use "
             'floating-point numbers, one-hot encoded, as a job\'s feature of the kind "category" gives them'
         )
     read, made = sum(value.numel() for value in example), torch.Size(answer.shape).numel()
     if read != made:
         raise Place().error(
-            f"forward() reads {read:,} numbers and answers with {made:,}: with target=\"inputs\" it gives back what it "
-            'has read, in the same order. For other numbers of a record there is target="features"'
+            f"forward() reads {read:,} numbers and returns {made:,}: with target=\"inputs\" it must reconstruct its "
+            'inputs, in the same order. To predict other features, use target="features"'
         )
     if not any(pictures):
         return answer

@@ -33,7 +33,7 @@ READS_VALUES = ("item", "_local_scalar_dense", "nonzero", "sym_size", "_assert_s
 #: Tensors that have the shape of another one, and nothing of its numbers.
 LIKE = ("zeros_like", "ones_like", "full_like", "new_zeros", "new_ones", "new_full")
 BAG = (
-    "forward() uses nn.EmbeddingBag, whose texts lie behind one another: give each record its own row of tokens, and take "
+    "forward() uses nn.EmbeddingBag, which concatenates a batch's texts: give each record its own row of tokens, and take "
     "nn.Embedding and mean(1), or sum(1)"
 )
 PACKED = (
@@ -41,7 +41,7 @@ PACKED = (
     "to the recurrent layer as they are, and take the mean or the maximum of its outputs in place of the last one"
 )
 BATCH_NORM = (
-    "{what}: it mixes the records of a batch, so none has a gradient of its own. tributary.group_norm(model) puts "
+    "{what}: it mixes the records of a batch, so per-record gradients do not exist. tributary.group_norm(model) puts "
     "GroupNorm in its place"
 )
 
@@ -78,7 +78,7 @@ def steps_of(
                 values[node] = Weight(first.get(name, name), tuple(node.meta["val"].shape) or (1,))
             elif kind == InputKind.PARAMETER and node.users:
                 raise ExportError(
-                    f"{name} is frozen, and its values are not in the file of `base`: let it learn, or save the module as "
+                    f"{name} is frozen, and its values are not in the file of `base`: unfreeze it, or save the module as "
                     "it is (safetensors.torch.save_model) and name that file"
                 )
             else:
@@ -123,11 +123,11 @@ def _exported(module: nn.Module, example: tuple[torch.Tensor, ...]) -> ExportedP
     except Exception as error:
         place, text = refusals.of_error(module, error.__traceback__), str(error)
         if "data-dependent" in text:
-            raise place.error("forward() takes another way depending on a record: use torch.where") from None
+            raise place.error("forward() has data-dependent control flow: use torch.where") from None
         if _reads_packed(error.__traceback__):
             raise place.error(PACKED) from None
         if "numpy" in text:
-            raise place.error("forward() leaves PyTorch: use its own functions in the place of NumPy's") from None
+            raise place.error("forward() computes outside PyTorch: replace NumPy functions with torch functions") from None
         raise place.error(f"torch.export cannot read forward(): {[*text.splitlines(), ''][0]}") from error
     changed = program.graph_signature.buffers_to_mutate
     while True:
@@ -174,7 +174,7 @@ def _refuse(node: fx.Node, changed: Mapping[str, str]) -> None:
         raise place.error("a shape, or a number in Python, depends on the record: multiply by a mask instead")
     is_random = isinstance(node.target, torch._ops.OpOverload) and torch.Tag.nondeterministic_seeded in node.target.tags
     if is_random and name not in KNOWN:
-        raise place.error("forward() draws random numbers: only nn.Dropout is known, which drops single elements")
+        raise place.error("forward() draws random numbers: only nn.Dropout is supported, which drops single elements")
 
 
 def _operation(to: Steps, node: fx.Node, values: dict[fx.Node, Any]) -> Any:
@@ -184,7 +184,7 @@ def _operation(to: Steps, node: fx.Node, values: dict[fx.Node, Any]) -> Any:
     name = name_of(node)
     if name == "<built-in function getitem>":
         if args[0][args[1]] is None:
-            raise Refused("forward() uses indices of maxima, or the cells of an LSTM, which a job cannot express")
+            raise Refused("forward() uses indices of maxima, or the cell state of an LSTM, which a job cannot express")
         return args[0][args[1]]
     if name.startswith("_assert"):
         return None
@@ -195,7 +195,7 @@ def _operation(to: Steps, node: fx.Node, values: dict[fx.Node, Any]) -> Any:
         return node.target(*args, **kwargs)
     if name not in KNOWN:
         used = node.meta.get("original_aten", node.target)
-        raise Refused(f"forward() uses {used}, which Tributary does not know", f"known are: {operators()}")
+        raise Refused(f"forward() uses {used}, which Tributary does not support", f"supported operators: {operators()}")
     return call(to, node, args, kwargs)
 
 
@@ -224,9 +224,9 @@ def _answer(to: Steps, answers: list[Any], any_shape: bool) -> Value:
             return answer
         gives = f"the shape {list(answer.shape)}"
     raise Place().error(
-        f"forward() answers one record with {gives}: a job learns classes or times to an event, so it has to be "
-        "[1, outputs], a logit for each class (one if there are two) or a hazard's logarithm for each interval. "
-        "A network that learns numbers needs `target`, \"inputs\" or \"features\""
+        f"forward() maps one record to {gives}: for classification or survival, the output has to be "
+        "[1, outputs], a logit for each class (one if there are two) or a log hazard for each interval. "
+        "A regression or autoencoder needs `target`, set to \"inputs\" or \"features\""
     )
 
 

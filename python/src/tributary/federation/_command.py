@@ -132,7 +132,7 @@ def run(
                 output.text = stdout.read().decode(errors="replace")
                 if comeback is not None and child.returncode == 0:
                     Display().say(
-                        f"It was submitted: {comeback.format(output.last_line())} comes back to it."
+                        f"It was submitted: {comeback.format(output.last_line())} reattaches to it."
                     )
                 elif job := _job_in([*output.notes, rest]):
                     Display().say(comeback_hint(job))
@@ -150,7 +150,7 @@ def run(
 
 def comeback_hint(job: str) -> str:
     """What is printed when a wait for a job is interrupted."""
-    return f"The job goes on: federation.job({job!r}).wait() comes back to it, and .cancel() ends it."
+    return f"The job is still running: federation.job({job!r}).wait() reattaches to it, and .cancel() ends it."
 
 
 def _stop(child: subprocess.Popen[bytes], finishes: bool) -> str:

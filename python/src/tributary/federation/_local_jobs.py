@@ -101,7 +101,7 @@ class LocalJob(Job):
         else:
             state, reason = (
                 "failed",
-                output.error_message() or "its process was ended: call fit again",
+                output.error_message() or "the simulation process was killed: call fit again",
             )
         if not is_running:
             (self.folder / TABLE).unlink(missing_ok=True)
@@ -120,7 +120,7 @@ class LocalJob(Job):
 
     def cancel(self) -> None:
         if not self._is_running():
-            raise FederationError(f"job {self.id} is over already", job=self.id)
+            raise FederationError(f"job {self.id} has already ended", job=self.id)
         (self.folder / CANCELLED).touch()
         with suppress(ProcessLookupError):
             os.killpg(int((self.folder / PID).read_text()), signal.SIGKILL)

@@ -58,7 +58,7 @@ class Federation(ABC):
     """Tables at several agencies: real ones from ``tributary.connect``, or files from ``tributary.local``.
 
     Keyword arguments that a method does not list are options of its command: ``records_per_person=3`` is
-    ``--records-per-person 3``, and ``again=True`` is ``--again``. All methods that ask the agencies take ``study`` and
+    ``--records-per-person 3``, and ``again=True`` is ``--again``. All methods that submit a job take ``study`` and
     ``project``, and with ``plan=True`` they return a ``Plan`` and cost nothing. Failures raise ``FederationError``.
     """
 
@@ -142,9 +142,9 @@ class Federation(ABC):
             formula: As in R, such as ``"back ~ age + sex"`` or ``"Surv(days, died) ~ age"``.
             table: The dataset's name.
             family: ``"linear"``, ``"logistic"``, ``"poisson"`` or ``"cox"``.
-            epsilon: The cost to each agency; ``None`` for an exact result.
+            epsilon: The privacy cost to each agency; ``None`` for an exact result.
             where: A condition in SQL that selects the rows.
-            plan: Whether to return the cost and the expected widths instead.
+            plan: Whether to return the privacy cost and the expected confidence interval widths instead.
             options: Those of ``tributary regress``, such as ``exposure``, ``weight``, ``person`` and ``agency_effects``.
         """
         return self._analyse(
@@ -305,7 +305,7 @@ class Federation(ABC):
         Args:
             table: The dataset's name.
             target: The column to predict.
-            epsilon: The cost to each agency; ``None`` for no differential privacy.
+            epsilon: The privacy cost to each agency; ``None`` for no differential privacy.
             settings: Any keys of the job file, such as ``{"evaluation.every": 5}``.
             plan: Whether to return the job file and its cost instead.
             options: Those of ``tributary job new``, such as ``family``, ``ignore``, ``positive``, ``duration`` and
@@ -361,7 +361,7 @@ class Federation(ABC):
             title: The study's title.
             purpose: The study's purpose, in words that a data steward can judge.
             epsilon: The maximum total that its jobs may spend from each agency's privacy budget.
-            until: Its last day.
+            until: The study's last day.
             fields: Other keys of a study file: ``columns``, ``agencies``, ``operations``, ``research``, ``commercial``,
                 ``ethics`` and ``project``.
         """
@@ -494,7 +494,7 @@ def _epsilon(epsilon: Epsilon) -> float | str | None:
     """The value of the option ``--epsilon``."""
     if isinstance(epsilon, bool):
         raise TypeError(
-            f"epsilon is a number, or None for a result without noise, and not {epsilon}"
+            f"epsilon must be a number, or None for a result without noise, and not {epsilon}"
         )
     if isinstance(epsilon, Default):
         return None

@@ -42,7 +42,7 @@ def local(
     Bounds and values are read from the files, so the noise gives no privacy: results are as sensitive as the tables.
 
     Args:
-        folder: The folder with a folder for each agency, or the result of ``synthesize``.
+        folder: The folder with a subfolder for each agency, or the result of ``synthesize``.
         jobs: The folder in which training jobs are kept. The default is below ``~/.cache/tributary/jobs``.
         progress: Whether progress bars and the commands' notes are shown.
         formats: File format options of ``tributary query --data``, such as ``missing``, ``decimal`` or ``encoding``.
@@ -50,7 +50,7 @@ def local(
     path = absolute(folder)
     if not path.is_dir():
         raise FederationError(
-            f"{path} is no folder: local() needs one with a folder for each agency, as in AGENCY/TABLE.csv"
+            f"{path} is not a folder: local() needs one with a subfolder for each agency, as in AGENCY/TABLE.csv"
         )
     if jobs is None:
         cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
@@ -74,9 +74,9 @@ class LocalFederation(Federation):
         progress: bool = True,
     ) -> None:
         super().__init__(progress)
-        #: The folder with a folder for each agency.
+        #: The folder with a subfolder for each agency.
         self.folder = folder
-        #: The folder with a folder for each training job.
+        #: The folder with a subfolder for each training job.
         self.jobs_folder = jobs_folder
         self._formats = dict(formats)
         self._requested: dict[str, dict[str, Any]] = {}
@@ -102,7 +102,7 @@ class LocalFederation(Federation):
                     self.progress,
                 )
         raise FederationError(
-            f"there is no study {hash!r}: local files need none, and remember none after a restart"
+            f"there is no study {hash!r}: local files need no study, and local studies are lost when Python exits"
         )
 
     def _located(self, options: Mapping[str, Any]) -> dict[str, Any]:

@@ -43,7 +43,7 @@ class Job(ABC):
 
     @abstractmethod
     def status(self) -> dict[str, Any]:
-        """Its current status, with ``state``, ``kind``, ``round``, ``rounds`` and ``reason``."""
+        """The job's current status, with ``state``, ``kind``, ``round``, ``rounds`` and ``reason``."""
 
     @abstractmethod
     def cancel(self) -> None:

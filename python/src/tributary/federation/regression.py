@@ -19,7 +19,7 @@ class Regression(Result):
     """A fitted regression. Standard errors cover sampling error and noise. A withheld term is NaN everywhere."""
 
     def summary(self) -> pandas.DataFrame:
-        """A row for each term: its estimate with error, 95 % interval and p-value, its ratio, and why it is ``withheld``.
+        """A row for each term: estimate, standard error, 95 % interval, p-value, ratio, and why it is ``withheld``.
 
         ``ratio`` is the odds, rate or hazard ratio; a linear model has none.
         """

@@ -54,12 +54,12 @@ class Result(ABC):
     def __init__(self, data: Mapping[str, Any]) -> None:
         #: The command's JSON output.
         self.data = dict(data)
-        #: The cost to each agency; ``None`` for an exact result.
+        #: The privacy cost to each agency; ``None`` for an exact result.
         self.epsilon: float | None = data.get("epsilon")
         self.delta: float | None = data.get("delta")
         #: The identifier for ``federation.job``; ``None`` for local files.
         self.job: str | None = data.get("job")
-        #: The warnings that came with it.
+        #: The warnings about this result.
         self.warnings: list[str] = list(data.get("warnings", []))
         #: The plot, if the analysis has one.
         self.figure = Figure(data["svg"]) if data.get("svg") else None
@@ -156,10 +156,10 @@ class Plan:
     ) -> None:
         #: The command's JSON output.
         self.data = dict(data)
-        #: The cost to each agency; ``None`` without differential privacy.
+        #: The privacy cost to each agency; ``None`` without differential privacy.
         self.epsilon: float | None = data.get("epsilon")
         self.delta: float | None = data.get("delta")
-        #: Of a training job, the text of its job file.
+        #: For a training job, the text of its job file.
         self.job_file = job_file
 
     @property

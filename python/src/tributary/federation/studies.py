@@ -52,9 +52,9 @@ class Study:
         close: Callable[[], object],
         progress: bool,
     ) -> None:
-        #: The hash by which jobs and commands name it.
+        #: The hash by which jobs and commands identify the study.
         self.hash: str = status["hash"]
-        #: Its title.
+        #: The study's title.
         self.title: str = status["study"]["title"]
         self._fetch, self._close, self._progress = fetch, close, progress
 
@@ -62,7 +62,7 @@ class Study:
         return f"<study {self.hash[:8]}: {self.title}>"
 
     def status(self) -> pandas.DataFrame:
-        """Each agency's current ``standing``, the end of its approval, and its data steward's message."""
+        """Each agency's decision (``standing``), the expiry of its approval, and its data steward's message."""
         rows = [
             {**agency, "until": _timestamp(agency.get("until"))}
             for agency in self._fetch()["agencies"]
@@ -99,7 +99,7 @@ class Study:
                 shown.draw()
                 if status["is_over"]:
                     raise FederationError(
-                        f"study {self.hash[:8]} is over: request another one"
+                        f"study {self.hash[:8]} has ended: request another one"
                     )
                 if approved + len(undecided) < (at_least or 1):
                     standings = (

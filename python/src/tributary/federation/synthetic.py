@@ -15,7 +15,7 @@ from .results import Result
 if TYPE_CHECKING:
     import pandas
 
-PURPOSE = "They are for preparing analyses, not for conclusions."
+PURPOSE = "Synthetic tables are for preparing analyses, not for conclusions."
 
 
 class Synthetic:
@@ -34,7 +34,7 @@ class Synthetic:
         self.folder = folder
         #: The name of the table.
         self.table = table
-        #: The cost to each agency; ``None`` if no noisy sums were measured.
+        #: The privacy cost to each agency; ``None`` if no noisy sums were measured.
         self.epsilon: float | None = data.get("epsilon")
         #: The identifier for ``federation.job``, if agencies were asked.
         self.job: str | None = data.get("job")
@@ -50,7 +50,7 @@ class Synthetic:
         return f"<p>{html.escape(repr(self))}</p>"
 
     def to_frame(self) -> pandas.DataFrame:
-        """All rows, indexed by agency and row. Numbers and dates are those of the catalogue; other columns are texts."""
+        """All rows, indexed by agency and row. Columns are strings unless the catalogue types them as numbers or dates."""
         import pandas
 
         parts = {
@@ -78,7 +78,7 @@ class Synthetic:
         return rows
 
     def save(self, folder: AnyPath) -> Path:
-        """Copies the tables into a new folder. Those of a call without ``out`` are otherwise removed when Python ends."""
+        """Copies the tables into a new folder. Without ``out``, the originals are removed when Python exits."""
         return Path(shutil.copytree(self.folder, Path(folder).expanduser()))
 
     def _files(self) -> list[Path]:

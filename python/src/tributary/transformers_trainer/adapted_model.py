@@ -54,7 +54,7 @@ def load_base(request: Mapping[str, Any], device: Device) -> Any:
     allowed = request["allowed_types"]
     unlisted = [] if allowed is None else sorted(architecture.model_types(config) - set(allowed))
     if unlisted:
-        raise Refusal(f"the base uses the model types {', '.join(unlisted)}, which the policy's transformers_model_types lacks")
+        raise Refusal(f"the base model uses the model types {', '.join(unlisted)}, which the policy's transformers_model_types lacks")
     task = request["task"]
     if architecture.choose_task(config, task.endswith("classification")) != task:
         raise Refusal(f"a {config.model_type} model cannot do the task {task}: pin the job again")
@@ -96,7 +96,7 @@ def _check_claims(config: Any, request: Mapping[str, Any]) -> None:
     maps = {group["name"].format(block): group for group in found["maps"] for block in group["blocks"]}
     for adapted in request["maps"]:
         if any(maps.get(adapted["name"], {}).get(side) != adapted[side] for side in ("inputs", "outputs")):
-            raise Refusal(f"the base has no linear map {adapted['name']} of the job's size: {remedy}")
+            raise Refusal(f"the base has no linear layer {adapted['name']} of the job's size: {remedy}")
     pixels = request["pixels"]
     if pixels and pixels["height"] * pixels["width"] > MAX_PIXEL_RATIO * architecture.image_side(config) ** 2:
         raise Refusal(f"the job's model.resolved.pixels are larger than the base's images: {remedy}")
@@ -113,7 +113,7 @@ def _add_adapters(base: Any, request: Mapping[str, Any]) -> list[torch.Tensor]:
         peft.inject_adapter_in_model(peft.LoraConfig(r=request["rank"], lora_alpha=request["alpha"], target_modules=names), base)
     # PEFT matches the ends of names, and a further adapter would keep random values.
     if {name for name, module in base.named_modules() if hasattr(module, "lora_A")} != set(names):
-        raise Refusal("PEFT puts adapters on other maps than the job names: choose fewer model.lora.targets or another base")
+        raise Refusal("PEFT puts adapters on other layers than the job names: choose fewer model.lora.targets or another base")
     layers = [base.get_submodule(name) for name in names]
     return [part["default"].float().weight.requires_grad_() for layer in layers for part in (layer.lora_A, layer.lora_B)]
 

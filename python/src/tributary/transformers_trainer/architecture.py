@@ -58,7 +58,7 @@ def read_config(text: str) -> Any:
             "Code that comes with a model is never run: choose another base"
         )
     if settings.get("quantization_config"):
-        raise Refusal('this base is stored quantised: choose the original one, and set precision = "4bit" at the nodes')
+        raise Refusal('this base model is stored quantised: choose the original one, and set precision = "4bit" at the nodes')
     try:
         return transformers.CONFIG_MAPPING[model_type].from_dict(settings)
     except Exception as error:
@@ -79,7 +79,7 @@ def choose_task(config: Any, has_labels: bool) -> str:
     is_encoder = kind in transformers.MODEL_FOR_MASKED_LM_MAPPING and not getattr(config, "is_decoder", False)
     sees_ahead = is_encoder or getattr(text, "use_bidirectional_attention", False) or getattr(text, "is_causal", None) is False
     if kind not in MODEL_CLASSES[task] or (task == "causal" and sees_ahead):
-        raise Refusal(f"{name} does not write texts: name a label in data.label, or choose a decoder or T5")
+        raise Refusal(f"{name} cannot generate text: name a label in data.label, or choose a decoder or T5")
     return task
 
 

@@ -89,7 +89,7 @@ class LanguageTask:
         """The logits of the token after a text, over the tokenizer's tokens."""
         record = read_tokens(row, self.vocabulary)
         if record is None or not len(record[0]):
-            raise Refusal("a text is empty or has other tokens than the tokenizer")
+            raise Refusal("a text is empty or has tokens outside the tokenizer's vocabulary")
         tokens, is_learned = record
         # Any token can stand for the one that is asked for.
         is_learned = torch.cat([is_learned & self._has_encoder, torch.tensor([True])])

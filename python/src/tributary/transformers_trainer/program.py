@@ -49,7 +49,7 @@ def main() -> int:
         prog=NAME, description="Trains adapters with transformers and PEFT. Nodes and simulations start it by themselves."
     )
     describe = parser.add_subparsers(dest="command").add_parser(
-        "describe", help="print the sizes and linear maps of the model whose config.json is on standard input"
+        "describe", help="print the sizes and linear layers of the model whose config.json is on standard input"
     )
     describe.add_argument("--labels", action="store_true", help="for a classification head")
     args = parser.parse_args()
@@ -117,7 +117,7 @@ def _serve() -> int:
 def _start(start: Mapping[str, Any]) -> tuple[Any, dict[str, Any]]:
     """Enters the sandbox and opens the device. Returns the server, and what it says about itself."""
     if start["version"] != VERSION or "confinement" not in start:
-        raise Refusal("it is of another version than the program that started it: install both from one release")
+        raise Refusal("the trainer's version differs from that of the program that started it: install both from one release")
     require_packages(PACKAGES + ["bitsandbytes"] * (start["compute"]["precision"] == "4bit"))
     # Python searches the script's folder or the working directory first. Neither has modules, and either may have secrets.
     own = {os.path.dirname(os.path.realpath(sys.argv[0])), os.getcwd(), ""}
