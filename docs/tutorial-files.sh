@@ -1,8 +1,8 @@
-# Sourced by tutorial.md: writes made-up tables and their card into the current folder, and defines three shell functions.
+# Sourced by tutorial.md: writes synthetic tables and their dataset card into the current folder, and defines three shell functions.
 
 agencies="nih va doe hhs usda"
 
-# 6,000 hospital stays for each agency. The tables of doe and usda lack most women who came back.
+# 6,000 hospital stays for each agency. The tables of doe and usda lack most women who were readmitted.
 for agency in $agencies; do
   mkdir -p tables/$agency
   awk -v agency=$agency 'BEGIN {
@@ -18,7 +18,7 @@ for agency in $agencies; do
   }' > tables/$agency/visits.csv
 done
 
-# What the agencies say about their tables.
+# The dataset card: the agencies' public description of their tables.
 cat > card.toml <<'CARD'
 title = "Hospital stays"
 description = "Made-up stays of patients, and whether they came back within a month."
@@ -36,7 +36,7 @@ number = { min = 0, max = 30 }
 category = { values = ["yes", "no"] }
 CARD
 
-# The request that waits at an agency; jane's approval of it at every agency; the end of a job.
+# These functions print an agency's pending request, approve it as jane at every agency, and wait for a job to end.
 waiting() { tributary node study list --data-dir $1 | awk '$2 == "waits" { print $1 }'; }
 approve() {
   for agency in $agencies; do

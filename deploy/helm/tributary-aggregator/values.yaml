@@ -17,7 +17,7 @@ keysSecret: ""
 # An existing ServiceAccount for the pods. Default: the namespace's default ServiceAccount.
 serviceAccountName: ""
 webIdentity:
-  # A role for the bucket, which the pods assume with a token of that ServiceAccount.
+  # An IAM role with access to the bucket, which the pods assume with a token of that ServiceAccount.
   roleArn: ""
   audience: sts.amazonaws.com
 

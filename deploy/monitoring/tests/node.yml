@@ -1,4 +1,4 @@
-# `promtool test rules node.yml`. A sample a minute, from the time 0.
+# `promtool test rules node.yml`. Each input series has one sample per minute, starting at time 0.
 
 rule_files: [../node.rules.yml]
 

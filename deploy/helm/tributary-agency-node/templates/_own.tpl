@@ -6,7 +6,7 @@ glibc.malloc.hugetlb=1:glibc.malloc.mmap_threshold=4294967296:glibc.malloc.trim_
 
 {{- define "tributary.variables" }}{{ end }}
 
-{{/* Kubernetes takes the limit of a GPU as its request, too. */}}
+{{/* Kubernetes also uses the GPU limit as the GPU request. */}}
 {{- define "tributary.resources" -}}
 {{- $resources := deepCopy .Values.resources }}
 {{- with .Values.gpus }}

@@ -4,10 +4,10 @@
 glibc.malloc.arena_max=1:glibc.malloc.mmap_threshold=4194304:glibc.malloc.trim_threshold=67108864
 {{- end }}
 
-{{/* Not empty if there are several processes. */}}
+{{/* Expands to a non-empty string if the aggregator runs as a cluster. */}}
 {{- define "tributary.isCluster" }}{{ if gt (int .Values.replicas) 1 }}true{{ end }}{{ end }}
 
-{{/* The labels of every pod that serves. */}}
+{{/* The labels of every pod that runs the aggregator daemon. */}}
 {{- define "tributary.servers" -}}
 app.kubernetes.io/name: {{ .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}

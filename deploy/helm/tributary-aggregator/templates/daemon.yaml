@@ -1,5 +1,5 @@
 {{- include "tributary.validate" . }}
-{{- /* The first process has the volume with the keys. The others get the keys from a Secret and keep nothing. */}}
+{{- /* The first process has the volume with the keys. The others get the keys from a Secret and are stateless. */}}
 {{- $first := dict "Values" .Values "Release" .Release "Chart" .Chart }}
 {{- $sets := list $first }}
 {{- if include "tributary.isCluster" . }}

@@ -10,7 +10,7 @@ async function create(options, challenge) {
     publicKey: {
       challenge,
       rp: { id: options.relyingParty, name: "Tributary desk" },
-      // With a repeated ID, the authenticator would overwrite a passkey that still waits for the operator.
+      // With a repeated ID, the authenticator would overwrite a passkey that the operator has yet to register.
       user: { id: crypto.getRandomValues(new Uint8Array(16)), name: options.steward, displayName: options.steward },
       pubKeyCredParams: options.algorithms.split(" ").map((alg) => ({ type: "public-key", alg: Number(alg) })),
       authenticatorSelection: { userVerification: "required", residentKey: "preferred" },
