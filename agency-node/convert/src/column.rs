@@ -23,9 +23,9 @@ pub(crate) struct Column {
     /// The type of the raw values.
     storage_type: Type,
     temporal: Option<Temporal>,
-    /// Labels by the text of their codes. Those of missing codes are left out.
+    /// Value labels, keyed by their code as text. Labels of missing-value codes are omitted.
     labels: HashMap<String, String>,
-    missing: Vec<(Value, Value)>,
+    missing_ranges: Vec<(Value, Value)>,
     /// A SAS format whose labels were not found.
     unknown_format: Option<String>,
     /// Running counts of cells with a label, cells without one, and dates outside the years 1 to 9999.
@@ -35,26 +35,26 @@ pub(crate) struct Column {
 }
 
 impl Column {
-    /// `catalog` has the labels of SAS formats. With `None` the column keeps its codes.
+    /// Creates the converter. `catalog` holds the value labels of SAS formats; with `None`, the column keeps its codes.
     pub(crate) fn new(
         variable: &Variable,
         format: StatisticalFormat,
         catalog: Option<&BTreeMap<String, Labels>>,
     ) -> Self {
-        let stored = match variable.storage.as_str() {
+        let storage_type = match variable.storage.as_str() {
             "string" => Type::Text,
             "int8" | "int16" | "int32" => Type::Integer,
             "float" => Type::Single,
             _ => Type::Double,
         };
         let temporal =
-            Temporal::from_format(format, &variable.format).filter(|_| stored != Type::Text);
+            Temporal::from_format(format, &variable.format).filter(|_| storage_type != Type::Text);
         let mut column = Self {
             name: variable.name.clone(),
-            storage_type: stored,
+            storage_type: storage_type,
             temporal,
             labels: HashMap::new(),
-            missing: variable.missing.clone(),
+            missing_ranges: variable.missing.clone(),
             unknown_format: None,
             labelled: 0,
             unlabelled: 0,
@@ -71,8 +71,9 @@ impl Column {
             }
         }
         // In a numeric column a code that is a letter labels a special missing value, such as `.a`.
-        let is_value =
-            |code: &Value| code.is_string() == (stored == Type::Text) && !column.is_missing(code);
+        let is_value = |code: &Value| {
+            code.is_string() == (storage_type == Type::Text) && !column.is_missing(code)
+        };
         let usable =
             labels.iter().filter(|(code, label)| is_value(code) && !label.trim().is_empty());
         column.labels =
@@ -80,7 +81,7 @@ impl Column {
         column
     }
 
-    /// Whether its codes are replaced by labels.
+    /// Returns whether the column's codes are replaced by value labels.
     pub(crate) fn has_labels(&self) -> bool {
         !self.labels.is_empty()
     }
@@ -116,10 +117,10 @@ impl Column {
     /// Returns the warnings to show after the last chunk.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let Self { name, labelled, unlabelled, invalid_dates, .. } = self;
-        let partial = (*unlabelled > 0).then(|| {
+        let partly_labelled = (*unlabelled > 0).then(|| {
             format!(
-                "column {name:?} has a value label in {labelled} cells and none in {unlabelled}, which keep their codes. If it \
-                 holds amounts, keep all its numbers: convert with --codes {name}"
+                "column {name:?} has a value label in {labelled} cells and none in {unlabelled}, which keep their \
+                 codes. If the column is continuous, keep its numeric values: convert with --codes {name}"
             )
         });
         let dates = (*invalid_dates > 0).then(|| {
@@ -128,7 +129,7 @@ impl Column {
         let format = self.unknown_format.as_ref().map(|format| {
             format!("column {name:?} keeps its codes: no catalog defines its format {format}. Name one with --catalog")
         });
-        [partial, dates, format].into_iter().flatten().collect()
+        [partly_labelled, dates, format].into_iter().flatten().collect()
     }
 
     fn label_or_text(&mut self, value: &Value) -> Option<String> {
@@ -160,7 +161,9 @@ impl Column {
             (Value::String(low), Value::String(high)) => low.trim_end() <= high.trim_end(),
             _ => low.as_f64().zip(high.as_f64()).is_some_and(|(low, high)| low <= high),
         };
-        self.missing.iter().any(|(low, high)| is_at_most(low, value) && is_at_most(value, high))
+        self.missing_ranges
+            .iter()
+            .any(|(low, high)| is_at_most(low, value) && is_at_most(value, high))
     }
 }
 

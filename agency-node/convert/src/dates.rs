@@ -43,7 +43,7 @@ pub(crate) enum Temporal {
     Timestamp { origin: i64, millis: i64 },
     /// Stata's `%tC`: milliseconds since 1960, including leap seconds.
     LeapTimestamp,
-    /// Weeks, months, quarters or half-years since 1960. They become their first day.
+    /// Weeks, months, quarters or half-years since 1960. Each period is converted to its first day.
     Period { per_year: i64 },
     /// A time of day or a duration in seconds. It becomes the text `hh:mm:ss`.
     Time,
@@ -78,7 +78,8 @@ impl Temporal {
         }
     }
 
-    /// `%ty` is the year itself, and `%tb` needs a business calendar: both stay numbers.
+    /// Parses a Stata display format. `%ty` (the year itself) and `%tb` (which needs a business calendar) remain plain
+    /// numbers.
     fn from_stata_format(format: &str) -> Option<Self> {
         let format = format.strip_prefix('%')?.trim_start_matches('-');
         match format.as_bytes() {
@@ -101,7 +102,8 @@ impl Temporal {
         }
     }
 
-    /// The converted cells, and how many of them are missing because they are outside the calendar.
+    /// Returns the converted cells, and the number of cells that became missing because they are outside the years 1
+    /// to 9999.
     pub(crate) fn convert(self, numbers: impl Iterator<Item = Option<f64>>) -> (Cells, u64) {
         let mut invalid = 0;
         let millis = numbers.map(|number| {
@@ -118,21 +120,22 @@ impl Temporal {
         (cells, invalid)
     }
 
-    /// Milliseconds since 1970-01-01, or of a time since midnight; `None` outside the calendar.
+    /// Converts `number` to milliseconds since 1970-01-01 (since midnight for a time). Returns `None` outside the years
+    /// 1 to 9999.
     fn millis(self, number: f64) -> Option<i64> {
         // Casts saturate, and the checked operations then fail.
-        let since =
+        let to_unix_millis =
             |origin: i64, millis: f64| (millis.round() as i64).checked_add(origin * MILLIS_PER_DAY);
         let millis = match self {
             Self::Date { origin, per_day } => {
-                since(origin, (number / per_day as f64).floor() * MILLIS_PER_DAY as f64)?
+                to_unix_millis(origin, (number / per_day as f64).floor() * MILLIS_PER_DAY as f64)?
             }
-            Self::Timestamp { origin, millis } => since(origin, number * millis as f64)?,
-            Self::LeapTimestamp => without_leap_seconds(since(ORIGIN_1960, number)?),
+            Self::Timestamp { origin, millis } => to_unix_millis(origin, number * millis as f64)?,
+            Self::LeapTimestamp => without_leap_seconds(to_unix_millis(ORIGIN_1960, number)?),
             Self::Period { per_year } => {
                 first_day(number.floor() as i32, per_year)?.checked_mul(MILLIS_PER_DAY)?
             }
-            Self::Time => since(0, number * 1000.0)?,
+            Self::Time => to_unix_millis(0, number * 1000.0)?,
         };
         VALID_DAYS.contains(&millis.div_euclid(MILLIS_PER_DAY)).then_some(millis)
     }
@@ -146,13 +149,16 @@ pub(crate) fn format_name(format: &str) -> String {
 /// The first day of a Stata period. Week 1 starts on 1 January, and week 52 has the remaining days of the year.
 fn first_day(period: i32, per_year: i64) -> Option<i64> {
     let period = i64::from(period);
-    let (year, within) = (1960 + period.div_euclid(per_year), period.rem_euclid(per_year));
-    let (month, days) =
-        if per_year == 52 { (1, 7 * within) } else { (1 + within * 12 / per_year, 0) };
+    let (year, period_in_year) = (1960 + period.div_euclid(per_year), period.rem_euclid(per_year));
+    let (month, days) = if per_year == 52 {
+        (1, 7 * period_in_year)
+    } else {
+        (1 + period_in_year * 12 / per_year, 0)
+    };
     Some(CivilDate { year, month: month as u32, day: 1 }.days()? + days)
 }
 
-/// A leap second itself becomes the second before it.
+/// Subtracts the elapsed leap seconds from a timestamp. A leap second itself maps to the preceding second.
 fn without_leap_seconds(millis: i64) -> i64 {
     AFTER_LEAP_SECONDS.iter().fold(millis, |millis, &(year, month)| {
         let midnight = CivilDate { year, month, day: 1 }.days().map(|days| days * MILLIS_PER_DAY);

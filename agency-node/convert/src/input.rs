@@ -10,17 +10,18 @@ use tributary_data::source::{Container, Part, open_unpacked, table_name};
 
 use crate::{ConvertError, Options, temporary_beside};
 
-/// A file of a statistics package.
+/// An input file in a SAS, Stata or SPSS format.
 pub(crate) struct Input {
     pub(crate) format: StatisticalFormat,
     pub(crate) catalog: Option<PathBuf>,
     original: PathBuf,
     /// pyreadstat seeks in the file, so a compressed one is unpacked first. The copy is removed when this is dropped.
-    copy: Option<NamedTempFile>,
+    unpacked_copy: Option<NamedTempFile>,
 }
 
 impl Input {
-    /// Recognises the file by its content. A temporary copy goes beside `out`, where records are allowed to be.
+    /// Detects the file's format from its content. A compressed file is unpacked into the folder of `out`, because that
+    /// folder is allowed to hold sensitive records.
     pub(crate) fn open(options: &Options, out: &Path) -> Result<Self, ConvertError> {
         let path = &options.file;
         let to_convert_error = |error: DataError| match error {
@@ -41,21 +42,30 @@ impl Input {
             let temporary = copy.insert(temporary_beside(out)?);
             io::copy(&mut file.bytes, temporary).map_err(|e| ConvertError::for_path(path, e))?;
         }
-        Ok(Self { format, catalog: catalog(options, format)?, original: path.clone(), copy })
+        Ok(Self {
+            format,
+            catalog: find_catalog(options, format)?,
+            original: path.clone(),
+            unpacked_copy: copy,
+        })
     }
 
     /// The uncompressed file.
     pub(crate) fn path(&self) -> &Path {
-        self.copy.as_ref().map_or(&self.original, NamedTempFile::path)
+        self.unpacked_copy.as_ref().map_or(&self.original, NamedTempFile::path)
     }
 }
 
-/// The catalog that is named, or else the one beside the file. `formats` is the name that SAS gives a library's catalog.
-fn catalog(options: &Options, format: StatisticalFormat) -> Result<Option<PathBuf>, ConvertError> {
+/// Returns the catalog given with `--catalog`, or else the one in the input file's folder. `formats` is SAS's default
+/// name for a library's catalog.
+fn find_catalog(
+    options: &Options,
+    format: StatisticalFormat,
+) -> Result<Option<PathBuf>, ConvertError> {
     let is_sas = matches!(format, StatisticalFormat::SasDataSet | StatisticalFormat::SasTransport);
     match &options.catalog {
         Some(named) if !is_sas => {
-            Err(ConvertError::for_path(named, "only files of SAS have a catalog"))
+            Err(ConvertError::for_path(named, "only SAS files have a catalog"))
         }
         Some(named) if !named.is_file() => {
             Err(ConvertError::for_path(named, "there is no such catalog"))

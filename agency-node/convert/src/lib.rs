@@ -1,4 +1,4 @@
-//! Converts a file of SAS, Stata or SPSS to Parquet or CSV: `agency-node dataset convert` and `simulate convert`.
+//! Converts a SAS, Stata or SPSS file to Parquet or CSV: `agency-node dataset convert` and `simulate convert`.
 //!
 //! pyreadstat parses the file in a child process, so its C code never runs in a daemon. This crate applies value
 //! labels, dates and missing codes. A column's type follows from the file's metadata and a cell's value from that cell,
@@ -45,7 +45,7 @@ pub struct Options {
     /// The file to write, .parquet or .csv [default: FILE's name with .parquet].
     #[arg(long, value_name = "OUT")]
     pub out: Option<PathBuf>,
-    /// Replace OUT if it exists, in one step and with its permissions.
+    /// Replace OUT atomically if it exists, keeping its permissions.
     #[arg(long)]
     pub replace: bool,
     /// The SAS catalog with the value labels [default: FILE's name with .sas7bcat, or formats.sas7bcat beside it].
@@ -86,17 +86,17 @@ pub fn run(options: &Options) -> Result<(), ConvertError> {
         let converted = columns.iter_mut().zip(chunk).map(|(column, raw)| column.convert(raw));
         output.write(&converted.collect::<Vec<_>>())?;
     }
-    let about_file = |problem| ConvertError::for_path(&options.file, problem);
+    let file_error = |problem| ConvertError::for_path(&options.file, problem);
     if let Some(declared) = description.rows.filter(|declared| *declared != rows) {
-        let problem = format!("it declares {declared} rows and has {rows}: copy it again");
-        return Err(about_file(problem));
+        let problem = format!("the file declares {declared} rows but has {rows}: copy it again");
+        return Err(file_error(problem));
     }
     if input.format == StatisticalFormat::SasTransport {
         let row_bytes = description.variables.iter().map(|variable| variable.width).sum();
-        truncation::check_transport(input.path(), rows, row_bytes).map_err(about_file)?;
+        truncation::check_transport(input.path(), rows, row_bytes).map_err(file_error)?;
     }
     if input.format == StatisticalFormat::Stata {
-        truncation::check_stata(input.path()).map_err(about_file)?;
+        truncation::check_stata(input.path()).map_err(file_error)?;
     }
     output.finish(&options.file)?;
     for warning in columns.iter().flat_map(Column::warnings) {
@@ -106,9 +106,9 @@ pub fn run(options: &Options) -> Result<(), ConvertError> {
         println!("value labels are from {}", catalog.display());
     }
     let labelled = columns.iter().filter(|column| column.has_labels()).count();
-    let width = columns.len();
+    let column_count = columns.len();
     println!(
-        "{}: {rows} rows, {width} columns, {labelled} of them with value labels",
+        "{}: {rows} rows, {column_count} columns, {labelled} of them with value labels",
         out.display()
     );
     Ok(())
@@ -135,13 +135,18 @@ fn column_converters(
 ) -> Result<Vec<Column>, ConvertError> {
     let variables = &description.variables;
     if variables.is_empty() {
-        return Err(ConvertError::for_path(&options.file, "it has no variables, or is truncated"));
+        return Err(ConvertError::for_path(
+            &options.file,
+            "the file has no variables, or is truncated",
+        ));
     }
     let names = tributary_data::source::Names::new(variables.iter().map(|v| v.name.as_bytes()));
-    let coded: Result<Vec<usize>, _> = options.codes.iter().map(|name| names.find(name)).collect();
-    let coded = coded.map_err(|error| ConvertError(format!("--codes: {error}")))?;
-    let column = |(at, variable)| {
-        let uses_labels = !options.no_labels && !coded.contains(&at);
+    let columns_keeping_codes: Result<Vec<usize>, _> =
+        options.codes.iter().map(|name| names.find(name)).collect();
+    let columns_keeping_codes =
+        columns_keeping_codes.map_err(|error| ConvertError(format!("--codes: {error}")))?;
+    let column = |(index, variable)| {
+        let uses_labels = !options.no_labels && !columns_keeping_codes.contains(&index);
         Column::new(variable, format, uses_labels.then_some(&description.catalog))
     };
     Ok(variables.iter().enumerate().map(column).collect())

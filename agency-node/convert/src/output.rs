@@ -42,9 +42,9 @@ pub(crate) fn check_target(out: &Path, options: &Options) -> Result<(), ConvertE
     } else if !out.exists() {
         return Ok(());
     } else if out.canonicalize().ok() == options.file.canonicalize().ok() {
-        "this is the file to convert: name another --out"
+        "the output would overwrite the input file: choose another --out"
     } else if !options.replace {
-        "it exists already: name another --out, or say --replace"
+        "the file exists already: choose another --out, or pass --replace"
     } else {
         return Ok(());
     };
@@ -61,7 +61,7 @@ impl Output {
                 writer.write_record(columns.iter().map(|column| &column.name))?;
                 return Ok(Writer::Csv(Box::new(writer)));
             }
-            let fields = columns.iter().map(field).collect::<Result<_, _>>()?;
+            let fields = columns.iter().map(parquet_field).collect::<Result<_, _>>()?;
             let schema = Schema::group_type_builder("table").with_fields(fields).build()?;
             let properties =
                 WriterProperties::builder().set_compression(Compression::SNAPPY).build();
@@ -120,7 +120,7 @@ fn has_extension(path: &Path, wanted: &str) -> bool {
     path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case(wanted))
 }
 
-fn field(column: &Column) -> Result<Arc<Schema>, ParquetError> {
+fn parquet_field(column: &Column) -> Result<Arc<Schema>, ParquetError> {
     let plain = |physical| Schema::primitive_type_builder(&column.name, physical);
     let builder = match column.output_type() {
         Type::Integer => plain(Physical::INT64),
@@ -145,20 +145,20 @@ fn write_row_group(
         let mut column = group.next_column()?.ok_or_else(mismatch)?;
         match (column.untyped(), cells) {
             (
-                ColumnWriter::Int64ColumnWriter(to),
+                ColumnWriter::Int64ColumnWriter(column_writer),
                 Cells::Integers(cells) | Cells::Timestamps(cells),
-            ) => write_cells(to, cells, |value| *value),
-            (ColumnWriter::Int32ColumnWriter(to), Cells::Dates(cells)) => {
-                write_cells(to, cells, |value| *value)
+            ) => write_cells(column_writer, cells, |value| *value),
+            (ColumnWriter::Int32ColumnWriter(column_writer), Cells::Dates(cells)) => {
+                write_cells(column_writer, cells, |value| *value)
             }
-            (ColumnWriter::FloatColumnWriter(to), Cells::Singles(cells)) => {
-                write_cells(to, cells, |value| *value)
+            (ColumnWriter::FloatColumnWriter(column_writer), Cells::Singles(cells)) => {
+                write_cells(column_writer, cells, |value| *value)
             }
-            (ColumnWriter::DoubleColumnWriter(to), Cells::Doubles(cells)) => {
-                write_cells(to, cells, |value| *value)
+            (ColumnWriter::DoubleColumnWriter(column_writer), Cells::Doubles(cells)) => {
+                write_cells(column_writer, cells, |value| *value)
             }
-            (ColumnWriter::ByteArrayColumnWriter(to), Cells::Texts(cells)) => {
-                write_cells(to, cells, |text| ByteArray::from(text.as_str()))
+            (ColumnWriter::ByteArrayColumnWriter(column_writer), Cells::Texts(cells)) => {
+                write_cells(column_writer, cells, |text| ByteArray::from(text.as_str()))
             }
             _ => Err(mismatch()),
         }?;

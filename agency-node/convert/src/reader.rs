@@ -15,7 +15,8 @@ use tributary_value::terminal::printable;
 use crate::input::Input;
 use crate::{ConvertError, Options};
 
-/// `python -c` would import modules from the current folder, which holds data that came from elsewhere.
+/// Removes the current folder from `sys.path`, then runs the script. Otherwise `python -c` would import modules from
+/// that folder, which may hold untrusted files.
 const PRELUDE: &str = "import sys; sys.path[:] = filter(None, sys.path); exec(sys.argv.pop())";
 
 const SCRIPT: &str = include_str!("read.py");
@@ -43,7 +44,7 @@ pub(crate) struct Variable {
     pub(crate) name: String,
     /// `string`, `int8`, `int16`, `int32`, `float` or `double`.
     pub(crate) storage: String,
-    /// Bytes in a row of the file.
+    /// The number of bytes that this column occupies in each row of the file.
     pub(crate) width: u64,
     /// The display format, such as `DATE9` or `%td`.
     pub(crate) format: String,
@@ -60,7 +61,7 @@ pub(crate) struct Reader {
     errors: File,
     line: String,
     /// The file's name and format, for messages.
-    subject: (PathBuf, &'static str),
+    path_and_format: (PathBuf, &'static str),
     has_catalog: bool,
 }
 
@@ -125,7 +126,14 @@ impl Reader {
         let output = BufReader::new(child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?);
         let subject = (options.file.clone(), input.format.description());
         let has_catalog = input.catalog.is_some();
-        Ok(Self { child, output, errors, line: String::new(), subject, has_catalog })
+        Ok(Self {
+            child,
+            output,
+            errors,
+            line: String::new(),
+            path_and_format: subject,
+            has_catalog,
+        })
     }
 
     /// The raw values of the next rows, column by column; `None` after the last.
@@ -168,11 +176,11 @@ impl Reader {
         // Even without the script's error output, the message names the file and the remedy.
         _ = self.errors.rewind().and_then(|()| self.errors.read_to_string(&mut stderr));
         let stderr = printable(stderr.lines().last().unwrap_or("it ended without a message"));
-        let (path, format) = &self.subject;
+        let (path, format) = &self.path_and_format;
         let catalog = if self.has_catalog { ", or its catalog is" } else { "" };
         let problem = match code {
             Some(WRONG_ENCODING) => {
-                "its texts are not in the expected encoding: name theirs, such as --encoding windows-1252".to_owned()
+                "the file's text is not in the expected encoding: specify it, such as --encoding windows-1252".to_owned()
             }
             _ => format!(
                 "it starts as {format} but is truncated, corrupt or protected by a password{catalog} (pyreadstat: {stderr}): \
@@ -191,11 +199,12 @@ impl Drop for Reader {
     }
 }
 
-/// The Pythons to try. pip installs the programs beside the Python of their virtual environment.
+/// Returns the Python interpreters to try, in order. pip installs this program beside the interpreter of its virtual
+/// environment.
 fn interpreters(options: &Options) -> Vec<PathBuf> {
     if let Some(named) = &options.python {
         return vec![named.clone()];
     }
-    let beside = std::env::current_exe().map(|program| program.with_file_name("python3"));
-    beside.into_iter().chain([PathBuf::from("python3")]).collect()
+    let sibling_python = std::env::current_exe().map(|program| program.with_file_name("python3"));
+    sibling_python.into_iter().chain([PathBuf::from("python3")]).collect()
 }

@@ -23,10 +23,11 @@ pub(crate) fn check_stata(path: &Path) -> Result<(), String> {
     }
 }
 
-/// Checks that only blank padding follows the `rows` rows of `row_bytes` bytes that were read from a SAS transport file.
+/// Checks that only blank padding follows the `rows` rows of `row_bytes` bytes that were read from a SAS transport
+/// file.
 ///
-/// The format declares no row count, so pyreadstat reads a truncated file as a shorter table, and a second data set as rows of
-/// the first. The file is a sequence of 80-byte records, which shows both.
+/// The format declares no row count, so pyreadstat reads a truncated file as a shorter table, and a second data set as
+/// rows of the first. The file is a sequence of 80-byte records, from which both cases can be detected.
 pub(crate) fn check_transport(path: &Path, rows: u64, row_bytes: u64) -> Result<(), String> {
     const TRUNCATED: &str = "the transport file is truncated: copy it again, in binary mode";
     let file = File::open(path).map_err(|error| error.to_string())?;

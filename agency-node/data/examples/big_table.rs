@@ -6,7 +6,7 @@
 //!
 //! Rows have four numbers, two categories and a label. The largest file takes 2 GB in the system's folder for temporary
 //! files (`TMPDIR`) while it is read. For each size a line reports how long it took to read it, to prepare the inputs
-//! of a small sample, to sum the statistics of all records and to find which are held out; and the most memory that the
+//! of a small sample, to sum the statistics of all records and to find which are held out; and the peak memory that the
 //! process has had so far, so sizes should ascend. Nothing is trained.
 
 use std::error::Error;
@@ -32,17 +32,17 @@ fn main() -> Result<(), Box<dyn Error>> {
     let path = folder.path().join("table.csv");
     for millions in if requested_millions.is_empty() { vec![1, 10, 50] } else { requested_millions }
     {
-        write(&path, millions * 1_000_000)?;
+        write_table(&path, millions * 1_000_000)?;
         measure(&path, millions)?;
     }
     Ok(())
 }
 
 fn measure(path: &Path, millions: u64) -> Result<(), Box<dyn Error>> {
-    let (start, before) = (Instant::now(), memory_mib("VmHWM:"));
+    let (start, peak_before_mib) = (Instant::now(), memory_mib("VmHWM:"));
     let (data, skipped) = Dataset::load_tolerant(path, &spec(), &Assets::none())?;
     let read_seconds = start.elapsed().as_secs_f64();
-    let (after, resident_mib) = (memory_mib("VmHWM:"), memory_mib("VmRSS:"));
+    let (peak_after_mib, resident_mib) = (memory_mib("VmHWM:"), memory_mib("VmRSS:"));
 
     let start = Instant::now();
     let step = (data.len() / SAMPLE_SIZE).max(1);
@@ -62,13 +62,15 @@ fn measure(path: &Path, millions: u64) -> Result<(), Box<dyn Error>> {
 
     let (records, size) = (data.len(), std::fs::metadata(path)?.len() as f64 / 1e6);
     println!("{millions} million rows, {size:.0} MB: {records} records in {read_seconds:.1} s");
-    println!("  memory {resident_mib} MiB now, {after} MiB at most ({before} before)");
+    println!(
+        "  memory: {resident_mib} MiB resident, {peak_after_mib} MiB peak ({peak_before_mib} MiB before loading)"
+    );
     println!("  a sample of {}: {:.2} ms", sample.len(), sample_seconds * 1e3);
     println!(
         "  statistics of {} cells: {sum_seconds:.2} s",
         sums.first().copied().unwrap_or_default()
     );
-    println!("  {held_out} held out: {split_seconds:.1} s; {} MiB at most", memory_mib("VmHWM:"));
+    println!("  {held_out} held out: {split_seconds:.1} s; {} MiB peak", memory_mib("VmHWM:"));
     if skipped.over_record_limit {
         println!("  there are more rows than a job may have: the rest was not read");
     }
@@ -86,17 +88,18 @@ fn spec() -> DataSpec {
     DataSpec::new(LabelSpec::binary("y", "1", "0"), features)
 }
 
-fn write(path: &Path, rows: u64) -> std::io::Result<()> {
+fn write_table(path: &Path, rows: u64) -> std::io::Result<()> {
     let mut file = BufWriter::with_capacity(1 << 20, File::create(path)?);
     writeln!(file, "a,b,c,d,kind,place,y")?;
     let mut state = rows;
     for _ in 0..rows {
         state =
             state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        let part = |shift: u32| (state >> shift) & 0x3ff;
-        let (kind, place) = (KINDS[part(20) as usize % 5], PLACES[part(30) as usize % 8]);
-        let (a, b, c, d) = (part(54), part(44), part(34), part(24));
-        writeln!(file, "{a}.{b},{b},{c}.5,{d},{kind},{place},{}", part(50) & 1)?;
+        let random_bits = |shift: u32| (state >> shift) & 0x3ff;
+        let (kind, place) =
+            (KINDS[random_bits(20) as usize % 5], PLACES[random_bits(30) as usize % 8]);
+        let (a, b, c, d) = (random_bits(54), random_bits(44), random_bits(34), random_bits(24));
+        writeln!(file, "{a}.{b},{b},{c}.5,{d},{kind},{place},{}", random_bits(50) & 1)?;
     }
     file.flush()
 }

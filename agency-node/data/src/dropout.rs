@@ -15,7 +15,7 @@ use crate::language::masking::Salt;
 pub struct Dropout([u64; 4]);
 
 impl Dropout {
-    /// Derives the seed from a record's input row and the round's salt.
+    /// Derives the seed from a record's input row and the round's salt, which is a hash of the model's parameters.
     pub fn from_row(row: &[f32], salt: &Salt) -> Self {
         let mut words = [0; 4];
         let seed = salt.row_seed("tributary/dropout/row/v1", row);
@@ -35,8 +35,8 @@ impl Dropout {
         Self(words.map(i64::cast_unsigned))
     }
 
-    /// Returns an endless sequence of multipliers for the inputs of network step `step`: 0 with probability `rate`, and
-    /// otherwise `1 / (1 - rate)`.
+    /// Returns an endless sequence of multipliers for the inputs of the network's operation at index `step`: 0 with
+    /// probability `rate`, and otherwise `1 / (1 - rate)`.
     pub fn factors(self, step: u32, rate: f64) -> impl Iterator<Item = f32> {
         let mut seed = [0; 32];
         for (bytes, word) in seed.as_chunks_mut::<8>().0.iter_mut().zip(self.0) {

@@ -87,7 +87,7 @@ pub enum DataError {
     },
     /// A required column is not in the header, but its name appears on a later line.
     #[error(
-        "the header has no column {column:?}, and line {line} has one: if that is the header, remove the lines above \
+        "the header has no column {column:?}, but line {line} has one: if that is the header, remove the lines above \
          it"
     )]
     HeaderBelow {
@@ -189,10 +189,10 @@ pub enum DataError {
         /// The problem and its remedy.
         problem: String,
     },
-    /// More rows than the rounding-error bound covers.
+    /// The table has more rows than the privacy analysis's bound on floating-point rounding error covers.
     #[error(
-        "the table has more than {limit} rows; split it into several datasets. To use it only for queries, declare \
-         more than that with --declared-records"
+        "the table has more than {limit} rows; split it into several datasets. To use it only for queries, declare a \
+         count above this limit with --declared-records"
     )]
     TooManyRows {
         /// The maximum number of rows.
@@ -291,7 +291,7 @@ pub enum ConversationError {
     /// There is no assistant message to train on.
     #[error("there is no assistant message")]
     NoAnswer,
-    /// Too many messages precede the first answer.
+    /// Too many messages precede the first assistant message.
     #[error("more than 16 messages precede the first assistant message")]
     LateAnswer,
     /// The chat template refuses the order of the roles.

@@ -7,8 +7,8 @@
 //!
 //! A record's content is the part that the job reads, so jobs with different columns, bounds or groups hold out
 //! different records, and one job may train on another's holdout set. Only jobs that read the same content, or name the
-//! same person column, agree: a smaller holdout set is then a subset of a larger one. Budget ledgers assume no
-//! agreement between jobs.
+//! same person column, share a split: a smaller holdout set is then a subset of a larger one. Budget ledgers never
+//! assume that two jobs share a split.
 
 use std::collections::HashMap;
 
@@ -66,11 +66,11 @@ impl SplitKeyGenerator {
     pub(crate) fn next_key(&mut self, content: &[u8]) -> u32 {
         let mut key = [0; 16];
         key.copy_from_slice(&digest(&SHA256, content).as_ref()[..16]);
-        let number = self.seen.entry(key).or_default();
+        let duplicate_index = self.seen.entry(key).or_default();
         let mut split_key = ContentHash::new();
         split_key.add(&key);
-        split_key.add(&number.to_le_bytes());
-        *number += 1;
+        split_key.add(&duplicate_index.to_le_bytes());
+        *duplicate_index += 1;
         split_key.finish()
     }
 }
@@ -122,8 +122,9 @@ mod tests {
             contents.iter().map(|content| generator.next_key(&[*content])).collect::<Vec<_>>()
         };
         let duplicate_keys = keys(&[7; 10_000]);
-        let held = duplicate_keys.iter().filter(|split_key| is_held_out(**split_key, 0.2)).count();
-        assert!((1800..2200).contains(&held), "{held}");
+        let held_out =
+            duplicate_keys.iter().filter(|split_key| is_held_out(**split_key, 0.2)).count();
+        assert!((1800..2200).contains(&held_out), "{held_out}");
         let mut contents: Vec<u8> = (0..200).map(|i| i % 3).collect();
         let mut before = keys(&contents);
         contents.insert(50, 1);
@@ -138,12 +139,16 @@ mod tests {
     #[test]
     fn split_keys_are_independent_of_partition_count() {
         let content = |unit: usize, out: &mut Vec<u8>| out.extend((unit % 97).to_le_bytes());
-        let whole = split_keys(1000, content);
+        let single_partition_keys = split_keys(1000, content);
         let mut generator = SplitKeyGenerator::default();
         let one_by_one = (0..1000_usize).map(|unit| generator.next_key(&(unit % 97).to_le_bytes()));
-        assert!(whole.iter().copied().eq(one_by_one));
+        assert!(single_partition_keys.iter().copied().eq(one_by_one));
         for parts in [2, 7, 256] {
-            assert_eq!(partitioned_split_keys(parts, 1000, content), whole, "{parts}");
+            assert_eq!(
+                partitioned_split_keys(parts, 1000, content),
+                single_partition_keys,
+                "{parts}"
+            );
         }
         assert!(split_keys(0, content).is_empty());
     }
@@ -153,8 +158,9 @@ mod tests {
         let keys: Vec<u32> =
             (0..20_000_u32).map(|i| ContentHash::digest(&i.to_le_bytes())).collect();
         for share in [0.0, 0.1, 0.2, 0.5] {
-            let held = keys.iter().filter(|p| is_held_out(**p, share)).count() as f64 / 20_000.0;
-            assert!((held - share).abs() < 0.01, "{share} {held}");
+            let held_out =
+                keys.iter().filter(|p| is_held_out(**p, share)).count() as f64 / 20_000.0;
+            assert!((held_out - share).abs() < 0.01, "{share} {held_out}");
         }
         assert!(keys.iter().all(|p| !is_held_out(*p, 0.1) || is_held_out(*p, 0.2)));
     }

@@ -56,8 +56,8 @@ pub(crate) struct PersonKey([u8; KEY_BYTES]);
 
 impl PersonKey {
     pub(crate) fn new(text: &[u8]) -> Self {
-        let mut name = [0; KEY_BYTES];
-        let [length, rest @ ..] = &mut name;
+        let mut key_bytes = [0; KEY_BYTES];
+        let [length, rest @ ..] = &mut key_bytes;
         match rest.get_mut(..text.len()) {
             Some(inline_bytes) => {
                 inline_bytes.copy_from_slice(text);
@@ -69,13 +69,14 @@ impl PersonKey {
                 *length = u8::MAX;
             }
         }
-        Self(name)
+        Self(key_bytes)
     }
 
     /// Returns the key as 64-bit words.
     pub(crate) fn words(&self) -> impl Iterator<Item = u64> {
-        let number = |bytes: &[u8]| bytes.iter().fold(0, |all, byte| (all << 8) | u64::from(*byte));
-        self.0.chunks(8).map(number)
+        let to_word =
+            |bytes: &[u8]| bytes.iter().fold(0, |all, byte| (all << 8) | u64::from(*byte));
+        self.0.chunks(8).map(to_word)
     }
 }
 
@@ -200,8 +201,8 @@ mod tests {
         }
         let persons = grouping.finish();
         assert_eq!(persons.len(), names.len());
-        let second = names.len() as u32;
-        assert!((0..second).all(|i| persons.rows_of(i) == [i, i + second]));
+        let person_count = names.len() as u32;
+        assert!((0..person_count).all(|i| persons.rows_of(i) == [i, i + person_count]));
     }
 
     #[test]

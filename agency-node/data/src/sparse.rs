@@ -75,8 +75,8 @@ impl SparseRows {
     /// If there is no such row.
     pub fn row(&self, row: usize) -> SparseRow<'_> {
         let start = row.checked_sub(1).map_or(0, |before| self.ends[before]);
-        let all = start..self.ends[row];
-        (&self.indices[all.clone()], &self.values[all])
+        let range = start..self.ends[row];
+        (&self.indices[range.clone()], &self.values[range])
     }
 
     /// Iterates over the rows.
@@ -86,11 +86,11 @@ impl SparseRows {
 
     /// Returns all rows as a dense row-major matrix with `width` columns.
     pub fn to_dense(&self, width: usize) -> Vec<f32> {
-        let mut all = vec![0.0; self.len() * width];
-        for (row, (indices, values)) in all.chunks_exact_mut(width).zip(self.rows()) {
+        let mut dense = vec![0.0; self.len() * width];
+        for (row, (indices, values)) in dense.chunks_exact_mut(width).zip(self.rows()) {
             indices.iter().zip(values).for_each(|(index, value)| row[*index as usize] = *value);
         }
-        all
+        dense
     }
 
     /// Releases unused capacity.

@@ -20,7 +20,8 @@ pub fn check_structure(path: &Path) -> Result<u64, DataError> {
 }
 
 /// Like [`check_structure`], for any table. Rows that a mapping filters out are not counted. The row limit is lifted if
-/// `declared` exceeds it: such a dataset cannot be trained on, and queries read all its rows.
+/// `declared`, the dataset's declared record count, exceeds it: such a dataset cannot be trained on, and queries read
+/// all its rows.
 ///
 /// # Errors
 /// [`DataError`], which must stay local.

@@ -22,7 +22,7 @@ pub const NORM_SLACK: f64 = 1e-9;
 
 /// The error for a clip norm outside the supported range.
 #[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
-#[error("clip norm {found}: must lie within 1e-30 and 1e30")]
+#[error("clip norm {found}: must lie between 1e-30 and 1e30")]
 pub struct ClipNormError {
     /// The clip norm given.
     pub found: f64,

@@ -1,4 +1,4 @@
-//! Three million rows of a Parquet file, streamed: how long it takes and how much memory.
+//! Benchmarks the time and peak memory of streaming a Parquet file of three million rows.
 //!
 //! `cargo xtask bench data` fetches the file (flights within the United States, five columns, from
 //! the npm package `vega-datasets`) and runs this.

@@ -1,10 +1,10 @@
 //! The decision logic of an agency node, without any I/O.
 //!
-//! [`engine`] consumes frames and the current time, and returns the state to persist and the frames to send. [`policy`]
-//! and [`budget_ledger`] limit what may leave the agency, [`consent`] holds the approvals of jobs and studies,
-//! `contribution` computes the vector to send from the records, and [`audit`] defines the audit events. This crate must
-//! not use sockets, files, databases, an async runtime or a clock, because the daemon and simulations drive the same
-//! engine.
+//! [`engine`] consumes protocol frames from the aggregator and the current time, and returns the state to persist and
+//! the frames to send. [`policy`] and [`budget_ledger`] limit what may leave the agency, [`consent`] holds the
+//! approvals of jobs and studies, `contribution` computes the vector to send from the records, and [`audit`] defines
+//! the audit events. This crate must not use sockets, files, databases, an async runtime or a clock, because the daemon
+//! and simulations drive the same engine.
 
 pub mod audit;
 pub mod budget_ledger;

@@ -23,7 +23,7 @@ use crate::consent::VersionError;
 use crate::datasets::declared::RowCountWatch;
 use crate::datasets::format_changes::FormatWatch;
 use crate::datasets::records::Records;
-use crate::engine::{AnalysisReader, DatasetProblem, DatasetSource, EngineSetup, QueryCounter};
+use crate::engine::{AnalysisReader, DatasetProblem, DatasetSource, EngineSetup, QuerySumComputer};
 use crate::policy::Policy;
 use crate::policy_file;
 use crate::state::lock::{DirLock, LockError};
@@ -56,7 +56,7 @@ impl DataDir {
     /// Creates the directory of a new node. Refuses a directory that is already enrolled.
     ///
     /// # Errors
-    /// If it is in use or cannot be made.
+    /// Fails if the directory is already enrolled or cannot be created.
     pub fn create(path: &Path) -> anyhow::Result<Self> {
         let dir = Self(path.to_owned());
         if dir.config_file().exists() {
@@ -101,7 +101,7 @@ impl DataDir {
     /// The signing identity.
     ///
     /// # Errors
-    /// If the file is missing, readable by others or no key.
+    /// If the file is missing, readable by others or not a valid key.
     pub fn identity(&self) -> anyhow::Result<Identity> {
         signing_key::load(&self.signing_key_file())
     }
@@ -109,12 +109,12 @@ impl DataDir {
     /// Stores a new signing identity.
     ///
     /// # Errors
-    /// From the file system.
+    /// Fails if the key file cannot be written.
     pub fn save_identity(&self, identity: &Identity) -> anyhow::Result<()> {
         signing_key::save(&self.signing_key_file(), identity)
     }
 
-    /// Certificates and key of the connection.
+    /// Loads the TLS certificates and private key for the connection to the aggregator.
     ///
     /// # Errors
     /// If a file is missing, readable by others or malformed.
@@ -126,13 +126,19 @@ impl DataDir {
     /// stored.
     ///
     /// # Errors
-    /// From the file system.
-    pub fn save_credentials(&self, config: &Config, new: &NodeCredentials) -> anyhow::Result<()> {
+    /// Fails if a file cannot be written.
+    pub fn save_credentials(
+        &self,
+        config: &Config,
+        credentials: &NodeCredentials,
+    ) -> anyhow::Result<()> {
         match config.tls {
-            None => Ok(new.save(&self.0)?),
-            Some(_) => {
-                Ok(tributary_files::save(&self.0.join("ca.pem"), new.ca_pem.as_bytes(), false)?)
-            }
+            None => Ok(credentials.save(&self.0)?),
+            Some(_) => Ok(tributary_files::save(
+                &self.0.join("ca.pem"),
+                credentials.ca_pem.as_bytes(),
+                false,
+            )?),
         }
     }
 
@@ -149,7 +155,7 @@ impl DataDir {
         );
         let storage = self.storage_unchecked().await?;
         if let Err(error) = storage.check_ledger_head().await {
-            // Close the database, so that none of its side files remain if the operator replaces it.
+            // Close the database, so that none of its SQLite WAL files remain if the operator replaces it.
             storage.close().await;
             return Err(error.into());
         }
@@ -168,7 +174,7 @@ impl DataDir {
             .map(|storage| storage.with_signer(self.identity().ok().map(Arc::new)))
     }
 
-    /// Makes this process the only one that writes here, until the lock is dropped.
+    /// Locks the data directory against other writing processes until the returned lock is dropped.
     ///
     /// # Errors
     /// If another process holds the lock; the message says which.
@@ -202,7 +208,7 @@ impl DataDir {
         }
     }
 
-    /// Returns the engine's readers for these datasets.
+    /// Returns the engine's readers for these datasets. `salt` keys the digests that identify dataset versions.
     pub fn sources(&self, datasets: &[DatasetRow], salt: &[u8]) -> BTreeMap<String, DatasetSource> {
         let source =
             |row| dataset_source(RowCountWatch::new(&self.0, row), row, salt, self.assets());
@@ -241,26 +247,26 @@ impl DataDir {
 }
 
 fn dataset_source(
-    watch: RowCountWatch,
+    row_count_watch: RowCountWatch,
     row: &DatasetRow,
     salt: &[u8],
     assets: Assets,
 ) -> (String, DatasetSource) {
     let (path, records) = (PathBuf::from(&row.path), row.records());
-    let formats = Arc::new(FormatWatch::new(&row.name));
-    let watch = Arc::new(watch);
-    let count = query_counter(records.clone(), watch.clone(), formats.clone());
-    let read_analysis = analysis_reader(records.clone(), watch, formats.clone());
+    let format_watch = Arc::new(FormatWatch::new(&row.name));
+    let row_count_watch = Arc::new(row_count_watch);
+    let count = query_counter(records.clone(), row_count_watch.clone(), format_watch.clone());
+    let read_analysis = analysis_reader(records.clone(), row_count_watch, format_watch.clone());
     let load = Box::new(move |spec: &_| {
         let records = records.as_ref().map_err(Clone::clone)?;
         let read = records.load(spec, &assets);
-        formats.check(records);
+        format_watch.check(records);
         let (data, skipped) = read.map_err(|error| dataset_problem(&path, error))?;
         if skipped.any() {
             // The counts depend on the records, so they go only to the local log.
             tracing::warn!(
                 path = %path.display(), %skipped, records = data.len(),
-                "parts of the table are left out; `agency-node dataset check` says where"
+                "unusable rows or cells were skipped; `agency-node dataset check` locates them"
             );
         }
         Ok(data)
@@ -287,20 +293,20 @@ fn dataset_problem(path: &Path, error: DataError) -> DatasetProblem {
 
 fn query_counter(
     records: Result<Records, String>,
-    watch: Arc<RowCountWatch>,
-    formats: Arc<FormatWatch>,
-) -> QueryCounter {
+    row_count_watch: Arc<RowCountWatch>,
+    format_watch: Arc<FormatWatch>,
+) -> QuerySumComputer {
     Box::new(move |spec: &QuerySpec, hidden: &[String], grid: Grid, rng: &mut SecretRng| {
         let records = records.as_ref().map_err(Clone::clone)?;
         let query_sums = records.compute_sums_at_source(spec, hidden, grid, rng);
-        formats.check(records);
-        let QueryOutcome { sums: query_sums, covers_all_rows: is_whole, received } =
+        format_watch.check(records);
+        let QueryOutcome { sums: query_sums, covers_all_rows: covers_all_rows, received } =
             query_sums.map_err(|error| dataset_problem(records.path(), error))?;
         if let Some(rows) = received {
-            tracing::debug!(path = %records.path().display(), rows, "from the database for a query");
+            tracing::debug!(path = %records.path().display(), rows, "received rows from the database for a query");
         }
-        if is_whole {
-            watch.record_count(query_sums.rows);
+        if covers_all_rows {
+            row_count_watch.record_count(query_sums.rows);
         }
         log_unusable(records, &query_sums);
         Ok(query_sums.sums)
@@ -309,15 +315,15 @@ fn query_counter(
 
 fn analysis_reader(
     records: Result<Records, String>,
-    watch: Arc<RowCountWatch>,
-    formats: Arc<FormatWatch>,
+    row_count_watch: Arc<RowCountWatch>,
+    format_watch: Arc<FormatWatch>,
 ) -> AnalysisReader {
     Box::new(move |spec: &QuerySpec, hidden: &[String], rng: &mut SecretRng| {
         let records = records.as_ref().map_err(Clone::clone)?;
         let read = records.read_analysis(spec, hidden, rng);
-        formats.check(records);
+        format_watch.check(records);
         let (table, query_sums) = read.map_err(|error| dataset_problem(records.path(), error))?;
-        watch.record_count(query_sums.rows);
+        row_count_watch.record_count(query_sums.rows);
         log_unusable(records, &query_sums);
         Ok(table)
     })

@@ -7,7 +7,7 @@ use tributary_process::shell::quoted;
 
 use crate::policy::Policy;
 
-/// Why the policy file cannot be used; nothing runs until it can.
+/// The reason why the policy file is unusable. The node runs no jobs without a valid policy.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct PolicyError(String);
@@ -15,7 +15,7 @@ pub struct PolicyError(String);
 /// Reads the policy.
 ///
 /// # Errors
-/// If the file is missing, unreadable, has unknown fields or impossible numbers.
+/// If the file is missing, unreadable, has unknown fields or out-of-range values.
 pub fn load(path: &Path) -> Result<Policy, PolicyError> {
     parse_contents(path, std::fs::read_to_string(path))
 }
@@ -40,14 +40,14 @@ fn parse_contents(path: &Path, text: io::Result<String>) -> Result<Policy, Polic
 pub struct PolicyWatcher {
     path: PathBuf,
     /// The contents at the last poll, or `None` if the file was unreadable.
-    seen: Option<String>,
+    last_contents: Option<String>,
 }
 
 impl PolicyWatcher {
     /// Starts watching from the file's current contents.
     pub fn new(path: PathBuf) -> Self {
-        let seen = std::fs::read_to_string(&path).ok();
-        Self { path, seen }
+        let last_contents = std::fs::read_to_string(&path).ok();
+        Self { path, last_contents }
     }
 
     /// Returns the file's path.
@@ -62,10 +62,10 @@ impl PolicyWatcher {
     pub fn poll(&mut self) -> Option<Result<Policy, PolicyError>> {
         let text = std::fs::read_to_string(&self.path);
         let contents = text.as_ref().ok();
-        if self.seen.as_ref() == contents {
+        if self.last_contents.as_ref() == contents {
             return None;
         }
-        self.seen = contents.cloned();
+        self.last_contents = contents.cloned();
         Some(parse_contents(&self.path, text))
     }
 }
@@ -95,8 +95,12 @@ mod tests {
         std::fs::write(&path, "datasets = ").unwrap();
         assert!(watcher.poll().unwrap().is_err() && watcher.poll().is_none());
         std::fs::remove_file(&path).unwrap();
-        let gone = watcher.poll().unwrap().unwrap_err().to_string();
-        assert!(gone.contains("policy.toml") && gone.contains("policy example"), "{gone}");
+        let missing_file_error = watcher.poll().unwrap().unwrap_err().to_string();
+        assert!(
+            missing_file_error.contains("policy.toml")
+                && missing_file_error.contains("policy example"),
+            "{missing_file_error}"
+        );
         assert!(watcher.poll().is_none());
         // Restoring the old policy makes it effective again.
         std::fs::write(&path, EXAMPLE).unwrap();

@@ -11,7 +11,7 @@ use crate::commands::Cli;
 use crate::datasets::records::postgres;
 
 /// Runs the program. The first argument is its name.
-// Not generic: all commands would be compiled anew in every program that calls it.
+// This function is not generic, because every program that calls it would then compile all commands again.
 pub fn run(arguments: Vec<OsString>) -> ExitCode {
     run_matches(&command().get_matches_from(arguments))
 }

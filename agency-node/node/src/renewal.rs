@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 use tonic::transport::Channel;
 use tributary_dp::SecretRng;
 use tributary_transport::pki::certificate;
-use tributary_transport::renew::{refresh, renew};
+use tributary_transport::renew::{fetch_credential_status, renew};
 use tributary_transport::{Backoff, ClientOptions, NodeCredentials, TrustDomain};
 
 use crate::config::{Config, OwnTls};
@@ -28,36 +28,37 @@ const CA_FILE: &str = "ca.pem";
 /// Handle of the task that renews a connection's certificate. Dropping it stops the task.
 pub struct CertificateRenewal {
     task: JoinHandle<()>,
-    fresh: watch::Receiver<bool>,
+    renewed: watch::Receiver<bool>,
 }
 
 impl CertificateRenewal {
-    /// Checks once, and then keeps checking in a background task. `used` holds the connection's credentials. Returns
-    /// `None` if a newer certificate is already installed, in which case the caller must reconnect.
+    /// Checks whether renewal is due, and then keeps checking in a background task. `in_use` holds the open
+    /// connection's credentials. Returns `None` if a newer certificate is already installed, in which case the caller
+    /// must reconnect.
     pub async fn start(
         channel: Channel,
         dir: &DataDir,
         config: &Config,
-        used: &NodeCredentials,
+        in_use: &NodeCredentials,
     ) -> Option<Self> {
-        let used = used.certificate().map(|c| c.serial).unwrap_or_default();
+        let in_use = in_use.certificate().map(|c| c.serial).unwrap_or_default();
         let check = RenewalCheck {
             channel,
             dir: dir.clone(),
             config: config.clone(),
-            connection_serial: used,
+            connection_serial: in_use,
         };
         // Check before the session opens, so that a node whose sessions are refused still renews its certificate.
         let mut backoff = check.backoff();
         let NextAction::Wait(wait) = check.check_once(&mut backoff).await else { return None };
-        let (sender, fresh) = watch::channel(false);
+        let (sender, renewed) = watch::channel(false);
         let task = tokio::spawn(check.run_loop(backoff, wait, sender));
-        Some(Self { task, fresh })
+        Some(Self { task, renewed })
     }
 
-    /// Becomes true when the node should reconnect with a renewed certificate.
-    pub fn fresh(&self) -> watch::Receiver<bool> {
-        self.fresh.clone()
+    /// Returns a flag that becomes true when the node should reconnect with a renewed certificate.
+    pub fn renewed(&self) -> watch::Receiver<bool> {
+        self.renewed.clone()
     }
 }
 
@@ -108,7 +109,7 @@ impl RenewalCheck {
             }
         }
         sender.send_replace(true);
-        // A closed channel would look like a change.
+        // Keep the sender alive, because receivers would mistake a closed channel for a renewal.
         std::future::pending::<()>().await;
     }
 
@@ -137,7 +138,7 @@ impl RenewalCheck {
 enum NextAction {
     /// Nothing is due for this duration.
     Wait(Duration),
-    /// Another certificate is in place.
+    /// A new certificate is installed, so the node must reconnect to use it.
     Reconnect,
 }
 
@@ -146,21 +147,24 @@ async fn renew_if_due(
     channel: &Channel,
     dir: &DataDir,
     config: &Config,
-    used: &str,
+    connection_serial: &str,
 ) -> anyhow::Result<NextAction> {
     let mut credentials = dir.credentials(config)?;
-    if credentials.certificate()?.serial != used {
-        credentials.check(&TrustDomain::default()).context("another certificate")?;
+    if credentials.certificate()?.serial != connection_serial {
+        credentials
+            .check(&TrustDomain::default())
+            .context("validating the newly installed certificate")?;
         tracing::info!("the data directory has a new certificate");
         return Ok(NextAction::Reconnect);
     }
-    let refreshed = refresh(channel.clone(), &credentials).await?;
+    let refreshed = fetch_credential_status(channel.clone(), &credentials).await?;
     let own_tls = config.tls.is_some();
     let due = credentials.renewal_due()?;
     if !own_tls && (refreshed.renew_now || SystemTime::now() >= due) {
-        let fresh = renew(channel.clone(), &credentials, &ClientOptions::default()).await?;
-        fresh.save(dir.path()).context("storing the fresh certificate")?;
-        let (serial, until) = (fresh.certificate()?.serial, certificate::utc(fresh.not_after()?));
+        let renewed = renew(channel.clone(), &credentials, &ClientOptions::default()).await?;
+        renewed.save(dir.path()).context("storing the fresh certificate")?;
+        let (serial, until) =
+            (renewed.certificate()?.serial, certificate::utc(renewed.not_after()?));
         tracing::info!(%serial, %until, "certificate renewed");
         return Ok(NextAction::Reconnect);
     }
@@ -168,26 +172,31 @@ async fn renew_if_due(
         credentials.ca_pem = ca_pem;
         dir.save_credentials(config, &credentials)?;
         tracing::info!("the federation's certificate authorities have changed and were updated");
-        // The aggregator waits for this confirmation.
-        refresh(channel.clone(), &credentials).await?;
+        // A second refresh confirms the new CA certificates to the aggregator, which waits for that confirmation.
+        fetch_credential_status(channel.clone(), &credentials).await?;
     }
     // A certificate from the agency's own authority is polled for, not renewed.
-    let left = due.duration_since(SystemTime::now()).unwrap_or_default();
-    Ok(NextAction::Wait(if own_tls { Duration::MAX } else { left.max(Duration::from_secs(1)) }))
+    let time_left = due.duration_since(SystemTime::now()).unwrap_or_default();
+    Ok(NextAction::Wait(if own_tls {
+        Duration::MAX
+    } else {
+        time_left.max(Duration::from_secs(1))
+    }))
 }
 
 /// Logs a failed renewal, as an error if the certificate expires soon.
 fn log_failure(dir: &DataDir, config: &Config, error: &anyhow::Error, retry_in: Duration) {
-    let end = dir.credentials(config).ok().and_then(|c| c.not_after().ok());
-    let left = end.and_then(|end| end.duration_since(SystemTime::now()).ok()).unwrap_or_default();
-    let until = end.map_or_else(|| "an unknown time".to_owned(), certificate::utc);
+    let expiry = dir.credentials(config).ok().and_then(|c| c.not_after().ok());
+    let time_left =
+        expiry.and_then(|expiry| expiry.duration_since(SystemTime::now()).ok()).unwrap_or_default();
+    let until = expiry.map_or_else(|| "an unknown time".to_owned(), certificate::utc);
     let due = dir.credentials(config).ok().and_then(|c| c.renewal_due().ok());
     if due.is_some_and(|due| SystemTime::now() < due) {
         tracing::warn!(
             ?retry_in,
             "the check for new certificates failed, and the present one is valid until {until}: {error:#}"
         );
-    } else if left < Duration::from_secs(3 * 24 * 3600) {
+    } else if time_left < Duration::from_secs(3 * 24 * 3600) {
         tracing::error!(
             ?retry_in,
             "the certificate expires at {until} and was not renewed: {error:#}; contact the aggregator's operator \
@@ -228,25 +237,26 @@ mod tests {
             assert_eq!(loaded.chain_pem, expected.chain_pem);
         };
         let write = |name: &str, text: &str| std::fs::write(dir.join(name), text).unwrap();
-        let secret = |name: &str, text: &str| {
+        let write_secret = |name: &str, text: &str| {
             tributary_files::save(&dir.join(name), text.as_bytes(), true).unwrap();
         };
         for renamed in 0..=3 {
             old.save(dir).unwrap();
             assert_loads(&old);
-            secret("key.pem.new", &new.key_pem);
+            write_secret("key.pem.new", &new.key_pem);
             assert_loads(&old);
             write("chain.pem.new", &new.chain_pem);
             write("ca.pem.new", &new.ca_pem);
             assert_loads(&old);
-            // From here on the change is final, however many files are in place.
+            // Once the commit marker exists, the new credentials apply, regardless of how many files have been
+            // renamed.
             write("credentials.commit", "");
             for name in ["key.pem", "chain.pem", "ca.pem"].iter().take(renamed) {
                 std::fs::rename(dir.join(format!("{name}.new")), dir.join(name)).unwrap();
             }
             assert_loads(&new);
         }
-        // The control: a pair that does not belong together is noticed.
+        // Negative control: a key that does not match the certificate is detected.
         let entries = [
             Entry { name: "key.pem", content: old.key_pem.as_bytes(), secret: true },
             Entry { name: "chain.pem", content: new.chain_pem.as_bytes(), secret: false },
@@ -260,19 +270,19 @@ mod tests {
     fn agency_issued_certificate_is_read_from_the_configured_path() {
         let root = tempfile::tempdir().unwrap();
         let agency_issued = credentials();
-        let elsewhere = root.path().join("pki");
-        std::fs::create_dir(&elsewhere).unwrap();
-        std::fs::write(elsewhere.join("node.pem"), &agency_issued.chain_pem).unwrap();
-        tributary_files::save(&elsewhere.join("node.key"), agency_issued.key_pem.as_bytes(), true)
+        let pki_dir = root.path().join("pki");
+        std::fs::create_dir(&pki_dir).unwrap();
+        std::fs::write(pki_dir.join("node.pem"), &agency_issued.chain_pem).unwrap();
+        tributary_files::save(&pki_dir.join("node.key"), agency_issued.key_pem.as_bytes(), true)
             .unwrap();
         let dir = root.path().join("data");
         std::fs::create_dir(&dir).unwrap();
         std::fs::write(dir.join(CA_FILE), &agency_issued.ca_pem).unwrap();
         let own_tls =
-            OwnTls { certificate: "../pki/node.pem".into(), key: elsewhere.join("node.key") };
+            OwnTls { certificate: "../pki/node.pem".into(), key: pki_dir.join("node.key") };
         let loaded = load(&dir, Some(&own_tls)).unwrap();
         assert_eq!(loaded.chain_pem, agency_issued.chain_pem);
-        std::fs::remove_file(elsewhere.join("node.key")).unwrap();
+        std::fs::remove_file(pki_dir.join("node.key")).unwrap();
         assert!(load(&dir, Some(&own_tls)).unwrap_err().to_string().contains("node.key"));
     }
 }

@@ -1,4 +1,4 @@
-//! Graceful shutdown. A running attempt may finish first, then the session closes, and if that takes too long the
+//! Graceful shutdown. A running round attempt may finish first, then the session closes, and if that takes too long the
 //! process exits.
 //!
 //! No state is lost in either case, because it is persisted before anything that depends on it is sent. Stopping during
@@ -17,17 +17,17 @@ const EXIT_GRACE_PERIOD: Duration = Duration::from_secs(5);
 pub enum Stop {
     /// Keep running.
     No,
-    /// As soon as the running attempt is over.
+    /// Stop as soon as the running round attempt has finished.
     Drain,
-    /// At once.
+    /// Stop immediately.
     Now,
 }
 
 /// Tells the daemon how urgently it is to stop.
 pub type Stopping = watch::Receiver<Stop>;
 
-/// Turns SIGTERM and Ctrl-C into [`Stop`]: the first means [`Stop::Drain`], the second, or the time
-/// `drain`, [`Stop::Now`].
+/// Translates SIGTERM and Ctrl-C into [`Stop`]. The first signal sets [`Stop::Drain`]. A second signal, or the expiry
+/// of the `drain` timeout, sets [`Stop::Now`].
 ///
 /// # Errors
 /// Fails if the signal handlers cannot be installed.
@@ -53,7 +53,7 @@ pub fn on_signals(drain: Duration) -> anyhow::Result<Stopping> {
 
 /// Returns once this node was asked to stop, however urgently.
 pub async fn stop_requested(stopping: &mut Stopping) {
-    // A sender that is gone means that the process ends, too.
+    // A dropped sender also means that the process is exiting.
     let _ = stopping.wait_for(|stop| *stop >= Stop::Drain).await;
 }
 

@@ -1,7 +1,8 @@
-//! Creates a node's trainers and describes them to the operator.
+//! Creates a node's trainers, which compute gradients, and describes them to the operator.
 //!
-//! A job that needs a trainer program gets its own process, which ends with the job. This module does not link
-//! libtorch.
+//! Small models train in this process. Others use a separate executable: the libtorch trainer (the "trainer program")
+//! or the Python transformers trainer. Each such job gets its own process, which ends with the job. This module does
+//! not link libtorch.
 
 use std::cell::Cell;
 use std::num::NonZeroUsize;
@@ -33,7 +34,7 @@ pub struct Trainers {
     pub kind: TrainerKind,
     /// The launch settings of the trainer program.
     pub program: Program,
-    /// The transformers trainer, if it is not beside this program.
+    /// Path of the transformers trainer, if it is not in the directory of this executable.
     pub transformers_program: Option<PathBuf>,
     /// Number of transformers trainer processes per job. The default is one per GPU.
     pub processes: Option<NonZeroUsize>,
@@ -49,9 +50,9 @@ impl Trainers {
             if !trainers::is_slow_to_open(model, self.compute().device) {
                 return TrainerHandle::Ready(self.create_trainer(model, data, &allowed));
             }
-            let (own, model, data) = (self.clone(), model.clone(), data.clone());
+            let (trainer_config, model, data) = (self.clone(), model.clone(), data.clone());
             let thread = thread::Builder::new().name("load-model".into());
-            match thread.spawn(move || own.create_trainer(&model, &data, &allowed)) {
+            match thread.spawn(move || trainer_config.create_trainer(&model, &data, &allowed)) {
                 Ok(thread) => TrainerHandle::Loading(thread),
                 Err(error) => TrainerHandle::Ready(Err(MakeTrainerError::Factory(format!(
                     "cannot start a thread to load the model: {error}"
@@ -76,16 +77,16 @@ impl Trainers {
         Program { library, path, ..self.program.clone() }
     }
 
-    /// The node's public files, if they include all that a job needs.
+    /// Returns the node's asset store after checking that it holds the job's tokenizer and base model files.
     pub(crate) fn assets_for(
         &self,
         model: &ModelSpec,
         data: &DataSpec,
     ) -> Result<Assets, MakeTrainerError> {
         let assets = self.program.assets.as_ref().map_or_else(Assets::none, Assets::new);
-        for (what, sha256) in public_files(model, data) {
+        for (file_kind, sha256) in required_assets(model, data) {
             assets
-                .find(what, sha256)
+                .find(file_kind, sha256)
                 .map_err(|error| MakeTrainerError::MissingFile(error.to_string()))?;
         }
         Ok(assets)
@@ -152,13 +153,13 @@ impl Trainers {
     /// Describes the devices on which permitted jobs would train, starting the trainer program if any of them needs it.
     ///
     /// # Errors
-    /// Why larger models cannot be trained here, and what to do.
+    /// Fails if a required trainer cannot be started. The message includes the remedy.
     pub fn probe_devices(&self, policy: &Policy) -> Result<String, String> {
         self.describe(policy, true)
     }
 
     /// As [`Self::probe_devices`], for the daemon's start. Importing PyTorch can take a minute, so the transformers
-    /// trainer is only looked for, unless the node must not start without its GPU.
+    /// trainer is located but not started, unless the node must not start without its GPU.
     ///
     /// # Errors
     /// As [`Self::probe_devices`].
@@ -174,7 +175,7 @@ impl Trainers {
         families.retain(|family| policy.model_families.iter().any(|allowed| allowed == family));
         // The record of an earlier start may be outdated.
         let _ = std::fs::remove_file(self.data_dir.join(TRAINER_INFO_FILE));
-        let mut used = vec![thread_summary];
+        let mut descriptions = vec![thread_summary];
         let types = policy.allowed_model_types();
         if !types.is_empty() && self.kind != TrainerKind::Reference {
             let runtime_text = if starts_python {
@@ -185,8 +186,10 @@ impl Trainers {
                 let path = transformers_program(self.transformers_program.as_deref())?;
                 path.display().to_string()
             };
-            used.push(format!("the transformers trainer {runtime_text}: {}", types.join(", ")));
-            // A node that has only this trainer needs no other for the models that it allows.
+            descriptions
+                .push(format!("the transformers trainer {runtime_text}: {}", types.join(", ")));
+            // Without the libtorch trainer, the transformers trainer serves these families, so libtorch is not probed
+            // for them.
             if !self.program.is_installed() {
                 families.retain(|family| !["pretrained", "cnn", "encoder"].contains(family));
             }
@@ -195,14 +198,14 @@ impl Trainers {
             let status = Process::new(self.program.clone()).ensure_running()?;
             let families = families.join(", ");
             record_device(&self.data_dir, &families, &status);
-            used.push(format!("larger models {}: {families}", describe_runtime(&status)));
+            descriptions.push(format!("larger models {}: {families}", describe_runtime(&status)));
         }
-        Ok(used.join("; "))
+        Ok(descriptions.join("; "))
     }
 }
 
-/// The files that a job expects in the node's `assets`: what each is, and its SHA-256.
-fn public_files<'a>(model: &'a ModelSpec, data: &'a DataSpec) -> Vec<(&'static str, &'a str)> {
+/// Returns the kind and SHA-256 of each file that a job expects in the node's `assets`.
+fn required_assets<'a>(model: &'a ModelSpec, data: &'a DataSpec) -> Vec<(&'static str, &'a str)> {
     let base: Vec<&String> = match model {
         ModelSpec::Encoder(model) => model.base.iter().collect(),
         ModelSpec::Graph(model) => model.base.iter().map(|base| &base.file.sha256).collect(),
@@ -227,14 +230,19 @@ pub(crate) fn describe_runtime(TrainerStatus { device, sandbox, .. }: &TrainerSt
 /// Records the device of these model families, for display only. Other families on the same device are kept.
 fn record_device(data_dir: &Path, families: &str, status: &TrainerStatus) {
     let runtime_text = format!("{}: ", describe_runtime(status));
-    let known = recorded_device(data_dir)
-        .and_then(|known| Some(known.strip_prefix(&runtime_text)?.to_owned()));
-    let families = match known {
-        Some(known) if known.split(", ").any(|family| family == families) => return,
-        Some(known) => format!("{known}, {families}"),
+    let recorded_families = recorded_device(data_dir).and_then(|recorded_families| {
+        Some(recorded_families.strip_prefix(&runtime_text)?.to_owned())
+    });
+    let families = match recorded_families {
+        Some(recorded_families)
+            if recorded_families.split(", ").any(|family| family == families) =>
+        {
+            return;
+        }
+        Some(recorded_families) => format!("{recorded_families}, {families}"),
         None => families.to_owned(),
     };
-    // Another user's file can be removed where it cannot be written.
+    // Remove the file first: if another user owns it, it can be removed but not overwritten.
     let file = data_dir.join(TRAINER_INFO_FILE);
     let _ = std::fs::remove_file(&file);
     let _ = std::fs::write(file, runtime_text + &families);
@@ -279,8 +287,11 @@ mod tests {
         };
         let small = open_trainer(r#"{"family": "mlp", "hidden": [3]}"#);
         assert!(matches!(small, TrainerHandle::Ready(Ok(_))));
-        let own = open_trainer(r#"{"family": "graph", "inputs": [], "steps": [], "tensors": []}"#);
-        let TrainerHandle::Loading(thread) = own else { panic!("nothing waits for its program") };
+        let graph_trainer =
+            open_trainer(r#"{"family": "graph", "inputs": [], "steps": [], "tensors": []}"#);
+        let TrainerHandle::Loading(thread) = graph_trainer else {
+            panic!("a graph model must load on a separate thread")
+        };
         let problem = thread.join().unwrap().err().unwrap().to_string();
         assert!(problem.contains("/no/such/program"), "{problem}");
     }
@@ -288,21 +299,21 @@ mod tests {
     #[test]
     fn image_models_probe_the_trainer_program_only_with_cuda() {
         let folder = tempfile::tempdir().unwrap();
-        let used = |kind, device, family: &str| {
+        let probe = |kind, device, family: &str| {
             let model_families = vec!["mlp".to_owned(), family.to_owned()];
             let policy = Policy { model_families, ..crate::fixtures::policy() };
             trainers(kind, device, folder.path()).probe_devices(&policy)
         };
         for family in ["cnn", "encoder"] {
-            let problem = used(TrainerKind::Auto, Device::Cuda, family).unwrap_err();
+            let problem = probe(TrainerKind::Auto, Device::Cuda, family).unwrap_err();
             assert!(problem.contains("/no/such/program"), "{problem}");
             for (kind, device) in
                 [(TrainerKind::Auto, Device::Cpu), (TrainerKind::Reference, Device::Cuda)]
             {
-                assert_eq!(used(kind, device, family).unwrap(), "1 thread");
+                assert_eq!(probe(kind, device, family).unwrap(), "1 thread");
             }
         }
-        assert_eq!(used(TrainerKind::Auto, Device::Cuda, "cox").unwrap(), "1 thread");
+        assert_eq!(probe(TrainerKind::Auto, Device::Cuda, "cox").unwrap(), "1 thread");
     }
 
     #[test]
@@ -313,32 +324,32 @@ mod tests {
             if is_installed {
                 std::fs::write(&program, "").unwrap();
             }
-            let with = |device| {
-                let mut new = trainers(TrainerKind::Auto, device, folder.path());
-                new.program.path = Some(program.clone());
-                new
+            let trainers_on = |device| {
+                let mut trainer_config = trainers(TrainerKind::Auto, device, folder.path());
+                trainer_config.program.path = Some(program.clone());
+                trainer_config
             };
-            assert_eq!(with(Device::Auto).compute().device, device);
-            assert_eq!(with(Device::Cuda).compute().device, Device::Cuda);
-            assert_eq!(with(Device::Cuda).required_at_start(), is_installed);
-            assert!(!with(Device::Auto).required_at_start());
+            assert_eq!(trainers_on(Device::Auto).compute().device, device);
+            assert_eq!(trainers_on(Device::Cuda).compute().device, Device::Cuda);
+            assert_eq!(trainers_on(Device::Cuda).required_at_start(), is_installed);
+            assert!(!trainers_on(Device::Auto).required_at_start());
         }
     }
 
     #[test]
     fn families_on_the_same_device_are_recorded_together() {
         let folder = tempfile::tempdir().unwrap();
-        let noted_after = |families: &str, device: &str| {
+        let record_and_read = |families: &str, device: &str| {
             let status =
                 TrainerStatus { device: device.into(), sandbox: "no network".into(), gpus: 0 };
             record_device(folder.path(), families, &status);
             recorded_device(folder.path()).unwrap()
         };
         let cuda = "CUDA device 0";
-        noted_after("cnn, graph", cuda);
-        assert_eq!(noted_after("graph", cuda), "on CUDA device 0, with no network: cnn, graph");
+        record_and_read("cnn, graph", cuda);
+        assert_eq!(record_and_read("graph", cuda), "on CUDA device 0, with no network: cnn, graph");
         let all = "on CUDA device 0, with no network: cnn, graph, decoder";
-        assert_eq!(noted_after("decoder", cuda), all);
-        assert_eq!(noted_after("graph", "the CPU"), "on the CPU, with no network: graph");
+        assert_eq!(record_and_read("decoder", cuda), all);
+        assert_eq!(record_and_read("graph", "the CPU"), "on the CPU, with no network: graph");
     }
 }

@@ -1,12 +1,13 @@
-//! Times the same batches within the process and through the trainer program, and prints a JSON object with the
-//! round-trip overhead.
+//! Times the same batches in-process and through the `tributary-trainer` child process, and prints a JSON object with
+//! the round-trip overhead.
 //!
 //! ```sh
 //! cargo run --release -p tributary-torch --example crossing
 //! ```
 //!
-//! A step is the sum of the clipped gradients of 4096 rows, each a unit, with one thread; each figure is the fastest of
-//! three calls. It needs the program beside it (`cargo build --release -p tributary-torch`), and is a benchmark only.
+//! A step sums the clipped gradients of 4096 rows on one thread, and each row is one privacy unit. Each timing is the
+//! fastest of three calls. Build the trainer first (`cargo build --release -p tributary-torch`). This is only a
+//! benchmark.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -32,8 +33,8 @@ fn main() -> Result<(), TrainerError> {
     let mut in_process = ImageTrainer::new(&model, 784, 10)?;
     let model = ModelSpec::Cnn(model);
     let mut program = RemoteTrainer::open(process, &model, 784, 10)?;
-    let in_process = seconds(&mut in_process, &model, 784, 10)?;
-    let program = seconds(&mut program, &model, 784, 10)?;
+    let in_process = fastest_step_seconds(&mut in_process, &model, 784, 10)?;
+    let program = fastest_step_seconds(&mut program, &model, 784, 10)?;
     println!(
         "{{\"model\":\"{model:?}\",\"rows\":{ROWS},\"inside_s\":{in_process:.5},\"program_s\":{program:.5},\"ratio\":{:.3}}}",
         program / in_process
@@ -42,7 +43,7 @@ fn main() -> Result<(), TrainerError> {
 }
 
 /// The fastest of three steps, after one warm-up step.
-fn seconds(
+fn fastest_step_seconds(
     trainer: &mut dyn Trainer,
     model: &ModelSpec,
     inputs: usize,

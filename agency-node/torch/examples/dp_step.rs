@@ -1,13 +1,13 @@
-//! Times one training step, private and not, and prints one JSON object a line for each network.
+//! Times one training step with and without per-record clipping, and prints one line of JSON per network.
 //!
 //! ```sh
 //! cargo run --release -p tributary-torch --example dp_step [-- REPEATS [MODEL]]
 //! ```
 //!
-//! A private step is forward, backward and the sum of clipped gradients over 256 rows, each row a
-//! unit; the non-private step is forward and backward. Two threads: each with microbatches of its own in a
-//! private step, both in every operation of libtorch in the non-private step. `cargo xtask bench dp` runs this
-//! beside Opacus. It is a benchmark only.
+//! A private step runs the forward and backward passes and sums the clipped gradients of 256 rows, each of which is one
+//! privacy unit. A non-private step runs only the two passes. Both use two threads: the private step gives each thread
+//! its own microbatches, and the non-private step uses libtorch's intra-op parallelism. `cargo xtask bench dp` compares
+//! this benchmark with Opacus.
 
 use std::num::NonZeroUsize;
 use std::time::Instant;
@@ -31,28 +31,33 @@ fn main() -> Result<(), Failure> {
 fn measure_all() -> Result<(), Failure> {
     let mut arguments = std::env::args().skip(1);
     let repeats = arguments.next().and_then(|n| n.parse().ok()).unwrap_or(15usize).max(7);
-    let only = arguments.next();
+    let model_filter = arguments.next();
     let microbatch = arguments.next().and_then(|n| n.parse().ok());
     tch::manual_seed(1);
-    let wanted = |name: &str| only.as_deref().is_none_or(|only| only == name);
-    let random_integers = |below: i64, count: usize| {
-        Vec::<i64>::try_from(Tensor::randint(below, [count as i64], (Kind::Int64, Device::Cpu)))
+    let is_selected =
+        |name: &str| model_filter.as_deref().is_none_or(|model_filter| model_filter == name);
+    let random_integers = |upper_bound: i64, count: usize| {
+        Vec::<i64>::try_from(Tensor::randint(
+            upper_bound,
+            [count as i64],
+            (Kind::Int64, Device::Cpu),
+        ))
     };
     let rows = || Inputs::new(vec![false; BATCH]);
     let pixels = Tensor::randn([BATCH as i64 * 784], (Kind::Float, Device::Cpu));
     let images =
         rows().with_floats(pixels.try_into()?, 784).with_labels(random_integers(10, BATCH)?);
-    if wanted("cnn") {
+    if is_selected("cnn") {
         let mut parameters = Parameters::new(Kind::Float, 1);
         let network = models::cnn(&mut parameters)?;
         measure("cnn", &network, &parameters, &images, microbatch.unwrap_or(128), repeats)?;
     }
-    if wanted("mlp") {
+    if is_selected("mlp") {
         let mut parameters = Parameters::new(Kind::Float, 1);
         let network = models::mlp(&mut parameters, &[784, 1024, 1024, 10])?;
         measure("mlp", &network, &parameters, &images, microbatch.unwrap_or(128), repeats)?;
     }
-    if wanted("embedding") {
+    if is_selected("embedding") {
         let mut parameters = Parameters::new(Kind::Float, 1);
         let network = models::embedding_classifier(&mut parameters, 10_000, 128, 512, 10)?;
         let inputs = rows()
@@ -74,46 +79,47 @@ fn measure(
     let clip_norm = ClipNorm::new(1.0)?;
     let tensors = inputs.tensors(0, BATCH, BATCH, Device::Cpu)?;
     tch::set_num_threads(1);
-    let found = probe_independence(network, parameters, &tensors, microbatch)?;
-    let private = times(repeats, || {
+    let independence = probe_independence(network, parameters, &tensors, microbatch)?;
+    let private_ms = step_times_ms(repeats, || {
         Ok(clipped_sum(network, parameters, inputs, clip_norm, microbatch)?.unclipped)
     })?;
     tch::set_num_threads(THREADS.get() as i32);
-    let plain = times(repeats, || Ok(plain_gradient(network, parameters, &tensors)?.len()))?;
+    let non_private_ms =
+        step_times_ms(repeats, || Ok(plain_gradient(network, parameters, &tensors)?.len()))?;
     println!(
         "{{\"bench\":\"dp_step\",\"model\":\"{name}\",\"parameters\":{},\"batch\":{BATCH},\
          \"threads\":{THREADS},\"microbatch\":{microbatch},\"private_ms\":{},\"plain_ms\":{},\
          \"independent_of_company\":{},\"independent_of_place\":{}}}",
         parameters.dimension(),
-        statistics(private),
-        statistics(plain),
-        found.of_other_rows,
-        found.of_position,
+        timing_summary_json(private_ms),
+        timing_summary_json(non_private_ms),
+        independence.of_other_rows,
+        independence.of_position,
     );
     Ok(())
 }
 
 /// Milliseconds of each repeat, after two warm-up steps.
-fn times(
+fn step_times_ms(
     repeats: usize,
     mut step: impl FnMut() -> Result<usize, Failure>,
 ) -> Result<Vec<f64>, Failure> {
-    let mut all = Vec::with_capacity(repeats);
+    let mut durations = Vec::with_capacity(repeats);
     for i in 0..repeats + 2 {
         let start = Instant::now();
         std::hint::black_box(step()?);
         if i >= 2 {
-            all.push(start.elapsed().as_secs_f64() * 1e3);
+            durations.push(start.elapsed().as_secs_f64() * 1e3);
         }
     }
-    Ok(all)
+    Ok(durations)
 }
 
-fn statistics(mut times: Vec<f64>) -> String {
+fn timing_summary_json(mut times: Vec<f64>) -> String {
     times.sort_by(f64::total_cmp);
-    let (n, middle) = (times.len(), times[times.len() / 2]);
+    let (n, median) = (times.len(), times[times.len() / 2]);
     format!(
-        "{{\"median\":{middle:.3},\"min\":{:.3},\"max\":{:.3},\"n\":{n}}}",
+        "{{\"median\":{median:.3},\"min\":{:.3},\"max\":{:.3},\"n\":{n}}}",
         times[0],
         times[n - 1]
     )

@@ -1,11 +1,11 @@
-//! Times a training step of adapters on a pretrained decoder, private and not, and prints one JSON object.
+//! Times a LoRA training step on a pretrained decoder with and without per-record clipping, and prints one JSON object.
 //!
 //! ```sh
 //! cargo run --release -p tributary-torch --example tune_step -- FOLDER [RECORDS [TOKENS [REPEATS]]]
 //! ```
 //!
-//! FOLDER holds `config.json` and `model.safetensors`. Rank 8 on every linear map, two threads; a private step clips every
-//! record. `benchmarks/training/tuning.py` runs this beside PEFT and Opacus. It trains nothing.
+//! FOLDER holds `config.json` and `model.safetensors`. Every linear layer has an adapter of rank 8, and two threads are
+//! used. No parameters are updated. `benchmarks/training/tuning.py` compares this benchmark with PEFT and Opacus.
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -28,10 +28,13 @@ fn main() -> Result<(), Failure> {
 
 fn measure() -> Result<(), Failure> {
     let mut arguments = std::env::args().skip(1);
-    let folder = PathBuf::from(arguments.next().ok_or("which folder has the base?")?);
-    let mut number =
+    let folder = PathBuf::from(
+        arguments.next().ok_or("pass the base model's folder as the first argument")?,
+    );
+    let mut next_argument_or =
         |default: usize| arguments.next().and_then(|n| n.parse().ok()).unwrap_or(default);
-    let (records, tokens, repeats) = (number(8), number(128), number(5));
+    let (records, tokens, repeats) =
+        (next_argument_or(8), next_argument_or(128), next_argument_or(5));
     let config = std::fs::read(folder.join("config.json"))?;
     let network = DecoderNetwork::from_config(&serde_json::from_slice(&config)?)?;
     let file = |name: &str| -> Result<PublicFile, Failure> {
@@ -56,9 +59,9 @@ fn measure() -> Result<(), Failure> {
     let labels = vec![0.0; records];
     let rows = Rows::new(&values, width)?;
     // Each text is one privacy unit, as at a node.
-    let lengths = vec![1; records];
+    let rows_per_unit = vec![1; records];
     let (unit_batch, batch) =
-        (Batch::with_units(rows, &labels, &lengths)?, Batch::new(rows, &labels)?);
+        (Batch::with_units(rows, &labels, &rows_per_unit)?, Batch::new(rows, &labels)?);
     let mut times = [Vec::new(), Vec::new()];
     for _ in 0..repeats {
         let start = Instant::now();
@@ -68,9 +71,9 @@ fn measure() -> Result<(), Failure> {
         trainer.gradient_sum(&parameters, &batch)?;
         times[1].push(start.elapsed().as_secs_f64());
     }
-    let [private, plain] = times.map(|mut all| {
-        all.sort_by(f64::total_cmp);
-        (records * tokens) as f64 / all[all.len() / 2]
+    let [private, plain] = times.map(|mut durations| {
+        durations.sort_by(f64::total_cmp);
+        (records * tokens) as f64 / durations[durations.len() / 2]
     });
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));

@@ -18,20 +18,20 @@ pub(crate) struct ComputeSettings {
     pub(crate) threads: usize,
     pub(crate) device: Device,
     /// The data type of matrix products in linear layers.
-    pub(crate) products: Kind,
+    pub(crate) matmul_kind: Kind,
     /// Overrides the job's microbatch size.
     pub(crate) microbatch: Option<usize>,
-    /// Bytes that the states of all threads but the first may take.
+    /// Memory limit in bytes for the gradient accumulators of all threads except the first.
     max_sum_bytes: u64,
 }
 
 /// A device file that exists whenever an NVIDIA driver is available to this process.
-const NVIDIA: &str = "/dev/nvidiactl";
+const NVIDIA_DEVICE_FILE: &str = "/dev/nvidiactl";
 
 static SETTINGS: Mutex<ComputeSettings> = Mutex::new(ComputeSettings {
     threads: 1,
     device: Device::Cpu,
-    products: Kind::Float,
+    matmul_kind: Kind::Float,
     microbatch: None,
     max_sum_bytes: u64::MAX,
 });
@@ -51,40 +51,41 @@ pub fn configure(compute: &Compute) -> Result<String, TrainerError> {
             return Err(TrainerError::Backend { trainer: NAME, message });
         }
     };
-    let mixed = compute.precision != Precision::Full;
-    let products = if mixed && has_bfloat16(device) { Kind::BFloat16 } else { Kind::Float };
+    let wants_mixed_precision = compute.precision != Precision::Full;
+    let matmul_kind =
+        if wants_mixed_precision && has_bfloat16(device) { Kind::BFloat16 } else { Kind::Float };
     let threads = if device.is_cuda() { 1 } else { compute.threads.get() };
     let microbatch = compute.microbatch.map(usize::from);
     *SETTINGS.lock().unwrap_or_else(PoisonError::into_inner) =
-        ComputeSettings { threads, device, products, microbatch, max_sum_bytes: compute.sums };
+        ComputeSettings { threads, device, matmul_kind, microbatch, max_sum_bytes: compute.sums };
     let description = match device {
         Device::Cuda(number) => format!("CUDA device {number}"),
         _ => format!("the CPU, {threads} thread{}", if threads == 1 { "" } else { "s" }),
     };
-    // With a driver installed, the user expects a GPU, so explain the fallback.
+    // With an NVIDIA driver installed, the user expects a GPU, so explain the fallback to the CPU.
     let description = match (compute.device, device, diagnose_cuda()) {
         (compute::Device::Auto, Device::Cpu, (true, why)) => format!("{description} ({why})"),
         _ => description,
     };
-    Ok(match (mixed, products) {
+    Ok(match (wants_mixed_precision, matmul_kind) {
         (false, _) => description,
         (true, Kind::BFloat16) => format!("{description}, products in bfloat16"),
         (true, _) => format!("{description}, in full precision (this processor has no bfloat16)"),
     })
 }
 
-/// Returns whether a driver is present, and why CUDA is unavailable, with the remedy.
+/// Returns whether an NVIDIA driver is present, and why CUDA is unavailable, with the remedy.
 fn diagnose_cuda() -> (bool, &'static str) {
-    let driver = Path::new(NVIDIA).exists();
+    let has_driver = Path::new(NVIDIA_DEVICE_FILE).exists();
     // `has_cudart` checks only for the library, whereas `has_cuda` also requires a device.
-    (driver, no_cuda_reason(driver, tch::utils::has_cudart()))
+    (has_driver, no_cuda_reason(has_driver, tch::utils::has_cudart()))
 }
 
-fn no_cuda_reason(driver: bool, library: bool) -> &'static str {
-    match (driver, library) {
+fn no_cuda_reason(has_driver: bool, has_cuda_library: bool) -> &'static str {
+    match (has_driver, has_cuda_library) {
         (false, _) => {
-            "no NVIDIA driver was found: check that it runs, and show its devices to the \
-             service (PrivateDevices=no)"
+            "no NVIDIA driver was found: check that it is loaded, and give the service access to its devices \
+             (PrivateDevices=no)"
         }
         (true, false) => {
             "libtorch_cuda.so was not loaded: set LIBTORCH to a libtorch that was built for CUDA, \
@@ -96,16 +97,17 @@ fn no_cuda_reason(driver: bool, library: bool) -> &'static str {
     }
 }
 
-/// Runs `work` with every trainer using `threads` threads. Use it when `work` has the process to itself.
+/// Runs `work` with every trainer using `threads` threads. The setting is process-wide, so no other training may run
+/// concurrently.
 pub fn with_threads<T>(threads: NonZeroUsize, work: impl FnOnce() -> T) -> T {
-    let set = |threads: usize| {
+    let replace_threads = |threads: usize| {
         let mut current = SETTINGS.lock().unwrap_or_else(PoisonError::into_inner);
         let threads = if current.device.is_cuda() { 1 } else { threads };
         std::mem::replace(&mut current.threads, threads)
     };
-    let before = set(threads.get());
+    let before = replace_threads(threads.get());
     let result = work();
-    set(before);
+    replace_threads(before);
     result
 }
 
@@ -116,16 +118,16 @@ pub(crate) fn settings() -> ComputeSettings {
 impl ComputeSettings {
     /// Returns the number of threads that fit the memory limit if each needs `bytes`.
     pub(crate) fn threads_within_memory(&self, bytes: usize) -> usize {
-        let others = self.max_sum_bytes / (bytes as u64).max(1);
-        self.threads.min(usize::try_from(others).unwrap_or(usize::MAX).saturating_add(1))
+        let extra_threads = self.max_sum_bytes / (bytes as u64).max(1);
+        self.threads.min(usize::try_from(extra_threads).unwrap_or(usize::MAX).saturating_add(1))
     }
 }
 
 /// Returns an empty parameter store with the configured device and precision.
 pub(crate) fn empty_parameters() -> Parameters {
     crate::use_single_thread();
-    let ComputeSettings { device, products, .. } = settings();
-    Parameters::blank(Kind::Float).with_device(device, products)
+    let ComputeSettings { device, matmul_kind, .. } = settings();
+    Parameters::blank(Kind::Float).with_device(device, matmul_kind)
 }
 
 /// Whether the device supports bfloat16 natively. Emulated products are far slower than f32.
@@ -150,12 +152,12 @@ mod tests {
             return println!("skipped: there is a CUDA device");
         }
         let cuda = Compute { device: compute::Device::Cuda, ..Compute::default() };
-        let refused = configure(&cuda).unwrap_err().to_string();
-        assert!(refused.contains(diagnose_cuda().1) && refused.contains("auto"), "{refused}");
+        let error = configure(&cuda).unwrap_err().to_string();
+        assert!(error.contains(diagnose_cuda().1) && error.contains("auto"), "{error}");
     }
 
     #[test]
-    fn fewer_threads_train_where_their_sums_would_not_fit() {
+    fn memory_limit_reduces_the_thread_count() {
         let current = ComputeSettings { threads: 8, max_sum_bytes: 1 << 30, ..settings() };
         assert_eq!(
             [0, 1 << 10, 1 << 28, 1 << 29, 1 << 30, 1 << 31]

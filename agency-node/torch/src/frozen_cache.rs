@@ -1,7 +1,7 @@
 //! An in-memory cache of the output of a network's frozen layers for each record.
 //!
-//! A value is a function of one record and a public file, so it may outlive a round. Each record is computed separately
-//! and cannot depend on another. Records that do not fit are recomputed on every use.
+//! A cached value depends only on one record and the public frozen weights, so it may outlive a round. Each record is
+//! computed separately and cannot depend on another. Records that do not fit are recomputed on every use.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,24 +15,24 @@ use crate::private::PerSampleError;
 
 type Store = RecordCache<[u8; 32], Vec<Tensor>>;
 
-/// One network's access to a cache of values by the fingerprint of their record.
+/// One network's handle to a shared cache of activations, keyed by the record's fingerprint.
 #[derive(Debug)]
 pub struct FrozenCache {
     store: Arc<Store>,
     /// Whether records that miss the cache are added to it.
-    writes: AtomicBool,
+    is_writable: AtomicBool,
 }
 
 impl FrozenCache {
     /// Opens the cache that all trainers with this `name` share. The name must identify everything besides the record
     /// that the values depend on. The cache is freed with its last user.
     pub(crate) fn shared(name: String) -> Self {
-        static ALL: Mutex<BTreeMap<String, Weak<Store>>> = Mutex::new(BTreeMap::new());
-        let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
-        all.retain(|_, store| store.strong_count() > 0);
-        let store = all.get(&name).and_then(Weak::upgrade).unwrap_or_default();
-        all.insert(name, Arc::downgrade(&store));
-        Self { store, writes: AtomicBool::new(true) }
+        static STORES: Mutex<BTreeMap<String, Weak<Store>>> = Mutex::new(BTreeMap::new());
+        let mut stores = STORES.lock().unwrap_or_else(PoisonError::into_inner);
+        stores.retain(|_, store| store.strong_count() > 0);
+        let store = stores.get(&name).and_then(Weak::upgrade).unwrap_or_default();
+        stores.insert(name, Arc::downgrade(&store));
+        Self { store, is_writable: AtomicBool::new(true) }
     }
 
     /// The counters of the shared cache.
@@ -42,7 +42,7 @@ impl FrozenCache {
 
     /// Sets whether this network adds records to the cache.
     pub(crate) fn allow_writes(&self, allowed: bool) {
-        self.writes.store(allowed, Ordering::Relaxed);
+        self.is_writable.store(allowed, Ordering::Relaxed);
     }
 
     /// Returns a record's cached tensors, or computes them with `make`.
@@ -60,7 +60,7 @@ impl FrozenCache {
             return Ok(values);
         }
         let values = make()?.iter().map(deep_copy).collect::<Result<Vec<_>, _>>()?;
-        if self.writes.load(Ordering::Relaxed) {
+        if self.is_writable.load(Ordering::Relaxed) {
             let size = |value: &Tensor| value.numel() * value.kind().elt_size_in_bytes();
             let bytes = values.iter().map(size).sum::<usize>() + size_of_val(&key);
             self.store.insert(key, copy(&values), bytes);
@@ -80,8 +80,8 @@ fn deep_copy(value: &Tensor) -> Result<Tensor, PerSampleError> {
 pub(crate) mod tests {
     use tributary_training::{Batch, Rows, Trainer};
 
-    /// Checks what a node relies on, with a trainer whose cache no other test shares: a read-only cache does not grow,
-    /// and neither training nor prediction computes a cached record again.
+    /// Checks the cache guarantees that a node relies on: a read-only cache does not grow, and neither training nor
+    /// prediction recomputes a cached record. No other test may share the cache of `trainer`.
     pub(crate) fn check_fill(
         trainer: &mut dyn Trainer,
         parameters: &[f32],

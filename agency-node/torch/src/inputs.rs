@@ -1,4 +1,5 @@
-//! A batch as network inputs: numeric columns, flags for invalid (*bad*) rows, and unit lengths.
+//! A batch as network inputs: numeric columns, flags for invalid (*bad*) rows, and the number of rows in each privacy
+//! unit.
 //!
 //! This module is independent of the networks and of the values' meaning.
 
@@ -32,7 +33,7 @@ enum Values {
 }
 
 impl Inputs {
-    /// Creates inputs with one flag per row. Units that contain a `bad` row contribute exact zeros.
+    /// Creates inputs with one flag per row. Privacy units that contain a `bad` row contribute exact zeros.
     pub fn new(bad: Vec<bool>) -> Self {
         Self { bad, ..Self::default() }
     }
@@ -43,7 +44,7 @@ impl Inputs {
         self
     }
 
-    /// Makes each row a unit with its own backward pass.
+    /// Makes each row a privacy unit with its own backward pass.
     pub(crate) fn with_separate_passes(mut self) -> Self {
         self.units = Some(vec![1; self.bad.len()]);
         self
@@ -100,12 +101,14 @@ impl Inputs {
     ) -> Result<Vec<Tensor>, TchError> {
         let tensor = |column: &Column| {
             let width = column.width.unwrap_or(1);
-            let (part, all) = (start * width..end * width, rows * width);
+            let (range, padded_length) = (start * width..end * width, rows * width);
             let tensor = match &column.values {
                 Values::Integer(values, filler) => {
-                    Tensor::f_from_slice(&padded(&values[part], all, *filler))?
+                    Tensor::f_from_slice(&padded(&values[range], padded_length, *filler))?
                 }
-                Values::Float(values) => Tensor::f_from_slice(&padded(&values[part], all, 0.0))?,
+                Values::Float(values) => {
+                    Tensor::f_from_slice(&padded(&values[range], padded_length, 0.0))?
+                }
             };
             let tensor = match column.width {
                 Some(width) => tensor.f_view([rows as i64, width as i64])?,
@@ -118,14 +121,14 @@ impl Inputs {
 }
 
 fn padded<T: Copy>(values: &[T], length: usize, filler: T) -> Vec<T> {
-    let mut all = Vec::with_capacity(length.max(values.len()));
-    all.extend_from_slice(values);
-    all.resize(length, filler);
-    all
+    let mut padded_values = Vec::with_capacity(length.max(values.len()));
+    padded_values.extend_from_slice(values);
+    padded_values.resize(length, filler);
+    padded_values
 }
 
 /// Returns element `i` of the golden-ratio sequence, which covers `[0, 1)` evenly with full mantissas. It generates
-/// distinct rows for the independence probe.
+/// distinct rows for the independence probe, which checks that a row's gradient does not depend on other rows.
 pub(crate) fn quasi_random(i: usize) -> f64 {
     ((i + 1) as f64 * 0.618_033_988_749_894_9).fract()
 }

@@ -1,8 +1,8 @@
-//! The trainers on libtorch: per-record clipping without per-record gradients.
+//! Trainers that use libtorch, and clip per-record gradients without materialising them.
 //!
-//! The only crate that links libtorch. It computes what `tributary-training` defines, passes the
-//! same conformance suite, and must not depend on noise, budgets, files or peers. It draws no random
-//! number.
+//! This is the only crate that links libtorch. It implements the interface that `tributary-training` defines and passes
+//! the same conformance suite. It must not depend on noise, privacy budgets, files or peers, and it draws no random
+//! numbers.
 
 mod compute;
 mod frozen_cache;
@@ -35,8 +35,9 @@ const NAME: &str = "torch";
 /// Builds the trainer for a model with `inputs` features and `outputs` logits. Base models are loaded from `assets`.
 ///
 /// # Errors
-/// A model that does not fit the data or the job's layout, a base that is missing or of another shape, a machine
-/// whose kernels do not compute rows independently ([`TrainerError::PositionDependent`]), or a failure of libtorch.
+/// A model that does not fit the data or the job's layout, a base model that is missing or has a different shape, a
+/// machine whose kernels do not compute rows independently ([`TrainerError::PositionDependent`]), or a failure of
+/// libtorch.
 pub fn trainer(
     model: &ModelSpec,
     inputs: usize,
@@ -79,8 +80,8 @@ pub fn warm_up() -> Result<(), TrainerError> {
     trainer.clipped_gradient_sum(&parameters, &batch, 1.0).map(drop)
 }
 
-/// The first trainer made sets libtorch to one thread for the whole process: its OpenMP workers spin
-/// when threads outnumber cores, so parallelism comes from many trainers and not from within one.
+/// Limits libtorch to one intra-op thread for the whole process, when the first trainer is built. OpenMP workers
+/// busy-wait when threads outnumber cores, so parallelism is managed outside libtorch.
 fn use_single_thread() {
     static ONE_THREAD: std::sync::Once = std::sync::Once::new();
     ONE_THREAD.call_once(|| tch::set_num_threads(1));

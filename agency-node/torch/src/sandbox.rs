@@ -23,19 +23,20 @@ pub struct FileLock {
     allows_gpu: bool,
 }
 
-/// Restricts this thread, and those that it starts later, to reading base models. With `gpu` it may also use the device files
-/// and load libraries, which a GPU's libraries do when a kernel is first needed.
+/// Restricts this thread, and those that it starts later, to reading base models. With `gpu` it may also use the device
+/// files and load libraries, because CUDA loads GPU kernels on first use.
 ///
 /// # Errors
 /// A kernel that has Landlock and refuses these rules, or base models that lie among the libraries.
 pub fn lock_files(assets: Option<&Path>, gpu: Option<&Confinement>) -> Result<FileLock, String> {
-    let (mut files, mut devices) = (readable(assets), Vec::new());
+    let (mut files, mut devices) = (readable_asset_paths(assets), Vec::new());
     if let Some(gpu) = gpu {
-        let variable = std::env::var_os("LD_LIBRARY_PATH").unwrap_or_default();
+        let library_path = std::env::var_os("LD_LIBRARY_PATH").unwrap_or_default();
         // pip installs NVIDIA's libraries in `nvidia`, two folders above `torch/lib`.
-        let torch = std::env::split_paths(&variable).filter(|folder| folder.is_absolute());
-        let torch = torch.flat_map(|folder| [folder.join("../../nvidia"), folder]);
-        let libraries = gpu.readable.iter().cloned().chain(torch);
+        let torch_folders =
+            std::env::split_paths(&library_path).filter(|folder| folder.is_absolute());
+        let torch_folders = torch_folders.flat_map(|folder| [folder.join("../../nvidia"), folder]);
+        let libraries = gpu.readable.iter().cloned().chain(torch_folders);
         let libraries: Vec<_> = libraries.filter_map(|path| path.canonicalize().ok()).collect();
         // The node's keys are in the parent directory of its base models.
         let data_dir = assets.and_then(Path::parent).and_then(|folder| folder.canonicalize().ok());
@@ -49,7 +50,7 @@ pub fn lock_files(assets: Option<&Path>, gpu: Option<&Confinement>) -> Result<Fi
         devices.clone_from(&gpu.devices);
     }
     let abi = ABI::V6;
-    let control =
+    let device_access =
         AccessFs::ReadFile | AccessFs::WriteFile | AccessFs::IoctlDev | AccessFs::Truncate;
     let lock = || -> Result<RestrictionStatus, landlock::RulesetError> {
         Ruleset::default()
@@ -58,7 +59,7 @@ pub fn lock_files(assets: Option<&Path>, gpu: Option<&Confinement>) -> Result<Fi
             .scope(Scope::from_all(abi))?
             .create()?
             .add_rules(path_beneath_rules(&files, AccessFs::from_read(abi)))?
-            .add_rules(path_beneath_rules(&devices, control))?
+            .add_rules(path_beneath_rules(&devices, device_access))?
             .restrict_self()
     };
     let status = lock().map_err(|e| format!("cannot restrict file access: {e}"))?.ruleset;
@@ -78,8 +79,9 @@ fn filter_calls_with(
     lock: &FileLock,
     apply: impl Fn(&[seccompiler::sock_filter]) -> Result<(), seccompiler::Error>,
 ) -> Result<String, String> {
-    let calls = filter().map_err(|e| format!("cannot build the system call filter: {e}"));
-    let calls = calls.and_then(|filter| {
+    let filter_result =
+        build_seccomp_filter().map_err(|e| format!("cannot build the system call filter: {e}"));
+    let filter_result = filter_result.and_then(|filter| {
         apply(&filter).map_err(|e| format!("cannot apply the system call filter: {e}"))
     });
     let files = match (lock.is_enforced, lock.allows_gpu) {
@@ -87,7 +89,7 @@ fn filter_calls_with(
         (true, true) => "no files but base models, libraries and the GPU",
         (false, _) => "files as its user",
     };
-    match calls {
+    match filter_result {
         Ok(()) => Ok(format!("no network, no other programs, {files}")),
         // A container may forbid the filter itself.
         Err(_) if lock.is_enforced => Ok(format!("{files}; network and programs as its user")),
@@ -96,21 +98,23 @@ fn filter_calls_with(
 }
 
 /// Returns the base model directory and the files that its symbolic links point to.
-fn readable(assets: Option<&Path>) -> Vec<PathBuf> {
+fn readable_asset_paths(assets: Option<&Path>) -> Vec<PathBuf> {
     let Some(folder) = assets.filter(|folder| folder.is_dir()) else { return Vec::new() };
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
     let links = entries.filter_map(|entry| std::fs::canonicalize(entry.path()).ok());
     links.filter(|path| path.is_file()).chain([folder.to_owned()]).collect()
 }
 
-fn filter() -> Result<BpfProgram, seccompiler::BackendError> {
+fn build_seccomp_filter() -> Result<BpfProgram, seccompiler::BackendError> {
     let Confinement { refused_calls, own_calls, .. } = Confinement::new(false);
     let refused = refused_calls.into_iter().map(|call| (call, Vec::new()));
     let mut rules: BTreeMap<i64, _> = refused.collect();
-    let other = |id| SeccompCondition::new(0, SeccompCmpArgLen::Dword, SeccompCmpOp::Ne, id);
+    let pid_differs_from =
+        |id| SeccompCondition::new(0, SeccompCmpArgLen::Dword, SeccompCmpOp::Ne, id);
     for call in own_calls {
-        // Process ID 0 also means this process.
-        let conditions = vec![other(0)?, other(u64::from(std::process::id()))?];
+        // Refuse these calls unless their first argument is this process's ID, or 0, which also means this process.
+        let conditions =
+            vec![pid_differs_from(0)?, pid_differs_from(u64::from(std::process::id()))?];
         rules.insert(call, vec![SeccompRule::new(conditions)?]);
     }
     let arch = TargetArch::try_from(std::env::consts::ARCH)?;
@@ -141,7 +145,7 @@ mod tests {
             let lock = lock_files(Some(&assets), None).unwrap();
             let description = filter_calls_with(&lock, seccompiler::apply_filter).unwrap();
             let read = |path: &Path| std::fs::read(path).map(|_| ()).map_err(|e| e.kind());
-            let inside = [read(&assets.join("base")), read(&assets.join("link"))];
+            let allowed = [read(&assets.join("base")), read(&assets.join("link"))];
             let denied = [
                 read(&outside),
                 std::fs::write(assets.join("new"), "x").map_err(|e| e.kind()),
@@ -151,10 +155,10 @@ mod tests {
                 Command::new("true").status().map(drop).map_err(|e| e.kind()),
                 std::thread::spawn(move || read(&outside)).join().unwrap(),
             ];
-            (description, inside, denied)
+            (description, allowed, denied)
         });
-        let (description, inside, denied) = sandboxed_thread.join().unwrap();
-        assert_eq!(inside, [Ok(()); 2]);
+        let (description, allowed, denied) = sandboxed_thread.join().unwrap();
+        assert_eq!(allowed, [Ok(()); 2]);
         assert!(description.contains("no network"), "{description}");
         if description.contains("no files") {
             assert_eq!(denied, [Err(PermissionDenied); 6]);

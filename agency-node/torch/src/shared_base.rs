@@ -26,7 +26,7 @@ pub(crate) fn tensors(
     Ok(tensors)
 }
 
-/// Sets all parameters from the base with this hash, and calls `load` on first use.
+/// Sets all parameters from the base model with this hash, and calls `load` on first use.
 ///
 /// # Errors
 /// As `load`.
@@ -36,7 +36,7 @@ pub(crate) fn load(
     load: impl FnOnce(&mut Parameters) -> Result<(), PerSampleError>,
 ) -> Result<(), PerSampleError> {
     let shape: Vec<_> = parameters.all().map(|(_, name, value)| (name, value.size())).collect();
-    let device_and_precision = (parameters.device(), parameters.products());
+    let device_and_precision = (parameters.device(), parameters.matmul_kind());
     let name = format!("{hash} {shape:?} {device_and_precision:?}");
     let tensors = tensors(name, || {
         load(parameters)?;

@@ -1,8 +1,8 @@
-//! A network with its parameters, and sums of gradients over batches of any kind of input.
+//! A network with its parameters, and gradient sums over batches of any kind of input.
 //!
-//! A row's bits must not depend on the other rows of its microbatch nor on its place among them. libtorch guarantees
-//! neither, so this machine is probed once for every network ([`probe_independence`]); if the probe fails, rows are
-//! computed one at a time, which guarantees independence.
+//! A row's gradient must be bit-identical whatever the other rows of its microbatch and its position among them.
+//! libtorch guarantees neither, so the independence probe ([`probe_independence`]) tests both on this machine, once per
+//! network. If the probe fails, rows are computed one at a time, which guarantees independence.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -30,7 +30,7 @@ pub struct TrainerCore<N> {
     pub(crate) parameters: Parameters,
     /// Rows computed at a time.
     microbatch: usize,
-    shape: BatchingSpec,
+    batching: BatchingSpec,
 }
 
 /// Metadata that determines how a network's rows are batched.
@@ -42,11 +42,11 @@ pub struct BatchingSpec {
     pub(crate) microbatch: u32,
     /// A common divisor of the per-row sizes of all tensors that pass through transcendental functions such as `exp`; 0
     /// if there are none.
-    pub(crate) positions: usize,
+    pub(crate) row_size_divisor: usize,
 }
 
 impl<N: Network> TrainerCore<N> {
-    /// A network whose trained parameters must be those that the job lays out, in that order.
+    /// Wraps a network, after checking that its trainable tensors match the job's layout in name, shape and order.
     pub(crate) fn new(
         network: N,
         parameters: Parameters,
@@ -60,12 +60,12 @@ impl<N: Network> TrainerCore<N> {
         });
         if !actual.eq(expected) {
             return Err(crate::backend_error(
-                "the network's tensors are not those of the job's layout",
+                "the network's tensors do not match the job's parameter layout",
             ));
         }
         let configured = crate::compute::settings().microbatch;
         let microbatch = configured.unwrap_or(shape.microbatch as usize).max(1);
-        Ok(Self { network, parameters, microbatch, shape })
+        Ok(Self { network, parameters, microbatch, batching: shape })
     }
 
     /// As [`Network::cache`].
@@ -100,21 +100,24 @@ impl<N: Network> TrainerCore<N> {
         size: usize,
         forward: impl Fn(&N, &mut Tape<'_>, &[Tensor]) -> Result<T, PerSampleError> + Sync,
     ) -> Result<Vec<T>, TrainerError> {
-        let (network, start) = (&self.network, || (self.parameters.shared(), Vec::new()));
-        let parts = fold(0, inputs.len().div_ceil(size), start, |(parameters, out), group| {
-            let (row, end) = (group * size, inputs.len().min((group + 1) * size));
-            let tensors = inputs.tensors(row, end, end - row, parameters.device())?;
-            let value = no_grad(|| forward(network, &mut Tape::plain(parameters), &tensors))?;
-            out.push((row, value));
-            Ok::<_, PerSampleError>(())
-        });
+        let (network, new_thread_state) =
+            (&self.network, || (self.parameters.shared(), Vec::new()));
+        let parts =
+            fold(0, inputs.len().div_ceil(size), new_thread_state, |(parameters, out), group| {
+                let (row, end) = (group * size, inputs.len().min((group + 1) * size));
+                let tensors = inputs.tensors(row, end, end - row, parameters.device())?;
+                let value = no_grad(|| forward(network, &mut Tape::plain(parameters), &tensors))?;
+                out.push((row, value));
+                Ok::<_, PerSampleError>(())
+            });
         let parts = parts.map_err(crate::backend_error)?.into_iter();
-        let mut all: Vec<_> = parts.flat_map(|(_, values)| values).collect();
-        all.sort_by_key(|(row, _)| *row);
-        Ok(all.into_iter().map(|(_, value)| value).collect())
+        let mut results: Vec<_> = parts.flat_map(|(_, values)| values).collect();
+        results.sort_by_key(|(row, _)| *row);
+        Ok(results.into_iter().map(|(_, value)| value).collect())
     }
 
-    /// Sum of the units' gradients, each clipped. `probe` generates distinct rows for the independence probe.
+    /// Returns the sum of the privacy units' clipped gradients. `probe` generates distinct rows for the independence
+    /// probe.
     pub(crate) fn clipped_gradient_sum(
         &self,
         inputs: &Inputs,
@@ -132,15 +135,21 @@ impl<N: Network> TrainerCore<N> {
 
     /// Returns the sum of the unclipped gradients.
     pub(crate) fn gradient_sum(&self, inputs: &Inputs) -> Result<Vec<f64>, TrainerError> {
-        let start = || (self.parameters.shared(), vec![0.0; self.parameters.dimension()]);
+        let new_thread_state =
+            || (self.parameters.shared(), vec![0.0; self.parameters.dimension()]);
         let (network, size) = (&self.network, self.microbatch);
         let count = inputs.len().div_ceil(size);
-        let parts = fold(self.parameters.dimension(), count, start, |(parameters, sum), number| {
-            let rows = number * size..inputs.len().min((number + 1) * size);
-            read_gradient(network, parameters, inputs, rows, |first, values| {
-                add_row(values, 1.0, &mut sum[first..])
-            })
-        });
+        let parts = fold(
+            self.parameters.dimension(),
+            count,
+            new_thread_state,
+            |(parameters, sum), microbatch_index| {
+                let rows = microbatch_index * size..inputs.len().min((microbatch_index + 1) * size);
+                read_gradient(network, parameters, inputs, rows, |first, values| {
+                    add_row(values, 1.0, &mut sum[first..])
+                })
+            },
+        );
         let sum = sum_vectors(
             parts.map_err(crate::backend_error)?.into_iter().map(|(_, sum)| sum).collect(),
         );
@@ -187,15 +196,17 @@ impl<N: Network> TrainerCore<N> {
         probe: impl FnOnce() -> Result<Inputs, TrainerError>,
     ) -> Result<usize, TrainerError> {
         static PROBED_SIZES: Mutex<BTreeMap<String, usize>> = Mutex::new(BTreeMap::new());
-        let mut found = PROBED_SIZES.lock().unwrap_or_else(PoisonError::into_inner);
-        let ComputeSettings { device, products, .. } = crate::compute::settings();
-        let name = format!("{} {} {device:?} {products:?}", self.shape.name, self.microbatch);
-        if let Some(microbatch) = found.get(&name) {
+        let mut probed_sizes = PROBED_SIZES.lock().unwrap_or_else(PoisonError::into_inner);
+        let ComputeSettings { device, matmul_kind: products, .. } = crate::compute::settings();
+        let name = format!("{} {} {device:?} {products:?}", self.batching.name, self.microbatch);
+        if let Some(microbatch) = probed_sizes.get(&name) {
             return Ok(*microbatch);
         }
         // A tensor's tail beyond whole SIMD blocks is rounded differently, and the probe may miss that.
-        let fits = |size: &usize| (size * self.shape.positions).is_multiple_of(SIMD_BLOCK as usize);
-        let microbatch = match (2..=self.microbatch).rev().find(fits) {
+        let fills_simd_blocks = |size: &usize| {
+            (size * self.batching.row_size_divisor).is_multiple_of(SIMD_BLOCK as usize)
+        };
+        let microbatch = match (2..=self.microbatch).rev().find(fills_simd_blocks) {
             None => 1,
             Some(size) => {
                 let rows = probe()?;
@@ -209,7 +220,7 @@ impl<N: Network> TrainerCore<N> {
                 if probe_result.of_other_rows && probe_result.of_position { size } else { 1 }
             }
         };
-        found.insert(name, microbatch);
+        probed_sizes.insert(name, microbatch);
         Ok(microbatch)
     }
 }

@@ -1,4 +1,4 @@
-//! One [`Trainer`] for every family of networks whose units are clipped by [`TrainerCore`].
+//! One [`Trainer`] for every family of networks whose gradients are clipped per privacy unit by [`TrainerCore`].
 //!
 //! A [`Family`] converts rows to tensors and interprets the outputs; this module has the shared logic. Parameters are
 //! loaded from the flat slice on every call, and no trained state persists between calls.
@@ -36,7 +36,8 @@ pub trait Family: Debug + Send {
         false
     }
 
-    /// Returns a few distinct rows for the independence probe.
+    /// Returns a few distinct rows for the independence probe, which checks that a row's gradient does not depend on
+    /// other rows.
     fn probe_inputs(&self) -> Result<Inputs, TrainerError>;
 
     /// As [`Trainer::predict`], with the parameters already loaded.

@@ -4,7 +4,7 @@
 /// The libtorch version that `tch` requires.
 const REQUIRED_VERSION: (u64, u64) = (2, 13);
 
-#[allow(unsafe_code, reason = "tch has no call that says libtorch's version")]
+#[allow(unsafe_code, reason = "tch has no function that returns libtorch's version")]
 fn loaded_version() -> (u64, u64) {
     unsafe extern "C" {
         fn aoti_torch_abi_version() -> u64;
@@ -14,7 +14,7 @@ fn loaded_version() -> (u64, u64) {
     (version >> 56, version >> 48 & 0xff)
 }
 
-/// Refuses any other version.
+/// Checks that the loaded libtorch has the required major and minor version.
 ///
 /// # Errors
 /// The version differs. The message gives both versions and the remedy.
@@ -38,9 +38,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_version_that_this_was_made_for_is_taken() {
+    fn only_the_required_libtorch_version_is_accepted() {
         check().unwrap();
-        let refused = check_version((2, 12)).unwrap_err();
-        assert!(refused.contains("found libtorch 2.12") && refused.contains("torch==2.13"));
+        let error = check_version((2, 12)).unwrap_err();
+        assert!(error.contains("found libtorch 2.12") && error.contains("torch==2.13"));
     }
 }

@@ -6,7 +6,7 @@
 use crate::compute::settings;
 use crate::private::gradient::MIN_UNITS;
 
-/// Bytes per coordinate that a thread keeps: a sum in f64, and the gradients of a few units in f32.
+/// Memory per model parameter that each thread needs: a sum in f64, and the gradients of a few privacy units in f32.
 const BYTES_PER_COORDINATE: usize = size_of::<f64>() + MIN_UNITS * size_of::<f32>();
 
 /// Calls `work` for each index below `count`, with the state of the assigned thread, and returns the states in order.
@@ -18,10 +18,15 @@ pub(crate) fn fold<S: Send, E: Send>(
     start: impl Fn() -> S,
     work: impl Fn(&mut S, usize) -> Result<(), E> + Sync,
 ) -> Result<Vec<S>, E> {
-    fold_on(settings().threads_within_memory(BYTES_PER_COORDINATE * dimension), count, start, work)
+    fold_with_threads(
+        settings().threads_within_memory(BYTES_PER_COORDINATE * dimension),
+        count,
+        start,
+        work,
+    )
 }
 
-fn fold_on<S: Send, E: Send>(
+fn fold_with_threads<S: Send, E: Send>(
     threads: usize,
     count: usize,
     start: impl Fn() -> S,
@@ -29,26 +34,26 @@ fn fold_on<S: Send, E: Send>(
 ) -> Result<Vec<S>, E> {
     let threads = threads.min(count).max(1);
     let run = |first: usize, mut state: S| {
-        for number in (first..count).step_by(threads) {
-            work(&mut state, number)?;
+        for index in (first..count).step_by(threads) {
+            work(&mut state, index)?;
         }
         Ok(state)
     };
     let run = &run;
     std::thread::scope(|scope| {
-        let others = (1..threads).map(|first| {
+        let handles = (1..threads).map(|first| {
             let state = start();
             scope.spawn(move || {
                 tch::set_num_threads(1);
                 run(first, state)
             })
         });
-        let others: Vec<_> = others.collect();
-        let mut all = vec![run(0, start())?];
-        for other in others {
-            all.push(other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
+        let handles: Vec<_> = handles.collect();
+        let mut states = vec![run(0, start())?];
+        for other in handles {
+            states.push(other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
         }
-        Ok(all)
+        Ok(states)
     })
 }
 
@@ -62,11 +67,11 @@ pub(crate) fn sum_vectors(parts: Vec<Vec<f64>>) -> Vec<f64> {
     }
     let size = total.len().div_ceil(others.len() + 1).max(1);
     std::thread::scope(|scope| {
-        for (number, total) in total.chunks_mut(size).enumerate() {
+        for (index, total) in total.chunks_mut(size).enumerate() {
             let others = &others;
             scope.spawn(move || {
                 for other in others {
-                    let part = other.iter().skip(number * size);
+                    let part = other.iter().skip(index * size);
                     total.iter_mut().zip(part).for_each(|(sum, v)| *sum += v);
                 }
             });
@@ -82,19 +87,19 @@ mod tests {
     #[test]
     fn each_index_is_processed_once_and_in_order() {
         for threads in [1, 2, 3, 8] {
-            let push = |state: &mut Vec<usize>, number| {
-                state.push(number);
+            let push = |state: &mut Vec<usize>, index| {
+                state.push(index);
                 Ok::<_, ()>(())
             };
-            let states = fold_on(threads, 5, Vec::new, push).unwrap();
+            let states = fold_with_threads(threads, 5, Vec::new, push).unwrap();
             assert_eq!(states.len(), threads.min(5));
             assert!(states.iter().all(|state| state.is_sorted()));
             let mut all = states.concat();
             all.sort_unstable();
             assert_eq!(all, [0, 1, 2, 3, 4]);
-            assert_eq!(fold_on(threads, 0, Vec::new, push).unwrap(), [[0usize; 0]]);
-            let fail = |_: &mut (), number| if number == 4 { Err(number) } else { Ok(()) };
-            assert_eq!(fold_on(threads, 5, || (), fail), Err(4));
+            assert_eq!(fold_with_threads(threads, 0, Vec::new, push).unwrap(), [[0usize; 0]]);
+            let fail = |_: &mut (), index| if index == 4 { Err(index) } else { Ok(()) };
+            assert_eq!(fold_with_threads(threads, 5, || (), fail), Err(4));
         }
     }
 
@@ -102,10 +107,10 @@ mod tests {
     fn guide_states_the_memory_per_extra_thread() {
         let guide = include_str!("../../../docs/agency-it.md");
         let guide = guide.split_whitespace().collect::<Vec<_>>().join(" ");
-        let words = format!(
+        let sentence = format!(
             "training threads beyond the first take {BYTES_PER_COORDINATE} bytes per parameter"
         );
-        assert!(guide.contains(&words), "{words}");
+        assert!(guide.contains(&sentence), "{sentence}");
     }
 
     #[test]

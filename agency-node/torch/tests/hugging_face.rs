@@ -1,4 +1,4 @@
-//! Released models load in Hugging Face's transformers and give the same outputs there.
+//! Tests that Hugging Face's transformers loads exported models and computes the same outputs.
 //!
 //! Needs a Python with torch and transformers: `cargo xtask check-hf` sets one up and runs this. Otherwise the test
 //! prints a note and passes, unless `TRIBUTARY_REQUIRE_HF=1` is set.
@@ -25,10 +25,11 @@ use tributary_training::{Rows, Trainer as _};
 
 const SCRIPT: &str = "hugging_face.py";
 
-/// A Python that has the library; `None` if there is none and none is required.
+/// Returns a Python interpreter that can import `torch` and `transformers`, or `None` if there is none and the test may
+/// be skipped.
 pub(crate) fn python() -> Option<PathBuf> {
-    let named = std::env::var_os("TRIBUTARY_HF_PYTHON").map(PathBuf::from);
-    let python = named.unwrap_or_else(|| "python3".into());
+    let configured = std::env::var_os("TRIBUTARY_HF_PYTHON").map(PathBuf::from);
+    let python = configured.unwrap_or_else(|| "python3".into());
     let found = Command::new(&python).args(["-c", "import torch, transformers"]).output();
     if found.is_ok_and(|output| output.status.success()) {
         return Some(python);
@@ -66,8 +67,9 @@ fn data(context: u32, masked: bool) -> DataSpec {
     DataSpec { text: Some(text), ..DataSpec::new(LabelSpec::next_token(), Vec::new()) }
 }
 
-/// Writes a model with parameters away from the initial values, norms included; returns them.
-fn release(folder: &Path, model: ModelSpec, data: &DataSpec) -> Vec<f32> {
+/// Exports a model to `folder` after perturbing all initial parameters, including those of the normalisation layers.
+/// Returns the parameters.
+fn export_model(folder: &Path, model: ModelSpec, data: &DataSpec) -> Vec<f32> {
     let layout = model.family().layout(data.input_width(), data.output_width());
     let perturb = |(i, v): (usize, &f32)| v * 1.5 + 0.05 * (i as f32).sin();
     let parameters: Vec<f32> =
@@ -102,7 +104,7 @@ fn released_decoder_logits_match_transformers() {
         let data = data(33, false);
         let (inputs, outputs) = (data.input_width(), data.output_width());
         let folder = tempfile::tempdir().unwrap();
-        let parameters = release(folder.path(), ModelSpec::Decoder(model.clone()), &data);
+        let parameters = export_model(folder.path(), ModelSpec::Decoder(model.clone()), &data);
         let token = |i: usize| ((i * i * 31 + 7 * i) % 256) as f32;
         let windows: Vec<f32> = (0..3 * inputs).map(token).collect();
         let mut trainer = LanguageTrainer::new(&model, inputs, outputs).unwrap();
@@ -115,11 +117,15 @@ fn released_decoder_logits_match_transformers() {
         let case = json!({ "tokens": tokens, "logits": logits });
         let comparison = run_comparison(&python, "decoder", folder.path(), &case);
         let found = comparison["parameters"].as_u64().unwrap();
-        assert_eq!(found, parameters.len() as u64, "no tensor was left to chance");
+        assert_eq!(
+            found,
+            parameters.len() as u64,
+            "every parameter must come from the file, with none randomly initialised"
+        );
     }
 }
 
-/// Texts of 33, 22 and 11 bytes, then padding; the last value of a row is the mask where there is one.
+/// Returns padded texts of 33, 22 and 11 bytes. If `masked` is set, each row ends with the mask token.
 fn texts(masked: bool) -> Vec<f32> {
     let token = |row: usize, i: usize| {
         if i < 33 - 11 * row {
@@ -132,7 +138,7 @@ fn texts(masked: bool) -> Vec<f32> {
     (0..3).flat_map(row).collect()
 }
 
-/// Trained as a whole: a `BertForMaskedLM`, or a `BertModel` with a head of our own.
+/// Covers encoders without adapters: a `BertForMaskedLM`, and a `BertModel` with Tributary's classification head.
 #[test]
 fn released_encoder_outputs_match_transformers() {
     let Some(python) = python() else { return };
@@ -156,7 +162,7 @@ fn released_encoder_outputs_match_transformers() {
     };
     let (model, masked, folder) =
         (encoder(Some(0.15)), data(33, true), tempfile::tempdir().unwrap());
-    let parameters = release(folder.path(), ModelSpec::Encoder(model.clone()), &masked);
+    let parameters = export_model(folder.path(), ModelSpec::Encoder(model.clone()), &masked);
     let windows = texts(true);
     let mut trainer = MaskedTrainer::new(&model, 34).unwrap();
     let logits = trainer.logits(&parameters, Rows::new(&windows, 34).unwrap()).unwrap();
@@ -167,7 +173,7 @@ fn released_encoder_outputs_match_transformers() {
 
     let label = LabelSpec::classes("y", ["a", "b", "c"]);
     let (model, labelled) = (encoder(None), DataSpec { label, ..data(33, false) });
-    let parameters = release(folder.path(), ModelSpec::Encoder(model.clone()), &labelled);
+    let parameters = export_model(folder.path(), ModelSpec::Encoder(model.clone()), &labelled);
     let windows = texts(false);
     let mut trainer = ClassifierTrainer::new(&model, 33, 3, &Assets::none()).unwrap();
     let probabilities = trainer.predict(&parameters, Rows::new(&windows, 33).unwrap()).unwrap();
@@ -182,7 +188,7 @@ const SENTENCES: [&str; 4] = [
     "x",
 ];
 
-/// A real checkpoint with its tokenizer: the same embeddings as its own loader's.
+/// The real all-MiniLM-L6-v2 checkpoint and its tokenizer give the same embeddings here as in Python.
 #[test]
 fn a_sentence_encoder_from_its_package_gives_the_same_embeddings() {
     let Some(python) = python() else { return };

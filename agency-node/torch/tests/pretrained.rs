@@ -23,7 +23,7 @@ use tributary_training::{Batch, Rows, Trainer as _};
 
 use crate::hugging_face::python;
 
-/// Tokens of the small models.
+/// Vocabulary size of the small test models.
 pub(crate) const TOKENS: usize = 61;
 
 pub(crate) fn run_pretrained_script(python: &Path, action: &str, folder: &Path) -> Value {
@@ -33,7 +33,7 @@ pub(crate) fn run_pretrained_script(python: &Path, action: &str, folder: &Path) 
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-/// The configuration and the weights in a folder.
+/// Lists the configuration and weight files in a folder, with their sizes and hashes.
 pub(crate) fn files_in(folder: &Path) -> Vec<PublicFile> {
     let mut files = Vec::new();
     for entry in std::fs::read_dir(folder).unwrap() {
@@ -47,7 +47,7 @@ pub(crate) fn files_in(folder: &Path) -> Vec<PublicFile> {
     files
 }
 
-/// A job's model on the base in this folder.
+/// Returns a job's model specification for adapters on the base model in `folder`.
 pub(crate) fn pretrained_model(folder: &Path, targets: &[LoraTarget]) -> Pretrained {
     let config = std::fs::read(folder.join("config.json")).unwrap();
     let network = DecoderNetwork::from_config(&serde_json::from_slice(&config).unwrap()).unwrap();
@@ -60,10 +60,10 @@ pub(crate) fn pretrained_model(folder: &Path, targets: &[LoraTarget]) -> Pretrai
     }
 }
 
-fn difference(found: &[f32], wanted: &Value) -> f64 {
-    let wanted = wanted.as_array().unwrap();
-    assert_eq!(found.len(), wanted.len());
-    let pairs = found.iter().zip(wanted);
+fn max_difference(found: &[f32], expected: &Value) -> f64 {
+    let expected = expected.as_array().unwrap();
+    assert_eq!(found.len(), expected.len());
+    let pairs = found.iter().zip(expected);
     pairs.map(|(a, b)| (f64::from(*a) - b.as_f64().unwrap()).abs()).fold(0.0, f64::max)
 }
 
@@ -71,8 +71,8 @@ fn difference(found: &[f32], wanted: &Value) -> f64 {
 fn pretrained_decoders_and_adapters_match_transformers_and_peft() {
     let Some(python) = python() else { return };
     let folder = tempfile::tempdir().unwrap();
-    let made = run_pretrained_script(&python, "make", folder.path());
-    for (name, case) in made.as_object().unwrap() {
+    let cases = run_pretrained_script(&python, "make", folder.path());
+    for (name, case) in cases.as_object().unwrap() {
         let base = folder.path().join(name);
         let model = pretrained_model(&base, &LoraTarget::ALL);
         let rows: Vec<f32> = case["tokens"]
@@ -89,24 +89,28 @@ fn pretrained_decoders_and_adapters_match_transformers_and_peft() {
             PretrainedTrainer::from_pretrained(&model, width, TOKENS, &Assets::new(&base)).unwrap();
         let layout =
             ParameterLayout::from_model(&ModelSpec::Pretrained(model.clone()), width, TOKENS);
-        // Adapters begin as zero maps.
+        // Newly initialised adapters output zero, so the logits are those of the base model.
         let mut parameters = layout.initial_parameters(1);
         let windows = Rows::new(&rows, width).unwrap();
         let logits = trainer.logits(&parameters, windows).unwrap();
-        let max_error = difference(&logits, &case["logits"]);
+        let max_error = max_difference(&logits, &case["logits"]);
         assert!(max_error < 2e-5, "{name}: {max_error}");
 
         for (i, value) in parameters.iter_mut().enumerate() {
             *value += 0.2 * (i as f32).sin();
         }
         let logits = trainer.logits(&parameters, windows).unwrap();
-        assert!(difference(&logits, &case["logits"]) > 1e-2, "{name}: the adapters do something");
+        assert!(
+            max_difference(&logits, &case["logits"]) > 1e-2,
+            "{name}: the adapters must change the logits"
+        );
         // Feed tokens one at a time, as in generation, and then start another text.
         for length in [1, 2, 3, 4, width - 1, 2] {
             let text = Rows::new(&rows[..length], length).unwrap();
             let next = trainer.next_logits(&parameters, text).unwrap();
-            let wanted = &logits[(length - 1) * TOKENS..][..TOKENS];
-            let max_error = next.iter().zip(wanted).map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
+            let expected = &logits[(length - 1) * TOKENS..][..TOKENS];
+            let max_error =
+                next.iter().zip(expected).map(|(a, b)| (a - b).abs()).fold(0.0, f32::max);
             assert!(max_error < 1e-5, "{name}, {length} tokens: {max_error}");
         }
         let adapters = base.join("adapters");
@@ -147,7 +151,7 @@ fn pretrained_decoders_and_adapters_match_transformers_and_peft() {
 }
 
 /// Checks the assumptions of clipping: a record's gradient is independent of other records, padding and
-/// input-only tokens have no loss, and an invalid record affects only itself.
+/// prompt tokens (stored as `-2 - token`) have no loss, and an invalid record affects only itself.
 #[test]
 fn gradients_are_per_record_and_cover_only_answer_tokens() {
     let Some(python) = python() else { return };
@@ -180,17 +184,20 @@ fn gradients_are_per_record_and_cover_only_answer_tokens() {
     };
     let rows = [row(5, 4, 1), row(0, 18, 2), row(12, 6, 3)];
     let all = sum(&rows);
-    let each = rows.each_ref().map(|row| sum(std::slice::from_ref(row)).sum);
+    let row_gradients = rows.each_ref().map(|row| sum(std::slice::from_ref(row)).sum);
     for (i, total) in all.sum.iter().enumerate() {
-        let one_by_one: f64 = each.iter().map(|sum| sum[i]).sum();
+        let one_by_one: f64 = row_gradients.iter().map(|sum| sum[i]).sum();
         assert!((total - one_by_one).abs() < 1e-12, "{i}");
     }
     let norm = |sum: &[f64]| sum.iter().map(|v| v * v).sum::<f64>().sqrt();
-    assert!(each.iter().all(|sum| (0.0099..=0.01).contains(&norm(sum))), "all of them are clipped");
+    assert!(
+        row_gradients.iter().all(|sum| (0.0099..=0.01).contains(&norm(sum))),
+        "every record's gradient must be clipped"
+    );
     // A row without targets and a row of only padding give zero loss and no error.
     assert_eq!(norm(&sum(&[row(7, 0, 1), row(0, 0, 1)]).sum), 0.0);
     let mut broken = row(3, 5, 1);
     broken[4] = TOKENS as f32;
     let with_broken = sum(&[broken, rows[0].clone()]);
-    assert_eq!((with_broken.non_finite, with_broken.sum), (1, each[0].clone()));
+    assert_eq!((with_broken.non_finite, with_broken.sum), (1, row_gradients[0].clone()));
 }

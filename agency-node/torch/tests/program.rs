@@ -61,19 +61,23 @@ fn killed_process_is_restarted_and_gives_identical_results() {
     let (values, labels) = images(4000, inputs);
     let batch = Batch::new(Rows::new(&values, inputs).unwrap(), &labels).unwrap();
     let expected = trainer.clipped_gradient_sum(&parameters, &batch, 1.0).unwrap();
-    let first = process.id().unwrap();
+    let first_pid = process.id().unwrap();
     let killer = thread::spawn(move || {
         thread::sleep(Duration::from_millis(100));
-        Command::new("kill").args(["-9", &first.to_string()]).status().unwrap()
+        Command::new("kill").args(["-9", &first_pid.to_string()]).status().unwrap()
     });
     let found = trainer.clipped_gradient_sum(&parameters, &batch, 1.0).unwrap();
     assert!(killer.join().unwrap().success());
     assert_eq!(found, expected);
-    assert_ne!(process.id().unwrap(), first, "it was not killed in the call");
+    assert_ne!(
+        process.id().unwrap(),
+        first_pid,
+        "the trainer process was not killed during the call"
+    );
 }
 
 /// Returns a shell wrapper that runs `script` before the trainer program.
-fn wrapped(folder: &Path, script: &str) -> PathBuf {
+fn wrapper_script(folder: &Path, script: &str) -> PathBuf {
     let path = folder.join("trainer.sh");
     std::fs::write(&path, format!("#!/bin/sh\n{script}\nexec {PROGRAM}\n")).unwrap();
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
@@ -86,7 +90,8 @@ const ADDRESS_SPACE_KIB: u32 = 800_000;
 #[test]
 fn out_of_memory_fails_the_call_and_twice_in_a_row_stops_the_job() {
     let folder = tempfile::tempdir().unwrap();
-    let process = process(&wrapped(folder.path(), &format!("ulimit -v {ADDRESS_SPACE_KIB}")));
+    let process =
+        process(&wrapper_script(folder.path(), &format!("ulimit -v {ADDRESS_SPACE_KIB}")));
     let (model, inputs) = model(28);
     let mut trainer = RemoteTrainer::open(process.clone(), &model, inputs, 1).unwrap();
     let parameters = vec![0.05; trainer.dimension()];
@@ -108,14 +113,14 @@ fn out_of_memory_fails_the_call_and_twice_in_a_row_stops_the_job() {
 #[test]
 fn start_failures_report_their_cause() {
     let folder = tempfile::tempdir().unwrap();
-    let missing = process(&wrapped(folder.path(), "exit 127")).ensure_running().unwrap_err();
+    let missing = process(&wrapper_script(folder.path(), "exit 127")).ensure_running().unwrap_err();
     assert!(missing.contains("libtorch") && missing.contains("pip install"), "{missing}");
-    let other = process(&wrapped(folder.path(), "exit 3")).ensure_running().unwrap_err();
+    let other = process(&wrapper_script(folder.path(), "exit 3")).ensure_running().unwrap_err();
     assert!(other.contains("ended with status 3"), "{other}");
-    let by_hand = Command::new(PROGRAM).output().unwrap();
-    let stderr = String::from_utf8_lossy(&by_hand.stderr).into_owned();
+    let direct_run = Command::new(PROGRAM).output().unwrap();
+    let stderr = String::from_utf8_lossy(&direct_run.stderr).into_owned();
     assert!(
-        !by_hand.status.success() && stderr.contains("not meant to be run by hand"),
+        !direct_run.status.success() && stderr.contains("not meant to be run by hand"),
         "{stderr}"
     );
 }

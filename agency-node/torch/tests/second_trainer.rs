@@ -1,4 +1,4 @@
-//! The transformers trainer as a real, sandboxed process: against the libtorch trainer, against plain PEFT, and against the
+//! Runs the transformers trainer as a real, sandboxed process, and checks it against the libtorch trainer, PEFT and the
 //! conformance suite.
 //!
 //! Needs a Python with torch, transformers, peft and bitsandbytes: see `hugging_face.rs`.
@@ -35,22 +35,28 @@ const CONTEXT: usize = 20;
 
 type Change<'a> = &'a dyn Fn(&mut AdapterRequest);
 
-/// A folder with the small models of both scripts and a launcher of the trainer, and the architectures of the models.
+/// The small test models that `pretrained.py` and `second_trainer.py` create, with their architectures. `folder` also
+/// holds a script that launches the trainer.
 struct Fixture {
     python: PathBuf,
     folder: PathBuf,
     architectures: Value,
 }
 
-fn package() -> PathBuf {
+fn python_package_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../python/src").canonicalize().unwrap()
 }
 
 fn run_script(python: &Path, action: &str, folder: &Path) -> Value {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/second_trainer.py");
     let mut command = Command::new(python);
-    let output =
-        command.arg(script).arg(action).arg(folder).env("PYTHONPATH", package()).output().unwrap();
+    let output = command
+        .arg(script)
+        .arg(action)
+        .arg(folder)
+        .env("PYTHONPATH", python_package_dir())
+        .output()
+        .unwrap();
     assert!(output.status.success(), "{action}: {}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).unwrap()
 }
@@ -64,7 +70,7 @@ fn fixture() -> Option<&'static Fixture> {
         std::fs::create_dir_all(&folder).unwrap();
         let launcher = format!(
             "#!/bin/sh\nPYTHONPATH='{}' exec '{}' -m tributary.transformers_trainer\n",
-            package().display(),
+            python_package_dir().display(),
             python.display()
         );
         std::fs::write(folder.join("trainer"), launcher).unwrap();
@@ -171,32 +177,32 @@ fn data(task: Task) -> DataSpec {
 /// Six records of different lengths with their labels.
 fn records(data: &DataSpec) -> (Vec<Vec<f32>>, Vec<f32>) {
     let width = data.input_width();
-    let row = |number: usize| {
+    let row = |row_index: usize| {
         let value = |position: usize| {
-            let token = (3 + (position * 7 + number * 11) % (TOKENS - 4)) as u32;
+            let token = (3 + (position * 7 + row_index * 11) % (TOKENS - 4)) as u32;
             match data.text {
                 None => token as f32 / TOKENS as f32,
-                Some(_) if position >= width - 2 * number => PADDING,
-                Some(_) if !data.has_label() && position <= number => input_only_token(token),
+                Some(_) if position >= width - 2 * row_index => PADDING,
+                Some(_) if !data.has_label() && position <= row_index => input_only_token(token),
                 Some(_) => token as f32,
             }
         };
         (0..width).map(value).collect()
     };
-    ((0..6).map(row).collect(), (0..6).map(|number| (number % 3) as f32).collect())
+    ((0..6).map(row).collect(), (0..6).map(|row_index| (row_index % 3) as f32).collect())
 }
 
 fn layout((model, data): &(ModelSpec, DataSpec)) -> ParameterLayout {
     ParameterLayout::from_model(model, data.input_width(), data.output_width())
 }
 
-/// Adapters away from zero.
+/// Returns the job's initial parameters, shifted so that the adapters are nonzero.
 fn parameters(job: &(ModelSpec, DataSpec)) -> Vec<f32> {
     shifted(&layout(job).initial_parameters(1))
 }
 
-/// The clipped sum of [`records`], in units of one, two and three records.
-fn clipped(trainer: &mut dyn Trainer, job: &(ModelSpec, DataSpec), clip_norm: f64) -> Vec<f64> {
+/// Returns the clipped gradient sum of [`records`], grouped into privacy units of one, two and three records.
+fn clipped_sum(trainer: &mut dyn Trainer, job: &(ModelSpec, DataSpec), clip_norm: f64) -> Vec<f64> {
     let (rows, labels) = records(&job.1);
     let values = rows.concat();
     let rows = Rows::new(&values, job.1.input_width()).unwrap();
@@ -225,8 +231,8 @@ fn both_trainers_compute_the_same_sums_losses_and_logits() {
             tributary_torch::trainer(&job.0, CONTEXT + 1, TOKENS, &assets).unwrap();
         for clip_norm in [0.01, 1e6] {
             let error = relative_error(
-                &clipped(&mut transformers_trainer, &job, clip_norm),
-                &clipped(libtorch_trainer.as_mut(), &job, clip_norm),
+                &clipped_sum(&mut transformers_trainer, &job, clip_norm),
+                &clipped_sum(libtorch_trainer.as_mut(), &job, clip_norm),
             );
             println!("{name}, clip norm {clip_norm}: {error:.1e}");
             assert!(error < 1e-5, "{name}: {error}");
@@ -258,13 +264,16 @@ fn every_listed_model_type_has_the_gradient_that_peft_computes_from_the_released
     let process = fixture.process(Compute::default());
     for (name, architecture) in fixture.architectures.as_object().unwrap() {
         let job = fixture.job(name, None);
-        let [plain, recomputed] = [false, true].map(|checkpointing| {
+        let [without_checkpointing, with_checkpointing] = [false, true].map(|checkpointing| {
             let compute = Compute { checkpointing: Some(checkpointing), ..Compute::default() };
             let network = fixture.network(name, &job, &compute);
             let opened = RemoteTrainer::open_network(process.clone(), network);
-            clipped(&mut opened.map_err(|error| format!("{name}: {error}")).unwrap(), &job, 1e9)
+            clipped_sum(&mut opened.map_err(|error| format!("{name}: {error}")).unwrap(), &job, 1e9)
         });
-        assert_eq!(plain, recomputed, "{name}: checkpointing changes no bit");
+        assert_eq!(
+            without_checkpointing, with_checkpointing,
+            "{name}: gradient checkpointing must give bit-identical results"
+        );
         let (layout, (rows, labels), parameters) =
             (layout(&job), records(&job.1), parameters(&job));
         let (model, data) = job;
@@ -283,7 +292,7 @@ fn every_listed_model_type_has_the_gradient_that_peft_computes_from_the_released
         write_model(&path, &layout, &parameters, &description.to_metadata().unwrap()).unwrap();
         write_config(&path, &description.model, &description.data).unwrap().unwrap();
         let names: Vec<_> = layout.tensors().iter().map(|tensor| &tensor.name).collect();
-        let case = json!({"task": architecture["task"], "names": names, "rows": rows, "labels": labels, "sum": plain});
+        let case = json!({"task": architecture["task"], "names": names, "rows": rows, "labels": labels, "sum": without_checkpointing});
         std::fs::write(adapters.join("case.json"), case.to_string()).unwrap();
     }
     for (name, error) in run_script(&fixture.python, "check", &fixture.folder).as_object().unwrap()
@@ -293,16 +302,18 @@ fn every_listed_model_type_has_the_gradient_that_peft_computes_from_the_released
     }
 }
 
-/// Moves all parameters away from zero. The suite uses a job's initial ones, where a zero head gives adapters no gradient.
-struct Shifted(RemoteTrainer);
+/// A trainer that shifts all parameters away from zero. The conformance suite uses a job's initial parameters, in which
+/// the classification head is zero, so the adapters would have no gradient.
+struct ShiftedTrainer(RemoteTrainer);
 
-/// The offset follows a value's sign, also that of a zero, because the suite negates parameters to change them.
+/// Adds a small offset to each parameter. The offset flips with the value's sign, even for a signed zero, because the
+/// conformance suite changes parameters by negating them.
 fn shifted(parameters: &[f32]) -> Vec<f32> {
     let shift = |(i, value): (usize, &f32)| value + 0.05f32.copysign(*value) * (i as f32).cos();
     parameters.iter().enumerate().map(shift).collect()
 }
 
-impl Trainer for Shifted {
+impl Trainer for ShiftedTrainer {
     fn name(&self) -> &'static str {
         self.0.name()
     }
@@ -337,8 +348,8 @@ impl Trainer for Shifted {
     }
 }
 
-/// The suite's rows are numbers, so it runs on a model of images; clipping is the same code for every task. BEiT has no final
-/// normalisation, so large inputs saturate its logits, which the suite needs for records without a gradient.
+/// The suite's rows are real numbers, so it runs on an image model; clipping is the same code for every task. BEiT has
+/// no final normalisation, so large inputs saturate its logits, which the suite needs for records without a gradient.
 #[test]
 fn the_conformance_suite_holds() {
     let Some(fixture) = fixture() else { return };
@@ -349,7 +360,7 @@ fn the_conformance_suite_holds() {
         let job = fixture.job("beit", Some(layers));
         let network = fixture.network("beit", &job, &Compute::default());
         let make = |_: &ModelSpec, _, _| -> Box<dyn Trainer> {
-            Box::new(Shifted(
+            Box::new(ShiftedTrainer(
                 RemoteTrainer::open_network(process.clone(), network.clone()).unwrap(),
             ))
         };
@@ -394,16 +405,16 @@ fn lower_precisions_and_two_processes_stay_close_and_keep_the_clip_norm() {
         let (mut trainer, _) = opened.unwrap();
         assert_eq!(
             trainer
-                .parts()
+                .trainers_mut()
                 .map(|part| part.usage().unwrap())
                 .filter(|usage| usage.host_bytes > 0)
                 .count(),
             processes
         );
-        clipped(&mut trainer, &job, 0.01)
+        clipped_sum(&mut trainer, &job, 0.01)
     };
     let expected = sum(Precision::Full, 1);
-    for (precision, processes, errors) in [
+    for (precision, processes, expected_error_range) in [
         (Precision::Full, 2, 0.0..1e-12),
         (Precision::Mixed, 1, 1e-4..0.05),
         (Precision::FourBit, 1, 0.05..0.8),
@@ -411,7 +422,7 @@ fn lower_precisions_and_two_processes_stay_close_and_keep_the_clip_norm() {
         let found = sum(precision, processes);
         let error = relative_error(&found, &expected);
         println!("{precision:?} in {processes} processes: {error:.1e}");
-        assert!(errors.contains(&error), "{precision:?}: {error}");
+        assert!(expected_error_range.contains(&error), "{precision:?}: {error}");
         assert!(found.iter().map(|value| value * value).sum::<f64>().sqrt() <= 0.03);
     }
 }
@@ -449,18 +460,18 @@ fn eight_billion_parameters_at_2048_tokens_stay_within_the_plan_and_24_gb() {
     let Some(python) = python() else { return };
     let job = include_str!("../../../proto/job/src/family/transformers/llama-8b.toml");
     let JobSpec { model, data, .. } = JobSpec::from_toml(job).unwrap();
-    let measured = run_script(&python, "large", Path::new("."));
+    let measurement = run_script(&python, "large", Path::new("."));
     let architecture: Architecture =
-        serde_json::from_value(measured["architecture"].clone()).unwrap();
+        serde_json::from_value(measurement["architecture"].clone()).unwrap();
     assert!(
-        matches!(&model, ModelSpec::Transformers(own) if own.resolved.architecture == architecture)
+        matches!(&model, ModelSpec::Transformers(spec) if spec.resolved.architecture == architecture)
     );
-    assert_eq!(measured["dimension"].as_u64(), model.parameters(0, 0));
+    assert_eq!(measurement["dimension"].as_u64(), model.parameters(0, 0));
     let compute = Compute { precision: Precision::Mixed, ..Compute::default() };
-    let planned = Footprint::new((&model, &data), &compute).unwrap().total_bytes();
-    let tensors =
-        measured["weight_bytes"].as_u64().unwrap() + measured["pass_bytes"].as_u64().unwrap();
-    println!("tensors: {tensors} bytes; planned: {planned} bytes");
-    // The plan also covers a gibibyte for the runtime.
-    assert!(tensors + (1 << 30) < planned && planned < 24_000_000_000);
+    let planned_bytes = Footprint::new((&model, &data), &compute).unwrap().total_bytes();
+    let tensor_bytes =
+        measurement["weight_bytes"].as_u64().unwrap() + measurement["pass_bytes"].as_u64().unwrap();
+    println!("tensors: {tensor_bytes} bytes; planned: {planned_bytes} bytes");
+    // The planned memory also includes 1 GiB for the runtime.
+    assert!(tensor_bytes + (1 << 30) < planned_bytes && planned_bytes < 24_000_000_000);
 }

@@ -78,7 +78,7 @@ impl<'a> Batch<'a> {
     /// Rows with their labels.
     ///
     /// # Errors
-    /// [`TrainerError::LabelCount`] if there are not as many labels as rows, or twice as many.
+    /// [`TrainerError::LabelCount`] unless there are one or two label values per row.
     pub fn new(rows: Rows<'a>, labels: &'a [f32]) -> Result<Self, TrainerError> {
         if rows.len() != labels.len() && rows.len() * MAX_LABELS != labels.len() {
             return Err(TrainerError::LabelCount { rows: rows.len(), labels: labels.len() });
@@ -147,8 +147,8 @@ impl<'a> Batch<'a> {
         self.labels.is_empty()
     }
 
-    /// Whole units in groups of at most [`MICROBATCH`] records, as many as fit. Without units every
-    /// group but the last is full.
+    /// Splits the batch into microbatches of at most [`MICROBATCH`] records, each with as many whole units as fit. If
+    /// each record is a unit, all microbatches but the last are full.
     pub fn microbatches(&self) -> impl Iterator<Item = Batch<'a>> + use<'a> {
         Microbatches { rest: *self }
     }

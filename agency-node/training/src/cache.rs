@@ -1,8 +1,8 @@
 //! A size-limited cache of the output of a network's frozen layers for each record.
 //!
-//! A value is a function of one record and a public file, so the cache saves time and changes no result. Which records
-//! it holds does change how long a round takes. A node therefore fills it in table order and computes its secret
-//! samples with writes disabled; simulations let every call write.
+//! A value depends only on one record and the public base model, so the cache changes no result. Its contents do affect
+//! a round's duration, which could reveal which records were sampled. A node therefore fills the cache in table order,
+//! and disables writes while it processes a round's secret sample. Simulations let every call write.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -23,7 +23,7 @@ pub struct CacheStatus {
     pub rejected: u64,
 }
 
-/// Values by the key of their record. Entries are never evicted.
+/// A cache of one value per record. Entries are never evicted.
 #[derive(Debug)]
 pub struct RecordCache<K, V> {
     max_bytes: usize,
@@ -71,7 +71,7 @@ impl<K: Eq + Hash, V> RecordCache<K, V> {
         found
     }
 
-    /// Stores a value that takes `bytes` with its key, if there is room.
+    /// Stores a value if there is room. `bytes` is the combined size of the key and the value.
     pub fn insert(&self, key: K, value: V, bytes: usize) {
         let mut store = self.lock();
         // Two threads may have computed the same record.

@@ -49,18 +49,20 @@ impl Checkpoint {
     /// The tensor is missing, has the wrong shape or data type, or is not finite. The message states what was found.
     pub fn tensor(&self, names: &[String], shape: &[usize]) -> Result<Vec<f32>, String> {
         for name in names {
-            for part in &self.0 {
-                if let Some(info) = part.header.info(name) {
-                    return part
+            for shard in &self.0 {
+                if let Some(info) = shard.header.info(name) {
+                    return shard
                         .read(name, info, shape)
-                        .map_err(|problem| part.format_error(problem));
+                        .map_err(|problem| shard.format_error(problem));
                 }
             }
         }
-        let all: Vec<String> = self.0.iter().flat_map(|part| part.header.offset_keys()).collect();
-        let all: Vec<&str> = all.iter().map(String::as_str).collect();
-        let problem = missing_tensor_message(names.first().map_or("", String::as_str), &all);
-        Err(self.0.first().map_or(problem.clone(), |part| part.format_error(problem)))
+        let available_names: Vec<String> =
+            self.0.iter().flat_map(|shard| shard.header.offset_keys()).collect();
+        let available_names: Vec<&str> = available_names.iter().map(String::as_str).collect();
+        let problem =
+            missing_tensor_message(names.first().map_or("", String::as_str), &available_names);
+        Err(self.0.first().map_or(problem.clone(), |shard| shard.format_error(problem)))
     }
 }
 
@@ -95,15 +97,18 @@ impl Shard {
 
     fn read(&self, name: &str, info: &TensorInfo, wanted: &[usize]) -> Result<Vec<f32>, String> {
         let TensorInfo { dtype, shape, data_offsets: (start, end) } = info;
-        let width = match dtype {
+        let bytes_per_element = match dtype {
             Dtype::F32 => 4,
             Dtype::F16 | Dtype::BF16 => 2,
             _ => 0,
         };
-        let numbers = wanted.iter().product::<usize>();
-        if shape != wanted || width == 0 || end.checked_sub(*start) != numbers.checked_mul(width) {
+        let element_count = wanted.iter().product::<usize>();
+        if shape != wanted
+            || bytes_per_element == 0
+            || end.checked_sub(*start) != element_count.checked_mul(bytes_per_element)
+        {
             return Err(format!(
-                "{name} is {dtype} of shape {shape:?}, the job needs numbers of {wanted:?}"
+                "{name} is {dtype} of shape {shape:?}, but the job needs floats of shape {wanted:?}"
             ));
         }
         let mut bytes = vec![0; end - start];
@@ -156,11 +161,11 @@ pub fn read(
 
 /// Possible names of a tensor, the usual one first.
 fn candidate_names(name: &str, kind: EncoderKind) -> Vec<String> {
-    let older = LEGACY_SUFFIXES.iter().find_map(|(current_suffix, legacy_suffix)| {
+    let legacy_name = LEGACY_SUFFIXES.iter().find_map(|(current_suffix, legacy_suffix)| {
         let module = name.strip_suffix(current_suffix)?;
         Some(format!("{module}{legacy_suffix}"))
     });
-    let names = std::iter::once(kind.name(name)).chain(older);
+    let names = std::iter::once(kind.name(name)).chain(legacy_name);
     names.flat_map(|name| [name.clone(), format!("{}{name}", kind.name_prefix())]).collect()
 }
 
@@ -179,14 +184,14 @@ fn strip_model_prefix(name: &str) -> &str {
     roots.filter_map(|kind| name.strip_prefix(kind.name_prefix())).next().unwrap_or(name)
 }
 
-/// Length of the longer name without the common prefix and suffix: names of tensors are paths, which differ in a number or
-/// a part.
+/// Returns the length of the longer name, not counting the common prefix and suffix. This suits tensor names, which are
+/// dotted paths that typically differ in one component.
 fn name_distance(a: &str, b: &str) -> usize {
     let (a, b) = (a.as_bytes(), b.as_bytes());
     let same = |(a, b): &(&u8, &u8)| a.eq_ignore_ascii_case(b);
-    let begin = a.iter().zip(b).take_while(same).count();
-    let ends = a.iter().skip(begin).rev().zip(b.iter().skip(begin).rev());
-    a.len().max(b.len()) - begin - ends.take_while(same).count()
+    let prefix_length = a.iter().zip(b).take_while(same).count();
+    let ends = a.iter().skip(prefix_length).rev().zip(b.iter().skip(prefix_length).rev());
+    a.len().max(b.len()) - prefix_length - ends.take_while(same).count()
 }
 
 #[cfg(test)]
@@ -200,7 +205,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("base");
         let wanted = [("a".to_owned(), vec![1])];
-        let refused = |bytes: &[u8]| {
+        let error_message = |bytes: &[u8]| {
             std::fs::write(&path, bytes).unwrap();
             read(&path, EncoderKind::Bert, &wanted).unwrap_err()
         };
@@ -216,13 +221,13 @@ mod tests {
             header(missing_data.len() as u64, missing_data),
             header(huge.len() as u64, huge),
         ] {
-            let error = refused(&bytes);
+            let error = error_message(&bytes);
             assert!(error.contains("not a safetensors file"), "{error}");
         }
-        assert!(refused(&header(2, "{}")).contains("has no tensor a, nor any other"));
+        assert!(error_message(&header(2, "{}")).contains("has no tensor a, nor any other"));
         let view = TensorView::new(Dtype::F32, vec![1], &[0; 4]).unwrap();
         let named = safetensors::serialize([("\u{1b}[2Jb", view)], None).unwrap();
-        let error = refused(&named);
+        let error = error_message(&named);
         assert!(error.contains("the nearest name") && !error.contains(char::is_control), "{error}");
     }
 }

@@ -1,4 +1,5 @@
-//! Models whose logit is a weighted sum of known inputs, so that influences on a prediction can be estimated.
+//! Models whose logit is a weighted sum of known inputs, so that influence functions can estimate how training records
+//! affect a prediction.
 
 use tributary_job::family::Trees;
 use tributary_job::spec::{DataSpec, ModelSpec};
@@ -14,7 +15,7 @@ use crate::trees::last_splits;
 pub enum ExplainableModel<'a> {
     /// A fully connected network, explained by its last layer.
     Network(MlpShape),
-    /// Boosted trees, approximately explained by the sides of their splits.
+    /// Boosted trees, approximated by a linear model over indicators of the branch that a record takes at each split.
     Trees(&'a Trees, &'a DataSpec),
 }
 

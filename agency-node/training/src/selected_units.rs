@@ -40,7 +40,7 @@ impl SelectedUnits {
         self.rows.len()
     }
 
-    /// The records of a unit; none if there is no such unit.
+    /// Returns the row indices of a unit, or an empty slice if there is no such unit.
     #[must_use]
     pub fn rows(&self, unit: usize) -> &[u32] {
         let range = match &self.ends {
@@ -60,15 +60,18 @@ mod tests {
 
     #[test]
     fn rows_returns_the_records_of_each_unit() {
-        let mut alone = SelectedUnits::default();
-        alone.append(&[5, 3], None);
-        alone.append(&[8], None);
-        assert_eq!((alone.len(), alone.rows(1), alone.rows(2)), (3, &[3][..], &[8][..]));
+        let mut single_records = SelectedUnits::default();
+        single_records.append(&[5, 3], None);
+        single_records.append(&[8], None);
+        assert_eq!(
+            (single_records.len(), single_records.rows(1), single_records.rows(2)),
+            (3, &[3][..], &[8][..])
+        );
         let mut persons = SelectedUnits::default();
         persons.append(&[5, 3, 4], Some(&[2, 1]));
         persons.append(&[7, 9], Some(&[2]));
         assert_eq!((persons.len(), persons.records()), (3, 5));
         assert_eq!([0, 1, 2].map(|unit| persons.rows(unit)), [&[5, 3][..], &[4], &[7, 9]]);
-        assert!(persons.rows(3).is_empty() && alone.rows(3).is_empty());
+        assert!(persons.rows(3).is_empty() && single_records.rows(3).is_empty());
     }
 }

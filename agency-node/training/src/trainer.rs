@@ -17,7 +17,7 @@ use crate::selected_units::SelectedUnits;
 /// Maximum total size in bytes of the per-record caches of a process's trainers.
 pub const MAX_CACHE_BYTES: u64 = 1 << 29;
 
-/// Windows that [`Trainer::batched_window_losses`] may compute together.
+/// Maximum number of token windows that [`Trainer::batched_window_losses`] may compute together.
 pub const WINDOW_BATCH_SIZE: usize = 16;
 
 /// Computes gradients and predictions of one model family from a flat parameter vector.
@@ -32,7 +32,7 @@ pub const WINDOW_BATCH_SIZE: usize = 16;
 ///   tokens. The loss is then their summed cross-entropy divided by the maximum number of masked tokens per window.
 /// * A convolutional network reads a row as an image. A survival model has the loss of [`crate::survival::cox`]. A
 ///   model that predicts values of the row itself has their mean squared error as its loss, and ignores labels.
-/// * Clipping applies to a unit (see [`Batch`]): the sum of its records' gradients.
+/// * Clipping applies to a privacy unit (see [`Batch`]): the sum of its records' gradients.
 /// * A record's gradient and its unit's clip factor depend, bit for bit, only on that unit and the parameters, not on
 ///   other units or on the position in the batch. The sensitivity bound relies on this. (The order in which a unit's
 ///   records are added may depend on its position; [`unit_float_error`](crate::unit_float_error()) holds for any
@@ -105,8 +105,8 @@ pub trait Trainer: Send {
         Ok(None)
     }
 
-    /// Returns the counts that the model needs before training, as a sum of clipped units. Returns `None` for models
-    /// that use means and variances instead.
+    /// Returns the counts that a tree model needs before training, summed over privacy units with each unit's counts
+    /// clipped. Returns `None` for models that use means and variances instead.
     ///
     /// # Errors
     /// An unusable clip norm.
@@ -119,8 +119,8 @@ pub trait Trainer: Send {
         Ok(None)
     }
 
-    /// Sum over the batch of the records' gradients without clipping, for baselines without
-    /// privacy and the mode `none`. Length d.
+    /// Returns the unclipped sum of the records' gradients, of length d. Non-private baselines and the privacy mode
+    /// `none` use it.
     ///
     /// # Errors
     /// As [`Trainer::clipped_gradient_sum`], and [`TrainerError::NonFinite`] if any record has a
@@ -155,8 +155,8 @@ pub trait Trainer: Send {
     fn predict(&mut self, parameters: &[f32], features: Rows<'_>)
     -> Result<Vec<f32>, TrainerError>;
 
-    /// [`Trainer::predict`] for rows of a table, with the same bits, by a trainer that caches the outputs of a table's
-    /// records between calls; `None` from all others.
+    /// Computes [`Trainer::predict`] for rows of a table, with bit-identical results. Returns `None` unless the trainer
+    /// caches each record's output between calls.
     ///
     /// # Errors
     /// As [`Trainer::predict`].
@@ -169,8 +169,9 @@ pub trait Trainer: Send {
         Ok(None)
     }
 
-    /// The scores of rows of a table before the link function, `[rows, outputs]`: logits, or the logarithm of a hazard over
-    /// its baseline. `None` from a trainer that has only [`Trainer::predict`], whose link the caller then inverts.
+    /// Returns the raw scores `[rows, outputs]` of rows of a table: logits, or log hazard ratios relative to the
+    /// baseline. Returns `None` if the trainer supports only [`Trainer::predict`]; the caller then derives the scores
+    /// from the predictions.
     ///
     /// # Errors
     /// As [`Trainer::predict`].
@@ -243,12 +244,12 @@ pub trait Trainer: Send {
         windows: Rows<'_>,
     ) -> Result<TokenLosses, TrainerError> {
         let mut total = TokenLosses::default();
-        for TokenLosses { nats, tokens, correct: right } in
+        for TokenLosses { nats, tokens, correct: correct } in
             self.window_losses(parameters, windows)?
         {
             total.nats += nats;
             total.tokens += tokens;
-            total.correct += right;
+            total.correct += correct;
         }
         Ok(total)
     }
@@ -304,8 +305,8 @@ pub trait Batches {
 /// Losses of a survival model, summed over records.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct EventLosses {
-    /// Sum of the negative log-likelihoods in nats, time measured in intervals; not finite where the
-    /// model or a label is not.
+    /// Sum of the negative log-likelihoods in nats, with time measured in intervals. It is non-finite if a parameter or
+    /// label is.
     pub nats: f64,
     /// Number of records whose outcome at the end of the last interval is known.
     pub known_outcomes: u64,
@@ -316,7 +317,7 @@ pub struct EventLosses {
 /// Losses over the tokens of some windows.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct TokenLosses {
-    /// Sum of the cross-entropies in nats; not finite where the model is not.
+    /// Sum of the cross-entropies in nats. It is non-finite if a parameter is.
     pub nats: f64,
     /// Number of target tokens: next tokens or masked tokens.
     pub tokens: u64,
@@ -380,7 +381,7 @@ pub enum TrainerError {
     },
     /// The unit lengths do not partition the rows.
     #[error(
-        "trainer: {units} units do not divide {rows} rows into parts of 1 to {} rows",
+        "trainer: {units} privacy units do not divide {rows} rows into groups of 1 to {} rows",
         crate::batch::MICROBATCH
     )]
     Units {
@@ -393,7 +394,9 @@ pub enum TrainerError {
     #[error("trainer: {0}")]
     ClipNorm(ClipNormError),
     /// More records than the bound on rounding errors covers.
-    #[error("trainer: {found} records in one call, at most {MAX_RECORDS} are covered")]
+    #[error(
+        "trainer: {found} records in one call, but the rounding error bound covers at most {MAX_RECORDS}"
+    )]
     TooManyRecords {
         /// Records given.
         found: usize,

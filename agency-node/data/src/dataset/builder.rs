@@ -36,8 +36,8 @@ impl Builder {
         let mut features = Vec::new();
         for feature in spec.features.iter().map(feature) {
             match (features.last_mut(), feature) {
-                // Adjacent plain columns are merged so that they can be copied as one slice.
-                (Some(Feature::Plain(width)), Feature::Plain(more)) => *width += more,
+                // Adjacent inputs that need no standardisation are merged so that they can be copied as one slice.
+                (Some(Feature::Plain(width)), Feature::Plain(added_width)) => *width += added_width,
                 _ => features.push(feature),
             }
         }
@@ -47,8 +47,8 @@ impl Builder {
         let count = |measure: fn(&Feature) -> usize| features.iter().map(measure).sum();
         let widest =
             |measure: fn(&Feature) -> usize| features.iter().map(measure).max().unwrap_or(0);
-        let codes = widest(|f| if let Feature::Category(width) = f { *width } else { 0 });
-        let plain = count(|f| if let Feature::Plain(width) = f { *width } else { 0 });
+        let max_categories = widest(|f| if let Feature::Category(width) = f { *width } else { 0 });
+        let plain_width = count(|f| if let Feature::Plain(width) = f { *width } else { 0 });
         let category_count = count(|f| usize::from(matches!(f, Feature::Category(_))));
         let times_to_event = spec.label.duration.is_some();
         let dataset = Dataset {
@@ -60,8 +60,8 @@ impl Builder {
             labels: Codes::new(spec.output_width().max(2)),
             durations: ChunkedRows::new(usize::from(times_to_event)),
             numerics: ChunkedRows::new(spec.numeric_count()),
-            categories: Codes::new(codes),
-            plain: Inputs::new(plain),
+            categories: Codes::new(max_categories),
+            plain: Inputs::new(plain_width),
             // A language model's token windows belong to no fairness group.
             groups: ChunkedRows::new(if spec.is_language_model() { 0 } else { spec.groups.len() }),
             persons: None,
@@ -70,8 +70,8 @@ impl Builder {
             clamped: vec![0; spec.features.len() + usize::from(spec.label.is_number())],
             split_keys: OnceLock::new(),
             has_labels: spec.has_label(),
-            language_model: spec.is_language_model(),
-            times_to_event,
+            is_language_model: spec.is_language_model(),
+            has_durations: times_to_event,
             label_range: LabelRange::from_label(&spec.label),
             max_records: if spec.text.is_some() {
                 MAX_WINDOWS_PER_NODE
@@ -79,9 +79,9 @@ impl Builder {
                 MAX_RECORDS_PER_NODE
             },
         };
-        let persons = spec.person_column.is_some();
-        let grouping = persons.then(|| Grouping::new(spec.records_per_person()));
-        let texts = (spec.is_language_model() && !persons).then(WindowGrouping::default);
+        let has_person_column = spec.person_column.is_some();
+        let grouping = has_person_column.then(|| Grouping::new(spec.records_per_person()));
+        let texts = (spec.is_language_model() && !has_person_column).then(WindowGrouping::default);
         Self { dataset, grouping, texts, split_keys: ChunkedRows::new(1) }
     }
 
@@ -101,15 +101,16 @@ impl Builder {
         data.durations.push([cells.duration]);
         data.numerics.push(cells.numerics.iter().map(|cell| cell.unwrap_or(f32::NAN)));
         cells.categories.iter().for_each(|code| data.categories.push(*code));
-        let found = data.category_coverage.iter_mut().zip(&cells.categories);
-        found.for_each(|(coverage, code)| coverage.listed += u64::from(code.is_some()));
-        for number in &cells.unlisted {
-            if let Some(coverage) = data.category_coverage.get_mut(*number as usize) {
+        let coverage_and_codes = data.category_coverage.iter_mut().zip(&cells.categories);
+        coverage_and_codes
+            .for_each(|(coverage, code)| coverage.listed += u64::from(code.is_some()));
+        for column_index in &cells.unlisted {
+            if let Some(coverage) = data.category_coverage.get_mut(*column_index as usize) {
                 coverage.unlisted += 1;
             }
         }
-        for number in &cells.clamped {
-            if let Some(count) = data.clamped.get_mut(*number as usize) {
+        for column_index in &cells.clamped {
+            if let Some(count) = data.clamped.get_mut(*column_index as usize) {
                 *count += 1;
             }
         }

@@ -30,10 +30,10 @@ impl<T: Copy> ChunkedRows<T> {
         if self.width == 0 {
             return;
         }
-        let full = self.width << self.shift;
-        if self.chunks.last().is_none_or(|chunk| chunk.len() >= full) {
+        let chunk_capacity = self.width << self.shift;
+        if self.chunks.last().is_none_or(|chunk| chunk.len() >= chunk_capacity) {
             // Most tables are small, so the first chunk grows on demand.
-            let capacity = if self.chunks.is_empty() { 0 } else { full };
+            let capacity = if self.chunks.is_empty() { 0 } else { chunk_capacity };
             self.chunks.push(Vec::with_capacity(capacity));
         }
         if let Some(chunk) = self.chunks.last_mut() {
@@ -49,8 +49,8 @@ impl<T: Copy> ChunkedRows<T> {
         if self.width == 0 {
             return &[];
         }
-        let (chunk, within) = self.locate(row);
-        &self.chunks[chunk][within * self.width..(within + 1) * self.width]
+        let (chunk, row_in_chunk) = self.locate(row);
+        &self.chunks[chunk][row_in_chunk * self.width..(row_in_chunk + 1) * self.width]
     }
 
     /// Returns a row's chunk index and its index within that chunk.

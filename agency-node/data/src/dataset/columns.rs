@@ -9,7 +9,8 @@ use super::{Dataset, Feature};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct TableId(u64);
 
-/// The columns of a dataset in specification order. A block feature is expanded to its individual columns.
+/// The columns of a dataset in specification order. A block feature (a run of numbered columns, such as pixels) is
+/// expanded to its individual columns.
 pub struct Columns<'a> {
     data: &'a Dataset,
     locations: Vec<ColumnLocation>,
@@ -20,7 +21,7 @@ pub struct Columns<'a> {
 enum ColumnLocation {
     /// An index into the standardised numeric features.
     Number(usize),
-    /// An index into the plain inputs.
+    /// An index into the inputs that need no standardisation.
     Plain(usize),
     /// An index into the category features.
     Category(usize),

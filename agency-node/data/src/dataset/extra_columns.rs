@@ -109,7 +109,7 @@ mod tests {
         let wanted = [(2, "Bern", age(30.0)), (4, "\u{fffd}", age(32.0)), (6, "", age(33.0))];
         assert_eq!(on_record, wanted.map(|(line, town, age)| (line, town.to_owned(), age)));
         // Invalid cells in the extra columns do not cause rows to be skipped.
-        let alone = Dataset::read_tolerant(&text[..], &spec).unwrap();
-        assert_eq!((data.len(), skipped), (alone.0.len(), alone.1));
+        let without_extra_columns = Dataset::read_tolerant(&text[..], &spec).unwrap();
+        assert_eq!((data.len(), skipped), (without_extra_columns.0.len(), without_extra_columns.1));
     }
 }

@@ -12,7 +12,8 @@ use crate::sparse::SparseRows;
 pub const STANDARDISED_LIMIT: f32 = 6.0;
 
 impl Dataset {
-    /// Replaces `out` with the input rows of the given records, row major:
+    /// Replaces `out` with the input rows of the given records, row major. `u` is a cell scaled to `[-1, 1]` by its
+    /// public bounds.
     ///
     /// - Standardised features are `(u - mean) * inverse_sd` clamped to ±[`STANDARDISED_LIMIT`], or 0 if missing.
     /// - Inputs scaled only by public bounds are in `[-1, 1]` (blocks: `[0, 1]`), or 0 if missing.
@@ -57,7 +58,7 @@ impl Dataset {
             match feature {
                 Feature::Numeric => {
                     let cell = numerics[numeric];
-                    out.number(if skips_standardisation {
+                    out.push_number(if skips_standardisation {
                         cell
                     } else {
                         standardised(cell, numeric, norm)
@@ -65,12 +66,12 @@ impl Dataset {
                     numeric += 1;
                 }
                 Feature::Plain(width) => {
-                    out.inputs(inputs, plain..plain + width);
+                    out.push_inputs(inputs, plain..plain + width);
                     plain += width;
                 }
                 Feature::Category(width) => {
                     let index = self.categories.get(category).map(|index| index as usize);
-                    out.one_hot(*width, index.filter(|index| index < width));
+                    out.push_one_hot(*width, index.filter(|index| index < width));
                     category += 1;
                 }
             }
@@ -89,25 +90,25 @@ fn standardised(u: f32, numeric: usize, norm: &Normalisation) -> f32 {
 
 /// A sink that receives a record's inputs, feature by feature.
 trait Output {
-    fn number(&mut self, value: f32);
+    fn push_number(&mut self, value: f32);
 
-    /// Appends a range of the plain inputs.
-    fn inputs(&mut self, from: Row<'_>, range: Range<usize>);
+    /// Appends a range of the inputs that need no standardisation.
+    fn push_inputs(&mut self, from: Row<'_>, range: Range<usize>);
 
     /// Appends a one-hot vector, which is all zeros if `index` is `None`.
-    fn one_hot(&mut self, width: usize, index: Option<usize>);
+    fn push_one_hot(&mut self, width: usize, index: Option<usize>);
 }
 
 impl Output for Vec<f32> {
-    fn number(&mut self, value: f32) {
+    fn push_number(&mut self, value: f32) {
         self.push(value);
     }
 
-    fn inputs(&mut self, from: Row<'_>, range: Range<usize>) {
+    fn push_inputs(&mut self, from: Row<'_>, range: Range<usize>) {
         from.write(range, self);
     }
 
-    fn one_hot(&mut self, width: usize, index: Option<usize>) {
+    fn push_one_hot(&mut self, width: usize, index: Option<usize>) {
         let start = self.len();
         self.resize(start + width, 0.0);
         if let Some(index) = index {
@@ -124,18 +125,18 @@ struct Sparse<'a> {
 }
 
 impl Output for Sparse<'_> {
-    fn number(&mut self, value: f32) {
+    fn push_number(&mut self, value: f32) {
         self.out.extend_dense(self.offset, &[value]);
         self.offset += 1;
     }
 
-    fn inputs(&mut self, from: Row<'_>, range: Range<usize>) {
-        let before = self.offset;
+    fn push_inputs(&mut self, from: Row<'_>, range: Range<usize>) {
+        let start_column = self.offset;
         self.offset += range.len();
-        from.write_sparse(range, before, self.out);
+        from.write_sparse(range, start_column, self.out);
     }
 
-    fn one_hot(&mut self, width: usize, index: Option<usize>) {
+    fn push_one_hot(&mut self, width: usize, index: Option<usize>) {
         if let Some(index) = index {
             self.out.extend_dense(self.offset + index, &[1.0]);
         }

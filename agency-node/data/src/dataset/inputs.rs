@@ -37,17 +37,17 @@ impl Inputs {
     pub(super) fn push(&mut self, row: &[f32]) {
         self.dense.push(row.iter().copied());
         // Only the last chunk can still grow.
-        self.pack(self.dense.chunk_count().saturating_sub(1));
+        self.sparsify_chunks(self.dense.chunk_count().saturating_sub(1));
     }
 
     /// Compacts the storage after the last row.
     pub(super) fn finish(&mut self) {
-        self.pack(self.dense.chunk_count());
+        self.sparsify_chunks(self.dense.chunk_count());
         self.dense.shrink();
     }
 
     /// Converts each of the first `complete` chunks to sparse form if at least half of its values are zero.
-    fn pack(&mut self, complete: usize) {
+    fn sparsify_chunks(&mut self, complete: usize) {
         while self.width >= MIN_SPARSE_WIDTH && self.sparse.len() < complete {
             let chunk = self.dense.chunk_mut(self.sparse.len());
             let nonzero = chunk.iter().filter(|value| value.to_bits() != 0).count();
@@ -68,13 +68,13 @@ impl Inputs {
     /// If there is no such record.
     pub(super) fn add_bytes(&self, row: usize, out: &mut Vec<u8>) {
         match self.row(row) {
-            Row::Dense(all) => out.extend(all.iter().flat_map(|v| v.to_bits().to_le_bytes())),
+            Row::Dense(dense) => out.extend(dense.iter().flat_map(|v| v.to_bits().to_le_bytes())),
             Row::Sparse((indices, values)) => {
                 let start = out.len();
                 out.resize(start + self.width * size_of::<f32>(), 0);
-                let (all, _) = out[start..].as_chunks_mut();
+                let (dense, _) = out[start..].as_chunks_mut();
                 for (index, value) in indices.iter().zip(values) {
-                    all[*index as usize] = value.to_bits().to_le_bytes();
+                    dense[*index as usize] = value.to_bits().to_le_bytes();
                 }
             }
         }
@@ -85,9 +85,9 @@ impl Inputs {
     /// # Panics
     /// If there is no such record.
     pub(super) fn row(&self, row: usize) -> Row<'_> {
-        let (chunk, within) = self.dense.locate(row);
+        let (chunk, row_in_chunk) = self.dense.locate(row);
         match self.sparse.get(chunk) {
-            Some(Some(rows)) => Row::Sparse(rows.row(within)),
+            Some(Some(rows)) => Row::Sparse(rows.row(row_in_chunk)),
             _ => Row::Dense(self.dense.row(row)),
         }
     }
@@ -97,7 +97,7 @@ impl Row<'_> {
     /// Appends the inputs in `range` to `out`.
     pub(super) fn write(self, range: Range<usize>, out: &mut Vec<f32>) {
         match self {
-            Self::Dense(all) => out.extend_from_slice(&all[range]),
+            Self::Dense(dense) => out.extend_from_slice(&dense[range]),
             Self::Sparse(row) => {
                 let start = out.len();
                 out.resize(start + range.len(), 0.0);
@@ -112,7 +112,7 @@ impl Row<'_> {
     /// Appends the inputs in `range` to the current sparse row, which has `before` columns so far.
     pub(super) fn write_sparse(self, range: Range<usize>, before: usize, out: &mut SparseRows) {
         match self {
-            Self::Dense(all) => out.extend_dense(before, &all[range]),
+            Self::Dense(dense) => out.extend_dense(before, &dense[range]),
             Self::Sparse(row) => out.extend_sparse(before, range.start, sparse_slice(row, &range)),
         }
     }
@@ -152,8 +152,8 @@ mod tests {
                 inputs.add_bytes(row, &mut bytes);
                 let wanted = (0..width).flat_map(|i| value(row, i).to_bits().to_le_bytes());
                 assert!(bytes[1..].iter().copied().eq(wanted), "{width} {step}");
-                let (mut all, mut sparse) = (vec![7.0], SparseRows::default());
-                found.write(2..width, &mut all);
+                let (mut dense, mut sparse) = (vec![7.0], SparseRows::default());
+                found.write(2..width, &mut dense);
                 found.write_sparse(2..width, 3, &mut sparse);
                 sparse.finish_row();
                 let mut densified = vec![0.0; width + 1];
@@ -161,7 +161,7 @@ mod tests {
                 indices.iter().zip(values).for_each(|(at, value)| densified[*at as usize] = *value);
                 for i in 2..width {
                     let wanted = value(row, i).to_bits();
-                    assert_eq!([all[i - 1], densified[i + 1]].map(f32::to_bits), [wanted; 2]);
+                    assert_eq!([dense[i - 1], densified[i + 1]].map(f32::to_bits), [wanted; 2]);
                 }
             }
         }

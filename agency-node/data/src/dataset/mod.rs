@@ -50,7 +50,7 @@ pub struct Dataset {
     /// One group index per record and sensitive attribute.
     groups: ChunkedRows<u8>,
     persons: Option<Persons>,
-    /// The windows of each text, for a language model without a person column.
+    /// The token windows grouped by source text, for a language model without a person column.
     texts: Option<Persons>,
     category_coverage: Vec<CategoryCoverage>,
     /// The number of out-of-bounds cells of each feature, followed by that of a numeric label.
@@ -59,8 +59,8 @@ pub struct Dataset {
     /// first use, because many jobs have no holdout set.
     split_keys: OnceLock<ChunkedRows<u32>>,
     has_labels: bool,
-    language_model: bool,
-    times_to_event: bool,
+    is_language_model: bool,
+    has_durations: bool,
     /// The range of a numeric or count label, which is stored in the last standardised cells of each record.
     label_range: Option<LabelRange>,
     max_records: u64,
@@ -78,11 +78,11 @@ pub struct CategoryCoverage {
 /// The encoding of one column of the specification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Feature {
-    /// The next standardised numeric, one input.
+    /// A standardised numeric feature, which produces one input.
     Numeric,
     /// This many plain inputs, copied unchanged.
     Plain(usize),
-    /// The next category, one-hot encoded with this many inputs.
+    /// A categorical feature, one-hot encoded with this many inputs.
     Category(usize),
 }
 
@@ -107,7 +107,7 @@ impl Dataset {
         self.input_width
     }
 
-    /// Number F of standardised features.
+    /// Returns the number of standardised numeric features, written `F` in formulas.
     pub fn numeric_count(&self) -> usize {
         self.numeric_count
     }
@@ -119,12 +119,12 @@ impl Dataset {
 
     /// Returns whether each record is a token window for a language model.
     pub fn is_language_model(&self) -> bool {
-        self.language_model
+        self.is_language_model
     }
 
     /// Whether a record's label is a time to an event.
     pub fn has_durations(&self) -> bool {
-        self.times_to_event
+        self.has_durations
     }
 
     /// Returns the counts of listed and unlisted values for each category column, in specification order.
@@ -173,7 +173,7 @@ impl Dataset {
                 .map_or(f32::NAN, |cell| range.value(*cell) as f32);
         }
         let class = self.labels.get(row).unwrap_or_default();
-        if !self.times_to_event {
+        if !self.has_durations {
             return class as f32;
         }
         let duration = self.durations.row(row).first().copied().unwrap_or_default();
@@ -181,7 +181,7 @@ impl Dataset {
     }
 
     /// Returns the training targets of the given records, row major. They equal [`Dataset::labels`], except that
-    /// numbers and counts are in the units of [`LabelScale`] and counts come with their offsets.
+    /// numbers and counts are in the units of [`LabelScale`] and each count is followed by its exposure offset.
     #[must_use]
     pub fn training_targets(&self, rows: &[u32], norm: &Normalisation) -> Vec<f32> {
         let mut out =
@@ -240,8 +240,9 @@ impl Dataset {
         (0..self.len()).filter_map(|row| self.labels.get(row)).collect()
     }
 
-    /// Returns a record's group index for each sensitive attribute, in specification order. The index of "other" equals
-    /// the number of groups. The slice is empty if the job has no sensitive attribute.
+    /// Returns a record's group index for each sensitive attribute, in specification order. A record in none of the
+    /// listed groups gets an index equal to the number of groups. The slice is empty if the job has no sensitive
+    /// attribute.
     ///
     /// # Panics
     /// If there is no such record.

@@ -1,4 +1,5 @@
-//! A [`Dataset`]'s contribution to the statistics round.
+//! A [`Dataset`]'s contribution to the statistics round, which estimates each feature's mean and variance before
+//! training.
 //!
 //! Sums follow the order that [`crate::sums`] defines: in f64, per microbatch, then per group of microbatches, then
 //! over groups.
@@ -7,17 +8,16 @@ use super::Dataset;
 use crate::sums::{ClipNormError, MICROBATCH, SUM_GROUP_ROWS, check_clip_norm, clip_factor};
 
 impl Dataset {
-    /// Contribution to the statistics round: per numeric feature `(present, u, u^2)` summed over
-    /// the given records, length 3F.
+    /// Returns the contribution to the statistics round: `(present, u, u^2)` for each of the `F` numeric features,
+    /// summed over the given records (`3 F` values). `u` is the cell scaled to `[-1, 1]` by its public bounds.
     ///
-    /// One record adds `(1, u, u^2)` with `|u| <= 1`, or zeros where missing, so its vector has an
-    /// L2 norm of at most `sqrt(3 F)` by construction: the release clips at `sqrt(3 F)` and needs
-    /// no scaling.
+    /// One record adds `(1, u, u^2)`, or zeros for a missing cell, so its vector has an L2 norm of at most `sqrt(3 F)`
+    /// by construction. That is the round's clip norm, so no record needs to be scaled down.
     pub fn statistics_contribution(&self, rows: &[u32]) -> Vec<f64> {
         self.sum_in_groups(rows, |block, sum| self.add_moments(block, sum))
     }
 
-    /// As [`Dataset::statistics_contribution`], with persons as units: each person's rows are
+    /// As [`Dataset::statistics_contribution`], with persons as privacy units: each person's rows are
     /// summed, the sum is clipped to `clip_norm` in L2 as one vector, and the clipped vectors are
     /// summed. All zeros if the specification names no person column.
     ///

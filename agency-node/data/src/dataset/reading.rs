@@ -28,7 +28,7 @@ impl Dataset {
         Self::load_csv_with_counts(path, spec, assets).map(|(data, _)| data)
     }
 
-    /// As [`Dataset::load_csv`], with the counts of texts that were cut or left out.
+    /// Like [`Dataset::load_csv`], but also returns the counts of truncated and skipped texts.
     ///
     /// # Errors
     /// [`DataError`], which must stay local.

@@ -14,7 +14,7 @@ use crate::persons::Persons;
 impl Dataset {
     /// Returns whether a record is held out for evaluation when the holdout fraction is `share`. The result depends on
     /// the record's content and the number of identical records before it, or on its person if there is a person
-    /// column. The windows of a text stay together.
+    /// column. The token windows of a text stay together.
     ///
     /// The first call is slower, because it computes the split keys of all records.
     ///
@@ -84,11 +84,11 @@ impl Dataset {
         let text_keys = split_keys(texts.len(), |text, out| {
             self.windows(texts, text).for_each(|row| self.add_content(row, out));
         });
-        let mut all = vec![0; self.len()];
+        let mut window_keys = vec![0; self.len()];
         for (text, split_key) in text_keys.into_iter().enumerate() {
-            all[self.windows(texts, text)].fill(split_key);
+            window_keys[self.windows(texts, text)].fill(split_key);
         }
-        ChunkedRows::from_values(all)
+        ChunkedRows::from_values(window_keys)
     }
 
     /// Returns the range of all windows of a text, including those beyond the per-text limit.
@@ -147,7 +147,7 @@ mod tests {
         assert_eq!(
             hash("0,2,1\n7,1,0\n0,1,0\n"),
             first,
-            "nor does a column count that the job does not read"
+            "neither the row order nor an unused column may affect the hash"
         );
         for other in ["0,1,0\n0,2,1\n", "0,1,0\n0,1,0\n0,3,1\n", "0,1,0\n0,2,1\n0,2,1\n"] {
             assert_ne!(hash(other), first, "{other}");
@@ -165,16 +165,26 @@ mod tests {
             let mut content = (i % 2).to_le_bytes().to_vec();
             content.extend(u.to_le_bytes());
             content.extend([0, 1, u32::MAX][i as usize % 3].to_le_bytes());
-            let (numbered, alone) = (generator.next_key(&content), ContentHash::digest(&content));
+            let (key_with_duplicate_index, content_only_key) =
+                (generator.next_key(&content), ContentHash::digest(&content));
             for share in [0.1, 0.3, 0.7] {
-                assert_eq!(data.is_held_out(i, share), is_held_out(numbered, share), "{i}");
+                assert_eq!(
+                    data.is_held_out(i, share),
+                    is_held_out(key_with_duplicate_index, share),
+                    "{i}"
+                );
                 let first = Version::new(1).unwrap();
-                assert_eq!(data.is_held_out_in(first, i, share), is_held_out(alone, share), "{i}");
+                assert_eq!(
+                    data.is_held_out_in(first, i, share),
+                    is_held_out(content_only_key, share),
+                    "{i}"
+                );
             }
         }
     }
 
-    /// A group counts as content like a feature, and adding a record must not move any other.
+    /// A record's fairness group is part of its hashed content, so adding a record must not move any other record
+    /// across the split.
     #[test]
     fn added_record_does_not_change_the_split_of_another_group() {
         let numeric = FeatureSpec::numeric("a", 0.0, 8.0, Transform::Identity);
@@ -205,7 +215,7 @@ mod tests {
             [true, false].map(|held| {
                 let mut part: Vec<u32> = (0..data.len() as u32).collect();
                 part.retain(|row| data.is_held_out(*row, 0.4) == held);
-                let in_table: Vec<u32> =
+                let in_file_order: Vec<u32> =
                     part.iter().map(|row| data.numerics.row(*row as usize)[0].to_bits()).collect();
                 data.sort_by_content(&mut part);
                 let content = |row: &u32| {
@@ -213,20 +223,23 @@ mod tests {
                     data.add_content(*row as usize, &mut content);
                     content
                 };
-                (part.iter().map(content).collect::<Vec<_>>(), in_table)
+                (part.iter().map(content).collect::<Vec<_>>(), in_file_order)
             })
         };
-        let (before, mut moved) = (parts(&rows), 0);
+        let (before, mut reordered_cases) = (parts(&rows), 0);
         for at in 0..30 {
-            let mut more = rows.clone();
-            more.insert(at, rows[59 - at].clone());
-            let after = parts(&more);
+            let mut extended_rows = rows.clone();
+            extended_rows.insert(at, rows[59 - at].clone());
+            let after = parts(&extended_rows);
             let same = [0, 1].map(|part| before[part].0 == after[part].0);
             assert!(same == [true, false] || same == [false, true], "{at}: {same:?}");
             let other = usize::from(same[1]);
-            moved += usize::from(before[other].1 != after[other].1);
+            reordered_cases += usize::from(before[other].1 != after[other].1);
         }
-        assert!(moved > 0, "in the order of the table the other part would have changed");
+        assert!(
+            reordered_cases > 0,
+            "the test needs a case in which the other side of the split changes its file order"
+        );
     }
 
     #[test]

@@ -31,12 +31,16 @@ fn inputs_follow_the_specification_in_order() {
     let norm = Normalisation { mean: vec![0.5, 0.25], inverse_sd: vec![2.0, 100.0] };
     let mut out = vec![9.0; 3];
     data.features(&[0, 1, 2], &norm, &mut out);
-    assert_eq!(out[..5], [1.0, 0.0, 1.0, 0.0, 0.0], "missing is the mean");
-    assert_eq!(out[5..10], [-3.0, 0.0, 0.0, 0.0, 6.0], "clamped, unlisted is zeros");
+    assert_eq!(out[..5], [1.0, 0.0, 1.0, 0.0, 0.0], "a missing value is imputed with the mean");
+    assert_eq!(
+        out[5..10],
+        [-3.0, 0.0, 0.0, 0.0, 6.0],
+        "inputs are clamped, and an unlisted category is encoded as zeros"
+    );
     assert_eq!(out[10..], [-1.0, 0.0, 0.0, 0.0, -6.0]);
     assert_eq!(data.labels(&[0, 1, 2, 0]), [1.0, 0.0, 1.0, 1.0]);
     assert_eq!((data.len(), data.input_width(), data.numeric_count()), (3, 5, 2));
-    assert_eq!(data.clamped(), [0, 0, 0], "a bound itself is within");
+    assert_eq!(data.clamped(), [0, 0, 0], "a value equal to a bound does not count as clamped");
     assert_eq!(dataset("a,b,c,y\n10.1,,g,1\n-99,5,r,0\n").clamped(), [2, 0, 0]);
 }
 
@@ -125,8 +129,8 @@ fn unsupervised_table_needs_no_label_column() {
         (data.persons().unwrap().rows_of(0), data.labels(&[0, 2])),
         (&[0, 2][..], vec![0.0; 2])
     );
-    let (again, skipped) = Dataset::read_tolerant(text.as_bytes(), &spec).unwrap();
-    assert_eq!((again.len(), skipped.unknown_labels, skipped.over_person_limit), (3, 0, 1));
+    let (tolerant_data, skipped) = Dataset::read_tolerant(text.as_bytes(), &spec).unwrap();
+    assert_eq!((tolerant_data.len(), skipped.unknown_labels, skipped.over_person_limit), (3, 0, 1));
     assert!(dataset("a,b,c,y\n10,,g,1\n").has_labels());
 }
 
@@ -144,13 +148,15 @@ fn a_persons_rows_stay_together_and_count_as_one_in_the_statistics() {
     assert_eq!(all, data.statistics_contribution(&[0, 1, 2, 3]));
     // Only eve: two records of (1, 1, 1), clipped to norm 1.
     let eve = data.statistics_contribution_of_persons(&[0], 1.0).unwrap();
-    let third = 1.0 / 3f64.sqrt();
-    for (found, expected) in eve.iter().zip([third, third, third, 0.0, 0.0, 0.0]) {
+    let inverse_sqrt_3 = 1.0 / 3f64.sqrt();
+    for (found, expected) in
+        eve.iter().zip([inverse_sqrt_3, inverse_sqrt_3, inverse_sqrt_3, 0.0, 0.0, 0.0])
+    {
         assert!((found - expected).abs() < 1e-8, "{eve:?}");
     }
     assert!(eve.iter().map(|v| v * v).sum::<f64>() <= 1.0);
     assert!(data.statistics_contribution_of_persons(&[0], f64::NAN).is_err());
-    let without = dataset("a,b,c,y\n10,,g,1\n");
-    assert!(without.persons().is_none());
-    assert_eq!(without.statistics_contribution_of_persons(&[], 1.0).unwrap(), [0.0; 6]);
+    let without_persons = dataset("a,b,c,y\n10,,g,1\n");
+    assert!(without_persons.persons().is_none());
+    assert_eq!(without_persons.statistics_contribution_of_persons(&[], 1.0).unwrap(), [0.0; 6]);
 }

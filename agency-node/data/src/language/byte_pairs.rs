@@ -30,7 +30,7 @@ pub struct BytePairs {
 /// Learns at most `vocabulary` tokens from texts. Deterministic.
 ///
 /// # Errors
-/// [`DataError::Tokenizer`] if that is fewer than [`MIN_VOCABULARY`], or the library fails.
+/// [`DataError::Tokenizer`] if `vocabulary` is less than [`MIN_VOCABULARY`], or the library fails.
 pub fn train_tokenizer(texts: &[String], vocabulary: u32) -> Result<BytePairs, DataError> {
     if vocabulary < MIN_VOCABULARY {
         let problem = format!(

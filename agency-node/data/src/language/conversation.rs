@@ -14,7 +14,8 @@ use crate::language::truncation::{
     MAX_TOKEN_BYTES, Truncation, longest_fitting, max_prompt_tokens, prefix,
 };
 
-/// Maximum number of messages before the first answer. It bounds the text that is tokenized for one row.
+/// Maximum number of messages before the first answer (assistant message). It bounds the text that is tokenized for one
+/// row.
 const MAX_LEADING_MESSAGES: usize = 16;
 
 /// A message's role and text.
@@ -58,11 +59,11 @@ fn parse_message(item: &Value) -> Result<Message, ConversationError> {
 #[derive(Debug)]
 pub(crate) struct ConversationEncoder {
     format: ChatFormat,
-    end: String,
+    end_marker: String,
     context: usize,
     /// The tokens of each fixed text of the chat format, tokenized in isolation.
-    fixed: HashMap<String, Vec<u32>>,
-    special: HashSet<u32>,
+    template_tokens: HashMap<String, Vec<u32>>,
+    special_tokens: HashSet<u32>,
 }
 
 impl ConversationEncoder {
@@ -83,11 +84,11 @@ impl ConversationEncoder {
             Tokenizer::File(file) => file.special_tokens().collect(),
             Tokenizer::Bytes | Tokenizer::Characters(_) => HashSet::new(),
         };
-        Self { format, end, context, fixed, special }
+        Self { format, end_marker: end, context, template_tokens: fixed, special_tokens: special }
     }
 
-    /// Writes the `context + 1` values of a conversation. One that is too long loses its end. If its first exchange is too
-    /// long by itself, the messages before the first answer are shortened too.
+    /// Writes a conversation's `context + 1` token values to `out`. A conversation that is too long is truncated at the
+    /// end. If its first exchange alone is too long, the messages before the first assistant message are shortened too.
     pub(crate) fn encode(
         &self,
         json: &[u8],
@@ -96,11 +97,11 @@ impl ConversationEncoder {
     ) -> Result<Truncation, ConversationError> {
         let all = parse_messages(json)?;
         let is_answer = |(role, _): &Message| *role == ChatRole::Assistant;
-        let first = all.iter().position(is_answer).ok_or(ConversationError::NoAnswer)?;
-        if first > MAX_LEADING_MESSAGES {
+        let first_answer = all.iter().position(is_answer).ok_or(ConversationError::NoAnswer)?;
+        if first_answer > MAX_LEADING_MESSAGES {
             return Err(ConversationError::LateAnswer);
         }
-        let messages = self.messages_within_context(&all, first);
+        let messages = self.messages_within_context(&all, first_answer);
         let mut tokens = self.tokenize(&messages, tokenizer)?;
         let prompt_length =
             |tokens: &[MarkedToken]| tokens.iter().take_while(|token| !token.1).count();
@@ -113,13 +114,16 @@ impl ConversationEncoder {
         if cuts_prompt {
             let shortened = |bytes: usize, count: usize| {
                 let mut messages: Vec<_> = messages.iter().copied().take(count).collect();
-                messages.iter_mut().take(first).for_each(|(_, text)| *text = prefix(text, bytes));
+                messages
+                    .iter_mut()
+                    .take(first_answer)
+                    .for_each(|(_, text)| *text = prefix(text, bytes));
                 self.tokenize(&messages, tokenizer)
             };
             let fits = |bytes| {
-                shortened(bytes, first + 1).is_ok_and(|t| prompt_length(&t) <= prompt_limit)
+                shortened(bytes, first_answer + 1).is_ok_and(|t| prompt_length(&t) <= prompt_limit)
             };
-            let longest = messages.iter().take(first).map(|(_, text)| text.len()).max();
+            let longest = messages.iter().take(first_answer).map(|(_, text)| text.len()).max();
             // If the template's own text leaves no room for the messages, keep the end of the prompt instead.
             let bytes = longest_fitting(longest.unwrap_or(0), fits);
             if bytes > 0 {
@@ -145,15 +149,16 @@ impl ConversationEncoder {
         first: usize,
     ) -> Vec<(ChatRole, &'a str)> {
         let max_bytes = self.context.saturating_mul(MAX_TOKEN_BYTES);
-        let (mut messages, mut bytes, mut before) = (Vec::new(), 0, None);
+        let (mut messages, mut bytes, mut previous_role) = (Vec::new(), 0, None);
         for (number, (role, content)) in all.iter().enumerate() {
             if bytes > max_bytes {
                 break;
             }
             messages.push((*role, prefix(content, max_bytes)));
-            let fixed = self.format.between(before, *role).map_or(0, str::len) + self.end.len();
+            let fixed = self.format.between(previous_role, *role).map_or(0, str::len)
+                + self.end_marker.len();
             bytes += if number < first { 0 } else { fixed + content.len() };
-            before = Some(*role);
+            previous_role = Some(*role);
         }
         let last = messages.iter().rposition(|(role, _)| *role == ChatRole::Assistant);
         messages.truncate(last.unwrap_or(first) + 1);
@@ -168,7 +173,8 @@ impl ConversationEncoder {
     ) -> Result<Vec<u32>, ConversationError> {
         let given = messages.iter().map(|(role, content)| (*role, content.as_str()));
         let messages: Vec<_> = given.chain([(ChatRole::Assistant, "")]).collect();
-        let mut parts = self.format.parts(&messages, &self.end).ok_or(ConversationError::Order)?;
+        let mut parts =
+            self.format.parts(&messages, &self.end_marker).ok_or(ConversationError::Order)?;
         // Drop the empty answer and its end marker.
         parts.truncate(parts.len().saturating_sub(2));
         Ok(self.tokenize_parts(&parts, tokenizer).into_iter().map(|(token, _)| token).collect())
@@ -179,17 +185,18 @@ impl ConversationEncoder {
         messages: &[(ChatRole, &str)],
         tokenizer: &Tokenizer,
     ) -> Result<Vec<MarkedToken>, ConversationError> {
-        let parts = self.format.parts(messages, &self.end).ok_or(ConversationError::Order)?;
+        let parts =
+            self.format.parts(messages, &self.end_marker).ok_or(ConversationError::Order)?;
         Ok(self.tokenize_parts(&parts, tokenizer))
     }
 
     /// Tokenizes the whole text at once, as transformers does. If a message spells out a special token, the parts are
-    /// tokenized one by one instead, so that the name stays plain text.
+    /// tokenized one by one instead, so that the special token's name is encoded as plain text.
     fn tokenize_parts(&self, parts: &[ChatPart<'_>], tokenizer: &Tokenizer) -> Vec<MarkedToken> {
         self.tokenize_whole(parts, tokenizer).unwrap_or_else(|| {
             let tokenize = |part: &ChatPart<'_>| {
                 let mut tokens = Vec::new();
-                match self.fixed.get(part.text).filter(|_| !part.is_content) {
+                match self.template_tokens.get(part.text).filter(|_| !part.is_content) {
                     Some(fixed) => tokens.extend(fixed),
                     None => _ = tokenizer.encode(part.text, &mut tokens),
                 }
@@ -208,14 +215,14 @@ impl ConversationEncoder {
         let Tokenizer::File(file) = tokenizer else { return None };
         let text: String = parts.iter().map(|part| part.text).collect();
         // For each byte of the text, the part that it belongs to.
-        let owners: Vec<&ChatPart<'_>> =
+        let part_of_byte: Vec<&ChatPart<'_>> =
             parts.iter().flat_map(|part| std::iter::repeat_n(part, part.text.len())).collect();
         let mark = |(token, span): (u32, std::ops::Range<usize>)| {
             // Tokenizers that trim offsets give a token of spaces an empty span at its end.
             let start = if span.is_empty() { span.start.saturating_sub(1) } else { span.start };
-            let covered = owners.get(start..span.end).unwrap_or_default();
+            let covered = part_of_byte.get(start..span.end).unwrap_or_default();
             let is_injected =
-                self.special.contains(&token) && covered.iter().any(|part| part.is_content);
+                self.special_tokens.contains(&token) && covered.iter().any(|part| part.is_content);
             (!is_injected).then(|| (token, covered.iter().any(|part| part.is_learned)))
         };
         file.encode_with_spans(&text)?.into_iter().map(mark).collect()
@@ -255,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn every_answer_is_learned_and_a_final_question_is_dropped() {
+    fn loss_covers_every_answer_and_a_trailing_user_message_is_dropped() {
         let messages = [
             ("system", "x"),
             ("user", " hi "),
@@ -299,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_cannot_spell_a_special_token() {
+    fn a_message_cannot_inject_a_special_token() {
         let end = json!({ "id": 2, "content": "<e>", "special": true, "single_word": false, "lstrip": false,
                           "rstrip": false, "normalized": false });
         let model =

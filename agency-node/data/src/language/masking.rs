@@ -1,9 +1,9 @@
 //! Token masking for masked language models (Devlin et al. 2019, "BERT", section 3.1). A fraction of the tokens is
 //! selected for prediction. Of these, 80 % become the mask token, 10 % a random token, and 10 % are unchanged.
 //!
-//! The selection is a function of the window and of a salt derived from the model's parameters, with no other
-//! randomness. A record's gradient therefore depends only on that record and the parameters, yet different tokens are
-//! masked in every round.
+//! The selection is a function of the token window (one record) and of a salt derived from the model's parameters, with
+//! no other randomness. A record's gradient therefore depends only on that record and the parameters, yet different
+//! tokens are masked in every round.
 
 use aws_lc_rs::digest::{Context, SHA256};
 use rand_chacha::ChaCha20Rng;
@@ -161,7 +161,11 @@ mod tests {
             let row = row(i);
             let MaskedWindow { tokens, targets } =
                 mask(&row, 51, 0.15, &Salt::from_parameters(&[i as f32])).unwrap();
-            assert_eq!((tokens.len(), targets.len()), (20, 3), "0.15 of the 18 that may be hidden");
+            assert_eq!(
+                (tokens.len(), targets.len()),
+                (20, 3),
+                "the targets are 15 % of the 18 maskable tokens"
+            );
             let target_positions: std::collections::BTreeSet<_> =
                 targets.iter().map(|(at, _)| *at).collect();
             assert!(
@@ -192,8 +196,11 @@ mod tests {
     fn masking_is_determined_by_window_and_parameters() {
         let parameters: Vec<f32> = (0..3000).map(|i| i as f32 / 7.0).collect();
         let mask_row = |row: &[f32], salt: &Salt| mask(row, 51, 0.3, salt).unwrap();
-        let (one, salt) = (row(1), Salt::from_parameters(&parameters));
-        assert_eq!(mask_row(&one, &salt), mask_row(&one, &Salt::from_parameters(&parameters)));
+        let (first_row, salt) = (row(1), Salt::from_parameters(&parameters));
+        assert_eq!(
+            mask_row(&first_row, &salt),
+            mask_row(&first_row, &Salt::from_parameters(&parameters))
+        );
         let mut changed_parameters = parameters.clone();
         changed_parameters[2999] = -changed_parameters[2999];
         assert_ne!(salt, Salt::from_parameters(&changed_parameters));
@@ -202,19 +209,22 @@ mod tests {
             mask_row(row, salt).targets.iter().map(|(at, _)| *at).collect()
         };
         let rows: Vec<_> = (0..40).map(row).collect();
-        let by_parameters = rows
+        let unchanged_across_parameters = rows
             .iter()
             .filter(|row| {
                 target_positions(row, &salt)
                     == target_positions(row, &Salt::from_parameters(&changed_parameters))
             })
             .count();
-        let by_window = rows
+        let unchanged_across_windows = rows
             .windows(2)
             .filter(|two| target_positions(&two[0], &salt) == target_positions(&two[1], &salt))
             .count();
-        assert!(by_parameters < 3 && by_window < 3, "{by_parameters} {by_window}");
-        assert_eq!(mask_row(&one, &Salt::fixed()), mask_row(&one, &Salt::fixed()));
+        assert!(
+            unchanged_across_parameters < 3 && unchanged_across_windows < 3,
+            "{unchanged_across_parameters} {unchanged_across_windows}"
+        );
+        assert_eq!(mask_row(&first_row, &Salt::fixed()), mask_row(&first_row, &Salt::fixed()));
     }
 
     #[test]
@@ -227,7 +237,7 @@ mod tests {
             assert_eq!(mask_row(&row), None, "{bad}");
             row[4] = 1.0;
             row[24] = bad;
-            assert_eq!(mask_row(&row), None, "{bad} as the mask");
+            assert_eq!(mask_row(&row), None, "{bad} as the mask token's ID");
         }
         assert_eq!(mask_row(&[]), None);
         let empty = mask_row(&[PADDING, PADDING, 50.0]).unwrap();

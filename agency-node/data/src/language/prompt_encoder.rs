@@ -66,6 +66,6 @@ impl PromptEncoder {
 
     /// Returns the tokens that end an answer. The slice is empty if answers run to the end of the context.
     pub fn end_tokens(&self) -> &[u32] {
-        self.answers.end()
+        self.answers.end_tokens()
     }
 }

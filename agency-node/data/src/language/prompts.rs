@@ -30,7 +30,7 @@ pub(crate) struct AnswerEncoder {
     prompt: Vec<PromptSegment>,
     /// The space between prompt and answer: tokenizers keep it with the word that follows.
     space: &'static str,
-    end: Vec<u32>,
+    end_tokens: Vec<u32>,
     /// Whether the prompt is truncated before the answer. See [`TextSpec::prefers_answer`].
     prefers_answer: bool,
 }
@@ -51,9 +51,9 @@ impl AnswerEncoder {
             text.prompt_parts().into_iter().flat_map(to_segments).collect();
         // Add the tokenizer's leading special tokens, because they will also be present at inference time.
         if !matches!(prompt.first(), Some(PromptSegment::Token(_))) {
-            let before =
+            let leading_tokens =
                 tokenizer.leading_special_tokens().iter().map(|token| PromptSegment::Token(*token));
-            prompt.splice(0..0, before);
+            prompt.splice(0..0, leading_tokens);
         }
         let mut space = "";
         if let Some(PromptSegment::Text(last)) = prompt.last_mut()
@@ -74,7 +74,7 @@ impl AnswerEncoder {
             context: text.context as usize,
             prompt,
             space,
-            end,
+            end_tokens: end,
             prefers_answer: text.prefers_answer,
         }
     }
@@ -85,8 +85,8 @@ impl AnswerEncoder {
     }
 
     /// Returns the end marker, which follows each answer and counts towards the loss.
-    pub(crate) fn end(&self) -> &[u32] {
-        &self.end
+    pub(crate) fn end_tokens(&self) -> &[u32] {
+        &self.end_tokens
     }
 
     /// Tokenizes a row's prompt. The result is never empty, because the answer's first token needs a predecessor.
@@ -133,7 +133,8 @@ impl AnswerEncoder {
         Ok(out)
     }
 
-    /// Writes the `context + 1` values of a row with this answer; `None` if the answer has no tokens.
+    /// Writes the `context + 1` token values of the row's prompt and answer to `out`. Returns `None` if the answer has
+    /// no tokens.
     ///
     /// A prompt that is too long keeps the template's text, and its longest cells are truncated.
     pub(crate) fn encode(
@@ -145,14 +146,14 @@ impl AnswerEncoder {
     ) -> Result<Option<Truncation>, RowProblem> {
         let (mut prompt, mut answer_tokens) = (self.prompt_tokens(row, tokenizer)?, Vec::new());
         let answer = prefix(answer, self.max_cell_bytes());
-        let whole = format!("{}{answer}", self.space);
+        let spaced_answer = format!("{}{answer}", self.space);
         if answer.is_empty()
-            || !tokenizer.encode(&whole, &mut answer_tokens)
+            || !tokenizer.encode(&spaced_answer, &mut answer_tokens)
             || answer_tokens.is_empty()
         {
             return Ok(None);
         }
-        answer_tokens.extend(&self.end);
+        answer_tokens.extend(&self.end_tokens);
         let prompt_limit = if self.prefers_answer {
             self.context + 1 - answer_tokens.len().min(self.context)
         } else {
@@ -214,10 +215,10 @@ pub(super) mod tests {
     }
 
     fn read(prompt: &str, context: u32, table: &str) -> (Vec<String>, crate::Skipped) {
-        read_by_version(prompt, context, table, false)
+        read_with_truncation_rule(prompt, context, table, false)
     }
 
-    fn read_by_version(
+    fn read_with_truncation_rule(
         prompt: &str,
         context: u32,
         table: &str,
@@ -253,7 +254,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_long_answer_keeps_its_question_and_a_long_cell_keeps_the_template() {
+    fn truncation_preserves_short_prompts_and_the_template_text() {
         let table = "who,ask,answer\nme,abcdefghijklmno,yes\nme,ab,a very long answer\nme,ab,no\n\
                      me,abcdefghijklmno,a very long answer\n";
         let (rows, skipped) = read("<{who}:{ask}>", 15, table);
@@ -264,9 +265,9 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn jobs_before_version_13_keep_their_tokens() {
+    fn jobs_before_manifest_version_13_truncate_the_prompt_first() {
         let table = "ask,answer\nabcdefgh,yes\nab,a long answer\nab,no\n";
-        let (rows, _) = read_by_version("{ask}", 8, table, true);
+        let (rows, _) = read_with_truncation_rule("{ask}", 8, table, true);
         assert_eq!(rows, ["DEFGHyes\n", "Ba long a", "ABno\n____"]);
     }
 }

@@ -117,13 +117,15 @@ impl Tokenizer {
         }
     }
 
-    /// Appends the tokens of a text; false if it cannot be read.
+    /// Appends the tokens of a text. Returns false if tokenization fails.
     pub(crate) fn encode(&self, text: &str, out: &mut Vec<u32>) -> bool {
         match self {
             Self::Bytes => out.extend(text.bytes().map(u32::from)),
             Self::Characters(token_ids) => {
-                let other = token_ids.len() as u32;
-                out.extend(text.chars().map(|c| token_ids.get(&c).copied().unwrap_or(other)));
+                let unknown_token = token_ids.len() as u32;
+                out.extend(
+                    text.chars().map(|c| token_ids.get(&c).copied().unwrap_or(unknown_token)),
+                );
             }
             Self::File(file) => return file.encode(text, out),
         }
@@ -172,10 +174,10 @@ impl MaskedWindows {
                 .map(|tokens| tokens.iter().map(|token| input_only_token(*token)).collect()),
             _ => [Vec::new(), Vec::new()],
         };
-        let special = frame_values.iter().map(Vec::len).sum::<usize>();
-        if special >= context {
+        let special_token_count = frame_values.iter().map(Vec::len).sum::<usize>();
+        if special_token_count >= context {
             let problem = format!(
-                "adds {special} special tokens to each text, but the context length is {context}"
+                "adds {special_token_count} special tokens to each text, but the context length is {context}"
             );
             return Err(DataError::Tokenizer { problem });
         }
@@ -184,7 +186,7 @@ impl MaskedWindows {
     }
 
     /// Splits tokens into windows. The input has a separator before, between and after its texts.
-    pub(crate) fn cut(&self, tokens: &[u32], mut window: impl FnMut(&[f32])) {
+    pub(crate) fn split_into_windows(&self, tokens: &[u32], mut window: impl FnMut(&[f32])) {
         let [before, after] = &self.frame;
         let text_tokens = tokens.get(1..tokens.len().saturating_sub(1)).unwrap_or_default();
         let mut row = Vec::with_capacity(self.context + 1);
@@ -245,15 +247,16 @@ mod tests {
             let tokenizer = Tokenizer::new(&text, TextLayout::Windows, &Assets::none()).unwrap();
             let cutter = MaskedWindows::new(&text, &tokenizer).unwrap();
             let (mut rows, s) = (Vec::new(), separator);
-            cutter.cut(&[s, 1, 0, s, 1, 1, s], |row| rows.push(row.to_vec()));
+            cutter.split_into_windows(&[s, 1, 0, s, 1, 1, s], |row| rows.push(row.to_vec()));
             let input_only_separator = -2.0 - separator as f32;
             assert_eq!(
                 rows,
                 [vec![1.0, 0.0, input_only_separator, mask], vec![1.0, 1.0, PADDING, mask]]
             );
             // An empty text has no window.
-            cutter.cut(&[s, s], |_| panic!("a window of nothing"));
-            cutter.cut(&[], |_| panic!("a window of nothing"));
+            cutter.split_into_windows(&[s, s], |_| panic!("an empty text must produce no window"));
+            cutter
+                .split_into_windows(&[], |_| panic!("an empty token list must produce no window"));
         }
     }
 

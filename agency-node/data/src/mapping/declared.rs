@@ -7,8 +7,9 @@ use crate::source::column_format::ColumnFormat;
 use crate::source::{ColumnType, ColumnTypes, column_key};
 
 impl Mapping {
-    /// The name and format of each column of the file that has one, by [`column_key`]. A `[written]` section comes first, then
-    /// rules and expressions. Where these disagree the format is empty, and each of them applies its own.
+    /// Returns the name and declared format of each source column that has one, keyed by [`column_key`]. A `[written]`
+    /// section takes precedence over rules and expressions. If rules and expressions disagree, the returned format is
+    /// empty, and each applies its own.
     pub(crate) fn declared_formats(&self) -> BTreeMap<String, (String, ColumnFormat)> {
         let rule_formats = self.columns.values().flat_map(|rule| rule.declared_formats());
         let filter_formats = self.row_filter.iter().flat_map(|rows| rows.declared_formats());
@@ -27,7 +28,8 @@ impl Mapping {
         formats
     }
 
-    /// The stored types, except those of dates with a declared format, which only that format may read.
+    /// Returns the column types stored at registration, except for date columns with a declared format, which must be
+    /// parsed with that format only.
     pub(super) fn effective_types(&self) -> ColumnTypes {
         let (declared, mut types) =
             (self.declared_formats(), self.detected.types.clone().unwrap_or_default());
@@ -55,7 +57,7 @@ impl Mapping {
         self.infer_formats.unwrap_or(true)
     }
 
-    /// Whether the owner has listed the columns of a folder.
+    /// Returns whether the mapping lists the columns of a folder of Parquet files.
     pub(crate) fn declares_folder_columns(&self) -> bool {
         self.folder_columns.is_some()
     }

@@ -54,11 +54,12 @@ pub(super) struct File {
     pub layout: Option<Vec<Field>>,
     /// Lines or rows above the header, or above the first record of fixed-width text.
     pub lines_above: Option<usize>,
-    /// How a CSV file quotes its texts; inferred at registration if left out.
+    /// The quoting convention of a CSV file; inferred at registration if left out.
     pub quoting: Option<Quoting>,
-    /// The columns of a folder of Parquet files; those that most rows have at registration if left out.
+    /// The columns of a folder of Parquet files. Defaults to the columns that most rows have at registration.
     pub columns: Option<Vec<String>>,
-    /// With `false`, registration infers no decimal marks, date patterns or truth values: only declared ones apply.
+    /// With `false`, registration infers no decimal marks, date patterns or boolean spellings: only declared ones
+    /// apply.
     pub infer_formats: Option<bool>,
     /// The shape to which the images of a folder are converted.
     pub picture: Option<Shape>,
@@ -72,7 +73,7 @@ pub(super) struct DetectedFormat {
     pub lines_above: Option<usize>,
     /// Number of header lines.
     pub header_lines: Option<usize>,
-    /// How a CSV file quotes its texts. Takes precedence over `multiline` and `texts`.
+    /// The quoting convention of a CSV file. Takes precedence over `multiline` and `texts`.
     pub quoting: Option<Quoting>,
     /// Whether quoted cells span several lines.
     pub multiline: Option<bool>,
@@ -108,7 +109,7 @@ pub enum Unmapped {
     /// A job may use unmapped columns under their original names.
     #[default]
     Keep,
-    /// Jobs cannot use them.
+    /// Jobs cannot use unmapped columns.
     Hide,
 }
 
@@ -125,7 +126,7 @@ pub(super) struct Column {
     pub missing: Vec<String>,
     /// The date pattern of the source column.
     pub date: Option<String>,
-    /// The first of the hundred years that `YY` in `date` may mean.
+    /// The first year of the 100-year window in which a two-digit year (`YY` in `date`) is interpreted.
     pub first_year: Option<u16>,
     /// The decimal mark, `.` or `,`; the same setting as under `written`.
     pub decimal: Option<char>,

@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn numeric_missing_codes_match_in_any_notation() {
-        let found = |codes: &[&str], text: &str| {
+        let is_missing_code = |codes: &[&str], text: &str| {
             let mut row = Row::default();
             row.start(1, 1);
             row.set_text(0, text.as_bytes());
@@ -116,12 +116,12 @@ mod tests {
                 .matches_number(&row, 0)
         };
         for text in ["-99.0", "-99.00", "-9.9e1", "-0.99E2"] {
-            assert!(found(&["-99"], text), "{text}");
+            assert!(is_missing_code(&["-99"], text), "{text}");
         }
         for text in ["-99.5", "-98.0", "99.0", "-099", "x", ""] {
-            assert!(!found(&["-99"], text), "{text}");
+            assert!(!is_missing_code(&["-99"], text), "{text}");
         }
-        assert!(found(&["-99.0"], "-99") && found(&["0.5"], "0.50"));
+        assert!(is_missing_code(&["-99.0"], "-99") && is_missing_code(&["0.5"], "0.50"));
     }
 
     #[test]
@@ -153,6 +153,10 @@ mod tests {
                 [Some(99.0), None, None, None, Some(1.0), Some(99.0)],
             ]
         );
-        assert_eq!(texts, ["-99.0", "98", ""], "a category may list the first");
+        assert_eq!(
+            texts,
+            ["-99.0", "98", ""],
+            "-99.0 keeps its text, because it may be a valid category"
+        );
     }
 }

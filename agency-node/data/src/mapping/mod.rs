@@ -54,7 +54,7 @@ pub struct Mapping {
     encoding: Option<&'static Encoding>,
     /// The time zone in which timestamps are interpreted, if one is declared.
     zone: Option<Zone>,
-    picture: Option<Shape>,
+    image_shape: Option<Shape>,
     column_formats: BTreeMap<String, ColumnFormat>,
     unmapped: Unmapped,
     missing: MissingCodes,
@@ -106,8 +106,8 @@ impl Mapping {
             let error = |problem| MappingError::new(format!("written.{name}"), problem);
             column_format.check().map_err(error)?;
         }
-        // For datasets registered before column types were stored, text functions receive dates as the file writes
-        // them.
+        // For datasets registered before column types were stored, the string functions of expressions receive dates
+        // in the file's original notation.
         let normalises_dates = fields.found.types.is_some();
         let mut rows = fields.rows.as_deref().map(Expression::parse).transpose();
         if let Ok(Some(rows)) = &mut rows {
@@ -142,7 +142,7 @@ impl Mapping {
             detected: fields.found,
             encoding,
             zone,
-            picture: fields.file.picture,
+            image_shape: fields.file.picture,
             column_formats: fields.written,
             unmapped: fields.unmapped,
             missing: MissingCodes::new(fields.missing),
@@ -173,7 +173,7 @@ impl Mapping {
             },
             encoding: self.encoding,
             zone: self.zone(),
-            shape: self.picture,
+            shape: self.image_shape,
             types: self.types.clone(),
             stored_encoding: self.stored_encoding,
             folder_columns: self.folder_columns.clone().or_else(|| self.detected.columns.clone()),
@@ -208,8 +208,8 @@ impl Mapping {
         match self.rule(person).map(|(_, rule)| rule) {
             Some(rule) if rule.may_merge_values() => Err(MappingError::new(
                 format!("columns.{person}"),
-                "the job counts persons by this column, and values, a unit, a date or an expression other than a \
-                 column's name could give two people the same identifier: use only from",
+                "this column identifies persons, and `values`, `unit`, `date` or an `expr` other than a column name \
+                 could give two people the same identifier: use only `from`",
             )),
             _ => Ok(()),
         }
@@ -268,8 +268,8 @@ impl Mapping {
         self.detected.types.is_some()
     }
 
-    /// Finds a column's rule with the same name folding as for columns, so that a job cannot bypass the rule for `zip`
-    /// by writing `ZIP`.
+    /// Finds a column's rule by the same case-insensitive name matching as for columns, so that a job cannot bypass the
+    /// rule for `zip` by writing `ZIP`.
     fn rule(&self, column: &str) -> Option<(&String, &Rule)> {
         let by_folded_name = || {
             let key = fold(column);

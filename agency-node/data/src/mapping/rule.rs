@@ -44,7 +44,7 @@ struct CodeTable {
     listed: ValueIndex,
     /// The target value of each code in `listed`.
     targets: Vec<String>,
-    others: Unlisted,
+    unlisted: Unlisted,
 }
 
 /// The treatment of a code that is not in the table.
@@ -56,7 +56,7 @@ enum Unlisted {
 }
 
 impl Rule {
-    /// Sets whether text functions receive dates in canonical form.
+    /// Sets whether the expression's string functions receive dates in canonical form.
     pub(super) fn set_date_normalisation(&mut self, normalises_dates: bool) {
         if let Origin::Expression(expression) = &mut self.origin {
             expression.set_date_normalisation(normalises_dates);
@@ -119,7 +119,7 @@ impl Rule {
                     targets: values.values().cloned().collect(),
                     listed,
                     values,
-                    others,
+                    unlisted: others,
                 })
             }
         };
@@ -160,12 +160,12 @@ impl Rule {
 
     /// Returns whether the rule can map two different cells to the same value.
     pub(super) fn may_merge_values(&self) -> bool {
-        let renamed = match &self.origin {
+        let copies_one_column = match &self.origin {
             Origin::Column(_) => true,
             Origin::Expression(expression) => expression.is_column(),
         };
-        let changed = self.codes.is_some() || self.linear.is_some() || self.date.is_some();
-        !renamed || changed || self.has_decimal_comma()
+        let changes_values = self.codes.is_some() || self.linear.is_some() || self.date.is_some();
+        !copies_one_column || changes_values || self.has_decimal_comma()
     }
 
     /// Returns whether the rule leaves non-missing cells unchanged.
@@ -246,12 +246,13 @@ impl Rule {
     }
 
     fn transform(&self, cell: Cell<'_>, out: &mut Row, at: usize, on_unlisted: impl FnOnce(&str)) {
-        let is_plain = self.missing.is_empty() && self.codes.is_none() && self.date.is_none();
-        if is_plain && self.linear.is_none() && !self.has_decimal_comma() {
+        let has_no_text_rules =
+            self.missing.is_empty() && self.codes.is_none() && self.date.is_none();
+        if has_no_text_rules && self.linear.is_none() && !self.has_decimal_comma() {
             return out.set_cell(at, cell);
         }
         let mut scratch = Vec::new();
-        if !is_plain {
+        if !has_no_text_rules {
             let Ok(text) = std::str::from_utf8(cell.text(&mut scratch)) else {
                 return out.set_cell(at, cell);
             };
@@ -262,8 +263,8 @@ impl Rule {
                 let read = |date, year| Pattern::new(date, year).ok()?.read(text);
                 // The cell is already in ISO 8601 form if a `[written]` pattern or a time zone conversion was applied
                 // to it.
-                let is_standard = self.has_dates || text.as_bytes().get(10) == Some(&b'T');
-                let parse_iso = || read("YYYY-MM-DD", None).filter(|_| is_standard);
+                let is_iso_8601 = self.has_dates || text.as_bytes().get(10) == Some(&b'T');
+                let parse_iso = || read("YYYY-MM-DD", None).filter(|_| is_iso_8601);
                 let moment = read(date, *first_year).or_else(parse_iso);
                 let moment =
                     moment.map(|(moment, offset)| self.zone.to_local(moment, offset).to_string());
@@ -314,11 +315,11 @@ impl CodeTable {
         if let Some(number) = self.listed.find(code.as_bytes()) {
             return self.targets.get(number as usize).map(String::as_str);
         }
-        if matches!(self.others, Unlisted::Missing) && is_missing(code.as_bytes()) {
+        if matches!(self.unlisted, Unlisted::Missing) && is_missing(code.as_bytes()) {
             return None;
         }
         on_unlisted(code);
-        match &self.others {
+        match &self.unlisted {
             Unlisted::Missing => None,
             Unlisted::Kept => Some(code),
             Unlisted::Value(value) => Some(value),

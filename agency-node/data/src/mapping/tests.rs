@@ -104,7 +104,7 @@ fn spec() -> DataSpec {
     }
 }
 
-/// The worked example of the guide.
+/// The example from the mapping guide: an agency's mapping and its table.
 const NORTH: (&str, &str) = (
     include_str!("../../../../deploy/config/mapping-north.toml"),
     "pat_id;DOB;admission;wt_lb;SEX;readm30\n\
@@ -125,9 +125,9 @@ fn two_agencies_that_name_things_differently_have_the_same_table() {
     let (north, south) = (Mapping::parse(NORTH.0).unwrap(), Mapping::parse(SOUTH.0).unwrap());
     north.check(&spec()).unwrap();
     south.check(&spec()).unwrap();
-    let reading = north.read_options(Path::new("x.txt"));
-    assert_eq!((reading.format, reading.csv.delimiter), (Format::Csv, Some(b';')));
-    let north_table = CsvTable::with_dialect(NORTH.1.as_bytes(), reading.csv, None).unwrap();
+    let options = north.read_options(Path::new("x.txt"));
+    assert_eq!((options.format, options.csv.delimiter), (Format::Csv, Some(b';')));
+    let north_table = CsvTable::with_dialect(NORTH.1.as_bytes(), options.csv, None).unwrap();
     let tables: [(Box<dyn Table>, &Mapping); 2] =
         [(Box::new(north_table), &north), (Box::new(JsonLines::new(SOUTH.1.as_bytes())), &south)];
     let read = tables.map(|(inner, mapping)| {
@@ -147,8 +147,8 @@ fn two_agencies_that_name_things_differently_have_the_same_table() {
     for (a, b) in north.0.iter().zip(&south.0) {
         assert!((a - b).abs() < 1e-6, "{north:?} {south:?}");
     }
-    assert_eq!(north.0[2..4], [1.0, 0.0], "a woman");
-    assert_eq!(north.0[5..8], [0.0, 0.0, 1.0], "weight unknown, a man");
+    assert_eq!(north.0[2..4], [1.0, 0.0], "sex is one-hot encoded as female");
+    assert_eq!(north.0[5..8], [0.0, 0.0, 1.0], "weight is missing, and sex is male");
     assert_eq!(north.0[10..], [0.0, 0.0], "neither");
 }
 
@@ -222,7 +222,7 @@ fn columns_that_differ_only_in_case_are_not_confused() {
 }
 
 #[test]
-fn the_column_of_persons_may_be_renamed_and_nothing_else() {
+fn person_column_may_be_renamed_but_not_transformed() {
     for rule in ["", "from = \"id\"", "expr = \"`id`\"", "from = \"id\"\nmissing = [\"?\"]"] {
         let text = format!("[columns.patient]\n{rule}");
         Mapping::parse(&text).unwrap().check(&spec()).unwrap();
@@ -241,20 +241,23 @@ fn the_column_of_persons_may_be_renamed_and_nothing_else() {
 }
 
 #[test]
-fn a_filter_depends_on_a_row_alone() {
+fn row_filter_treats_each_row_independently() {
     let kept = |table: &str| mapped("rows = \"part(id, 2) == 1\"", table, &["id"]).unwrap();
     let all: Vec<String> = (0..40).map(|i| format!("p{i}")).collect();
-    let whole = kept(&format!("id\n{}\n", all.join("\n")));
-    let without: Vec<String> = all.iter().skip(1).cloned().collect();
-    let rest = kept(&format!("id\n{}\n", without.join("\n")));
-    assert!((5..35).contains(&whole.len()), "{}", whole.len());
-    assert_eq!(whole.iter().filter(|id| *id != "p0").cloned().collect::<Vec<_>>(), rest);
+    let kept_from_all = kept(&format!("id\n{}\n", all.join("\n")));
+    let without_first: Vec<String> = all.iter().skip(1).cloned().collect();
+    let kept_without_first = kept(&format!("id\n{}\n", without_first.join("\n")));
+    assert!((5..35).contains(&kept_from_all.len()), "{}", kept_from_all.len());
+    assert_eq!(
+        kept_from_all.iter().filter(|id| *id != "p0").cloned().collect::<Vec<_>>(),
+        kept_without_first
+    );
 }
 
 #[test]
 fn missing_time_zone_is_detected_when_a_rule_reads_timestamps() {
     let lacks = |mapping: &str| Mapping::parse(mapping).unwrap().lacks_time_zone("Seen At");
-    assert!(!lacks(""), "nobody asks for the hour");
+    assert!(!lacks(""), "no rule reads the timestamp column");
     assert!(lacks("[columns.hour]\nexpr = \"hour(`seen at`)\""));
     assert!(lacks("rows = \"year(`Seen At`) > 2020\""));
     for zone in ["UTC", "-05:00"] {

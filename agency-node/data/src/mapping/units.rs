@@ -1,4 +1,5 @@
-//! Units by name. A conversion is a factor and an offset within one dimension.
+//! Named units of measurement for a mapping's `unit` setting. A conversion between two units of the same physical
+//! dimension is a factor and an offset.
 
 /// Name, dimension, and the scale and offset that convert to the dimension's base unit.
 const UNITS: &[(&str, &str, f64, f64)] = &[

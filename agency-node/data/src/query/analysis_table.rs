@@ -1,7 +1,8 @@
 //! Reads the rows that a statistical analysis uses into memory, grouped by privacy unit.
 //!
-//! What a unit holds depends on its own rows alone. A row that fails the filter is kept as a unit that is computed and then
-//! discarded, so that neither memory nor the time of a round shows how many rows match.
+//! A privacy unit's content depends only on its own rows. A row that fails the filter is kept as a dummy unit whose
+//! contribution is computed and then discarded, so that neither memory use nor a round's duration reveals how many rows
+//! match.
 
 use std::collections::HashMap;
 
@@ -18,7 +19,8 @@ use crate::error::DataError;
 use crate::persons::PersonKey;
 use crate::source::{Row, Table};
 
-/// Reads a table to its end. The second result has the counts for the agency's own log, and no sums.
+/// Reads the whole table into privacy units. The second result holds only the row and cell counts for the agency's
+/// local log; its `sums` is empty.
 ///
 /// # Errors
 /// As [`Table::select`] for the analysis' columns, or if the file cannot be read to its end. Neither depends on a cell.
@@ -41,16 +43,18 @@ pub fn read_analysis_table(
     let (mut rows, mut skipped_rows) = (0, 0);
     while table.next(&mut row)? {
         rows += 1;
-        // The plan's allowance for rounding errors covers no more rows.
+        // The privacy plan's bound on rounding errors covers at most `MAX_RECORDS_PER_NODE` rows.
         let is_usable = row.defect().is_none() && row.is_utf8() && rows <= MAX_RECORDS_PER_NODE;
         if !is_usable || (persons.is_some() && !row.is_valid_identifier(person_position)) {
             skipped_rows += 1;
             continue;
         }
-        let read = cells.read(&row);
-        let matches = filter.evaluate(read) == Truth::Yes;
+        let decoded_row = cells.read(&row);
+        let matches = filter.evaluate(decoded_row) == Truth::Yes;
         values.clear();
-        values.extend(variables.iter().map(|(at, column)| encode(value_at(read, *at), column)));
+        values.extend(
+            variables.iter().map(|(at, column)| encode(value_at(decoded_row, *at), column)),
+        );
         match &mut persons {
             Some(persons) => persons.add(
                 PersonKey::new(row.cell(person_position).text(&mut scratch)),
@@ -78,21 +82,21 @@ fn encode(cell: CellValue, column: &Column) -> f64 {
     }
 }
 
-/// All rows with their persons, from which at most `limit` of each person are drawn.
+/// All rows with their persons, from which at most `limit` rows per person are sampled.
 ///
-/// A row's rank follows from a random key, the person's identifier and the row's position among that person's rows. So
-/// adding a person changes no other person's draw, whatever the key.
+/// A row's rank is derived from a random key, the person's identifier and the row's position among that person's rows.
+/// For any key, adding a person therefore changes no other person's sample.
 struct PersonRows {
     limit: usize,
     key: u64,
-    /// Each person's number in the order of first appearance, and the number of their rows so far.
+    /// Each person's index in order of first appearance, and the number of their rows so far.
     persons: HashMap<PersonKey, (u32, u32)>,
     rows: Vec<RankedRow>,
-    /// Row-major, in the order of the table.
+    /// The cell values of all rows, row-major and in table order.
     cells: Vec<f64>,
 }
 
-/// The order of the fields is the sort order: by person, with matching rows first.
+/// A row's sort key. Rows sort by person, then with those that match the filter first, then by rank.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct RankedRow {
     person: u32,
@@ -112,16 +116,16 @@ impl PersonRows {
         }
     }
 
-    fn add(&mut self, name: PersonKey, matches: bool, values: &[f64]) {
+    fn add(&mut self, person_key: PersonKey, matches: bool, values: &[f64]) {
         let next = self.persons.len() as u32;
-        let (person, count) = self.persons.entry(name).or_insert((next, 0));
+        let (person, count) = self.persons.entry(person_key).or_insert((next, 0));
         *count += 1;
-        // Where all rows count, they keep their order, so that an exact sum can be repeated bit for bit.
-        let counts_all = self.limit == u32::MAX as usize;
-        let rank = if counts_all {
+        // Without a per-person limit, rows keep their order, so that a noise-free sum is reproducible bit for bit.
+        let is_unlimited = self.limit == u32::MAX as usize;
+        let rank = if is_unlimited {
             0
         } else {
-            splitmix(name.words().fold(self.key, splitmix), u64::from(*count))
+            splitmix(person_key.words().fold(self.key, splitmix), u64::from(*count))
         };
         let index = self.rows.len() as u32;
         self.rows.push(RankedRow { person: *person, fails_filter: !matches, rank, index });

@@ -1,4 +1,5 @@
-//! The rows that an analysis reads: encoding, the filter, and that one more person changes no other person's rows.
+//! Tests of the rows that an analysis reads: encoding, filtering, and independence of each person's sample from other
+//! persons.
 
 use rand_core::SeedableRng as _;
 use serde_json::json;
@@ -21,7 +22,7 @@ impl RoundProgram for Totals {
     }
 }
 
-/// Returns the units, rows and sum of `x` among the rows with `keep` above 0.
+/// Returns the number of privacy units, the number of rows and the sum of `x`, over the rows with `keep` above 0.
 fn totals(rows: &str, records_per_person: Option<u32>) -> Vec<f64> {
     let spec: QuerySpec = serde_json::from_value(json!({
         "columns": { "x": { "number": { "min": 0.0, "max": 1000.0 } }, "keep": { "number": { "min": 0.0, "max": 1.0 } } },

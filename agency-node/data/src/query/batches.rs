@@ -76,8 +76,8 @@ impl DecodedColumns {
                 None => {
                     let mut scratch = Vec::new();
                     column.update(&mut self.person_keys, |at| {
-                        let name = || PersonKey::new(new_cells.cell(at).text(&mut scratch));
-                        (new_cells.is_valid_identifier(at).then(name), None)
+                        let person_key = || PersonKey::new(new_cells.cell(at).text(&mut scratch));
+                        (new_cells.is_valid_identifier(at).then(person_key), None)
                     });
                     column.update(counts, |_| Counts::NONE);
                 }
@@ -122,7 +122,7 @@ impl DecodedColumns {
     ) -> u64 {
         let Some((row_persons, columns)) = batch.columns.split_last() else { return 0 };
         let person = |code: &u32| match self.person_keys.get_mut(*code as usize) {
-            Some((name, person)) => *person.get_or_insert_with(|| persons.find(*name)),
+            Some((person_key, person)) => *person.get_or_insert_with(|| persons.find(*person_key)),
             None => persons.find(None),
         };
         let row_persons: Vec<PersonRef> = row_persons.codes.iter().map(person).collect();

@@ -158,11 +158,12 @@ impl CellDecoder {
     /// Returns the columns in which a notable fraction of values was clamped, with that fraction in percent.
     pub(super) fn clamped_columns(&self, spec: &QuerySpec) -> Vec<(String, u64)> {
         let share = |(name, column): (&String, &Cast)| match column {
-            Cast::Numbers(Numbers { count: read, out_of_bounds, .. })
-            | Cast::Times(Times { numbers: Numbers { count: read, out_of_bounds, .. }, .. })
-                if is_clamped(spec, name) =>
-            {
-                let share = *out_of_bounds as f64 / (*read).max(1) as f64;
+            Cast::Numbers(Numbers { count: number_count, out_of_bounds, .. })
+            | Cast::Times(Times {
+                numbers: Numbers { count: number_count, out_of_bounds, .. },
+                ..
+            }) if is_clamped(spec, name) => {
+                let share = *out_of_bounds as f64 / (*number_count).max(1) as f64;
                 (share >= NOTABLE_FRACTION).then(|| (name.clone(), (100.0 * share).round() as u64))
             }
             _ => None,

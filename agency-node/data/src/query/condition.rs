@@ -32,16 +32,16 @@ pub(super) fn value_at(row: &[CellValue], column: usize) -> CellValue {
 
 impl Condition {
     pub(super) fn from_filter(filter: Option<&Filter>, spec: &QuerySpec) -> Self {
-        let all = |parts: &[Filter]| {
+        let convert_parts = |parts: &[Filter]| {
             parts.iter().map(|part| Self::from_filter(Some(part), spec)).collect()
         };
         match filter {
             None => Self::All(Vec::new()),
-            Some(Filter::All(parts)) => Self::All(all(parts)),
-            Some(Filter::Any(parts)) => Self::Any(all(parts)),
+            Some(Filter::All(parts)) => Self::All(convert_parts(parts)),
+            Some(Filter::Any(parts)) => Self::Any(convert_parts(parts)),
             Some(Filter::Not(part)) => Self::Not(Box::new(Self::from_filter(Some(part), spec))),
-            Some(Filter::Compare { column, is, to }) => {
-                Self::Compare(column_index(column, spec), *is, *to)
+            Some(Filter::Compare { column, is: comparison, to: operand }) => {
+                Self::Compare(column_index(column, spec), *comparison, *operand)
             }
             Some(Filter::In { column, values }) => {
                 let listed = spec.columns.get(column).map(Column::values).unwrap_or_default();
@@ -59,8 +59,8 @@ impl Condition {
             Self::All(parts) => Truth::all(parts.iter().map(|part| part.evaluate(row))),
             Self::Any(parts) => Truth::any(parts.iter().map(|part| part.evaluate(row))),
             Self::Not(part) => !part.evaluate(row),
-            Self::Compare(column, is, to) => match value_at(row, *column) {
-                CellValue::Number(number) => Truth::from_bool(is.holds(number, *to)),
+            Self::Compare(column, comparison, operand) => match value_at(row, *column) {
+                CellValue::Number(number) => Truth::from_bool(comparison.holds(number, *operand)),
                 _ => Truth::Unknown,
             },
             Self::In(column, accepted) => match value_at(row, *column) {

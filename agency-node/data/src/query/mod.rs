@@ -35,7 +35,7 @@ use tributary_value::matching::fold;
 /// A table's contribution to a query. Every field depends on records and must not leave the agency without noise.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuerySums {
-    /// The sums in grid steps, ordered by the query's layout.
+    /// The sums as fixed-point integers (multiples of the grid step), ordered by the query's layout.
     pub sums: Vec<i64>,
     /// Number of rows in the table.
     pub rows: u64,
@@ -47,8 +47,8 @@ pub struct QuerySums {
     pub clamped_columns: Vec<(String, u64)>,
 }
 
-/// Rejects a query that reads a hidden column, with the same error as if the column did not exist. Names are folded in
-/// the same way as when a table looks up a column.
+/// Rejects a query that reads a column that the agency hides, with the same error as if the column did not exist. Names
+/// are normalised in the same way as when a table looks up a column.
 ///
 /// # Errors
 /// [`DataError::MissingColumn`].
@@ -60,8 +60,8 @@ pub fn check_hidden(spec: &QuerySpec, hidden: &[String]) -> Result<(), DataError
     }
 }
 
-/// Returns whether the query clamps this column to its bounds anywhere. Sums and bands clamp, while conditions see the
-/// original value.
+/// Returns whether the query clamps this column to its bounds anywhere. Sums and bands (histogram bins) clamp, while
+/// conditions see the original value.
 pub(crate) fn is_clamped(spec: &QuerySpec, column: &str) -> bool {
     let in_sums = |moments: &Moments| {
         let mut powers =

@@ -1,7 +1,7 @@
-//! Selects the rows that count when the privacy unit is a person.
+//! Selects the rows that contribute to a query when the privacy unit is a person.
 //!
-//! With noise, a limited number of each person's rows is sampled for each table of sums (`sampling.rs`). Without noise
-//! no bound is needed, and all rows count.
+//! With noise, a limited number of each person's rows is sampled (`sampling.rs`) for each *table of sums*, that is,
+//! each set of aggregates that share a filter. Without noise, no contribution bound is needed and all rows contribute.
 
 use std::collections::{HashMap, HashSet};
 
@@ -16,7 +16,7 @@ use crate::persons::PersonKey;
 /// Bits in a result cell's index. There are at most [`MAX_SUMS`] cells.
 pub(super) const CELL_BITS: u32 = usize::BITS - MAX_SUMS.leading_zeros();
 
-/// The persons of a table.
+/// The persons seen while scanning a dataset, with the state that bounds their contributions.
 pub(super) struct Persons {
     /// Person indices, assigned in order of first appearance.
     indices: HashMap<PersonKey, u32>,
@@ -27,9 +27,10 @@ pub(super) struct Persons {
 
 /// The limit on a person's rows.
 enum RowLimit {
-    /// All rows count. For tables that count distinct persons, `cells` records each (person, table, cell) seen.
+    /// All rows contribute. For tables of sums that count distinct persons, `cells` records each (person, table, result
+    /// cell) seen.
     All { tables: usize, cells: HashSet<u64> },
-    /// Only a bounded sample counts.
+    /// Only a bounded sample of each person's rows contributes.
     Sampled(RowSampler),
 }
 
@@ -69,7 +70,7 @@ impl Persons {
         }
     }
 
-    /// Adds a person's row, given its match result for each table.
+    /// Adds a person's row, given its match result for each table of sums.
     #[inline]
     pub(super) fn add(
         &mut self,
@@ -85,7 +86,8 @@ impl Persons {
         let row_matches = tables.map(require_identifier);
         match &mut self.limit {
             RowLimit::All { tables, cells } => {
-                for RowMatch { table, cell, once_per_person: once, holds } in row_matches {
+                for RowMatch { table, cell, once_per_person: once_per_person, holds } in row_matches
+                {
                     // Packed into one word to save memory with millions of persons.
                     let packed_key = (((person.number as usize * *tables + table) as u64)
                         << CELL_BITS)
@@ -93,7 +95,7 @@ impl Persons {
                     sums.add_to_cell(
                         (table, cell),
                         row,
-                        holds && (!once || cells.insert(packed_key)),
+                        holds && (!once_per_person || cells.insert(packed_key)),
                         rng,
                     );
                 }

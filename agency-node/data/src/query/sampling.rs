@@ -1,10 +1,11 @@
 //! Contribution bounding: samples a limited number of rows per person in a single pass.
 //!
-//! Each row gets a rank in each table of sums, and a person's matching rows with the lowest ranks are kept. The rank is
-//! derived from a key that is sampled for each scan, the person's identifier, and the row's ordinal among that person's
-//! rows. When distinct persons are counted, the row's result cell replaces the ordinal, so that all rows in one cell
-//! count as one. Without knowledge of the key, ranks are independent of each other and of the rows' content. Every
-//! subset of rows (or cells) of the allowed size is therefore equally likely, regardless of position in the table.
+//! Each row gets a rank in each table of sums (a set of aggregates that share a filter), and a person's matching rows
+//! with the lowest ranks are kept. The rank is derived from a key that is sampled for each scan, the person's
+//! identifier, and the row's ordinal among that person's rows. When distinct persons are counted, the row's result cell
+//! replaces the ordinal, so that all rows in one cell count as one. Without knowledge of the key, ranks are independent
+//! of each other and of the rows' content. Every subset of rows (or cells) of the allowed size is therefore equally
+//! likely, regardless of position in the table.
 //!
 //! **Adding a person does not affect any other person.** Neither the key nor a rank depends on other persons' rows,
 //! their number, or a row's position in the table. So for every key, not only on average, the sums with and without a
@@ -36,7 +37,7 @@ const EMPTY_SLOT: u64 = u64::MAX;
 /// The rows currently sampled for each person.
 pub(super) struct RowSampler {
     max_rows: usize,
-    /// Indexed by person.
+    /// The state of each person, by person index.
     persons: Vec<PersonState>,
     /// Number of slots allocated in each table.
     slot_count: usize,
@@ -47,7 +48,7 @@ pub(super) struct RowSampler {
 /// of persons.
 #[derive(Clone, Default)]
 struct PersonState {
-    first: [u8; size_of::<usize>()],
+    first_slot: [u8; size_of::<usize>()],
     rows: u32,
 }
 
@@ -57,7 +58,8 @@ pub(super) struct PersonRef {
     pub(super) number: u32,
     /// False for rows without an identifier. They are processed as one person but contribute nothing.
     pub(super) is_identified: bool,
-    /// Derived from the identifier and the key, never from the index, which depends on other persons.
+    /// The seed of the person's row ranks. It is derived from the identifier and the sampling key, never from the
+    /// person's index, which depends on other persons.
     pub(super) seed: u64,
 }
 
@@ -72,7 +74,7 @@ pub(super) struct PersonRow {
 
 /// The sampled rows of one table of sums, each in a slot of its person.
 struct TableSample {
-    ranked: Vec<u64>,
+    ranked_entries: Vec<u64>,
     /// Columns that the table sums.
     columns: Vec<usize>,
     /// The values of those columns, row major. NaN means missing.
@@ -82,19 +84,22 @@ struct TableSample {
 impl RowSampler {
     /// Creates a sampler for up to `max_rows` rows per person. `summed` gives the columns that each table sums.
     pub(super) fn new(max_rows: u32, summed: impl Iterator<Item = Vec<usize>>) -> Self {
-        let tables =
-            summed.map(|columns| TableSample { ranked: Vec::new(), columns, numbers: Vec::new() });
+        let tables = summed.map(|columns| TableSample {
+            ranked_entries: Vec::new(),
+            columns,
+            numbers: Vec::new(),
+        });
         let max_rows = max_rows.max(1) as usize;
         Self { max_rows, persons: Vec::new(), slot_count: 0, tables: tables.collect() }
     }
 
     /// Prefetches these persons' slots. The loop is short enough for the processor to overlap many cache misses.
     pub(super) fn prefetch(&self, persons: &[PersonRef]) {
-        for TableSample { ranked, columns, numbers } in &self.tables {
+        for TableSample { ranked_entries: ranked, columns, numbers } in &self.tables {
             for state in
                 persons.iter().filter_map(|person| self.persons.get(person.number as usize))
             {
-                let first = usize::from_ne_bytes(state.first);
+                let first = usize::from_ne_bytes(state.first_slot);
                 let stored = (ranked.get(first), numbers.get(first * columns.len()));
                 std::hint::black_box((stored.0.copied(), stored.1.copied()));
             }
@@ -115,7 +120,8 @@ impl RowSampler {
         };
         let old_capacity = capacity(state.rows);
         state.rows = state.rows.saturating_add(1);
-        let (mut first, new_capacity) = (usize::from_ne_bytes(state.first), capacity(state.rows));
+        let (mut first, new_capacity) =
+            (usize::from_ne_bytes(state.first_slot), capacity(state.rows));
         if new_capacity > old_capacity {
             let old = first..first + old_capacity;
             // If the table is sorted by person, the slots grow in place.
@@ -123,7 +129,7 @@ impl RowSampler {
                 first = self.slot_count;
             }
             self.slot_count = first + new_capacity;
-            state.first = first.to_ne_bytes();
+            state.first_slot = first.to_ne_bytes();
             self.tables
                 .iter_mut()
                 .for_each(|table| table.grow(old.clone(), first, self.slot_count));
@@ -133,9 +139,10 @@ impl RowSampler {
 
     /// Offers one of a person's rows to a table's sample.
     pub(super) fn offer(&mut self, person_row: &PersonRow, row_match: RowMatch, row: &[CellValue]) {
-        let RowMatch { table, cell, once_per_person: once, holds } = row_match;
+        let RowMatch { table, cell, once_per_person: once_per_person, holds } = row_match;
         let random_bits =
-            splitmix(person_row.seed, if once { cell as u64 } else { person_row.row }) >> 1;
+            splitmix(person_row.seed, if once_per_person { cell as u64 } else { person_row.row })
+                >> 1;
         let rank = if holds { random_bits & !CELL_MASK } else { UNMATCHED_RANK };
         if let Some(table) = self.tables.get_mut(table) {
             table.offer(person_row.slots.clone(), rank | cell as u64, row);
@@ -144,7 +151,8 @@ impl RowSampler {
 
     /// Adds the sampled rows to the sums.
     pub(super) fn add_to(self, sums: &mut Sums<'_>, rng: &mut dyn CryptoRng) {
-        for (table, TableSample { ranked, columns, numbers }) in self.tables.into_iter().enumerate()
+        for (table, TableSample { ranked_entries: ranked, columns, numbers }) in
+            self.tables.into_iter().enumerate()
         {
             let mut row = vec![CellValue::Missing; columns.last().map_or(0, |last| last + 1)];
             let mut numbers = numbers.into_iter();
@@ -167,19 +175,19 @@ impl TableSample {
     /// Extends the storage to `end` slots, and moves a person's rows from `old` to `first`.
     fn grow(&mut self, old: Range<usize>, first: usize, end: usize) {
         let columns = self.columns.len();
-        self.ranked.resize(end, EMPTY_SLOT);
+        self.ranked_entries.resize(end, EMPTY_SLOT);
         self.numbers.resize(end * columns, f64::NAN);
         if old.start != first {
             let numbers = old.start * columns..old.end * columns;
             numbers.zip(first * columns..).for_each(|(from, to)| self.numbers.swap(from, to));
-            old.zip(first..).for_each(|(from, to)| self.ranked.swap(from, to));
+            old.zip(first..).for_each(|(from, to)| self.ranked_entries.swap(from, to));
         }
     }
 
     /// Replaces the highest-ranked row in these slots if the new row ranks lower and is not already present.
     fn offer(&mut self, slots: Range<usize>, ranked: u64, row: &[CellValue]) {
         let first = slots.start;
-        let Some(stored) = self.ranked.get_mut(slots) else { return };
+        let Some(stored) = self.ranked_entries.get_mut(slots) else { return };
         let is_present = stored.iter().fold(false, |any, stored| any | (*stored == ranked));
         let highest = |(at, highest): (usize, u64), (other, stored): (usize, &u64)| {
             if *stored >= highest { (other, *stored) } else { (at, highest) }

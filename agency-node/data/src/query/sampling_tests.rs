@@ -1,11 +1,14 @@
 //! Tests that per-person row sampling is bounded, uniform and independent of other persons.
+//!
+//! Sums are fixed-point with 4 grid steps per unit, so counts are scaled by 4 and squared norms by 16.
 
 use proptest::prelude::*;
 use tributary_job::Version;
 use tributary_job::query::{Comparison, Filter, Key, Person, QuerySpec, Tally};
 
 use super::tests::{
-    moments, norm_squared, query_with_all_measures, query_with_tables, rows, sums_with_key,
+    moments, query_with_all_measures, query_with_tables, row_count_tally, squared_distance,
+    sums_with_key,
 };
 
 /// A query grouped by port, with at most `records` rows per person.
@@ -17,9 +20,10 @@ fn person_level_query(records: u32, tables: Vec<Tally>) -> QuerySpec {
 
 #[test]
 fn rows_per_person_are_bounded_in_each_table() {
-    let late = Filter::Compare { column: "x".into(), is: Comparison::Greater, to: 3.0 };
-    let persons = Tally { persons: true, ..rows() };
-    let tables = vec![rows(), Tally { filter: Some(late), ..rows() }, persons];
+    let x_above_3 = Filter::Compare { column: "x".into(), is: Comparison::Greater, to: 3.0 };
+    let persons = Tally { persons: true, ..row_count_tally() };
+    let tables =
+        vec![row_count_tally(), Tally { filter: Some(x_above_3), ..row_count_tally() }, persons];
     let table =
         ["p,a,1,0", "p,b,1,0", "p,a,5,0", "q,a,5,0", "q,a,5,0", "q,a,5,0", ",a,5,0", "p,c,5,0"];
     for (records, expected) in [(1, [2, 2, 2]), (2, [4, 4, 3]), (3, [6, 5, 4]), (9, [7, 5, 4])] {
@@ -27,7 +31,7 @@ fn rows_per_person_are_bounded_in_each_table() {
         for key in 0..50 {
             let found = sums_with_key(&spec, &table, key);
             let total = [0, 1, 2].map(|at| found.iter().skip(at).step_by(3).sum::<i64>() / 4);
-            assert_eq!(total, expected, "{records} rows, key {key}: {found:?}");
+            assert_eq!(total, expected, "{records} rows per person, sampling key {key}: {found:?}");
         }
     }
     // Without a per-person bound, as in noise-free queries, all rows count: ports a, b, other and missing.
@@ -39,12 +43,12 @@ fn rows_per_person_are_bounded_in_each_table() {
 #[test]
 fn sampling_is_uniform_over_rows_or_distinct_cells() {
     const KEYS: u64 = 4000;
-    let persons = Tally { persons: true, ..rows() };
-    let mean = Tally { moments: vec![moments(&["x"], &[[1, 0]])], ..rows() };
+    let persons = Tally { persons: true, ..row_count_tally() };
+    let mean = Tally { moments: vec![moments(&["x"], &[[1, 0]])], ..row_count_tally() };
     let other_persons_rows = ["q,a,0,0", "q,b,0,0"];
     for (tally, visits, expected) in [
-        // Of six rows of p one is in a, two in b, and three elsewhere.
-        (rows(), ["a", "b", "b", "c", "c", "c"], [1.0 / 6.0, 2.0 / 6.0, 3.0 / 6.0]),
+        // Of person p's six rows, one has port a, two have port b, and three have an unlisted port.
+        (row_count_tally(), ["a", "b", "b", "c", "c", "c"], [1.0 / 6.0, 2.0 / 6.0, 3.0 / 6.0]),
         (persons, ["a", "b", "b", "c", "c", "c"], [1.0 / 3.0; 3]),
     ] {
         for records in [1, 2] {
@@ -58,8 +62,11 @@ fn sampling_is_uniform_over_rows_or_distinct_cells() {
             }
             for (found, expected) in found.into_iter().zip(expected) {
                 let share = found as f64 / (KEYS * u64::from(records)) as f64;
-                // Four standard deviations.
-                assert!((share - expected).abs() < 0.032, "{records}: {share}, not {expected}");
+                // The tolerance is four standard deviations.
+                assert!(
+                    (share - expected).abs() < 0.032,
+                    "{records} rows per person: sampled fraction is {share}, expected {expected}"
+                );
             }
         }
     }
@@ -85,16 +92,16 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     /// For every key and row order, the sums with a person equal the sums without them plus their own contribution,
-    /// which is within the norm.
+    /// which is within the sensitivity bound.
     #[test]
-    fn one_person_more_changes_nothing_about_the_others(
+    fn adding_a_person_does_not_change_other_persons_contributions(
         records in 1..7_u32, key in any::<u64>(),
         table in prop::collection::vec((0..3_usize, 0..4_usize, 0..5_usize, 0..4_usize), 0..40),
     ) {
         let mut spec = query_with_all_measures();
         let port = |port: &str| Filter::In { column: "port".into(), values: vec![port.into()] };
-        spec.tables.extend(["a", "b"].map(|name| Tally { filter: Some(port(name)), ..rows() }));
-        spec.tables.push(Tally { persons: true, ..rows() });
+        spec.tables.extend(["a", "b"].map(|name| Tally { filter: Some(port(name)), ..row_count_tally() }));
+        spec.tables.push(Tally { persons: true, ..row_count_tally() });
         spec.person = Some(Person { column: "who".into(), records });
         let spec = spec.with_person_weights(Version::NEWEST);
         let table: Vec<String> = table.into_iter().map(|(who, port, x, y)| {
@@ -110,7 +117,7 @@ proptest! {
         let sum: Vec<i64> = others.iter().zip(&alone).map(|(a, b)| a + b).collect();
         prop_assert_eq!(&all, &sum);
         let bound = 16 * spec.norm_squared(Version::NEWEST);
-        prop_assert!(norm_squared(&all, &others) <= bound);
+        prop_assert!(squared_distance(&all, &others) <= bound);
     }
 }
 
@@ -118,8 +125,8 @@ proptest! {
 #[test]
 fn person_level_sensitivity_bound_is_tight() {
     let port = |port: &str| Filter::In { column: "port".into(), values: vec![port.into()] };
-    let tables = ["a", "b"].map(|name| Tally { filter: Some(port(name)), ..rows() });
-    let persons = Tally { persons: true, ..rows() };
+    let tables = ["a", "b"].map(|name| Tally { filter: Some(port(name)), ..row_count_tally() });
+    let persons = Tally { persons: true, ..row_count_tally() };
     for (tables, groups, expected) in
         [(tables.to_vec(), 0, 18), (vec![persons.clone()], 0, 1), (vec![persons], 1, 3)]
     {
@@ -127,18 +134,19 @@ fn person_level_sensitivity_bound_is_tight() {
         spec.groups.truncate(groups);
         let table = ["p,a,1,0", "p,b,1,0"].repeat(3);
         let found = sums_with_key(&spec, &[table, vec!["p,c,1,0", "p,,1,0"]].concat(), 1);
-        assert_eq!(norm_squared(&found, &vec![0; found.len()]), 16 * expected);
+        assert_eq!(squared_distance(&found, &vec![0; found.len()]), 16 * expected);
         assert_eq!(spec.norm_squared(Version::NEWEST), expected);
     }
 }
 
-/// When the noise must also hide many rows, a person is counted with a weight above 1, which the answer divides out.
+/// If the noise is already calibrated to many rows per person, the distinct-person count gets a weight above 1, which
+/// is divided out of the answer.
 #[test]
 fn distinct_person_count_is_weighted_when_rows_are_also_counted() {
-    let tables = vec![rows(), Tally { persons: true, ..rows() }];
+    let tables = vec![row_count_tally(), Tally { persons: true, ..row_count_tally() }];
     let spec = QuerySpec { groups: Vec::new(), ..person_level_query(16, tables) }
         .with_person_weights(Version::NEWEST);
     let found = sums_with_key(&spec, &["p,a,1,0"].repeat(20), 1);
     assert_eq!(found, [4 * 16, 4 * 8]);
-    assert_eq!(norm_squared(&found, &[0, 0]), 16 * spec.norm_squared(Version::NEWEST));
+    assert_eq!(squared_distance(&found, &[0, 0]), 16 * spec.norm_squared(Version::NEWEST));
 }

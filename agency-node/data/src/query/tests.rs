@@ -23,7 +23,7 @@ pub(super) fn moments(columns: &[&str], products: &[[u8; 2]]) -> Moments {
     Moments { columns, products: products.to_vec() }
 }
 
-pub(super) fn rows() -> Tally {
+pub(super) fn row_count_tally() -> Tally {
     Tally { rows: true, ..Tally::default() }
 }
 
@@ -49,7 +49,8 @@ pub(super) fn query_with_tables(tables: Vec<Tally>) -> QuerySpec {
     }
 }
 
-/// The sums over rows `who,port,x,y`, in quarters: all values of these tests are on that grid.
+/// Returns the sums over rows `who,port,x,y` in fixed point with 4 steps per unit, which represents all values of these
+/// tests exactly.
 fn sums(spec: &QuerySpec, rows: &[&str]) -> Vec<i64> {
     sums_with_key(spec, rows, 1)
 }
@@ -71,15 +72,17 @@ pub(super) fn sums_with_key(spec: &QuerySpec, rows: &[&str], key: u64) -> Vec<i6
     counted.sums
 }
 
-pub(super) fn norm_squared(sums: &[i64], without: &[i64]) -> u64 {
+pub(super) fn squared_distance(sums: &[i64], baseline_sums: &[i64]) -> u64 {
     let square = |(a, b): (&i64, &i64)| ((a - b) * (a - b)) as u64;
-    sums.iter().zip(without).map(square).sum::<u64>()
+    sums.iter().zip(baseline_sums).map(square).sum::<u64>()
 }
 
 #[test]
 fn row_adds_the_requested_measures_to_its_group() {
-    let mut spec =
-        query_with_tables(vec![Tally { moments: vec![moments(&["x"], &[[1, 0]])], ..rows() }]);
+    let mut spec = query_with_tables(vec![Tally {
+        moments: vec![moments(&["x"], &[[1, 0]])],
+        ..row_count_tally()
+    }]);
     spec.groups = vec![Key::Values { column: "port".into() }];
     let found = sums(&spec, &["p,a,8,0", "p,a,2,0", "p,b,,1", "p,zz,4,1", "p,,99,1", "p,B,-9,1"]);
     // Row count, count of missing x, and sum of x scaled from [0, 8] to [-1, 1], each in quarters.
@@ -89,7 +92,7 @@ fn row_adds_the_requested_measures_to_its_group() {
 /// An invalid result of a mapping expression is formatted like a literal text, but must not be confused with it.
 #[test]
 fn cell_decoding_is_independent_of_earlier_rows() {
-    let spec = query_with_tables(vec![rows()]);
+    let spec = query_with_tables(vec![row_count_tally()]);
     let (mut bad, mut text) = (Row::default(), Row::default());
     bad.start(1, 3);
     bad.set_real(0, f64::NAN);
@@ -105,10 +108,13 @@ fn cell_decoding_is_independent_of_earlier_rows() {
 }
 
 #[test]
-fn a_quantile_has_bands_within_its_group() {
+fn quantile_histogram_bins_are_nested_within_groups() {
     let column = "x".to_owned();
     let bands = Key::Bands { column, width: 4.0, first: 0, count: 2, times: 1.0 };
-    let mut spec = query_with_tables(vec![rows(), Tally { bands: Some(bands), ..rows() }]);
+    let mut spec = query_with_tables(vec![
+        row_count_tally(),
+        Tally { bands: Some(bands), ..row_count_tally() },
+    ]);
     spec.groups = vec![Key::Numbers { column: "y".into(), values: vec![0.0, 1.0] }];
     let found = sums(&spec, &["p,a,1,0", "p,a,7,0", "p,a,7,1", "p,a,,1", "p,a,8,0.5", "p,a,1,"]);
     let quarters = [2, 1, 1, 0, 2, 0, 1, 1, 1, 0, 1, 0, 1, 1, 0, 0].map(|rows| 4 * rows);
@@ -135,10 +141,12 @@ fn conditions_follow_sql_null_semantics() {
         (All(Vec::new()), 6),
         (Any(Vec::new()), 0),
     ] {
-        let mut spec =
-            query_with_tables(vec![rows(), Tally { filter: Some(filter.clone()), ..rows() }]);
+        let mut spec = query_with_tables(vec![
+            row_count_tally(),
+            Tally { filter: Some(filter.clone()), ..row_count_tally() },
+        ]);
         assert_eq!(sums(&spec, &table), [24, 4 * expected], "{filter:?}");
-        (spec.filter, spec.tables) = (Some(filter), vec![rows()]);
+        (spec.filter, spec.tables) = (Some(filter), vec![row_count_tally()]);
         assert_eq!(sums(&spec, &table), [4 * expected]);
     }
 }
@@ -151,8 +159,9 @@ fn mutually_exclusive_counts_have_sensitivity_one() {
         values: values.iter().map(|value| (*value).to_owned()).collect(),
     };
     let filters = [port(&["a"]), port(&["b"]), Filter::Not(Box::new(port(&["a", "b"])))];
-    let spec =
-        query_with_tables(filters.map(|filter| Tally { filter: Some(filter), ..rows() }).to_vec());
+    let spec = query_with_tables(
+        filters.map(|filter| Tally { filter: Some(filter), ..row_count_tally() }).to_vec(),
+    );
     let found = ["a", "b", "c", ""].map(|port| sums(&spec, &[&format!("p,{port},1,0")]));
     assert_eq!(found, [[4, 0, 0], [0, 4, 0], [0, 0, 4], [0; 3]]);
     assert_eq!(spec.norm_squared(Version::NEWEST), 1);
@@ -162,23 +171,27 @@ fn mutually_exclusive_counts_have_sensitivity_one() {
 pub(super) fn query_with_all_measures() -> QuerySpec {
     let column = "x".to_owned();
     let bands = Key::Bands { column, width: 2.0, first: 0, count: 4, times: 1.0 };
-    let late = Filter::Compare { column: "x".into(), is: Comparison::GreaterOrEqual, to: 4.0 };
+    let x_at_least_4 =
+        Filter::Compare { column: "x".into(), is: Comparison::GreaterOrEqual, to: 4.0 };
     let all = [[1, 0], [0, 1], [2, 0], [0, 2], [1, 1]];
     let (x_moments, joint_moments) =
         (moments(&["x"], &[[1, 0], [2, 0]]), moments(&["x", "y"], &all));
     let port_moments = moments(&["port"], &[]);
     let mut spec = query_with_tables(vec![
-        Tally { moments: vec![x_moments.clone(), joint_moments, port_moments], ..rows() },
-        Tally { filter: Some(late), moments: vec![x_moments], ..rows() },
-        Tally { bands: Some(bands), ..rows() },
+        Tally {
+            moments: vec![x_moments.clone(), joint_moments, port_moments],
+            ..row_count_tally()
+        },
+        Tally { filter: Some(x_at_least_4), moments: vec![x_moments], ..row_count_tally() },
+        Tally { bands: Some(bands), ..row_count_tally() },
         Tally { moments: vec![moments(&["y"], &[[0, 0]])], ..Tally::default() },
     ]);
     spec.groups = vec![Key::Values { column: "port".into() }];
     spec
 }
 
-/// Every kind of row.
-fn kinds() -> Vec<String> {
+/// Returns `port,x,y` rows with every combination of representative values, including missing ones.
+fn representative_rows() -> Vec<String> {
     let mut kinds = Vec::new();
     for port in ["a", "b", "c", ""] {
         for x in ["", "0", "4", "6", "8"] {
@@ -188,7 +201,8 @@ fn kinds() -> Vec<String> {
     kinds
 }
 
-/// In every two-row table, no row changes the sums by more than the norm, and some row reaches it.
+/// In every two-row table, no row changes the sums by more than the L2 sensitivity bound, and some row attains the
+/// bound.
 #[test]
 fn row_level_sensitivity_bound_holds_and_is_tight() {
     let mut spec = query_with_all_measures();
@@ -200,26 +214,30 @@ fn row_level_sensitivity_bound_holds_and_is_tight() {
     let missing = Filter::Missing { column: "x".into() };
     // A row matches at most one of the first two filters and at most one of the others.
     for filter in [above("y"), not(above("y")), above("x"), not(above("x")), missing] {
-        spec.tables.push(Tally { filter: Some(filter), ..rows() });
+        spec.tables.push(Tally { filter: Some(filter), ..row_count_tally() });
     }
-    let rows: Vec<String> = kinds().iter().map(|kind| format!("p,{kind}")).collect();
+    let rows: Vec<String> = representative_rows().iter().map(|kind| format!("p,{kind}")).collect();
     let mut largest = 0;
     for first in &rows {
-        let without = sums(&spec, &[first]);
+        let baseline_sums = sums(&spec, &[first]);
         for second in rows.iter().step_by(7) {
-            let with = sums(&spec, &[second, first]);
-            largest = largest.max(norm_squared(&with, &without));
+            let sums_with_row = sums(&spec, &[second, first]);
+            largest = largest.max(squared_distance(&sums_with_row, &baseline_sums));
         }
-        largest = largest.max(norm_squared(&without, &vec![0; without.len()]));
+        largest = largest.max(squared_distance(&baseline_sums, &vec![0; baseline_sums.len()]));
     }
-    assert_eq!(largest, 16 * spec.norm_squared(Version::NEWEST), "in quarters");
+    assert_eq!(
+        largest,
+        16 * spec.norm_squared(Version::NEWEST),
+        "sums are scaled by 4, so the squared norm is scaled by 16"
+    );
 }
 
-/// The norm also bounds all rows of one person, however they are interleaved with another's.
+/// The sensitivity bound also covers all rows of one person, however they are interleaved with another's.
 #[test]
 fn person_level_sensitivity_bound_holds_for_any_rows() {
     let mut spec = query_with_all_measures();
-    spec.tables.push(Tally { persons: true, ..rows() });
+    spec.tables.push(Tally { persons: true, ..row_count_tally() });
     spec.person = Some(Person { column: "who".into(), records: 2 });
     let spec = spec.with_person_weights(Version::NEWEST);
     let kinds = ["a,8,1", "a,0,-1", "b,8,1", "c,,", ",6,0.5"];
@@ -234,19 +252,26 @@ fn person_level_sensitivity_bound_holds_for_any_rows() {
                 let table = [a.as_str(), b, c];
                 let others: Vec<&str> =
                     table.iter().copied().filter(|row| row.starts_with('q')).collect();
-                let distance = norm_squared(&sums(&spec, &table), &sums(&spec, &others));
-                assert!(distance <= bound, "{table:?}: {distance} above {bound}");
+                let distance = squared_distance(&sums(&spec, &table), &sums(&spec, &others));
+                assert!(
+                    distance <= bound,
+                    "{table:?}: squared distance {distance} exceeds the bound {bound}"
+                );
                 largest = largest.max(distance);
             }
         }
     }
-    // Two rows in one cell, which count as one person there.
-    assert!(largest > bound * 9 / 10, "{largest} is far from {bound}");
+    // The largest change comes from two rows in one result cell. They count as one distinct person, so it is slightly
+    // below the bound.
+    assert!(
+        largest > bound * 9 / 10,
+        "the bound is not tight: the largest squared distance is {largest}, the bound {bound}"
+    );
 }
 
 #[test]
 fn unreadable_rows_are_skipped_and_missing_columns_are_errors() {
-    let spec = query_with_tables(vec![rows()]);
+    let spec = query_with_tables(vec![row_count_tally()]);
     let read = |text: &[u8]| {
         let mut table = CsvTable::with_dialect(text, CsvDialect::default(), None).unwrap();
         compute_sums(&mut table, &spec, Grid::finest(1 << 60), &mut ChaCha20Rng::from_seed([1; 32]))
@@ -276,19 +301,22 @@ fn clamped_columns_are_reported_only_if_they_affect_the_answer() {
         compute_sums(&mut table, spec, Grid::finest(1 << 60), rng).unwrap().clamped_columns
     };
     let x = vec![("x".to_owned(), 67)];
-    let mean = Tally { moments: vec![moments(&["x"], &[[1, 0]])], ..rows() };
+    let mean = Tally { moments: vec![moments(&["x"], &[[1, 0]])], ..row_count_tally() };
     assert_eq!(clamped(&query_with_tables(vec![mean])), x);
     let column = "x".to_owned();
     let bands = Key::Bands { column, width: 4.0, first: 0, count: 2, times: 1.0 };
     assert_eq!(
-        clamped(&query_with_tables(vec![Tally { bands: Some(bands.clone()), ..rows() }])),
+        clamped(&query_with_tables(vec![Tally {
+            bands: Some(bands.clone()),
+            ..row_count_tally()
+        }])),
         x
     );
-    let mut spec = query_with_tables(vec![rows()]);
+    let mut spec = query_with_tables(vec![row_count_tally()]);
     spec.groups = vec![bands];
     assert_eq!(clamped(&spec), x);
     // Conditions use unclamped numbers, and counting numbers needs no bounds.
-    let present = Tally { moments: vec![moments(&["x"], &[[0, 0]])], ..rows() };
+    let present = Tally { moments: vec![moments(&["x"], &[[0, 0]])], ..row_count_tally() };
     let mut spec = query_with_tables(vec![present]);
     spec.filter = Some(Filter::Compare { column: "x".into(), is: Comparison::Greater, to: 3.0 });
     assert!(clamped(&spec).is_empty());

@@ -1,6 +1,7 @@
-//! Tells the operator when an export no longer matches its stored format.
+//! Detects when a re-exported data file no longer matches the format that was stored at registration.
 //!
-//! The findings depend on records. They go to the operator only, and never change how a cell is read or whether a job runs.
+//! The findings depend on records. They go to the operator only, and never change how a cell is read or whether a job
+//! runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,9 +32,9 @@ pub enum Extent {
 /// Differences between a table and its stored format, each as a phrase for the operator.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct FormatChanges {
-    /// Differences that storing the format again resolves.
+    /// Format changes, which are resolved by detecting and storing the format again.
     pub changed: Vec<String>,
-    /// Single rows or cells that do not fit; only the export can be corrected.
+    /// Individual rows or cells that do not match the format. They must be corrected in the data file.
     pub outliers: Vec<String>,
 }
 
@@ -42,9 +43,9 @@ pub(super) fn numeric_job_columns(spec: &DataSpec) -> Vec<String> {
     let is_number = |feature: &&FeatureSpec| !matches!(feature, FeatureSpec::Category { .. });
     let features = spec.features.iter().filter(is_number).flat_map(FeatureSpec::columns);
     let groups = spec.groups.iter().filter(|group| !group.edges.is_empty());
-    let others =
+    let group_and_label_columns =
         groups.map(|group| group.column.clone()).chain(spec.label.numeric_columns().cloned());
-    features.map(std::borrow::Cow::into_owned).chain(others).collect()
+    features.map(std::borrow::Cow::into_owned).chain(group_and_label_columns).collect()
 }
 
 /// Returns the columns that a query reads as numbers or dates.
@@ -54,8 +55,8 @@ pub(super) fn numeric_query_columns(spec: &QuerySpec) -> Vec<String> {
 }
 
 impl Records {
-    /// Compares the table with its stored format. A table that cannot be opened has no differences here: every other use
-    /// reports that.
+    /// Compares the table with its stored format. Returns no differences if the table cannot be opened, because every
+    /// other operation already reports that error.
     pub fn format_changes(&self, extent: Extent) -> FormatChanges {
         if !self.has_inferred_formats() {
             return FormatChanges::default();
@@ -137,7 +138,7 @@ impl Records {
             }
         }
         for ambiguity in found.ambiguous.iter().filter(|ambiguity| is_selected(&ambiguity.column)) {
-            // Two-digit years are a change only in a column that had other dates.
+            // Two-digit years count as a change only if a type was stored for the column at registration.
             let is_change = match ambiguity.setting {
                 Setting::Decimal | Setting::Date | Setting::Truth => true,
                 Setting::FirstYear => self.mapping.column_type(&ambiguity.column).is_some(),
@@ -150,18 +151,21 @@ impl Records {
             }
         }
         for (name, inferred) in found.column_formats.iter().filter(|(name, _)| is_selected(name)) {
-            let is_covered =
+            let is_implied_by_type =
                 found.optional.contains(name) && self.mapping.column_type(name).is_some();
             let differs =
                 stored(name).map_or(is_undeclared(name), |stored| contradicts(inferred, stored));
-            if differs && !is_covered {
-                changed.push(format!("{name}: the cells now show {}", describe(inferred)));
+            if differs && !is_implied_by_type {
+                changed.push(format!(
+                    "{name}: the cells now imply the setting {}",
+                    describe(inferred)
+                ));
             }
         }
         for (name, mark) in found.decimals.iter().filter(|(name, _)| is_selected(name)) {
             let has_comma = stored(name).is_some_and(|stored| stored.decimal == Some(','));
             if *mark == '.' && has_comma && !found.column_formats.contains_key(name) {
-                changed.push(format!("{name}: the cells now show decimal = \".\""));
+                changed.push(format!("{name}: the cells now imply the setting decimal = \".\""));
             }
         }
         changed
@@ -217,10 +221,11 @@ impl Table for ReadableRows {
         &mut self,
         found: &mut dyn FnMut(&str, &[u8]),
     ) -> Result<Option<bool>, DataError> {
-        let is_whole = if self.rows < self.limit { self.table.next_texts(found)? } else { None };
-        self.rows += u64::from(is_whole.is_some());
-        self.unreadable += u64::from(is_whole == Some(false));
-        Ok(is_whole)
+        let is_valid_row =
+            if self.rows < self.limit { self.table.next_texts(found)? } else { None };
+        self.rows += u64::from(is_valid_row.is_some());
+        self.unreadable += u64::from(is_valid_row == Some(false));
+        Ok(is_valid_row)
     }
 }
 
@@ -229,7 +234,7 @@ mod tests {
     use super::*;
     use crate::records::Source;
 
-    /// Registers one export, replaces it by another and compares.
+    /// Registers a file with the content `before`, overwrites it with `after`, and returns the detected changes.
     fn changes(file: &str, before: &str, after: &str) -> FormatChanges {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(file);
@@ -246,16 +251,32 @@ mod tests {
     #[test]
     fn an_export_in_another_format_is_reported() {
         for (before, after, expected) in [
-            ("x;y\n1.5;1\n2.5;1\n", "x;y\n1,5;1\n2,5;1\n", "x: the cells now show decimal = \",\""),
-            ("x;y\n1,5;1\n2,5;1\n", "x;y\n1.5;1\n2.5;1\n", "x: the cells now show decimal = \".\""),
+            (
+                "x;y\n1.5;1\n2.5;1\n",
+                "x;y\n1,5;1\n2,5;1\n",
+                "x: the cells now imply the setting decimal = \",\"",
+            ),
+            (
+                "x;y\n1,5;1\n2,5;1\n",
+                "x;y\n1.5;1\n2.5;1\n",
+                "x: the cells now imply the setting decimal = \".\"",
+            ),
             ("x;y\n523;1\n", "x;y\n523;1\n1.234;2\n", "x: 1,234 or 1.234 may be thousands"),
             ("x,y\n2024-03-01,1\n", "x,y\n3/1/2024,1\n", "x: 3/4/2020 may be March or April"),
             ("x,y\n2024-03-01,1\n", "x,y\n3/1/24,1\n", "x: two-digit years"),
-            ("x\n13/1/2024\n14/1/2024\n", "x\n1/13/2024\n1/14/2024\n", "show date = \"M/D/YYYY\""),
+            (
+                "x\n13/1/2024\n14/1/2024\n",
+                "x\n1/13/2024\n1/14/2024\n",
+                "imply the setting date = \"M/D/YYYY\"",
+            ),
             ("x\n1/13/2024\n1/14/2024\n", "x\n1/13/24\n1/14/24\n", "x: two-digit years"),
             ("x\n1/13/2024\n1/14/2024\n", "x\n45304\n45305\n", "x: the cells were dates"),
             ("x\n2024-01-13\n", "x\n45304\n45305\n", "x: the cells were dates"),
-            ("x,y\n1,1\n0,1\n", "x,y\nt,1\nt,1\n", "x: the cells now show truth = true"),
+            (
+                "x,y\n1,1\n0,1\n",
+                "x,y\nt,1\nt,1\n",
+                "x: the cells now imply the setting truth = true",
+            ),
             ("\"x\",\"y\"\n\"a\",1\n", "x,y\na,1\n", "1 of the 1 rows examined cannot be read"),
         ] {
             let found = changes("t.csv", before, after).changed;

@@ -114,13 +114,13 @@ mod tests {
         let mapping = "[columns.years]\nfrom = \"age\"\n";
         let (_dir, mapped) = records("t.csv", table, Some(mapping));
         assert!(mapped.columns().unwrap().unwrap().contains(&"years".to_owned()));
-        let (_dir, broken) = records("t.csv", "\"weight\n(kg)\",sex\n70,f\n", None);
-        assert_eq!(broken.columns().unwrap(), Some(names(&["weight (kg)", "sex"])));
-        let contents = broken.column_contents(&names(&["weight (kg)"])).unwrap();
+        let (_dir, multiline_header) = records("t.csv", "\"weight\n(kg)\",sex\n70,f\n", None);
+        assert_eq!(multiline_header.columns().unwrap(), Some(names(&["weight (kg)", "sex"])));
+        let contents = multiline_header.column_contents(&names(&["weight (kg)"])).unwrap();
         assert_eq!(contents[0].range, Some((70.0, 70.0)));
-        let (_dir, dated) =
+        let (_dir, with_dates) =
             records("t.csv", "day\n20240131\n31.1.2024\nMar  1 2024 12:00AM\n?\n", None);
-        let contents = dated.column_contents(&names(&["day"])).unwrap();
+        let contents = with_dates.column_contents(&names(&["day"])).unwrap();
         assert_eq!((contents[0].cells, contents[0].dates), (4, 3));
 
         let (_dir, lines) = records("t.jsonl", "{\"a\": 1}\n{\"a\": 2, \"b\": null}\n", None);

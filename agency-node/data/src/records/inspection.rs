@@ -58,12 +58,12 @@ impl Records {
     fn inspect_by(
         &self,
         mut table: Box<dyn Table>,
-        numbers: &[String],
+        numeric_columns: &[String],
         report: impl FnOnce(MappedTable<'_>) -> Result<Report, DataError>,
     ) -> Result<Inspection, DataError> {
         let with_path = |error: DataError| error.with_file(&self.path);
         let missing = self.mapping.missing();
-        let surveys = !numbers.is_empty() && self.has_inferred_formats();
+        let surveys = !numeric_columns.is_empty() && self.has_inferred_formats();
         let mut observations = Observations { surveys, survey: None, first_defect: None };
         let observed = ObservedTable {
             table: table.as_mut(),
@@ -78,7 +78,7 @@ impl Records {
             .is_none()
             .then(|| self.check_with_filtered_count(Some(report.rows), 0).ok())
             .flatten();
-        let inputs = self.input_keys(numbers);
+        let inputs = self.input_keys(numeric_columns);
         let is_input = |name: &str| inputs.contains(&column_key(name));
         // An invalid JSON line does not affect the survey of the other lines.
         let first_defect = first_defect.filter(|_| table.names().is_some());
@@ -98,7 +98,7 @@ impl Records {
 
 /// Observations of the rows before the mapping is applied.
 struct Observations {
-    /// Whether column formats need to be surveyed.
+    /// Whether the column formats (decimal marks, date patterns) must be inferred from the rows by a survey.
     surveys: bool,
     survey: Option<ColumnSurvey>,
     /// The error for the first defective row.
@@ -180,7 +180,10 @@ mod tests {
         let report = |mut table: MappedTable<'_>| Report::from_table(&mut table, &spec());
         let found = records.inspect_by(table, &["amount".to_owned()], report).unwrap();
         assert_eq!((found.rows, found.report.rows, found.changed_columns.len()), (Some(3), 3, 1));
-        assert!(found.changed_columns[0].starts_with("Amount: the cells now show"), "{found:?}");
+        assert!(
+            found.changed_columns[0].starts_with("Amount: the cells now imply the setting"),
+            "{found:?}"
+        );
     }
 
     #[test]
@@ -202,8 +205,8 @@ mod tests {
             for mapping in ["", "rows = \"y != 0\""] {
                 let records = records(dir.path().join("t.csv"), table, mapping);
                 let found = records.inspect(&spec()).unwrap();
-                let whole = records.survey().unwrap_or_default();
-                let changed = records.changed_columns(&whole, |name| name == "Amount");
+                let full_survey = records.survey().unwrap_or_default();
+                let changed = records.changed_columns(&full_survey, |name| name == "Amount");
                 assert_eq!(found.changed_columns, changed, "{table}");
                 assert_eq!(found.rows, records.check().ok(), "{table}");
                 assert_eq!(found.report.remarks(), records.report(&spec()).unwrap().remarks());

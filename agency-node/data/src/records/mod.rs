@@ -137,8 +137,8 @@ impl Records {
             .map_err(|e| e.with_file(&self.path))
     }
 
-    /// Computes the table's contribution to a query's sums, in grid steps. `hidden` columns are treated as
-    /// non-existent.
+    /// Computes the table's contribution to a query's sums, in steps of the fixed-point grid. `hidden` columns are
+    /// treated as non-existent.
     ///
     /// # Errors
     /// [`DataError`], which must stay local. No error depends on a cell.
@@ -187,7 +187,7 @@ impl Records {
     /// Builds the data quality report for a tabular job.
     ///
     /// # Errors
-    /// If it cannot be read, lacks a column, or the mapping cannot serve the job.
+    /// If the table cannot be read or lacks a column, or the mapping is unsuitable for the job.
     pub fn report(&self, spec: &DataSpec) -> Result<Report, DataError> {
         let mut table = self.open_for_job(spec)?.recording_unlisted_codes();
         let report = Report::from_table(&mut table, spec).map_err(|e| e.with_file(&self.path))?;
@@ -238,7 +238,8 @@ impl Records {
             return check(MappedTable::new(table, &self.mapping));
         }
         MappedTable::new(self.open()?, &self.mapping).select(&columns).map_err(with_file)?;
-        // A file none of whose columns can be read (Parquet with an unusual compression) is refused now.
+        // Reject a file at this point if none of its columns can be read, such as Parquet with an unsupported
+        // compression.
         let mut table = self.open()?;
         if let Some(names) = table.names() {
             select_all(table.as_mut(), names).map_err(with_file)?;
@@ -278,7 +279,8 @@ impl Records {
         survey(table.as_mut(), &self.mapping.missing()).map_err(|e| e.with_file(&self.path))
     }
 
-    /// The worksheet or archive member that is read although the mapping names none, as a section to store with it.
+    /// Returns a mapping section that records the worksheet or archive member that was selected automatically because
+    /// the mapping names none.
     ///
     /// # Errors
     /// If the file cannot be opened, or has several tables.

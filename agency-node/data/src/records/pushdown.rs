@@ -28,7 +28,7 @@ impl Records {
             check_hidden(spec, hidden)?;
             match compute_sums_in_database(database.as_mut(), &self.mapping, spec, grid, rng) {
                 Err(_) if database.is_request_aborted() => {}
-                counted => return counted.map_err(|e| e.with_file(&self.path)),
+                outcome => return outcome.map_err(|e| e.with_file(&self.path)),
             }
         }
         Ok(QueryOutcome {

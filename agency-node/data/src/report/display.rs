@@ -53,9 +53,9 @@ impl Report {
         for column in &self.columns {
             let ColumnReport { column: name, cells, missing, invalid_dates, below, above, .. } =
                 column;
-            let (bad, unlisted) = column.without_dates();
+            let (non_numeric, unlisted) = column.without_dates();
             if column.is_unmatched() {
-                remarks.push(format!("{name}: none of the job's values is in this column"));
+                remarks.push(format!("{name}: no cell matches any of the job's categories"));
                 continue;
             }
             if column.is_target && share(*missing, *cells) >= NOTABLE_FRACTION {
@@ -65,8 +65,8 @@ impl Report {
                 ));
             }
             for (count, description) in [
-                (unlisted, "in none of the job's values"),
-                (bad, "not numbers"),
+                (unlisted, "not among the job's categories"),
+                (non_numeric, "not numbers"),
                 (*invalid_dates, "derived from dates that cannot be read"),
                 (below + above, "out of the job's bounds, and clamped to them"),
             ] {
@@ -105,7 +105,7 @@ impl Display for ReportDisplay<'_> {
         line(report.skipped.no_exposures, "skipped: the exposure is missing or not above 0")?;
         line(
             report.skipped.over_person_limit,
-            "skipped: more records of one person than the job uses",
+            "skipped: beyond the job's limit of records per person",
         )?;
         line(report.over_record_limit, "skipped: beyond the record limit of a dataset in a job")?;
         writeln!(f, "  {:>12}  used", format_thousands(report.used))?;
@@ -118,12 +118,12 @@ impl Display for ReportDisplay<'_> {
         for (value, count) in &report.labels {
             writeln!(f, "  {:>12}  {value:?}", format_thousands(*count))?;
         }
-        if let Some(same) = &report.single_label_warning {
-            writeln!(f, "    {same}: is a code table missing?")?;
+        if let Some(warning) = &report.single_label_warning {
+            writeln!(f, "    {warning}: is a code table missing?")?;
         }
         self.codes(
             f,
-            "none of these",
+            "rows with an unlisted label",
             report.skipped.unknown_labels,
             &report.label_codes.most_frequent(),
         )?;
@@ -150,8 +150,10 @@ impl Display for ReportDisplay<'_> {
 
 impl ReportDisplay<'_> {
     fn column(&self, f: &mut Formatter<'_>, column: &ColumnReport) -> fmt::Result {
-        let ColumnReport { cells, missing, non_numeric: bad, below, above, unlisted, .. } = *column;
-        let number =
+        let ColumnReport {
+            cells, missing, non_numeric: non_numeric, below, above, unlisted, ..
+        } = *column;
+        let format_count =
             |n: u64, applies: bool| if applies { format_thousands(n) } else { "-".to_owned() };
         let numeric = !column.is_category;
         writeln!(
@@ -160,20 +162,23 @@ impl ReportDisplay<'_> {
             column.column,
             format_thousands(cells),
             format_thousands(missing),
-            number(bad, numeric),
-            number(below, numeric),
-            number(above, numeric),
-            number(unlisted, column.is_category),
+            format_count(non_numeric, numeric),
+            format_count(below, numeric),
+            format_count(above, numeric),
+            format_count(unlisted, column.is_category),
         )?;
         let share = |n: u64| if cells == 0 { 0.0 } else { n as f64 / cells as f64 };
         let percent = |n: u64| format!("{:.0} %", share(n) * 100.0);
         if column.is_unmatched() {
-            writeln!(f, "    none of the job's values is here: is a code table missing?")?;
+            writeln!(
+                f,
+                "    no cell matches any of the job's categories: does the mapping lack a code table?"
+            )?;
         } else if share(unlisted) >= NOTABLE_FRACTION {
             let amount = percent(unlisted);
             writeln!(
                 f,
-                "    {amount} in none of the job's values: the model treats them as missing"
+                "    {amount} not among the job's categories: the model treats them as missing"
             )?;
         }
         if cells > 0 && missing == cells {
@@ -198,17 +203,17 @@ impl ReportDisplay<'_> {
                  = 1930, the start of their 100-year range"
             )?;
         }
-        let (bad, _) = column.without_dates();
-        if share(bad) >= NOTABLE_FRACTION {
-            let amount = percent(bad);
-            let hint = if 2 * column.decimal_commas > bad {
+        let (non_numeric, _) = column.without_dates();
+        if share(non_numeric) >= NOTABLE_FRACTION {
+            let amount = percent(non_numeric);
+            let hint = if 2 * column.decimal_commas > non_numeric {
                 "set decimal = \",\" in the mapping if the file writes 1,5 for 1.5"
             } else {
                 "list the values that mean missing, or add a code table"
             };
             writeln!(f, "    {amount} not numbers: {hint}")?;
         }
-        let description = format!("cells of {} in none of the job's values", column.column);
+        let description = format!("cells of {} not among the job's categories", column.column);
         self.codes(f, &description, unlisted, &column.codes.most_frequent())
     }
 

@@ -16,7 +16,7 @@ use tributary_value::matching::is_missing;
 pub struct GroupReport {
     /// The column.
     pub column: String,
-    /// Rows of each group.
+    /// The name and row count of each group.
     pub groups: Vec<(String, u64)>,
     /// Number of rows in no group.
     pub other: u64,
@@ -53,7 +53,7 @@ impl GroupReport {
         }
     }
 
-    /// Whether there are cells, and no row is in any of the groups.
+    /// Returns whether the column has non-missing cells but no row is in any of the groups.
     pub fn is_unmatched(&self) -> bool {
         self.other > self.missing && self.groups.iter().all(|(_, rows)| *rows == 0)
     }

@@ -47,7 +47,7 @@ pub struct Report {
     pub over_record_limit: u64,
     /// Number of persons, if the job has a person column.
     pub persons: Option<u64>,
-    /// Rows of each label value.
+    /// The number of rows with each label value.
     pub labels: Vec<(String, u64)>,
     /// Labels that are not among the job's values.
     pub label_codes: Codes,
@@ -57,7 +57,7 @@ pub struct Report {
     pub columns: Vec<ColumnReport>,
     /// One entry per sensitive attribute.
     pub groups: Vec<GroupReport>,
-    /// Codes that the mapping's tables do not list.
+    /// Codes that the mapping's code tables do not list.
     pub unmapped: Vec<UnmappedCodes>,
     /// The first error that strict reading would return.
     pub first_problem: Option<DataError>,
@@ -66,7 +66,7 @@ pub struct Report {
 /// The cell counts of one feature.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ColumnReport {
-    /// The column, or the first and last of a block.
+    /// The column's name, or the first and last names of a block of numbered columns.
     pub column: String,
     /// Whether the feature is categorical.
     pub is_category: bool,
@@ -143,21 +143,21 @@ impl Report {
         let first = usize::from(spec.has_label()) + usize::from(spec.person_column.is_some());
         // A numeric label has bounds, like a feature.
         let label = label_as_feature(&spec.label);
-        let mut features = features(&spec.features, first);
-        features.extend(self::features(label.as_slice(), 0));
+        let mut features = feature_counters(&spec.features, first);
+        features.extend(self::feature_counters(label.as_slice(), 0));
         let mut grouping =
             spec.person_column.as_ref().map(|_| Grouping::new(spec.records_per_person()));
         let (mut row, mut cells, mut scratch) = (Row::default(), TypedRow::default(), Vec::new());
         while table.next(&mut row)? {
             report.rows += 1;
-            let read = columns.fill(&row, &mut cells);
+            let fill_result = columns.fill(&row, &mut cells);
             if report.first_problem.is_none() {
-                report.first_problem = columns.error(&row, &read);
+                report.first_problem = columns.error(&row, &fill_result);
             }
-            if !read.is_err_and(RowProblem::is_unreadable) {
+            if !fill_result.is_err_and(RowProblem::is_unreadable) {
                 features.iter_mut().for_each(|feature| feature.add(&row, &mut scratch));
             }
-            if let Err(problem) = read {
+            if let Err(problem) = fill_result {
                 report.skipped.count(problem);
                 if problem == RowProblem::UnknownLabel {
                     report.label_codes.add(row.cell(0).text(&mut scratch));
@@ -194,7 +194,7 @@ impl Report {
     /// Marks the columns that the job's model uses as training targets.
     #[must_use]
     pub fn with_job_targets(mut self, spec: &JobSpec) -> Self {
-        let columns = self.columns.iter_mut().zip(spec.learned_features());
+        let columns = self.columns.iter_mut().zip(spec.target_feature_mask());
         columns.for_each(|(column, is_target)| column.is_target = is_target);
         self
     }
@@ -233,7 +233,7 @@ struct FeatureCounter<'a> {
 }
 
 /// Creates counters for features whose cells are consecutive, starting at position `next`.
-fn features<'a>(specs: &'a [FeatureSpec], mut next: usize) -> Vec<FeatureCounter<'a>> {
+fn feature_counters<'a>(specs: &'a [FeatureSpec], mut next: usize) -> Vec<FeatureCounter<'a>> {
     let feature = |spec: &'a FeatureSpec| {
         let (name, listed, count) = match spec {
             FeatureSpec::Numeric { column, .. } => (column.clone(), ValueIndex::default(), 1),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tributary_job::query::{Column, QuerySpec};
 use tributary_job::spec::{FeatureSpec, Transform};
 
-use super::{ColumnReport, Report, features};
+use super::{ColumnReport, Report, feature_counters};
 use crate::error::DataError;
 use crate::query::is_clamped;
 use crate::source::{Cell, Number, Row, Table, Zone};
@@ -18,15 +18,15 @@ impl Report {
     /// [`DataError`] if the file cannot be read or lacks a column; never for a cell.
     pub fn from_query(table: &mut dyn Table, spec: &QuerySpec) -> Result<Self, DataError> {
         let columns: Vec<FeatureSpec> = spec.columns.iter().filter_map(as_feature).collect();
-        let mut days = date_columns(spec);
+        let mut date_reports = date_columns(spec);
         let names =
             spec.columns.iter().filter(|(_, column)| !is_time(column)).map(|(name, _)| name);
-        let date_column_names = days.iter().map(|column| &column.column);
+        let date_column_names = date_reports.iter().map(|column| &column.column);
         let person = spec.person.iter().map(|person| &person.column);
         let wanted: Vec<String> = names.chain(date_column_names).chain(person).cloned().collect();
         table.select(&wanted)?;
         let zone = table.zone();
-        let (mut features, mut report) = (features(&columns, 0), Self::default());
+        let (mut features, mut report) = (feature_counters(&columns, 0), Self::default());
         let (mut row, mut scratch) = (Row::default(), Vec::new());
         while table.next(&mut row)? {
             report.rows += 1;
@@ -35,13 +35,14 @@ impl Report {
                 continue;
             }
             features.iter_mut().for_each(|feature| feature.add(&row, &mut scratch));
-            for (at, column) in (columns.len()..).zip(&mut days) {
+            for (at, column) in (columns.len()..).zip(&mut date_reports) {
                 count_date_cell(column, row.cell(at), &zone);
             }
         }
-        report.columns = features.into_iter().map(|feature| feature.report).chain(days).collect();
+        report.columns =
+            features.into_iter().map(|feature| feature.report).chain(date_reports).collect();
         for column in &mut report.columns {
-            // A query about one airport lists only that value, so unlisted values are a problem only if no cell
+            // A query lists only the values that it refers to, so unlisted values are a problem only if no cell
             // matches.
             if !column.is_unmatched() {
                 column.unlisted = 0;
@@ -141,16 +142,16 @@ mod tests {
         let decimal_comma = remarks("weight;port\n3,5;JFK\n4,5;LGA\n;EWR\n");
         assert_eq!(decimal_comma, ["weight: 100 % not numbers"]);
         let other_codes = remarks("weight;port\n3.5;1\n4.5;2\n");
-        assert_eq!(other_codes, ["port: none of the job's values is in this column"]);
+        assert_eq!(other_codes, ["port: no cell matches any of the job's categories"]);
         assert!(remarks("weight;port\n3.5;JFK\n4.5;LGA\n12;EWR\n").is_empty());
     }
 
     #[test]
     fn invalid_dates_give_one_warning_per_source_column() {
         let day = |part| Column::Time { column: "day".into(), part, min: 0.0, max: 1e5 };
-        let days = day(TimePart::Unit(TimeUnit::Day));
+        let day_column = day(TimePart::Unit(TimeUnit::Day));
         let mut spec = spec(vec![rows()]);
-        spec.columns.insert("day".into(), days);
+        spec.columns.insert("day".into(), day_column);
         spec.columns.insert("month of day".into(), day(TimePart::Field(TimeField::Month)));
         let report = |text: &str| {
             let mut table = CsvTable::new(text.as_bytes(), b';').unwrap();

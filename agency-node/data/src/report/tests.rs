@@ -66,7 +66,7 @@ fn columns_are_counted_without_a_label_too() {
     report.verdict().unwrap();
 }
 
-/// A regression that reads x and learns y.
+/// A regression job with the feature `x` and the target `y`.
 const REGRESSION: &str = r#"
     name = "line"
     description = "What y is."
@@ -107,18 +107,18 @@ fn missing_cells_give_a_warning_only_in_target_columns() {
 fn advice_on_non_numeric_cells_depends_on_their_content() {
     let age = FeatureSpec::numeric("age", 0.0, 100.0, Transform::Identity);
     let spec = DataSpec::new(LabelSpec::binary("ill", "1", "0"), vec![age]);
-    let shown = |table: &str| {
+    let render_report = |table: &str| {
         let mut table = CsvTable::new(table.as_bytes(), b';').unwrap();
         Report::from_table(&mut table, &spec).unwrap().display(false).to_string()
     };
-    let commas = shown("age;ill\n30,5;1\n41,5;0\n");
+    let commas = render_report("age;ill\n30,5;1\n41,5;0\n");
     assert!(commas.contains("not numbers: set decimal = \",\" in the mapping"), "{commas}");
-    let words = shown("age;ill\nunbekannt;1\n41.5;0\n");
+    let words = render_report("age;ill\nunbekannt;1\n41.5;0\n");
     assert!(words.contains("not numbers: list the values that mean missing"), "{words}");
 }
 
 #[test]
-fn a_good_table_has_no_problem_and_an_empty_column_is_remarked_on() {
+fn valid_table_passes_and_an_empty_column_gives_a_warning() {
     let table = b"who,age,sex,p0,p1,ill\na,,f,0,1,1\nb,,m,0,1,0\n";
     let report =
         Report::from_table(&mut CsvTable::new(&table[..], b',').unwrap(), &spec()).unwrap();
@@ -155,7 +155,9 @@ fn codes_that_a_mapping_does_not_list_are_counted() {
     )
     .unwrap();
     assert_eq!((report.rows, report.filtered), (8, 1));
-    let [sex] = &report.unmapped[..] else { panic!("one column has codes") };
+    let [sex] = &report.unmapped[..] else {
+        panic!("expected exactly one column with a code table")
+    };
     assert_eq!((sex.column.as_str(), sex.cells), ("sex", 1));
     assert_eq!(sex.codes, [("secret".to_owned(), 1)]);
     let without_codes = report.display(false).to_string();
@@ -198,7 +200,7 @@ fn rows_in_no_fairness_group_are_counted_and_reported() {
     let groups = vec![groups("sex", &["f", "m"], &[]), groups("age", &[], &[40.0])];
     let spec = DataSpec { person_column: None, groups, ..spec() };
     let report = Report::from_table(&mut CsvTable::new(TABLE, b',').unwrap(), &spec).unwrap();
-    let [sex, age] = &report.groups[..] else { panic!("two columns") };
+    let [sex, age] = &report.groups[..] else { panic!("expected two sensitive attributes") };
     assert_eq!(sex.groups, [("f".to_owned(), 4), ("m".to_owned(), 1)]);
     assert_eq!((sex.other, sex.missing), (1, 0));
     assert_eq!((age.other, age.groups[1].1), (0, 1));

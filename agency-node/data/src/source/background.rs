@@ -1,7 +1,7 @@
 //! Runs a streaming reader on its own thread and passes its output through a bounded queue.
 //!
-//! The readers of `zip` and `calamine` borrow the archive that they read, so a table cannot own both. A thread can. It also
-//! turns a panic inside these libraries into an error.
+//! The readers of `zip` and `calamine` borrow the archive that they read, so a table cannot own both. A thread can hold
+//! both on its stack. The thread also turns a panic inside these libraries into an error.
 
 use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};

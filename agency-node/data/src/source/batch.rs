@@ -14,9 +14,9 @@ pub(crate) const MAX_BATCH_ROWS: usize = 4096;
 /// A batch of rows. Its buffers are reused for the next batch.
 #[derive(Debug, Default)]
 pub struct Batch {
-    /// Rows that have a code in every column.
+    /// The number of readable rows, each of which has a code in every column.
     pub(crate) rows: usize,
-    /// Further rows, which have a [`Defect`](super::Defect) and no codes.
+    /// The number of additional rows that have a [`Defect`](super::Defect) and no codes.
     pub(crate) defective: u64,
     /// The selected columns.
     pub(crate) columns: Vec<EncodedColumn>,

@@ -2,7 +2,7 @@
 //! April, `f` false or female.
 //!
 //! The format is declared, or inferred once at registration, and stored with the dataset. If it were inferred at every
-//! reading, one more record could change the value of all others, which the noise does not cover.
+//! reading, one more record could change the value of all others, which would break the sensitivity bound.
 
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -20,7 +20,7 @@ pub struct ColumnFormat {
     pub decimal: Option<char>,
     /// The date pattern, such as `M/D/YYYY` or `D-MON-YY`.
     pub date: Option<String>,
-    /// The first of the hundred years that `YY` may mean: with 1930 that is 1930 to 2029.
+    /// The first year of the 100-year window for two-digit years (`YY`): 1930 means 1930 to 2029.
     pub first_year: Option<u16>,
     /// Whether `t` and `f` mean true and false.
     #[serde(default)]
@@ -134,7 +134,7 @@ mod tests {
         let date = ColumnFormat { date: Some("M/D/YYYY".into()), ..ColumnFormat::default() };
         assert_eq!(read(&date, "3/4/2020 9:00").0, "2020-03-04T09:00:00");
         assert_eq!(read(&date, "3/4/2020 9:00 UTC").0, "2020-03-04T04:00:00");
-        // A number of another format may be a date, too.
+        // An integer cell from a typed file format can also be parsed as a date.
         let date = ColumnFormat { date: Some("YYYYMMDD".into()), ..ColumnFormat::default() };
         let mut row = Row::default();
         row.start(1, 1);

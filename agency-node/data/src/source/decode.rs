@@ -57,7 +57,7 @@ impl<R: Read> Utf8Reader<R> {
         (self.declared, self.is_fixed) = (Some(encoding), true);
     }
 
-    /// The notes of a table without a header: the encoding in use, once bytes have been read.
+    /// Returns table notes that record the encoding in use, for formats without a header. Valid after the first read.
     pub(super) fn notes(&self) -> Notes {
         let encoding = Some(
             self.transcoder.as_ref().map_or(UTF_8, |transcoder| transcoder.decoder.encoding()),
@@ -114,14 +114,14 @@ impl<R: Read> Read for Utf8Reader<R> {
             return Ok(copy_available(&self.input, &mut self.at, out));
         };
         while transcoder.at >= transcoder.output.len() && !transcoder.ended {
-            let more = self.at < self.input.len() || self.refill()?;
+            let has_more_input = self.at < self.input.len() || self.refill()?;
             let input = self.input.get(self.at..).unwrap_or_default();
             transcoder.output.resize(4 * CHUNK, 0);
             let (result, read, written, _) =
-                transcoder.decoder.decode_to_utf8(input, &mut transcoder.output, !more);
+                transcoder.decoder.decode_to_utf8(input, &mut transcoder.output, !has_more_input);
             (self.at, transcoder.at) = (self.at + read, 0);
             transcoder.output.truncate(written);
-            transcoder.ended = !more && result == CoderResult::InputEmpty;
+            transcoder.ended = !has_more_input && result == CoderResult::InputEmpty;
         }
         let copied = copy_available(&transcoder.output, &mut transcoder.at, out);
         self.transcoder = Some(transcoder);
@@ -129,8 +129,8 @@ impl<R: Read> Read for Utf8Reader<R> {
     }
 }
 
-/// Returns whether non-UTF-8 text seems to use an MS-DOS code page. Its umlauts and accents are punctuation in
-/// Windows-1252, which does not occur between two letters.
+/// Returns whether non-UTF-8 text seems to use an MS-DOS code page. In Windows-1252, the bytes of DOS umlauts and
+/// accents are punctuation, which is not expected between two letters.
 pub(super) fn looks_like_dos(text: &[u8]) -> bool {
     text.windows(3).any(|letters| {
         matches!(letters, [first, 0x81 | 0x82 | 0x84 | 0x87 | 0x88 | 0x94, last]
@@ -152,13 +152,13 @@ pub(super) fn normalise_text(bytes: Vec<u8>) -> Vec<u8> {
     if ends.is_empty() {
         return text;
     }
-    let mut unix = Vec::with_capacity(text.len());
+    let mut with_lf_endings = Vec::with_capacity(text.len());
     for end in ends {
-        unix.extend_from_slice(text.get(last..end).unwrap_or_default());
+        with_lf_endings.extend_from_slice(text.get(last..end).unwrap_or_default());
         last = end + 1;
     }
-    unix.extend_from_slice(text.get(last..).unwrap_or_default());
-    unix
+    with_lf_endings.extend_from_slice(text.get(last..).unwrap_or_default());
+    with_lf_endings
 }
 
 /// Copies as many bytes as fit into `out`, and advances `at`.
@@ -184,17 +184,17 @@ mod tests {
     #[test]
     fn detectable_encodings_decode_to_the_same_text() {
         let plain = "größe,Łódź\n1,2\n".repeat(9000);
-        let wide = |mark: bool, order: fn(u16) -> [u8; 2]| -> Vec<u8> {
-            let mark = mark.then_some(0xfeff);
-            mark.into_iter().chain(plain.encode_utf16()).flat_map(order).collect()
+        let encode_utf16 = |bom: bool, order: fn(u16) -> [u8; 2]| -> Vec<u8> {
+            let bom = bom.then_some(0xfeff);
+            bom.into_iter().chain(plain.encode_utf16()).flat_map(order).collect()
         };
         for bytes in [
             plain.clone().into_bytes(),
             format!("\u{feff}{plain}").into_bytes(),
-            wide(true, u16::to_le_bytes),
-            wide(true, u16::to_be_bytes),
-            wide(false, u16::to_le_bytes),
-            wide(false, u16::to_be_bytes),
+            encode_utf16(true, u16::to_le_bytes),
+            encode_utf16(true, u16::to_be_bytes),
+            encode_utf16(false, u16::to_le_bytes),
+            encode_utf16(false, u16::to_be_bytes),
         ] {
             assert!(read(&bytes, None) == plain.as_bytes(), "{:?}", &bytes[..4]);
             assert!(normalise_text(bytes) == plain.as_bytes());
@@ -208,8 +208,8 @@ mod tests {
         let text = "1,\u{a15}\u{6100}\u{2c00}\u{a00}\u{6200}\n2,b\n";
         let order: [fn(u16) -> [u8; 2]; 2] = [u16::to_le_bytes, u16::to_be_bytes];
         for order in order {
-            let mark = [0xfeff].into_iter();
-            let bytes: Vec<u8> = mark.chain(text.encode_utf16()).flat_map(order).collect();
+            let bom = [0xfeff].into_iter();
+            let bytes: Vec<u8> = bom.chain(text.encode_utf16()).flat_map(order).collect();
             assert_eq!(read(&bytes, None), text.as_bytes());
         }
     }

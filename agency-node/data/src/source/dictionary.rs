@@ -10,9 +10,9 @@ use super::row::Row;
 /// The code of a missing cell.
 pub(crate) const MISSING: u32 = 0;
 
-/// Maximum entries per column when few columns are read; otherwise the limit is the batch size. There are only two
-/// limits, because a reset takes time and the researcher chooses the columns: a limit per width would reveal a column's
-/// cardinality through timing.
+/// Maximum entries per column when at most `FEW_COLUMNS` columns are read; otherwise the limit is the batch size. There
+/// are only two limits because resetting a full dictionary takes measurable time. If the limit varied with the number
+/// of columns, a researcher could vary that number and infer a column's cardinality from the timing.
 const MAX_ENTRIES: usize = 1 << 16;
 const FEW_COLUMNS: usize = 8;
 
@@ -41,12 +41,12 @@ pub(crate) struct Dictionary {
     /// An open-addressing hash table of codes. [`MISSING`] marks a free slot.
     slots: Vec<u32>,
     /// A direct lookup table for small integers, which takes one memory access instead of two.
-    small: Vec<u32>,
-    /// The key of each code: a number's bits, a short text, or a long text's end offset in `long` (high half) and hash
-    /// (low half).
+    small_integer_codes: Vec<u32>,
+    /// The key of each code: a number's bits, a short text, or a long text's end offset in `long_texts` (high half) and
+    /// hash (low half).
     keys: Vec<u128>,
     /// The long texts, each followed by its length.
-    long: Vec<u8>,
+    long_texts: Vec<u8>,
     max_entries: usize,
 }
 
@@ -58,16 +58,22 @@ impl Dictionary {
     pub(crate) fn new(width: usize) -> Self {
         let max_entries = if width <= FEW_COLUMNS { MAX_ENTRIES } else { MAX_BATCH_ROWS };
         let (small, keys, long) = Default::default();
-        Self { slots: vec![MISSING; INITIAL_SLOTS], small, keys, long, max_entries }
+        Self {
+            slots: vec![MISSING; INITIAL_SLOTS],
+            small_integer_codes: small,
+            keys,
+            long_texts: long,
+            max_entries,
+        }
     }
 
     /// Starts a batch. The dictionary is reset if it is full or `reset` is true.
     pub(crate) fn start(&mut self, column: &mut EncodedColumn, reset: bool) {
         if reset || self.is_full() {
             self.slots.fill(MISSING);
-            self.small.clear();
+            self.small_integer_codes.clear();
             self.keys.clear();
-            self.long.clear();
+            self.long_texts.clear();
         }
         column.start(self.keys.len());
         if self.keys.is_empty() {
@@ -78,7 +84,8 @@ impl Dictionary {
 
     /// Returns whether the next batch will reset the dictionary.
     pub(crate) fn is_full(&self) -> bool {
-        self.keys.len() > self.max_entries || self.long.len() > self.max_entries * BYTES_PER_VALUE
+        self.keys.len() > self.max_entries
+            || self.long_texts.len() > self.max_entries * BYTES_PER_VALUE
     }
 
     /// Returns the code of the value with these bits. For a new value, `put` writes its cell at the given position of
@@ -91,7 +98,11 @@ impl Dictionary {
         put: impl FnOnce(&mut Row, usize),
     ) -> u32 {
         if bits < 2 * self.max_entries as u128 {
-            let known = self.small.get(bits as usize).copied().filter(|code| *code != MISSING);
+            let known = self
+                .small_integer_codes
+                .get(bits as usize)
+                .copied()
+                .filter(|code| *code != MISSING);
             return known.unwrap_or_else(|| self.add(bits, None, new_cells, put));
         }
         match self.find(bits, |key| key == bits) {
@@ -127,17 +138,20 @@ impl Dictionary {
         });
         let length = text.len().to_le_bytes();
         let is_same = |key: u128| {
-            let stored =
-                || self.long.get(..((key & !LONG_TEXT_TAG) >> 64) as usize)?.strip_suffix(&length);
+            let stored = || {
+                self.long_texts
+                    .get(..((key & !LONG_TEXT_TAG) >> 64) as usize)?
+                    .strip_suffix(&length)
+            };
             is_long(key)
                 && key as u64 == hash
                 && stored().is_some_and(|stored| stored.ends_with(text))
         };
         let key = LONG_TEXT_TAG | u128::from(hash);
         self.find(key, is_same).unwrap_or_else(|slot| {
-            self.long.extend_from_slice(text);
-            self.long.extend_from_slice(&length);
-            self.add(key | (self.long.len() as u128) << 64, slot, new_cells, put)
+            self.long_texts.extend_from_slice(text);
+            self.long_texts.extend_from_slice(&length);
+            self.add(key | (self.long_texts.len() as u128) << 64, slot, new_cells, put)
         })
     }
 
@@ -178,8 +192,12 @@ impl Dictionary {
         self.keys.push(key);
         self.set(slot, code);
         if key < 2 * self.max_entries as u128 {
-            self.small.resize(self.small.len().max(key as usize + 1), MISSING);
-            self.small.get_mut(key as usize).into_iter().for_each(|small| *small = code);
+            self.small_integer_codes
+                .resize(self.small_integer_codes.len().max(key as usize + 1), MISSING);
+            self.small_integer_codes
+                .get_mut(key as usize)
+                .into_iter()
+                .for_each(|small| *small = code);
         }
         if 3 * self.keys.len() > self.slots.len() {
             self.grow();
@@ -232,10 +250,10 @@ mod tests {
     #[test]
     fn a_code_stands_for_one_text_and_memory_is_bounded() {
         let (mut dictionary, mut column) = (Dictionary::new(1000), EncodedColumn::default());
-        let (mut texts, mut restarts) = (Vec::new(), 0);
+        let (mut texts, mut resets) = (Vec::new(), 0);
         for batch in 0..40 {
             dictionary.start(&mut column, false);
-            restarts += usize::from(column.known_codes == 0);
+            resets += usize::from(column.known_codes == 0);
             // Texts that share a prefix or suffix, or differ only in zero bytes, with lengths on both sides of the
             // short-text limit.
             let text = |row: usize| match row % 4 {
@@ -255,10 +273,10 @@ mod tests {
             for (code, text) in column.codes.iter().zip(&rows) {
                 assert_eq!(texts[*code as usize], text.as_bytes());
             }
-            assert!(column.new_cells.len() < 600, "what repeats is found again");
+            assert!(column.new_cells.len() < 600, "repeated texts must reuse their codes");
             assert!(texts.len() <= MAX_BATCH_ROWS + 1000);
         }
-        assert!(restarts > 2, "{restarts}");
+        assert!(resets > 2, "{resets}");
     }
 
     #[test]

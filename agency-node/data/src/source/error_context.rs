@@ -12,8 +12,8 @@ impl DataError {
         if let Self::Io { source, .. } = self {
             return Self::Io { path: path.to_owned(), source };
         }
-        let is_record = || path.is_dir() && parquet_parts(path).is_empty();
-        let Some(line) = self.line().filter(|_| is_record()) else { return self };
+        let has_file_per_record = || path.is_dir() && parquet_parts(path).is_empty();
+        let Some(line) = self.line().filter(|_| has_file_per_record()) else { return self };
         let Some(file) = record_file_name(path, line) else { return self };
         let text = self.to_string();
         let problem = text.split_once(&line_prefix(line)).map_or(&*text, |(_, rest)| rest);

@@ -127,13 +127,15 @@ pub struct ReadOptions {
     pub shape: Option<Shape>,
     /// The column types that were stored at registration.
     pub types: ColumnTypes,
-    /// Whether rows of a CSV file whose cells are all empty count. Predictions need them; nodes skip them.
+    /// Whether CSV rows whose cells are all empty are kept. Prediction keeps them; nodes skip them when they read data
+    /// for a job.
     pub keeps_blank_rows: bool,
     /// The encoding that a file without a header had at registration. Its first bytes are then not examined.
     pub stored_encoding: Option<&'static encoding_rs::Encoding>,
     /// The columns of a folder of Parquet files, if they are declared or stored.
     pub folder_columns: Option<Vec<String>>,
-    /// Whether a registered dataset is read, where no single file of a folder may make the table unreadable.
+    /// Whether the table is a registered dataset. If so, one invalid file in a folder must not make the whole table
+    /// unreadable.
     pub is_registered: bool,
 }
 
@@ -192,7 +194,7 @@ pub fn open(path: &Path, options: ReadOptions) -> Result<Box<dyn Table>, DataErr
             Folder::new(path, Content::Images(shape)).map(|t| Box::new(t) as _)
         }
         (Format::Images, None) => {
-            let problem = "images need one: { width = 28, height = 28, channels = 1 }";
+            let problem = "a folder of images needs this setting, such as { width = 28, height = 28, channels = 1 }";
             Err(MappingError::new("file.picture", problem).into())
         }
     };

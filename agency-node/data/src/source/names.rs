@@ -56,8 +56,8 @@ impl<'a> Names<'a> {
             None if self.names.is_empty() => {}
             None => {
                 let key = fold(wanted);
-                let alike = |name: &&[u8]| fold(&String::from_utf8_lossy(name)) == key;
-                let mut found = (0..).zip(&self.names).filter(|(_, name)| alike(name));
+                let matches_key = |name: &&[u8]| fold(&String::from_utf8_lossy(name)) == key;
+                let mut found = (0..).zip(&self.names).filter(|(_, name)| matches_key(name));
                 if let Some((position, _)) = found.next() {
                     return if found.next().is_none() { Ok(position) } else { Err(ambiguous()) };
                 }

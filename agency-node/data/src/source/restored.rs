@@ -2,8 +2,8 @@
 //!
 //! Programs such as pandas respell a whole column because of one cell: `50` becomes `50.0` when a value is missing.
 //! This module reverses the changes that are evident from the cell itself. Its result depends only on the cell and the
-//! stored type. It must never consult other rows, because one row could then change the value of all others, which the
-//! noise does not cover.
+//! stored type. It must never consult other rows, because one row could then change the value of all others, which
+//! would break the sensitivity bound.
 
 use tributary_value::calendar::{Moment, Pattern};
 use tributary_value::number::{parse_with_decimal_comma, parse_with_decimal_point};
@@ -47,13 +47,14 @@ impl TypeRestoringTable {
     }
 }
 
-/// The whole number in `50.0` or `50,0`. Three zeros are excluded, because they may be thousands.
+/// Parses `50.0` or `50,0` as an integer. Exactly three zeros are rejected, because the mark may be a thousands
+/// separator.
 pub(super) fn without_decimals(text: &[u8]) -> Option<i64> {
     let text = text.trim_ascii();
     let mark = text.iter().position(|byte| matches!(byte, b'.' | b','))?;
-    let (whole, zeros) = (text.get(..mark)?, text.get(mark + 1..)?);
+    let (integer_part, zeros) = (text.get(..mark)?, text.get(mark + 1..)?);
     let is_zero = !matches!(zeros.len(), 0 | 3) && zeros.iter().all(|byte| *byte == b'0');
-    std::str::from_utf8(whole).ok().filter(|_| is_zero)?.parse().ok()
+    std::str::from_utf8(integer_part).ok().filter(|_| is_zero)?.parse().ok()
 }
 
 /// The value of a text that is a number only with a decimal comma: `12,5` or `1.234.567`, but not `1,234`.
@@ -72,7 +73,7 @@ type Instant = (Moment, Option<i32>);
 /// Patterns of dates whose order of day and month is ambiguous: day first and month first, for each separator.
 pub(super) const DATE_ORDERS: [[&str; 2]; 2] = [["D/M/YYYY", "M/D/YYYY"], ["D-M-YYYY", "M-D-YYYY"]];
 
-/// The row of [`DATE_ORDERS`] that reads a text, and what each of its two patterns reads.
+/// Returns the index of the [`DATE_ORDERS`] entry that parses a text, with the day-first and month-first results.
 pub(super) fn date_in_both_orders(text: &[u8]) -> Option<(usize, [Option<Instant>; 2])> {
     let is_separator = |at: usize| matches!(text.get(at), Some(b'/' | b'-'));
     if text.is_ascii() && !is_separator(1) && !is_separator(2) {
@@ -81,10 +82,11 @@ pub(super) fn date_in_both_orders(text: &[u8]) -> Option<(usize, [Option<Instant
     let text = std::str::from_utf8(text).ok()?;
     let read = |pattern: &str| Pattern::new(pattern, None).ok()?.read(text);
     let mut readings = DATE_ORDERS.into_iter().map(|patterns| patterns.map(read)).enumerate();
-    readings.find(|(_, both)| both.iter().any(Option::is_some))
+    readings.find(|(_, interpretations)| interpretations.iter().any(Option::is_some))
 }
 
-/// The date in `31/1/2024` or `1/1/2024`, which have one reading, but not in `3/4/2024`.
+/// Parses a date that has only one valid interpretation, such as `31/1/2024` or `1/1/2024`. Returns `None` for
+/// `3/4/2024`.
 fn unambiguous_date(text: &[u8]) -> Option<Instant> {
     match date_in_both_orders(text)?.1 {
         [Some(day_first), Some(month_first)] => (day_first == month_first).then_some(day_first),

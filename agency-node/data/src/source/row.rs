@@ -59,7 +59,7 @@ enum StoredCell {
     Missing,
     /// A text, as its untrimmed and trimmed ranges in `bytes`.
     Text {
-        whole: (usize, usize),
+        untrimmed: (usize, usize),
         trimmed: (usize, usize),
         /// The numeric value under the column's format, if parsing the text alone would not give it.
         number_override: Option<Number>,
@@ -108,8 +108,8 @@ impl Row {
         }
         self.bytes.extend_from_slice(text);
         let first = start + (text.len() - text.trim_ascii_start().len());
-        let (whole, trimmed) = ((start, start + text.len()), (first, first + trimmed.len()));
-        self.set(at, StoredCell::Text { whole, trimmed, number_override: None });
+        let (untrimmed, trimmed) = ((start, start + text.len()), (first, first + trimmed.len()));
+        self.set(at, StoredCell::Text { untrimmed, trimmed, number_override: None });
     }
 
     /// Copies a cell from another row, including its white space.
@@ -147,7 +147,7 @@ impl Row {
     /// Returns a cell's untrimmed text, which is empty if the cell is not a text.
     pub fn untrimmed_text(&self, at: usize) -> &[u8] {
         match self.cells.get(at) {
-            Some(StoredCell::Text { whole: (start, end), .. }) => {
+            Some(StoredCell::Text { untrimmed: (start, end), .. }) => {
                 self.bytes.get(*start..*end).unwrap_or_default()
             }
             _ => b"",
@@ -215,9 +215,9 @@ impl Row {
     /// Returns whether a cell is usable as a person identifier.
     pub fn is_valid_identifier(&self, at: usize) -> bool {
         /// An f32 represents every integer up to this value exactly.
-        const EXACT: f64 = 16_777_216.0;
+        const MAX_EXACT_INTEGER: f64 = 16_777_216.0;
         match self.cells.get(at) {
-            Some(StoredCell::Single(value)) => value.abs() < EXACT,
+            Some(StoredCell::Single(value)) => value.abs() < MAX_EXACT_INTEGER,
             _ => self.cell(at).is_valid_identifier(),
         }
     }
@@ -333,12 +333,12 @@ impl<'a> Cell<'a> {
     /// Returns whether the cell is usable as a person identifier. NaN and floats that may have been rounded are not.
     fn is_valid_identifier(self) -> bool {
         /// An f64 represents every integer up to this value exactly.
-        const EXACT: f64 = 9_007_199_254_740_992.0;
+        const MAX_EXACT_INTEGER: f64 = 9_007_199_254_740_992.0;
         match self {
             Self::Missing => false,
             Self::Text(text) => !matching::is_missing(text),
             Self::Integer(_) => true,
-            Self::Real(value) => value.abs() < EXACT,
+            Self::Real(value) => value.abs() < MAX_EXACT_INTEGER,
         }
     }
 }

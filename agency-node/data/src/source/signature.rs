@@ -14,7 +14,7 @@ pub(super) const COMPOUND_FILE: &[u8] = b"\xd0\xcf\x11\xe0";
 /// The start of SAS data sets and catalogs. The next byte tells them apart.
 const SAS: &[u8] = b"\0\0\0\0\0\0\0\0\0\0\0\0\xc2\xea\x81";
 
-/// The command that refusals name. `simulate` replaces it with its own.
+/// The conversion command that error messages suggest. `simulate` replaces it with its own command.
 pub const CONVERT_COMMAND: &str = "agency-node dataset convert";
 
 /// The message for a Parquet file that is read as text.

@@ -101,13 +101,15 @@ pub struct Notes {
 pub struct Structure {
     /// How the rows of a CSV file use quotation marks.
     pub quotes: QuoteEvidence,
-    /// Another number of lines above the header of a CSV file, which would be detected without one of its rows.
+    /// An alternative number of lines above a CSV file's header, if removing a single row would make detection choose
+    /// it.
     pub other_lines_above: Option<usize>,
     /// The encoding of JSON lines or fixed-width text, whose first bytes belong to a row.
     pub encoding: Option<&'static encoding_rs::Encoding>,
     /// The columns of a folder of Parquet files.
     pub columns: Option<Vec<String>>,
-    /// Columns of such a folder that one more row would give a majority.
+    /// The columns of a Parquet folder that are one row short of being present in a majority of rows, so that a single
+    /// row could change the folder's schema.
     pub tied_columns: Vec<String>,
 }
 

@@ -16,7 +16,7 @@ use super::*;
 use crate::{Assets, Dataset};
 
 fn spec() -> DataSpec {
-    let unit = FeatureSpec::Numeric {
+    let dose = FeatureSpec::Numeric {
         column: "dose".into(),
         min: 0.0,
         max: 8.0,
@@ -31,7 +31,7 @@ fn spec() -> DataSpec {
     DataSpec {
         person_column: Some("who".into()),
         max_records_per_person: Some(2),
-        ..DataSpec::new(LabelSpec::binary("ill", "1", "0"), vec![age, site, unit])
+        ..DataSpec::new(LabelSpec::binary("ill", "1", "0"), vec![age, site, dose])
     }
 }
 
@@ -110,7 +110,7 @@ pub(crate) fn parquet(path: &Path, records: &[Record]) {
                     let ill: Vec<i32> = group.iter().map(|r| r.4 as i32).collect();
                     w.write_batch(&ill, None, None).unwrap();
                 }
-                _ => panic!("no such column"),
+                _ => panic!("unexpected column type"),
             }
             column.close().unwrap();
             at += 1;
@@ -120,7 +120,7 @@ pub(crate) fn parquet(path: &Path, records: &[Record]) {
     writer.close().unwrap();
 }
 
-/// Everything that a job sees of a dataset.
+/// Returns the dataset as a job sees it: the bits of its inputs and labels, their values, and each person's rows.
 fn job_view(data: &Dataset) -> (Vec<u32>, Vec<f32>, Vec<Vec<u32>>) {
     let rows: Vec<u32> = (0..data.len() as u32).collect();
     let norm = Normalisation { mean: vec![0.25], inverse_sd: vec![3.0] };
@@ -165,18 +165,18 @@ fn a_table_means_the_same_in_every_format() {
             )
         })
         .collect();
-    let all = in_every_format(&records);
-    let first = job_view(&all[0]);
-    assert_eq!(all[0].len(), 10, "two of each person");
+    let datasets = in_every_format(&records);
+    let first = job_view(&datasets[0]);
+    assert_eq!(datasets[0].len(), 10, "each of the five persons keeps two records");
     assert!(first.1.iter().any(|v| *v != 0.0));
-    assert!(all.iter().all(|data| job_view(data).0 == first.0 && job_view(data).2 == first.2));
+    assert!(datasets.iter().all(|data| job_view(data).0 == first.0 && job_view(data).2 == first.2));
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn invariants_hold_for_arbitrary_cells(records in proptest::collection::vec((
+    fn all_formats_agree_on_arbitrary_cells(records in proptest::collection::vec((
         any::<i64>(), proptest::option::of(-200.0..200.0f64),
         proptest::option::of("[a-z12]{1,3}"), proptest::option::of(0.0..10.0f64), 0i64..2), 1..40)) {
         let all = in_every_format(&records);
@@ -185,7 +185,7 @@ proptest! {
     }
 
     #[test]
-    fn no_line_of_json_is_an_error(lines in
+    fn malformed_json_lines_never_fail_the_table(lines in
         proptest::collection::vec("[\\[\\]{}\":,a-z0-9 .\\\\-]{0,60}", 0..8)) {
         let text = lines.join("\n");
         let mut table = JsonLines::new(text.as_bytes());
@@ -206,7 +206,7 @@ fn json_reader_handles_nested_objects_and_large_numbers() {
     table.select(&["a.b.c".into(), "n".into(), "t".into(), "a.b.c".into()]).unwrap();
     let mut row = Row::default();
     assert!(table.next(&mut row).unwrap());
-    assert!(row.defect().is_some(), "a number that no computer holds");
+    assert!(row.defect().is_some(), "1e400 overflows f64, so the row is defective");
     assert!(table.next(&mut row).unwrap());
     assert_eq!(
         (row.cell(0), row.cell(1), row.cell(2)),
@@ -224,9 +224,9 @@ fn json_reader_handles_nested_objects_and_large_numbers() {
 #[test]
 fn invalid_json_line_is_skipped_or_reported_with_its_number() {
     let good = r#"{"ill":1,"who":"p","age":40,"site":"1","dose":1}"#;
-    let twice = good.replace("\"age\":40", "\"age\":40,\"age\":41");
+    let duplicate_key = good.replace("\"age\":40", "\"age\":40,\"age\":41");
     let deep = format!("{}1{}", "{\"a\":".repeat(40), "}".repeat(40));
-    let text = format!("{good}\n[1]\n{twice}\n{good}]\n\n{{\"ill\":\n{deep}\n{good}\n");
+    let text = format!("{good}\n[1]\n{duplicate_key}\n{good}]\n\n{{\"ill\":\n{deep}\n{good}\n");
     let read = |text: &str| {
         let mut table = JsonLines::new(text.as_bytes());
         Dataset::read_table_tolerant(&mut table, &spec(), &Assets::none()).unwrap()
@@ -238,8 +238,8 @@ fn invalid_json_line_is_skipped_or_reported_with_its_number() {
     assert!(error.to_string().contains("line 2"), "{error}");
     assert!(!error.to_string().contains('['), "{error}");
     // The set of keys depends on the records, so a column that no row has must not cause an error.
-    let (none, skipped) = read("{\"x\":1}\n");
-    assert_eq!((none.len(), skipped.unknown_labels), (0, 1));
+    let (empty_data, skipped) = read("{\"x\":1}\n");
+    assert_eq!((empty_data.len(), skipped.unknown_labels), (0, 1));
 }
 
 #[test]
@@ -260,16 +260,16 @@ fn parquet_columns_are_found_by_path_or_reported_as_missing() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("t.parquet");
     parquet(&path, &[(1, None, None, None, 1)]);
-    let reading = ReadOptions::from_path(&path);
+    let options = ReadOptions::from_path(&path);
     let select = |columns: &[&str]| {
         let columns: Vec<String> = columns.iter().map(|c| (*c).to_owned()).collect();
-        open(&path, reading.clone()).unwrap().select(&columns)
+        open(&path, options.clone()).unwrap().select(&columns)
     };
     select(&["extra.note", "age", "age"]).unwrap();
     select(&["Age"]).unwrap();
     let error = select(&["agee"]).unwrap_err().to_string();
     assert!(error.contains("no column \"agee\"; did you mean \"age\"?"), "{error}");
-    assert_eq!(open(&path, reading).unwrap().names().unwrap()[3], "extra.note");
+    assert_eq!(open(&path, options).unwrap().names().unwrap()[3], "extra.note");
     assert_eq!(crate::check_structure(&path).unwrap(), 1);
 }
 
@@ -311,11 +311,11 @@ fn invalid_or_truncated_parquet_fails_without_panicking() {
     assert!(matches!(check(b"a,b\n1,2\n"), Err(DataError::Malformed(_))));
     assert!(matches!(check(b""), Err(DataError::Malformed(_))));
     parquet(&path, &[(1, Some(1.0), Some("1".into()), None, 1)]);
-    let whole = std::fs::read(&path).unwrap();
-    assert!(matches!(check(&whole[..whole.len() / 2]), Err(DataError::Malformed(_))));
-    // Damaged pages: an error or other cells, never a panic.
-    for at in (4..whole.len()).step_by(11) {
-        let mut damaged = whole.clone();
+    let intact_bytes = std::fs::read(&path).unwrap();
+    assert!(matches!(check(&intact_bytes[..intact_bytes.len() / 2]), Err(DataError::Malformed(_))));
+    // A damaged page may cause an error or wrong cell values, but never a panic.
+    for at in (4..intact_bytes.len()).step_by(11) {
+        let mut damaged = intact_bytes.clone();
         damaged[at] ^= 0x55;
         let _ = check(&damaged);
         let _ = load(&path);

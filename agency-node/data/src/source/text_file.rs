@@ -33,7 +33,8 @@ pub(super) fn open(path: &Path, options: &ReadOptions) -> Result<Box<dyn Table>,
     if let Some(format) = StatisticalFormat::from_signature(signature) {
         return Err(DataError::Unsupported(format.refusal(path, options.part.member.as_deref())));
     }
-    // Without a header the first bytes are a record, which may happen to start like another format. Binary files have zeros.
+    // Without a header the first bytes are a record, which may happen to start like another format. The signature then
+    // counts only if there are also zero bytes, which indicate a binary file.
     let foreign = foreign_format(signature).filter(|_| has_header || start.contains(&0));
     match (format, foreign) {
         (Format::Xlsx, _) if start.starts_with(COMPOUND_FILE) => refusal(
@@ -68,9 +69,9 @@ pub(super) fn open(path: &Path, options: &ReadOptions) -> Result<Box<dyn Table>,
     }
 }
 
-/// The worksheet or archive member that is read although no setting names it, as the `[found.part]` section of a mapping.
-/// It is stored at registration, so that a later export with other sheets or members is never read in another place.
-/// Empty for other files.
+/// Returns the `[found.part]` mapping section that records an automatically selected worksheet or archive member, or an
+/// empty string if there is none. It is stored at registration, so that a later export with more sheets or members is
+/// still read from the same one.
 ///
 /// # Errors
 /// If the file cannot be opened, or has several tables.
@@ -88,7 +89,7 @@ pub fn detected_part(path: &Path, options: &ReadOptions) -> Result<String, DataE
     Ok(format!("[found.part]\n{key} = {}\n", toml::Value::from(name)))
 }
 
-/// A better error than `error` for a file that is named like Parquet and is recognisably something else.
+/// Returns a more specific error than `error` if a file with a Parquet extension is recognisably in another format.
 pub(super) fn misnamed_parquet(path: &Path, error: DataError) -> DataError {
     let problem = match Container::detect(path) {
         Ok(Container::Workbook) => {

@@ -54,12 +54,13 @@ impl Zone {
         let Some(zone) = &self.0 else { return Vec::new() };
         let offset = |instant: i64| self.local_seconds(instant) - instant;
         // After the listed transitions a yearly rule applies, whose transitions are more than a day apart.
-        let listed = TimeZone::as_ref(zone)
+        let listed_transitions = TimeZone::as_ref(zone)
             .transitions()
             .iter()
             .map(tz::timezone::Transition::unix_leap_time);
         let days = instants.clone().step_by(SECONDS_PER_DAY as usize).chain([instants.end - 1]);
-        let mut probes: Vec<i64> = listed.filter(|at| instants.contains(at)).chain(days).collect();
+        let mut probes: Vec<i64> =
+            listed_transitions.filter(|at| instants.contains(at)).chain(days).collect();
         probes.sort_unstable();
         let mut offsets = vec![(instants.start, offset(instants.start))];
         for (before, now) in probes.iter().zip(probes.iter().skip(1)) {
@@ -113,10 +114,10 @@ impl Zone {
     /// Rewrites a timestamp with a UTC offset in this zone's local time. Returns `None` for any other text.
     pub(crate) fn localised(&self, text: &[u8]) -> Option<String> {
         // Fast path: the length and last bytes rule out nearly all cells.
-        let is_named =
+        let ends_with_zone_name =
             || matches!(text.last(), Some(b'Z' | b'z' | b'C' | b'c' | b'T' | b't' | b']' | b')'));
         let is_sign = |byte: &u8| matches!(byte, b'+' | b'-');
-        if text.len() < 14 || !(is_named() || text.iter().rev().take(6).any(is_sign)) {
+        if text.len() < 14 || !(ends_with_zone_name() || text.iter().rev().take(6).any(is_sign)) {
             return None;
         }
         let (moment, offset) = Moment::parse_instant(std::str::from_utf8(text).ok()?)?;

@@ -1,7 +1,7 @@
 //! Handling of unusable rows: an error in strict mode, for the local operator, and a skipped row in tolerant mode, for
 //! a node that runs a job.
 //!
-//! A node reports to the aggregator whether it accepts a job. If one invalid cell could change that answer, an offer
+//! A node reports to the aggregator whether it accepts a job. If one invalid cell could change that answer, a job offer
 //! with a crafted specification would be an exact query about that cell at no privacy cost. Tolerant mode therefore
 //! rejects only the header or the file. An invalid row or cell affects only itself, which depends on that row alone and
 //! so preserves the sensitivity of one record.
@@ -119,7 +119,7 @@ pub struct Skipped {
     pub empty_texts: u64,
     /// Rows whose prompt was shortened to fit the context.
     pub cut_prompts: u64,
-    /// Rows whose answer or conversation lost its end to fit the context.
+    /// Rows whose answer or conversation was truncated to fit the context length.
     pub cut_answers: u64,
     /// Rows left out: their messages are not a usable conversation.
     pub malformed_conversations: u64,

@@ -10,7 +10,7 @@ pub(crate) struct TypedRow {
     pub duration: f32,
     /// The person identifier. It is empty only if the job has no person column.
     pub person: Vec<u8>,
-    /// Whether this window continues the text of the previous one.
+    /// For text data, whether this token window continues the text of the previous one.
     pub continues: bool,
     /// Scaled cells `u` in `[-1, 1]` that are not yet standardised; `None` is missing. A numeric label and its exposure
     /// follow the features.

@@ -8,14 +8,14 @@ use tributary_value::matching::{ValueIndex, is_missing};
 #[derive(Debug)]
 pub(crate) struct Classes {
     listed: ValueIndex,
-    /// The class of every value that is not listed, if the job has one for them.
-    others: Option<u32>,
+    /// The class of all unlisted values. It is set only for a binary label without an explicit negative value.
+    unlisted_class: Option<u32>,
 }
 
 impl Classes {
     /// Builds the lookup from a label specification.
     pub(crate) fn from_spec(label: &LabelSpec) -> Self {
-        let (values, others): (Vec<(u32, &str)>, _) = match &label.values {
+        let (values, unlisted_class): (Vec<(u32, &str)>, _) = match &label.values {
             // The positive value wins if the two differ only in white space.
             LabelValues::Binary { positive, negative } => {
                 let values = [(1, Some(positive)), (0, negative.as_ref())].into_iter();
@@ -30,14 +30,14 @@ impl Classes {
                 (Vec::new(), None)
             }
         };
-        Self { listed: ValueIndex::new(values), others }
+        Self { listed: ValueIndex::new(values), unlisted_class }
     }
 
     /// The class of a cell's text.
     pub(crate) fn find(&self, text: &[u8]) -> Option<u32> {
         // A positive value of `1` also matches TRUE.
-        let others = self.others.filter(|_| !text.is_empty() && !is_missing(text));
-        self.listed.find(text).or(others)
+        let unlisted_class = self.unlisted_class.filter(|_| !text.is_empty() && !is_missing(text));
+        self.listed.find(text).or(unlisted_class)
     }
 }
 

@@ -25,12 +25,12 @@ pub(crate) struct Columns<'a> {
     person: Option<usize>,
     duration: Option<usize>,
     numerics: Vec<NumericColumn>,
-    plain: Vec<NumericColumn>,
+    unstandardised: Vec<NumericColumn>,
     categories: Vec<(usize, ValueIndex)>,
     groups: GroupColumns<'a>,
 }
 
-/// Maximum valid duration, equal to the largest allowed end of an interval.
+/// Maximum valid follow-up time, equal to the largest end that a survival model's time interval may have.
 const MAX_DURATION: f64 = 1e30;
 
 /// A column of numbers.
@@ -49,13 +49,14 @@ impl<'a> Columns<'a> {
     /// # Errors
     /// [`DataError::Bounds`], or as [`Table::select`].
     pub(crate) fn resolve(table: &mut dyn Table, spec: &'a DataSpec) -> Result<Self, DataError> {
-        let mut wanted = Vec::new();
-        let label = spec.has_label().then(|| push_column(&mut wanted, &spec.label.column));
-        let person = spec.person_column.as_ref().map(|column| push_column(&mut wanted, column));
-        let (mut numerics, mut plain, mut categories) = (Vec::new(), Vec::new(), Vec::new());
-        for (number, feature) in (0..).zip(&spec.features) {
+        let mut selected = Vec::new();
+        let label = spec.has_label().then(|| push_column(&mut selected, &spec.label.column));
+        let person = spec.person_column.as_ref().map(|column| push_column(&mut selected, column));
+        let (mut numerics, mut unstandardised, mut categories) =
+            (Vec::new(), Vec::new(), Vec::new());
+        for (feature_index, feature) in (0..).zip(&spec.features) {
             for column in feature.columns() {
-                let (at, name) = (push_column(&mut wanted, &column), column.into_owned());
+                let (at, name) = (push_column(&mut selected, &column), column.into_owned());
                 if let FeatureSpec::Category { values, .. } = feature {
                     let values = (0..).zip(values.iter().map(String::as_str));
                     categories.push((at, ValueIndex::new(values)));
@@ -64,16 +65,19 @@ impl<'a> Columns<'a> {
                 let Some(scale) = Scale::from_feature(feature) else {
                     return Err(DataError::Bounds { column: name });
                 };
-                let cells = if feature.is_standardised() { &mut numerics } else { &mut plain };
-                cells.push(NumericColumn { name, at, feature: number, scale });
+                let cells =
+                    if feature.is_standardised() { &mut numerics } else { &mut unstandardised };
+                cells.push(NumericColumn { name, at, feature: feature_index, scale });
             }
         }
-        let duration = spec.label.duration.as_ref().map(|column| push_column(&mut wanted, column));
-        let exposure = spec.label.exposure.as_ref().map(|column| push_column(&mut wanted, column));
+        let duration =
+            spec.label.duration.as_ref().map(|column| push_column(&mut selected, column));
+        let exposure =
+            spec.label.exposure.as_ref().map(|column| push_column(&mut selected, column));
         let (classes, numeric_label) =
             (Classes::from_spec(&spec.label), NumericLabel::from_spec(&spec.label, exposure));
-        let groups = GroupColumns::new(&spec.groups, &mut wanted);
-        table.select(&wanted)?;
+        let groups = GroupColumns::new(&spec.groups, &mut selected);
+        table.select(&selected)?;
         Ok(Self {
             spec,
             label,
@@ -82,7 +86,7 @@ impl<'a> Columns<'a> {
             person,
             duration,
             numerics,
-            plain,
+            unstandardised,
             categories,
             groups,
         })
@@ -131,22 +135,25 @@ impl<'a> Columns<'a> {
             }
             out.person.extend_from_slice(row.cell(at).text(&mut scratch));
         }
-        let (clamped, mut bad) = (&mut out.clamped, BadNumbers::default());
+        let (clamped, mut bad_numbers) = (&mut out.clamped, BadNumbers::default());
         clamped.clear();
-        let mut number = |numbers: &NumericColumn, column| match row.number(numbers.at) {
-            Number::Missing => None,
-            Number::Finite(value) => {
-                if !numbers.scale.contains(value) {
-                    clamped.push(numbers.feature);
+        let mut number =
+            |numeric_column: &NumericColumn, column| match row.number(numeric_column.at) {
+                Number::Missing => None,
+                Number::Finite(value) => {
+                    if !numeric_column.scale.contains(value) {
+                        clamped.push(numeric_column.feature);
+                    }
+                    Some(numeric_column.scale.apply(value))
                 }
-                Some(numbers.scale.apply(value))
-            }
-            Number::Invalid => {
-                bad.count += 1;
-                bad.first = bad.first.or_else(|| Some((column, row.is_invalid_date(numbers.at))));
-                None
-            }
-        };
+                Number::Invalid => {
+                    bad_numbers.count += 1;
+                    bad_numbers.first = bad_numbers
+                        .first
+                        .or_else(|| Some((column, row.is_invalid_date(numeric_column.at))));
+                    None
+                }
+            };
         out.numerics.clear();
         out.numerics
             .extend(self.numerics.iter().map(|numeric| number(numeric, numeric.name.as_str())));
@@ -155,7 +162,9 @@ impl<'a> Columns<'a> {
         }
         out.plain.clear();
         out.plain.extend(
-            self.plain.iter().map(|numeric| number(numeric, numeric.name.as_str()).unwrap_or(0.0)),
+            self.unstandardised
+                .iter()
+                .map(|numeric| number(numeric, numeric.name.as_str()).unwrap_or(0.0)),
         );
         out.categories.clear();
         out.unlisted.clear();
@@ -176,19 +185,19 @@ impl<'a> Columns<'a> {
             out.clamped.push(self.spec.features.len() as u32);
         }
         self.groups.fill(row, &mut out.groups);
-        Ok(bad)
+        Ok(bad_numbers)
     }
 
     /// Returns the error that strict mode reports for a row, if any.
     pub(crate) fn error(
         &self,
         row: &Row,
-        read: &Result<BadNumbers<'_>, RowProblem>,
+        fill_result: &Result<BadNumbers<'_>, RowProblem>,
     ) -> Option<DataError> {
         let line = row.line();
-        match read {
+        match fill_result {
             Err(problem) => Some(problem.error(line, self.spec)),
-            Ok(bad) => bad.first.map(|(column, is_invalid_date)| {
+            Ok(bad_numbers) => bad_numbers.first.map(|(column, is_invalid_date)| {
                 if is_invalid_date {
                     DataError::Date { line, column: column.to_owned() }
                 } else {

@@ -85,8 +85,8 @@ mod tests {
         assert!(!skipped.any(), "{skipped:?}");
         // The strict reader also accepts these rows.
         assert_eq!(Dataset::read_csv(text.as_bytes(), &spec()).unwrap().len(), 6);
-        let without = Dataset::read_csv(text.as_bytes(), &spec().without_groups()).unwrap();
-        assert!(without.groups(5).is_empty());
+        let without_groups = Dataset::read_csv(text.as_bytes(), &spec().without_groups()).unwrap();
+        assert!(without_groups.groups(5).is_empty());
     }
 
     #[test]

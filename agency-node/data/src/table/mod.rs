@@ -26,29 +26,29 @@ pub(crate) fn open(path: &Path) -> Result<File, DataError> {
     File::open(path).map_err(|source| DataError::Io { path: path.to_owned(), source })
 }
 
-/// Reads a table and calls `row` for each usable row, until the callback has accepted `limit` rows. White space around
-/// cells and around the specification's values is ignored.
+/// Reads a table and calls `on_row` for each usable row, until the callback has accepted `limit` rows. White space
+/// around cells and around the specification's values is ignored.
 ///
 /// Rows beyond the limit are not read, which is reported to the operator. At the limit, inserting one record displaces
-/// another, so neighbouring files differ in two records, which the noise does not cover. Registration rejects such a
-/// file, so a node encounters one only if it has grown since.
+/// another, so neighbouring files differ in two records, which exceeds the sensitivity that the noise is calibrated to.
+/// Registration rejects such a file, so a node encounters one only if it has grown since.
 pub(crate) fn read_table(
     table: &mut dyn Table,
     spec: &DataSpec,
     (mode, limit): (ReadMode, usize),
-    mut row: impl FnMut(&TypedRow) -> bool,
+    mut on_row: impl FnMut(&TypedRow) -> bool,
 ) -> Result<Skipped, DataError> {
     let columns = Columns::resolve(table, spec)?;
     let (mut skipped, mut cells) = (Skipped::default(), TypedRow::default());
     let (mut source_row, mut rows) = (Row::default(), 0);
     while table.next(&mut source_row)? {
-        let read = columns.fill(&source_row, &mut cells);
+        let fill_result = columns.fill(&source_row, &mut cells);
         if mode == ReadMode::Strict
-            && let Some(error) = columns.error(&source_row, &read)
+            && let Some(error) = columns.error(&source_row, &fill_result)
         {
             return Err(error);
         }
-        let bad_numbers = match read {
+        let bad_numbers = match fill_result {
             Ok(bad) => bad.count,
             Err(problem) => {
                 skipped.count(problem);
@@ -59,7 +59,7 @@ pub(crate) fn read_table(
             skipped.over_record_limit = true;
             break;
         }
-        if row(&cells) {
+        if on_row(&cells) {
             rows += 1;
             skipped.bad_numbers += bad_numbers;
         } else {

@@ -49,29 +49,29 @@ fn cells_are_trimmed_scaled_and_indexed_in_any_column_order() {
 }
 
 #[test]
-fn every_bad_table_has_its_own_error() {
-    let head = "age,work,gain,income\n";
+fn each_table_defect_gives_a_specific_error() {
+    let header = "age,work,gain,income\n";
     let error = |text: &str| rows(text).unwrap_err();
     assert!(matches!(error(""), DataError::Empty));
     assert!(matches!(error("\n\n"), DataError::Empty));
-    assert!(matches!(error(head), DataError::Empty));
+    assert!(matches!(error(header), DataError::Empty));
     let missing = error("Ages,work,gain,income\n1,Private,0,>50K\n");
     assert!(
         missing.to_string().ends_with("no column \"age\"; did you mean \"Ages\"?"),
         "{missing}"
     );
-    let twice = error("age,age,work,gain,income\n1,1,Private,0,>50K\n");
-    assert!(matches!(twice, DataError::AmbiguousColumn { .. }));
-    let ragged = error(&format!("{head}1,Private,0,>50K\n1,Private,0\n"));
+    let duplicate_column = error("age,age,work,gain,income\n1,1,Private,0,>50K\n");
+    assert!(matches!(duplicate_column, DataError::AmbiguousColumn { .. }));
+    let ragged = error(&format!("{header}1,Private,0,>50K\n1,Private,0\n"));
     assert!(matches!(ragged, DataError::Ragged { line: 3, expected: 4, found: 3 }), "{ragged}");
-    let label = error(&format!("{head}1,Private,0,50K\n"));
+    let label = error(&format!("{header}1,Private,0,50K\n"));
     assert!(matches!(label, DataError::Label { line: 2, .. }));
-    let empty_label = error(&format!("{head}1,Private,0,\n"));
+    let empty_label = error(&format!("{header}1,Private,0,\n"));
     assert!(matches!(empty_label, DataError::Label { line: 2, .. }));
     for cell in ["#DIV/0!", "inf", "-inf", "1e999", "12 years", "?"] {
-        let bad = error(&format!("{head}\n1,Private,0,>50K\n{cell},Private,0,>50K\n"));
+        let bad = error(&format!("{header}\n1,Private,0,>50K\n{cell},Private,0,>50K\n"));
         assert!(matches!(bad, DataError::Number { line: 4, .. }), "{bad}");
-        assert!(!bad.to_string().contains(cell), "errors never repeat a cell");
+        assert!(!bad.to_string().contains(cell), "errors must never include a cell's value");
     }
 }
 
@@ -126,7 +126,11 @@ fn blocks_and_unit_numerics_are_scaled_by_their_bounds_in_the_order_of_the_featu
     assert!(matches!(&error, DataError::Number { line: 4, column } if column == "p1"), "{error}");
     assert_eq!((rows[0].label, rows[1].label), (2, 0));
     assert_eq!(rows[0].plain, [0.2, 0.0, 1.0, 0.5]);
-    assert_eq!(rows[1].plain, [0.0, 0.0, 1.0, 0.0], "clamped; missing is 0");
+    assert_eq!(
+        rows[1].plain,
+        [0.0, 0.0, 1.0, 0.0],
+        "out-of-bounds values are clamped, and missing ones become 0"
+    );
     assert_eq!(rows[0].numerics, [Some(0.0)]);
     let text = "p2,digit,age,p0,dose,p1\n255,d,50,51,6,0\n";
     let error = read(text.as_bytes(), &spec, |_| ()).unwrap_err();
@@ -137,8 +141,8 @@ fn blocks_and_unit_numerics_are_scaled_by_their_bounds_in_the_order_of_the_featu
 fn a_row_without_a_person_is_refused() {
     let mut spec = spec();
     spec.person_column = Some("who".into());
-    let head = "age,work,gain,income,who\n";
-    let text = format!("{head}1,Private,0,>50K, p 1 \n1,Private,0,>50K,\n");
+    let header = "age,work,gain,income,who\n";
+    let text = format!("{header}1,Private,0,>50K, p 1 \n1,Private,0,>50K,\n");
     let mut persons = Vec::new();
     let error = read(text.as_bytes(), &spec, |c| persons.push(c.person.clone())).unwrap_err();
     assert!(matches!(error, DataError::Person { line: 3, .. }), "{error}");

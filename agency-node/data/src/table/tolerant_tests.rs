@@ -60,10 +60,16 @@ fn unusable_rows_give_an_empty_table_and_only_header_errors_fail() {
 #[test]
 fn rows_beyond_the_cap_are_not_read() {
     let text = b"a,c,y\n1,r,1\n0,r,2\n0,r,0\n-1,r,1\n";
-    let (two, skipped) = rows(text, 2).unwrap();
-    assert_eq!(two.iter().map(|c| c.numerics[0]).collect::<Vec<_>>(), [Some(1.0), Some(0.0)]);
+    let (first_two_rows, skipped) = rows(text, 2).unwrap();
+    assert_eq!(
+        first_two_rows.iter().map(|c| c.numerics[0]).collect::<Vec<_>>(),
+        [Some(1.0), Some(0.0)]
+    );
     assert!(skipped.over_record_limit);
-    assert!(!rows(text, 3).unwrap().1.over_record_limit, "exactly the cap is all of it");
+    assert!(
+        !rows(text, 3).unwrap().1.over_record_limit,
+        "a table with exactly the limit of rows is not over the limit"
+    );
 }
 
 #[test]
@@ -81,9 +87,10 @@ fn rows_skipped_by_person_rules_do_not_count_towards_the_limit() {
     let expected =
         Skipped { missing_person_ids: 1, over_person_limit: 2, not_utf8: 1, ..Skipped::default() };
     assert_eq!(skipped, expected);
-    let first = |cells: &TypedRow| cells.numerics[0] == Some(1.0);
-    let columns = read_table(&mut csv(text), &spec, (ReadMode::Tolerant, 3), first).unwrap();
-    assert!(!columns.over_record_limit, "rows that are not kept do not count");
+    let keeps_row = |cells: &TypedRow| cells.numerics[0] == Some(1.0);
+    let limited_skipped =
+        read_table(&mut csv(text), &spec, (ReadMode::Tolerant, 3), keeps_row).unwrap();
+    assert!(!limited_skipped.over_record_limit, "rejected rows do not count towards the limit");
 }
 
 #[test]
@@ -95,14 +102,17 @@ fn durations_are_non_negative_and_the_label_sign_marks_censoring() {
     let (data, skipped) = Dataset::read_tolerant(&text[..], &spec).unwrap();
     let labels = data.labels(&[0, 1, 2]);
     assert_eq!(labels, [2.5, 0.0, 0.0]);
-    assert!(labels[1].is_sign_negative(), "no event: minus the duration");
-    assert!(labels[2].is_sign_positive(), "an event, also at minus zero");
+    assert!(labels[1].is_sign_negative(), "a censored record's label is its negated duration");
+    assert!(
+        labels[2].is_sign_positive(),
+        "an event's label is positive even if its duration is written as -0.0"
+    );
     let expected = Skipped { no_durations: 4, unknown_labels: 1, ..Skipped::default() };
     assert_eq!(skipped, expected);
     let error = Dataset::read_csv(&text[..], &spec).unwrap_err().to_string();
     assert_eq!(error, "line 5: column \"t\" is not a duration: expected a non-negative number");
-    let neither = b"a,c,t,y\n1,r,2.5,1\n0,r,3,2\n";
-    let error = Dataset::read_csv(&neither[..], &spec).unwrap_err().to_string();
+    let unknown_event_label = b"a,c,t,y\n1,r,2.5,1\n0,r,3,2\n";
+    let error = Dataset::read_csv(&unknown_event_label[..], &spec).unwrap_err().to_string();
     assert!(error.contains("line 3: column \"y\" is neither \"1\" nor \"0\""), "{error}");
 }
 

@@ -13,15 +13,16 @@ use tributary_data::source::{self, CsvDialect, Layout, Row};
 
 use self::writers::{gzip, workbook, zip};
 
-/// Reads a file as a registration does. The result has `|` between lines and `,` between cells, or is the error.
+/// Reads a file as registration does. Returns the table with `|` between rows and `,` between cells, or the error
+/// message.
 fn read(name: &str, content: &[u8], mapping: &str) -> Result<String, String> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join(name);
     std::fs::write(&path, content).unwrap();
-    let mut reading = Mapping::parse(mapping).map_err(|e| e.to_string())?.read_options(&path);
-    reading.csv = CsvDialect::default();
+    let mut options = Mapping::parse(mapping).map_err(|e| e.to_string())?.read_options(&path);
+    options.csv = CsvDialect::default();
     let lines = || -> Result<String, DataError> {
-        let mut table = source::open(&path, reading)?;
+        let mut table = source::open(&path, options)?;
         let names = table.names().unwrap_or_else(|| vec!["a".to_owned()]);
         table.select(&names)?;
         let (mut row, mut lines) = (Row::default(), vec![names.join(",")]);
@@ -86,21 +87,21 @@ fn zip_member_must_be_named_unless_it_is_the_only_table() {
 #[test]
 fn later_export_is_read_from_the_registered_sheet_or_member() {
     let (old, new) = (("2024", rows("a|1")), ("2025", rows("a|2")));
-    let books = [
+    let workbooks = [
         vec![old.clone(), ("Empty", rows("")), ("Read me", rows("Made up"))],
         vec![new.clone(), old],
         vec![new],
     ];
     let (old, new) = (("2024.csv", "a\n1\n"), ("2025.csv", "a\n2\n"));
     let archives = [zip(&[old]), zip(&[new, old]), zip(&[new])];
-    for (name, [first, grown, renamed]) in
-        [("t.xlsx", books.map(|b| workbook(&b))), ("t.zip", archives)]
+    for (name, [first, with_added_table, renamed]) in
+        [("t.xlsx", workbooks.map(|b| workbook(&b))), ("t.zip", archives)]
     {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join(name);
         std::fs::write(&path, first).unwrap();
         let stored = source::detected_part(&path, &source::ReadOptions::from_path(&path)).unwrap();
-        assert_eq!(read(name, &grown, &stored).unwrap(), "a|1");
+        assert_eq!(read(name, &with_added_table, &stored).unwrap(), "a|1");
         assert_refused(read(name, &renamed, &stored), "has no ");
     }
 }
@@ -114,12 +115,12 @@ fn corrupt_archive_never_yields_different_rows() {
         ("t.zip", zip(&[("t.csv", &csv)])),
         ("t.xlsx", sheet(&expected)),
     ];
-    for (name, whole) in files {
-        assert_eq!(read(name, &whole, "").unwrap(), expected);
-        // Without its first four bytes a file is no archive.
-        for at in 4..whole.len() {
-            assert_refused(read(name, &whole[..at], ""), "truncated");
-            let mut changed = whole.clone();
+    for (name, intact_bytes) in files {
+        assert_eq!(read(name, &intact_bytes, "").unwrap(), expected);
+        // Keep the first four bytes intact, because without its signature the file is not recognised as an archive.
+        for at in 4..intact_bytes.len() {
+            assert_refused(read(name, &intact_bytes[..at], ""), "truncated");
+            let mut changed = intact_bytes.clone();
             changed[at] ^= 0x15;
             let result = read(name, &changed, "");
             assert!(
@@ -140,9 +141,10 @@ fn files_that_expand_too_far_are_refused() {
     );
     let mut archive = zip(&[("t.csv", &long)]);
     assert_refused(read("t.zip", &archive, ""), "200 times");
-    let book = zip(&[("xl/workbook.xml", b"".as_slice()), ("xl/worksheets/sheet1.xml", &long)]);
+    let oversized_workbook =
+        zip(&[("xl/workbook.xml", b"".as_slice()), ("xl/worksheets/sheet1.xml", &long)]);
     assert_refused(
-        read("t.xlsx", &book, ""),
+        read("t.xlsx", &oversized_workbook, ""),
         "200 times its size, which is the limit: save the sheet as CSV",
     );
     // A directory entry that understates the size does not get past the limit.
@@ -221,12 +223,12 @@ fn fixed_width_fields_are_cut_by_characters() {
     let text = "\u{feff}Köln 1250 01001\r\nPAR1 -005x99999 more\n\nUlm   1.5\n\x1a";
     let expected = "town,pay,zip,area|Köln,12.5,01001,01|PAR1,-0.05,99999,99|Ulm,1.5,,";
     assert_eq!(read("t.txt", text.as_bytes(), LAYOUT).unwrap(), expected);
-    let western = read(
+    let latin1_result = read(
         "t.txt",
         b"Title\nK\xf6ln 1250\n",
         &format!("{LAYOUT}file.encoding = 'latin1'\nfile.lines_above = 1"),
     );
-    assert_eq!(western.unwrap(), "town,pay,zip,area|Köln,12.5,,");
+    assert_eq!(latin1_result.unwrap(), "town,pay,zip,area|Köln,12.5,,");
     for (text, expected) in [
         ("Ulm  1250 01001\nUlm  1250 01", "line 2: the last line is shorter than the layout"),
         ("Ulm  12\n", "ends inside a number"),

@@ -1,12 +1,12 @@
-//! The kinds of column that the property test covers, and the odd cells that are added to them.
+//! The kinds of column that the property test covers, and the outlier cells that are added to them.
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::{RngCore, SeedableRng};
 
 /// A seeded random generator for test inputs.
-pub struct Dice(ChaCha20Rng);
+pub struct CaseGenerator(ChaCha20Rng);
 
-impl Dice {
+impl CaseGenerator {
     pub fn new(seed: u64) -> Self {
         Self(ChaCha20Rng::seed_from_u64(seed))
     }
@@ -23,21 +23,21 @@ impl Dice {
 /// A kind of column.
 pub struct Kind {
     pub name: &'static str,
-    /// The usual cells, of which each row draws one.
+    /// The typical cells. Each row draws one of them at random.
     pub cells: &'static [&'static str],
-    /// Cells that suggest another format for the usual ones.
-    pub rivals: &'static [&'static str],
-    /// The column kind that a changed export writes instead.
+    /// Cells that are evidence for a different format than that of the typical cells.
+    pub conflicting_cells: &'static [&'static str],
+    /// The name of the column kind that replaces this one when the file is re-exported in another format.
     pub changes_to: &'static str,
 }
 
 const fn kind(
     name: &'static str,
     cells: &'static [&'static str],
-    rivals: &'static [&'static str],
+    conflicting_cells: &'static [&'static str],
     changes_to: &'static str,
 ) -> Kind {
-    Kind { name, cells, rivals, changes_to }
+    Kind { name, cells, conflicting_cells, changes_to }
 }
 
 pub const KINDS: [Kind; 17] = [
@@ -66,7 +66,7 @@ pub const KINDS: [Kind; 17] = [
 ];
 
 /// Cells that may be added to any column.
-pub const ODD_CELLS: [&str; 12] = [
+pub const OUTLIER_CELLS: [&str; 12] = [
     "",
     "NA",
     "1,5",
@@ -95,22 +95,28 @@ pub struct Row {
 impl Row {
     pub const NAMES: [&'static str; 4] = ["port", "x", "dose", "note"];
 
-    pub fn usual(kind: &Kind, has_commas: bool, dice: &mut Dice) -> Self {
-        let dose = if has_commas { dice.choose(&["2,5", "3"]) } else { "3" };
-        Self { port: dice.choose(&["a", "b"]), x: dice.choose(kind.cells), dose, note: "ok".into() }
+    pub fn typical(kind: &Kind, has_commas: bool, random: &mut CaseGenerator) -> Self {
+        let dose = if has_commas { random.choose(&["2,5", "3"]) } else { "3" };
+        Self {
+            port: random.choose(&["a", "b"]),
+            x: random.choose(kind.cells),
+            dose,
+            note: "ok".into(),
+        }
     }
 
-    /// A row with an odd cell, sometimes also with an odd dose or a note that imitates rows.
-    pub fn odd(x: &'static str, dice: &mut Dice) -> Self {
+    /// Returns a row with the outlier cell `x`, sometimes also with an outlier dose or a multi-line note that imitates
+    /// rows.
+    pub fn outlier(x: &'static str, random: &mut CaseGenerator) -> Self {
         let rows =
             |separator: &str| format!("{}\n", ["a", "7", "3", "ok"].join(separator)).repeat(9);
-        let note = match dice.below(8) {
+        let note = match random.below(8) {
             0 => format!("she wrote:\n{}{}a,7,3,ok", rows(","), rows(";")),
             1 => format!("\n{}C:\\\"\n{}", rows(","), rows(";")),
             2 => "6\" pipe, cut".to_owned(),
             _ => "ok".to_owned(),
         };
-        Self { port: "a", x, dose: dice.choose(&["3", "3", "2,5", "2.5"]), note }
+        Self { port: "a", x, dose: random.choose(&["3", "3", "2,5", "2.5"]), note }
     }
 
     pub fn cells(&self) -> [&str; 4] {

@@ -17,7 +17,7 @@ pub struct FileFormat {
     pub file: &'static str,
     /// The mapping that this format requires.
     pub mapping: &'static str,
-    /// Writes all rows, in place of what was there.
+    /// Writes all rows, replacing any existing file or folder.
     pub write: fn(&Path, &[Row]),
 }
 
@@ -66,7 +66,8 @@ pub fn csv(rows: &[Row], separator: &str, quotes_all: bool) -> String {
     lines.map(|cells| cells.map(cell).join(separator) + "\n").collect()
 }
 
-/// A workbook with a title. With the `prefix` `'` all cells are texts, and otherwise those that are plain numbers are typed.
+/// Returns a workbook with a title row. If `prefix` is `'`, all cells are stored as text; otherwise plain numbers are
+/// stored as numbers.
 fn worksheet(rows: &[Row], prefix: &str) -> Vec<u8> {
     let lines = [Row::NAMES].into_iter().chain(rows.iter().map(Row::cells));
     let lines = lines.map(|cells| cells.map(|cell| format!("{prefix}{cell}")).to_vec());

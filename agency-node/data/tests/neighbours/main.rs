@@ -1,8 +1,9 @@
 //! Registers and reads pairs of tables that differ by one row, in every file format and with every kind of column.
 //!
-//! The noise hides one row. So either one table of a pair is refused, or the sums of a query differ by at most the
-//! sensitivity and training gets the same records but one. That must hold if both tables are registered, if the row
-//! arrives after registration, and if the export has changed its format since. All choices come from seeds.
+//! The noise is calibrated to one row. So either one table of a pair must be refused, or a query's sums must differ by
+//! at most the sensitivity and the training records by at most one record. This must hold if both tables are
+//! registered, if the row is added after registration, and if the file has since been re-exported in another format.
+//! All random choices are seeded.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -24,22 +25,23 @@ use tributary_job::query::{
 };
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, Transform};
 
-use self::columns::{Dice, KINDS, Kind, ODD_CELLS, Row};
+use self::columns::{CaseGenerator, KINDS, Kind, OUTLIER_CELLS, Row};
 use self::formats::{FORMATS, FileFormat};
 
-/// Sizes of the tables that grow row by row. Thresholds are crossed at different rows in each.
+/// The initial table sizes. Each size crosses the thresholds of format inference after a different number of added
+/// rows.
 const SIZES: [usize; 4] = [1, 3, 19, 42];
 
 /// Rows that are added to each table, one at a time.
 const STEPS: usize = 5;
 
-/// Columns that show how `x` was read: as a number, as a date and as a text. Their values lie on the grid of a query's
-/// sums, so that no random rounding adds to the difference.
+/// Mapping rules for derived columns that reveal how `x` was parsed: as a number, as a date and as a text. Their values
+/// lie on the fixed-point grid of a query's sums, so that stochastic rounding adds nothing to the difference.
 const RULES: &str = "[columns.size]\nexpr = \"round(ln(abs(x) + 1))\"\n[columns.month]\nexpr = \"month(x)\"\n\
                      [columns.text]\nexpr = \"part(x, 8)\"\n";
 const DERIVED: [&str; 3] = ["size", "month", "text"];
 
-/// Steps of the grid in one unit of the sensitivity.
+/// The number of fixed-point grid steps that represent 1.
 const STEPS_PER_UNIT: u64 = 4;
 
 fn query() -> QuerySpec {
@@ -92,12 +94,13 @@ struct Vectors {
 }
 
 impl Vectors {
-    /// Reads a registered table. An error is a refusal, which would reveal a row.
+    /// Reads a registered table. An error means that the node would refuse a job, which would reveal the presence of a
+    /// row.
     fn read(path: &Path, mapping: &str) -> Result<Self, String> {
         let records = Records::new(path.to_owned(), Source::File, Some(mapping))?;
         let rng = &mut ChaCha20Rng::from_seed([1; 32]);
-        let counted = records.compute_sums(&query(), &[], Grid::finest(1 << 60), rng);
-        let query_sums = counted.map_err(|e| e.to_string())?.sums;
+        let query_result = records.compute_sums(&query(), &[], Grid::finest(1 << 60), rng);
+        let query_sums = query_result.map_err(|e| e.to_string())?.sums;
         let (data, _) =
             records.load(&training_data(), &Assets::none()).map_err(|e| e.to_string())?;
         let rows: Vec<u32> = (0..data.len() as u32).collect();
@@ -109,34 +112,34 @@ impl Vectors {
         Ok(Self { query_sums, statistics: data.statistics_contribution(&rows), records })
     }
 
-    /// Checks that these vectors, of a table with one row more, are within the sensitivity of those `before`.
+    /// Checks that these vectors, computed with one added row, differ from `before` by at most the sensitivity.
     fn check_against(&self, before: &Self) -> Result<(), String> {
         let sums = self.query_sums.iter().zip(&before.query_sums);
         let squared_distance: u64 = sums.map(|(a, b)| a.abs_diff(*b).pow(2)).sum();
         let limit = query().norm_squared(Version::NEWEST) * STEPS_PER_UNIT.pow(2);
         if squared_distance > limit {
             return Err(format!(
-                "a question moves by {:.1} sensitivities",
+                "a query's sums change by {:.1} times the sensitivity",
                 (squared_distance as f64 / limit as f64).sqrt()
             ));
         }
         let sums = self.statistics.iter().zip(&before.statistics);
         let squared_distance: f64 = sums.map(|(a, b)| (a - b).powi(2)).sum();
-        // The squared sensitivity of the statistics round is the vector's length.
+        // The squared sensitivity of the statistics round equals the number of elements in its vector.
         if squared_distance > self.statistics.len() as f64 + 1e-6 {
             return Err(format!(
-                "the statistics of training move by {:.1}",
+                "the feature statistics change by {:.1} in L2 norm",
                 squared_distance.sqrt()
             ));
         }
         let count =
             |table_vectors: &Self, record| table_vectors.records.get(record).copied().unwrap_or(0);
         let lost: i64 = before.records.iter().map(|(r, n)| (n - count(self, r)).max(0)).sum();
-        let new: i64 = self.records.iter().map(|(r, n)| (n - count(before, r)).max(0)).sum();
-        if lost == 0 && new <= 1 {
+        let gained: i64 = self.records.iter().map(|(r, n)| (n - count(before, r)).max(0)).sum();
+        if lost == 0 && gained <= 1 {
             Ok(())
         } else {
-            Err(format!("training loses {lost} records and gains {new}"))
+            Err(format!("training loses {lost} records and gains {gained}"))
         }
     }
 }
@@ -144,7 +147,7 @@ impl Vectors {
 /// The outcome of all pairs of one file format.
 #[derive(Default)]
 struct Outcome {
-    /// Pairs of which both tables were registered, and those of which one was refused.
+    /// The number of pairs in which both tables were registered. `refused` counts the other pairs.
     registered: u64,
     refused: u64,
     /// For each situation and kind of column, the first pair that breaks the bound.
@@ -168,7 +171,7 @@ impl Outcome {
     }
 
     /// Grows one table row by row, and compares each state with the one before.
-    fn grow(&mut self, format: &FileFormat, kind: &Kind, size: usize, dice: &mut Dice) {
+    fn grow(&mut self, format: &FileFormat, kind: &Kind, size: usize, random: &mut CaseGenerator) {
         let folder = tempfile::tempdir().unwrap();
         let (path, owner_mapping) =
             (folder.path().join(format.file), format!("{}{RULES}", format.mapping));
@@ -176,17 +179,18 @@ impl Outcome {
         let registered = || {
             register(&path, &owner_mapping).map(|mapping| (Vectors::read(&path, &mapping), mapping))
         };
-        let has_commas = dice.below(3) == 0;
-        let mut rows: Vec<Row> = (0..size).map(|_| Row::usual(kind, has_commas, dice)).collect();
+        let has_commas = random.below(3) == 0;
+        let mut rows: Vec<Row> =
+            (0..size).map(|_| Row::typical(kind, has_commas, random)).collect();
         write(&rows);
         let mut before = registered();
         let first_mapping = before.as_ref().map(|(_, mapping)| mapping.clone());
-        // Repeating one odd cell carries the table across thresholds.
-        let repeated = dice.choose(kind.rivals);
+        // Repeating one conflicting cell moves the table across the thresholds of format inference.
+        let repeated = random.choose(kind.conflicting_cells);
         for step in 0..STEPS {
-            let text = if step + 1 < STEPS { repeated } else { dice.choose(&ODD_CELLS) };
-            let row = Row::odd(text, dice);
-            rows.insert(dice.below(rows.len() + 1), row.clone());
+            let text = if step + 1 < STEPS { repeated } else { random.choose(&OUTLIER_CELLS) };
+            let row = Row::outlier(text, random);
+            rows.insert(random.below(rows.len() + 1), row.clone());
             write(&rows);
             let after = registered();
             if let Some((vectors, mapping)) = &before {
@@ -206,12 +210,16 @@ impl Outcome {
             before = after;
         }
         let Some(mapping) = first_mapping else { return };
-        let other = KINDS.iter().find(|other| other.name == kind.changes_to).unwrap();
-        let mut rows: Vec<Row> = (0..size).map(|_| Row::usual(other, has_commas, dice)).collect();
+        let changed_kind =
+            KINDS.iter().find(|changed_kind| changed_kind.name == kind.changes_to).unwrap();
+        let mut rows: Vec<Row> =
+            (0..size).map(|_| Row::typical(changed_kind, has_commas, random)).collect();
         write(&rows);
-        let (before, row) =
-            (Vectors::read(&path, &mapping), Row::odd(dice.choose(other.rivals), dice));
-        rows.insert(dice.below(rows.len() + 1), row.clone());
+        let (before, row) = (
+            Vectors::read(&path, &mapping),
+            Row::outlier(random.choose(changed_kind.conflicting_cells), random),
+        );
+        rows.insert(random.below(rows.len() + 1), row.clone());
         write(&rows);
         self.compare(
             ("changed export", kind.name),
@@ -224,15 +232,15 @@ impl Outcome {
 #[test]
 fn one_row_moves_every_vector_by_at_most_the_sensitivity() {
     let seed: u64 = std::env::var("TRIBUTARY_TEST_SEED").map_or(0, |seed| seed.parse().unwrap());
-    let (mut dice, mut report) = (Dice::new(seed), String::new());
+    let (mut random, mut report) = (CaseGenerator::new(seed), String::new());
     for format in FORMATS {
         let mut outcome = Outcome::default();
         for kind in &KINDS {
-            SIZES.into_iter().for_each(|size| outcome.grow(format, kind, size, &mut dice));
+            SIZES.into_iter().for_each(|size| outcome.grow(format, kind, size, &mut random));
         }
         let Outcome { registered, refused, failures } = outcome;
         println!("{}: {registered} pairs registered, {refused} refused", format.file);
-        // Refusing everything would satisfy the bound.
+        // Refusing every table would satisfy the bound trivially, so require that enough pairs are registered.
         assert!(
             3 * registered > refused,
             "{}: {registered} registered, {refused} refused",

@@ -1,7 +1,7 @@
 //! Tests the effect of one added line on a query's answer, from the file's bytes to the sums before noise.
 //!
-//! The noise hides one row, so a line with any content and position must not change the sums by more than one row can:
-//! see [`QuerySpec::norm_squared`]. Tables, adversarial lines and positions are generated from seeds.
+//! The noise is calibrated to one row, so a line with any content and position must not change the sums by more than
+//! one row can: see [`QuerySpec::norm_squared`]. Tables, adversarial lines and positions are generated from seeds.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -28,7 +28,7 @@ const TABLES: u64 = 20;
 /// Number of lines that are inserted into each table.
 const LINES: u64 = 10;
 
-/// Pieces of texts, and of hostile lines.
+/// Fragments from which cell texts and adversarial lines are assembled.
 const PIECES: [&str; 24] = [
     "ok",
     "a",
@@ -72,9 +72,9 @@ enum Writer {
 }
 
 /// A seeded random generator for test inputs.
-struct Dice(ChaCha20Rng);
+struct CaseGenerator(ChaCha20Rng);
 
-impl Dice {
+impl CaseGenerator {
     fn below(&mut self, limit: usize) -> usize {
         (self.0.next_u64() % limit as u64) as usize
     }
@@ -115,13 +115,13 @@ struct Table {
 }
 
 impl Table {
-    fn new(writer: Writer, has_line_breaks: bool, dice: &mut Dice) -> Self {
-        let width = 3 + dice.below(3);
+    fn new(writer: Writer, has_line_breaks: bool, random: &mut CaseGenerator) -> Self {
+        let width = 3 + random.below(3);
         // The columns that the query reads; all others are texts.
-        let (port, number) = (dice.below(width), dice.below(width));
+        let (port, number) = (random.below(width), random.below(width));
         let number = if number == port { (port + 1) % width } else { number };
-        let delimiter = dice.choose(&[",", ";", "\t"]);
-        let end = dice.choose(&["\n", "\r\n"]);
+        let delimiter = random.choose(&[",", ";", "\t"]);
+        let end = random.choose(&["\n", "\r\n"]);
         let name = |at| match at {
             at if at == port => "port".to_owned(),
             at if at == number => "x".to_owned(),
@@ -131,9 +131,9 @@ impl Table {
         let mut row = || {
             let cells: Vec<String> = (0..width)
                 .map(|at| match at {
-                    at if at == port => dice.choose(&["a", "b", "c", ""]).to_owned(),
-                    at if at == number => dice.choose(&["0", "4", "8"]).to_owned(),
-                    _ => dice.text(has_line_breaks),
+                    at if at == port => random.choose(&["a", "b", "c", ""]).to_owned(),
+                    at if at == number => random.choose(&["0", "4", "8"]).to_owned(),
+                    _ => random.text(has_line_breaks),
                 })
                 .collect();
             match writer {
@@ -149,19 +149,19 @@ impl Table {
                 }
             }
         };
-        let (rows, other) = ((0..30).map(|_| row()).collect(), row());
+        let (rows, extra_row) = ((0..30).map(|_| row()).collect(), row());
         let (name, header) = match writer {
             Writer::Json => ("t.jsonl", String::new()),
             _ => ("t.csv", names.join(delimiter) + end),
         };
-        Self { name, header, rows, extra_row: other, is_utf16: dice.below(4) == 0 }
+        Self { name, header, rows, extra_row: extra_row, is_utf16: random.below(4) == 0 }
     }
 
     /// Writes the file, optionally with an extra line after the given number of rows.
     fn write(&self, folder: &Path, extra: Option<(&str, usize)>) {
         let (line, at) = extra.unwrap_or(("", 0));
-        let (before, behind) = self.rows.split_at(at);
-        let text = self.header.clone() + &before.concat() + line + &behind.concat();
+        let (before, after) = self.rows.split_at(at);
+        let text = self.header.clone() + &before.concat() + line + &after.concat();
         let bytes = if self.is_utf16 {
             text.encode_utf16().flat_map(u16::to_le_bytes).collect()
         } else {
@@ -173,14 +173,14 @@ impl Table {
 
 /// Formats a cell in the writer's style.
 fn format_cell(cell: &str, writer: Writer, delimiter: &str) -> String {
-    let needs = cell.contains(['"', '\n', '\r']) || cell.contains(delimiter);
+    let needs_quoting = cell.contains(['"', '\n', '\r']) || cell.contains(delimiter);
     match writer {
         Writer::Careless if cell.contains('\n') => format!("\"{}\"", cell.replace('"', "")),
         Writer::Careless => cell.replace(delimiter, " "),
-        Writer::Backslash if needs => {
+        Writer::Backslash if needs_quoting => {
             format!("\"{}\"", cell.replace('\\', "\\\\").replace('"', "\\\""))
         }
-        Writer::Standard if !needs => cell.to_owned(),
+        Writer::Standard if !needs_quoting => cell.to_owned(),
         Writer::Backslash => cell.to_owned(),
         _ => format!("\"{}\"", cell.replace('"', "\"\"")),
     }
@@ -211,7 +211,8 @@ fn query() -> QuerySpec {
     }
 }
 
-/// The mapping that a registration stores below the owner's; `None` if it is refused.
+/// Registers the file and returns the owner's mapping with the detected format appended, or `None` if registration
+/// refuses it.
 fn register(path: &Path, owner_mapping: &str) -> Option<Mapping> {
     let records = |mapping| Records::new(path.to_owned(), Source::File, Some(mapping)).unwrap();
     let mapping = owner_mapping.to_owned() + &records(owner_mapping).register().ok()?.stored;
@@ -233,7 +234,8 @@ fn sums(path: &Path, mapping: &Mapping, spec: &QuerySpec) -> Vec<i64> {
     compute_sums(&mut table, spec, Grid::finest(1 << 60), rng).unwrap().sums
 }
 
-/// Returns the squared distance between two vectors, in units of the sensitivity.
+/// Returns the squared distance between two vectors of sums, divided by 16 to undo their scale of 4 grid steps per
+/// unit.
 fn distance(a: &[i64], b: &[i64]) -> u64 {
     a.iter().zip(b).map(|(a, b)| (a - b).unsigned_abs().pow(2)).sum::<u64>().div_ceil(16)
 }
@@ -248,10 +250,10 @@ struct Outcome {
 
 fn outcome(writer: Writer, has_line_breaks: bool) -> Outcome {
     let (folder, spec) = (tempfile::tempdir().unwrap(), query());
-    let mut all = Outcome::default();
+    let mut totals = Outcome::default();
     for seed in 0..TABLES {
-        let mut dice = Dice(ChaCha20Rng::seed_from_u64(seed));
-        let table = Table::new(writer, has_line_breaks, &mut dice);
+        let mut random = CaseGenerator(ChaCha20Rng::seed_from_u64(seed));
+        let table = Table::new(writer, has_line_breaks, &mut random);
         let path = folder.path().join(table.name);
         table.write(folder.path(), None);
         let mapping = match writer {
@@ -264,28 +266,28 @@ fn outcome(writer: Writer, has_line_breaks: bool) -> Outcome {
         let counted = before.iter().step_by(before.len() / 4).sum::<i64>() as u64;
         // If the writer does not escape quotes, row boundaries depend on the reader.
         if writer != Writer::Careless {
-            assert_eq!(counted, 4 * 30, "{writer:?}, seed {seed}: all rows count");
+            assert_eq!(counted, 4 * 30, "{writer:?}, seed {seed}: all 30 rows must be counted");
         }
-        all.registered += 1;
+        totals.registered += 1;
         let limit = spec.norm_squared(Version::NEWEST);
-        for time in 0..LINES {
-            let line = if time == 0 { table.extra_row.clone() } else { dice.line() };
-            let at = dice.below(table.rows.len() + 1);
+        for trial in 0..LINES {
+            let line = if trial == 0 { table.extra_row.clone() } else { random.line() };
+            let at = random.below(table.rows.len() + 1);
             table.write(folder.path(), Some((&line, at)));
             let squared_distance = distance(&before, &sums(&path, &mapping, &spec));
             assert!(
                 squared_distance <= limit,
-                "{writer:?}, seed {seed}: {line:?} behind row {at} moves {squared_distance}"
+                "{writer:?}, seed {seed}: inserting {line:?} after row {at} gives a squared distance of {squared_distance}"
             );
-            all.max_squared_distance = all.max_squared_distance.max(squared_distance);
+            totals.max_squared_distance = totals.max_squared_distance.max(squared_distance);
         }
     }
-    all
+    totals
 }
 
 #[test]
 fn added_line_changes_the_sums_by_at_most_the_sensitivity() {
-    let norm = query().norm_squared(Version::NEWEST);
+    let squared_sensitivity = query().norm_squared(Version::NEWEST);
     for (writer, has_line_breaks) in [
         (Writer::Standard, false),
         (Writer::Standard, true),
@@ -297,9 +299,11 @@ fn added_line_changes_the_sums_by_at_most_the_sensitivity() {
         (Writer::Json, true),
     ] {
         let found = outcome(writer, has_line_breaks);
-        // Odd texts are in every table, and a careless writer makes most of those tables invalid.
+        // Every table has texts with special characters, so a writer that does not escape quotes makes most tables
+        // invalid.
         let min_registered = if writer == Writer::Careless { 1 } else { TABLES - 2 };
-        let is_usable = found.registered >= min_registered && found.max_squared_distance == norm;
+        let is_usable =
+            found.registered >= min_registered && found.max_squared_distance == squared_sensitivity;
         assert!(is_usable, "{writer:?}, {has_line_breaks}: {found:?}");
     }
 }
@@ -322,43 +326,48 @@ fn two_stray_quotes_absorb_no_rows_if_every_text_is_quoted() {
     let path = folder.path().join("t.csv");
     let letter = format!("Dear all,\n{}Regards, Joe\n", "it goes on\n".repeat(20));
     let row = |text: &str, label: &str| format!("\"{text}\",\"{label}\"\n");
-    let known = row("note", "label") + &(row("ok", "1") + &row(&letter, "0")).repeat(20);
-    fs::write(&path, &known).unwrap();
+    let registered_content =
+        row("note", "label") + &(row("ok", "1") + &row(&letter, "0")).repeat(20);
+    fs::write(&path, &registered_content).unwrap();
     let mapping = register(&path, "").unwrap();
     assert_eq!(rows(&path, &mapping), 40);
     // One stray quote appears to open a text, and the other appears to close it.
     let (first, last) = ("\"5 mm cut,1\n", "6\",1\n");
     for between in [1, 5, 15] {
         let others = row("fine", "1").repeat(between);
-        fs::write(&path, known.clone() + first + &others + last + &row("ok", "0")).unwrap();
+        fs::write(&path, registered_content.clone() + first + &others + last + &row("ok", "0"))
+            .unwrap();
         assert_eq!(rows(&path, &mapping), 40 + between as u64 + 1, "{between}");
     }
     let crafted = row(&"Regards, Joe\n\"\"so\"\",\"\"1\"\"\n1,\"\"\"\"\n".repeat(9), "1");
-    fs::write(&path, known + &crafted).unwrap();
+    fs::write(&path, registered_content + &crafted).unwrap();
     assert_eq!(rows(&path, &mapping), 41);
 }
 
-/// An adversary may control a text. None of its characters adds a row, nor do its lines if every text is quoted.
+/// An adversary may control a text cell. No character in it may inject a row, and neither may its lines if every text
+/// is quoted.
 #[test]
 fn adversarial_text_cannot_inject_extra_rows() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("t.csv");
-    let rows = |form: fn(&str) -> Vec<u8>, extra: &str| {
+    let write_table = |encode: fn(&str) -> Vec<u8>, extra: &str| {
         let all = "\"note\",\"label\"\n".to_owned() + &"\"fine\",\"1\"\n".repeat(40) + extra;
-        fs::write(&path, form(&all)).unwrap();
+        fs::write(&path, encode(&all)).unwrap();
     };
-    let plain = |text: &str| text.as_bytes().to_vec();
-    let wide = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
+    let utf8 = |text: &str| text.as_bytes().to_vec();
+    let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     // A row in which each character has its two UTF-16 bytes swapped.
-    let halves: String =
+    let byte_swapped_row: String =
         "\"fine\",\"1\"\n".chars().map(|c| char::from_u32((c as u32) << 8).unwrap()).collect();
     let lines = "\"she wrote:\n".to_owned() + &"fine,1\n".repeat(300) + "bye\",\"1\"\n";
-    let hidden = format!("\"\u{a15}{}\",\"1\"\n", halves.repeat(300));
-    for (form, extra) in [(plain as fn(&str) -> Vec<u8>, &lines), (wide, &lines), (wide, &hidden)] {
-        rows(form, "");
+    let byte_swapped_cell = format!("\"\u{a15}{}\",\"1\"\n", byte_swapped_row.repeat(300));
+    for (encode, extra) in
+        [(utf8 as fn(&str) -> Vec<u8>, &lines), (utf16, &lines), (utf16, &byte_swapped_cell)]
+    {
+        write_table(encode, "");
         let mapping = register(&path, "").unwrap();
         assert_eq!(self::rows(&path, &mapping), 40);
-        rows(form, extra);
+        write_table(encode, extra);
         assert_eq!(self::rows(&path, &mapping), 41, "{extra:.20?}");
         // A registration of the file with this line does not misread it either.
         assert_eq!(self::rows(&path, &register(&path, "").unwrap()), 41);

@@ -53,7 +53,7 @@ fn write(path: &Path, columns: &[(&str, Cells)]) {
                 let bytes: Vec<ByteArray> = cells.iter().map(|c| c.as_str().into()).collect();
                 w.write_batch(&bytes, Some(&vec![1; cells.len()]), None).unwrap();
             }
-            _ => panic!("another type"),
+            _ => panic!("the column writer does not match the cells' type"),
         }
         column.close().unwrap();
     }
@@ -61,8 +61,9 @@ fn write(path: &Path, columns: &[(&str, Cells)]) {
     writer.close().unwrap();
 }
 
-/// A mapping that takes the month of `seen`, whose dates are standard ones or have the day first.
-fn months(separator: &str) -> String {
+/// Returns a mapping that derives `x` as the month of the column `seen`, whose dates are in ISO 8601 or day-first
+/// notation.
+fn month_mapping(separator: &str) -> String {
     let pattern = ["D", "M", "YYYY"].join(separator);
     format!("[columns.x]\nexpr = \"month(seen)\"\n[written.seen]\ndate = \"{pattern}\"\n")
 }
@@ -72,11 +73,16 @@ fn ports(rows: i64) -> Cells {
 }
 
 /// Returns the squared change of the sums between two states of a table, and asserts that all rows count in the first.
-fn distance_moved(path: &Path, own: &str, spec: &QuerySpec, write: impl Fn(bool)) -> u64 {
+fn squared_change_of_sums(
+    path: &Path,
+    owner_mapping: &str,
+    spec: &QuerySpec,
+    write: impl Fn(bool),
+) -> u64 {
     write(false);
-    let mapping = register(path, own).unwrap();
+    let mapping = register(path, owner_mapping).unwrap();
     let before = sums(path, &mapping, spec);
-    assert!(before.iter().sum::<i64>() >= 4 * ROWS, "{own}: {before:?}");
+    assert!(before.iter().sum::<i64>() >= 4 * ROWS, "{owner_mapping}: {before:?}");
     write(true);
     distance(&before, &sums(path, &mapping, spec))
 }
@@ -93,24 +99,25 @@ fn day(row: i64) -> ([i64; 3], i64) {
 fn a_row_that_changes_the_type_of_a_column_changes_no_other_row() {
     let folder = tempfile::tempdir().unwrap();
     let path = &folder.path().join("t.parquet");
-    let norm = query().norm_squared(Version::NEWEST);
+    let squared_sensitivity = query().norm_squared(Version::NEWEST);
     // A nonexistent date, and one with day and month swapped. Only a declared pattern can read 03/04/2024.
-    for (mark, odd) in [("/", "31/02/2024"), ("/", "12/31/2024"), ("-", "unknown")] {
-        let squared_distance = distance_moved(path, &months(mark), &query(), |is_changed| {
-            let texts =
-                (0..ROWS).map(|row| day(row).0.map(|number| format!("{number:02}")).join(mark));
-            let seen = if is_changed {
-                Cells::Text(texts.chain([odd.to_owned()]).collect())
-            } else {
-                Cells::Moment((0..ROWS).map(|row| day(row).1).collect())
-            };
-            write(path, &[("port", ports(ROWS + i64::from(is_changed))), ("seen", seen)]);
-        });
-        assert!(squared_distance <= norm, "{odd}: {squared_distance}");
+    for (separator, outlier) in [("/", "31/02/2024"), ("/", "12/31/2024"), ("-", "unknown")] {
+        let squared_distance =
+            squared_change_of_sums(path, &month_mapping(separator), &query(), |is_changed| {
+                let texts = (0..ROWS)
+                    .map(|row| day(row).0.map(|number| format!("{number:02}")).join(separator));
+                let seen = if is_changed {
+                    Cells::Text(texts.chain([outlier.to_owned()]).collect())
+                } else {
+                    Cells::Moment((0..ROWS).map(|row| day(row).1).collect())
+                };
+                write(path, &[("port", ports(ROWS + i64::from(is_changed))), ("seen", seen)]);
+            });
+        assert!(squared_distance <= squared_sensitivity, "{outlier}: {squared_distance}");
     }
-    // A code among numbers, also in a file with decimal commas.
+    // A non-numeric code turns a numeric column into text, with either decimal mark.
     for comma in [false, true] {
-        let squared_distance = distance_moved(path, "", &query(), |is_changed| {
+        let squared_distance = squared_change_of_sums(path, "", &query(), |is_changed| {
             let number = |row: i64| (row % 17) as f64 / 2.0;
             let text = |row| {
                 if comma {
@@ -126,7 +133,7 @@ fn a_row_that_changes_the_type_of_a_column_changes_no_other_row() {
             };
             write(path, &[("port", ports(ROWS + i64::from(is_changed))), ("x", x)]);
         });
-        assert!(squared_distance <= norm, "{comma}: {squared_distance}");
+        assert!(squared_distance <= squared_sensitivity, "{comma}: {squared_distance}");
     }
 }
 
@@ -134,37 +141,38 @@ fn a_row_that_changes_the_type_of_a_column_changes_no_other_row() {
 #[test]
 fn type_change_in_csv_or_json_affects_no_other_row() {
     let folder = tempfile::tempdir().unwrap();
-    let norm = query().norm_squared(Version::NEWEST);
+    let squared_sensitivity = query().norm_squared(Version::NEWEST);
     let iso = |row: i64| {
         let [day, month, year] = day(row).0;
         format!("{year}-{month:02}-{day:02}")
     };
-    let own = |row: i64| day(row).0.map(|number| format!("{number:02}")).join("/");
+    let day_first = |row: i64| day(row).0.map(|number| format!("{number:02}")).join("/");
     let port = |row: i64| if row % 3 == 0 { "a" } else { "b" };
     for file in ["t.csv", "t.jsonl"] {
         let path = &folder.path().join(file);
-        let squared_distance = distance_moved(path, &months("/"), &query(), |is_changed| {
-            let line = |seen: &str, port: &str| match file {
-                "t.csv" => format!("{seen},{port}\n"),
-                _ => format!("{{\"seen\": \"{seen}\", \"port\": \"{port}\"}}\n"),
-            };
-            let seen = |row| if is_changed { own(row) } else { iso(row) };
-            let rows: String = (0..ROWS).map(|row| line(&seen(row), port(row))).collect();
-            let header = if file == "t.csv" { "seen,port\n" } else { "" };
-            let odd = if is_changed { line("31/02/2024", "a") } else { String::new() };
-            fs::write(path, header.to_owned() + &rows + &odd).unwrap();
-        });
-        assert!(squared_distance <= norm, "{file}: {squared_distance}");
+        let squared_distance =
+            squared_change_of_sums(path, &month_mapping("/"), &query(), |is_changed| {
+                let line = |seen: &str, port: &str| match file {
+                    "t.csv" => format!("{seen},{port}\n"),
+                    _ => format!("{{\"seen\": \"{seen}\", \"port\": \"{port}\"}}\n"),
+                };
+                let seen = |row| if is_changed { day_first(row) } else { iso(row) };
+                let rows: String = (0..ROWS).map(|row| line(&seen(row), port(row))).collect();
+                let header = if file == "t.csv" { "seen,port\n" } else { "" };
+                let outlier = if is_changed { line("31/02/2024", "a") } else { String::new() };
+                fs::write(path, header.to_owned() + &rows + &outlier).unwrap();
+            });
+        assert!(squared_distance <= squared_sensitivity, "{file}: {squared_distance}");
     }
     let path = &folder.path().join("n.csv");
-    let squared_distance = distance_moved(path, "", &query(), |is_changed| {
+    let squared_distance = squared_change_of_sums(path, "", &query(), |is_changed| {
         let number = |row: i64| ((row % 17) as f64 / 2.0).to_string();
         let x = |row| if is_changed { number(row).replace('.', ",") } else { number(row) };
         let rows: String = (0..ROWS).map(|row| format!("{};{}\n", x(row), port(row))).collect();
         fs::write(path, "x;port\n".to_owned() + &rows + if is_changed { "V17;a\n" } else { "" })
             .unwrap();
     });
-    assert!(squared_distance <= norm, "{squared_distance}");
+    assert!(squared_distance <= squared_sensitivity, "{squared_distance}");
 }
 
 /// One missing integer turns all others into decimals. This must affect neither sums nor functions that read a number's
@@ -173,10 +181,10 @@ fn type_change_in_csv_or_json_affects_no_other_row() {
 fn integers_rewritten_as_decimals_are_read_unchanged() {
     let folder = tempfile::tempdir().unwrap();
     let path = &folder.path().join("t.csv");
-    let norm = query().norm_squared(Version::NEWEST);
+    let squared_sensitivity = query().norm_squared(Version::NEWEST);
     let part = "[columns.x]\nexpr = \"part(x, 9)\"\n";
-    // With decimals in the file before, and without any.
-    for (mark, dose, zero) in [
+    // The cases cover files that already have decimals in another column, and files that have none.
+    for (separator, dose, zero) in [
         (";", "12,5", ",0"),
         (";", "12", ",0"),
         ("\t", "12", ",0"),
@@ -184,27 +192,28 @@ fn integers_rewritten_as_decimals_are_read_unchanged() {
         (",", "12.5", ".0"),
         (";", "12", ".00"),
     ] {
-        for own in ["", part] {
+        for owner_mapping in ["", part] {
             let write = |is_changed: bool| {
-                let x = |row: i64| match (is_changed, mark) {
+                let x = |row: i64| match (is_changed, separator) {
                     (false, _) => (row % 17).to_string(),
                     (true, ",") if zero == ",0" => format!("\"{}{zero}\"", row % 17),
                     (true, _) => format!("{}{zero}", row % 17),
                 };
                 let port = |row: i64| if row % 3 == 0 { "a" } else { "b" };
-                let line = |x: &str, port: &str, dose: &str| [x, port, dose].join(mark) + "\n";
+                let line = |x: &str, port: &str, dose: &str| [x, port, dose].join(separator) + "\n";
                 let rows: String = (0..ROWS).map(|row| line(&x(row), port(row), dose)).collect();
-                let odd = if is_changed { line("", "a", dose) } else { String::new() };
-                fs::write(path, line("x", "port", "dose") + &rows + &odd).unwrap();
+                let outlier = if is_changed { line("", "a", dose) } else { String::new() };
+                fs::write(path, line("x", "port", "dose") + &rows + &outlier).unwrap();
             };
             // The row may also be removed, which turns the other values into integers.
             for is_removal in [false, true] {
-                let squared_distance = distance_moved(path, own, &query(), |is_changed| {
-                    write(is_changed != is_removal)
-                });
+                let squared_distance =
+                    squared_change_of_sums(path, owner_mapping, &query(), |is_changed| {
+                        write(is_changed != is_removal)
+                    });
                 assert!(
-                    squared_distance <= norm,
-                    "{mark:?}, {dose}, {zero}, {own}, {is_removal}: {squared_distance}"
+                    squared_distance <= squared_sensitivity,
+                    "{separator:?}, {dose}, {zero}, {owner_mapping}, {is_removal}: {squared_distance}"
                 );
             }
         }
@@ -215,27 +224,30 @@ fn integers_rewritten_as_decimals_are_read_unchanged() {
 #[test]
 fn timestamp_or_word_in_a_date_column_affects_no_other_row() {
     let folder = tempfile::tempdir().unwrap();
-    let norm = query().norm_squared(Version::NEWEST);
+    let squared_sensitivity = query().norm_squared(Version::NEWEST);
     let iso = |row: i64| {
         let [day, month, year] = day(row).0;
         format!("{year}-{month:02}-{day:02}")
     };
     let port = |row: i64| if row % 3 == 0 { "a" } else { "b" };
-    for own in ["part(seen, 9)", "last(seen, 2)"] {
-        let own = format!("[columns.x]\nexpr = \"{own}\"\n");
-        for odd in ["2024-03-05 10:30:00", "unknown"] {
+    for rule in ["part(seen, 9)", "last(seen, 2)"] {
+        let rule = format!("[columns.x]\nexpr = \"{rule}\"\n");
+        for outlier in ["2024-03-05 10:30:00", "unknown"] {
             let path = &folder.path().join("t.csv");
-            let squared_distance = distance_moved(path, &own, &query(), |is_changed| {
+            let squared_distance = squared_change_of_sums(path, &rule, &query(), |is_changed| {
                 let time = if is_changed { " 00:00:00" } else { "" };
                 let line = |row| format!("{}{time},{}\n", iso(row), port(row));
                 let rows: String = (0..ROWS).map(line).collect();
-                let odd = if is_changed { format!("{odd},a\n") } else { String::new() };
-                fs::write(path, "seen,port\n".to_owned() + &rows + &odd).unwrap();
+                let outlier = if is_changed { format!("{outlier},a\n") } else { String::new() };
+                fs::write(path, "seen,port\n".to_owned() + &rows + &outlier).unwrap();
             });
-            assert!(squared_distance <= norm, "{own}, {odd}: {squared_distance}");
+            assert!(
+                squared_distance <= squared_sensitivity,
+                "{rule}, {outlier}: {squared_distance}"
+            );
         }
         let path = &folder.path().join("t.parquet");
-        let squared_distance = distance_moved(path, &own, &query(), |is_changed| {
+        let squared_distance = squared_change_of_sums(path, &rule, &query(), |is_changed| {
             let texts = (0..ROWS).map(|row| iso(row) + " 00:00:00");
             let seen = if is_changed {
                 Cells::Text(texts.chain(["unknown".to_owned()]).collect())
@@ -244,7 +256,7 @@ fn timestamp_or_word_in_a_date_column_affects_no_other_row() {
             };
             write(path, &[("port", ports(ROWS + i64::from(is_changed))), ("seen", seen)]);
         });
-        assert!(squared_distance <= norm, "{own}: {squared_distance}");
+        assert!(squared_distance <= squared_sensitivity, "{rule}: {squared_distance}");
     }
 }
 
@@ -256,10 +268,10 @@ fn missing_identifier_does_not_invalidate_other_identifiers() {
     let person = Person { column: "who".into(), records: 1 };
     let spec = QuerySpec { person: Some(person), ..query() };
     let who = |row: i64| 100_000_000_000_000_000 + row * 1_000_003;
-    let squared_distance = distance_moved(path, "", &spec, |is_changed| {
+    let squared_distance = squared_change_of_sums(path, "", &spec, |is_changed| {
         let (rows, all) = (0..ROWS, ROWS + i64::from(is_changed));
         let who = if is_changed {
-            // As floating-point numbers, which lose their last digits.
+            // The missing value turns the identifiers into floating-point numbers, which lose their last digits.
             Cells::Decimal(rows.map(|row| who(row) as f64).chain([f64::NAN]).collect())
         } else {
             Cells::Whole(rows.map(who).collect())
@@ -269,7 +281,7 @@ fn missing_identifier_does_not_invalidate_other_identifiers() {
     });
     assert!(squared_distance <= spec.norm_squared(Version::NEWEST), "{squared_distance}");
     let path = &folder.path().join("t.jsonl");
-    let squared_distance = distance_moved(path, "", &spec, |is_changed| {
+    let squared_distance = squared_change_of_sums(path, "", &spec, |is_changed| {
         let who =
             |row| if is_changed { format!("{:.1}", who(row) as f64) } else { who(row).to_string() };
         let line = |who: &str, row: i64| {
@@ -284,10 +296,10 @@ fn missing_identifier_does_not_invalidate_other_identifiers() {
 #[test]
 fn schema_change_in_one_file_leaves_the_folder_readable() {
     let folder = tempfile::tempdir().unwrap();
-    let norm = query().norm_squared(Version::NEWEST);
+    let squared_sensitivity = query().norm_squared(Version::NEWEST);
     let x = |rows: i64| Cells::Whole((0..rows).map(|row| row % 9).collect());
     let codes = |rows: i64| (0..rows).map(|row| format!("{row}"));
-    let other = |name: &str| folder.path().join(name);
+    let path_in_folder = |name: &str| folder.path().join(name);
     for (what, columns) in [
         // The row index, which is written because a row was dropped.
         (
@@ -303,21 +315,24 @@ fn schema_change_in_one_file_leaves_the_folder_readable() {
         ),
     ] {
         let columns = std::cell::RefCell::new(columns);
-        let squared_distance = distance_moved(folder.path(), "", &query(), |is_changed| {
+        let squared_distance = squared_change_of_sums(folder.path(), "", &query(), |is_changed| {
             fs::create_dir_all(folder.path()).unwrap();
-            write(&other("1.parquet"), &[("port", ports(ROWS)), ("x", x(ROWS)), ("code", x(ROWS))]);
+            write(
+                &path_in_folder("1.parquet"),
+                &[("port", ports(ROWS)), ("x", x(ROWS)), ("code", x(ROWS))],
+            );
             if !is_changed {
                 write(
-                    &other("2.parquet"),
+                    &path_in_folder("2.parquet"),
                     &[("port", ports(ROWS)), ("x", x(ROWS)), ("code", x(ROWS))],
                 );
                 return;
             }
             let mut all = std::mem::take(&mut *columns.borrow_mut());
             all.push(("port", ports(if what == "index" { ROWS - 1 } else { ROWS + 1 })));
-            write(&other("2.parquet"), &all);
+            write(&path_in_folder("2.parquet"), &all);
         });
-        assert!(squared_distance <= norm, "{what}: {squared_distance}");
+        assert!(squared_distance <= squared_sensitivity, "{what}: {squared_distance}");
     }
 }
 
@@ -325,21 +340,21 @@ fn schema_change_in_one_file_leaves_the_folder_readable() {
 #[test]
 fn file_without_a_column_leaves_the_folder_readable() {
     let folder = tempfile::tempdir().unwrap();
-    let norm = query().norm_squared(Version::NEWEST);
+    let squared_sensitivity = query().norm_squared(Version::NEWEST);
     // Values at the bounds and their midpoint need no rounding, so the row order does not matter.
     let x = |rows: i64| Cells::Whole((0..rows).map(|row| row % 3 * 4).collect());
-    // The new file comes before the others and after them.
+    // The new file sorts before the others in one case, and after them in the other.
     for name in ["0.parquet", "9.parquet"] {
-        let other = folder.path().join(name);
-        let squared_distance = distance_moved(folder.path(), "", &query(), |is_changed| {
+        let added_file = folder.path().join(name);
+        let squared_distance = squared_change_of_sums(folder.path(), "", &query(), |is_changed| {
             for file in ["1.parquet", "2.parquet"] {
                 write(&folder.path().join(file), &[("port", ports(ROWS)), ("x", x(ROWS))]);
             }
             if is_changed {
-                write(&other, &[("port", ports(1))]);
+                write(&added_file, &[("port", ports(1))]);
             }
         });
-        assert!(squared_distance <= norm, "{name}: {squared_distance}");
-        fs::remove_file(other).unwrap();
+        assert!(squared_distance <= squared_sensitivity, "{name}: {squared_distance}");
+        fs::remove_file(added_file).unwrap();
     }
 }

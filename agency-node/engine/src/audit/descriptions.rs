@@ -1,5 +1,5 @@
-//! One-line descriptions of audit events. They include names and reasons from other parties, which must be treated as
-//! plain text.
+//! One-line descriptions of audit events. They include untrusted names and reasons from other parties, so display them
+//! only as plain text.
 
 use super::Event;
 use super::event::Job;
@@ -58,7 +58,11 @@ impl Event {
                 format!("{by} revoked the approval of job {}: {reason}", short_hash(job))
             }
             Self::StudyOffered { study, excluded_by_terms, .. } => {
-                let excluded = if *excluded_by_terms { ", which its terms exclude" } else { "" };
+                let excluded = if *excluded_by_terms {
+                    ", which the dataset's terms of use exclude"
+                } else {
+                    ""
+                };
                 format!(
                     "{} asks for access to {}{excluded}: {}",
                     study.by, study.dataset, study.title
@@ -111,9 +115,11 @@ impl Event {
 }
 
 /// Describes a job by its name. A query's name is uninformative, so its description is added.
-fn describe_job(Job { name, dataset, asks, .. }: &Job) -> String {
-    match asks {
-        Some(asks) => format!("the query {name} on {dataset} ({})", asks.trim_end_matches('.')),
+fn describe_job(Job { name, dataset, asks: query_description, .. }: &Job) -> String {
+    match query_description {
+        Some(query_description) => {
+            format!("the query {name} on {dataset} ({})", query_description.trim_end_matches('.'))
+        }
         None => format!("the job {name} on {dataset}"),
     }
 }

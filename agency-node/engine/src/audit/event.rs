@@ -46,11 +46,11 @@ pub enum Event {
         /// Description of the approval that is required.
         why: String,
     },
-    /// A job was refused, possibly because of the agency's own list.
+    /// A job was refused, by the policy, the budget or a decision of the agency.
     JobRefused {
         /// The job's hash, hex.
         job: String,
-        /// The code that was sent.
+        /// The refusal code that was sent to the aggregator.
         code: String,
         /// Explanation for the operator.
         why: String,
@@ -59,11 +59,12 @@ pub enum Event {
     JobAccepted {
         /// The job.
         job: Job,
-        /// The approval on which the job was accepted.
+        /// Description of the approval under which the job was accepted.
         grounds: String,
         /// The node's version identifier for the dataset.
         dataset_version: String,
-        /// The source statement that was sent to the aggregator. Earlier versions sent none.
+        /// The agency's signed statement of the dataset and approval that the job uses, as sent to the aggregator.
+        /// Earlier versions sent none.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         source: Option<SignedSource>,
     },
@@ -71,7 +72,7 @@ pub enum Event {
     JobPaused {
         /// The job's hash, hex.
         job: String,
-        /// The code that was sent.
+        /// The refusal code that was sent to the aggregator.
         code: String,
         /// Explanation for the operator.
         why: String,
@@ -80,36 +81,36 @@ pub enum Event {
     JobResumed {
         /// The job's hash, hex.
         job: String,
-        /// The approval on which the job continues.
+        /// Description of the approval under which the job continues.
         grounds: String,
         /// The new source statement for the aggregator, if it changed.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         source: Option<SignedSource>,
     },
-    /// An attempt was charged, and its vector may be sent.
+    /// An attempt at a round was charged to the privacy budget, so its masked vector may be sent.
     Release {
         /// The job's hash, hex.
         job: String,
         /// The number of the secure aggregation round.
         round: u32,
-        /// Attempt.
+        /// The attempt number within the round.
         attempt: u16,
         /// The kind of release.
         operation: String,
         /// The dataset.
         dataset: String,
-        /// Renyi divergence that the attempt costs, at the account's order; 0 in mode `none`.
+        /// The attempt's Renyi DP cost at the budget account's Renyi order, or 0 in privacy mode `none`.
         rdp: f64,
         /// The account's spent epsilon, including this attempt. Absent if the privacy loss is unbounded.
         epsilon_spent: Option<f64>,
     },
-    /// A round is certified.
+    /// A round was certified: a quorum of agencies signed its sum and the resulting state.
     RoundCertified {
         /// The job's hash, hex.
         job: String,
         /// The number of the secure aggregation round.
         round: u32,
-        /// Attempt.
+        /// The attempt number within the round.
         attempt: u16,
         /// Agencies whose vectors are in the sum.
         survivors: Vec<String>,
@@ -165,7 +166,7 @@ pub enum Event {
         study: Study,
         /// Fingerprint of the key that signed the offer.
         aggregator_key: String,
-        /// Whether the dataset's terms exclude it, so that no data steward has to decide.
+        /// Whether the dataset's terms of use exclude the study, so that no data steward has to decide.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         excluded_by_terms: bool,
     },
@@ -177,7 +178,7 @@ pub enum Event {
         dataset: String,
         /// The node's version identifier for the dataset, or `any` for all versions.
         dataset_version: String,
-        /// Whether the approval covers custom networks that the study's jobs supply.
+        /// Whether the approval covers custom neural networks that the study's jobs supply.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         own_networks: bool,
         /// The steward.

@@ -2,9 +2,9 @@
 //! node's key and stored beside the budget ledger.
 //!
 //! This module defines the events and verifies a log. The daemon's `storage/audit.rs` appends entries and keeps the
-//! head in a file outside the database. Entries contain public values, the names of the people who made decisions, and
-//! this node's messages to the operator. They never contain a cell value, a table's exact count, a private key or a
-//! passphrase.
+//! head (the log's length and last hash) in a file outside the database. Entries contain public values, the names of
+//! the people who made decisions, and this node's messages to the operator. They never contain a cell value, a table's
+//! exact count, a private key or a passphrase.
 
 mod descriptions;
 pub mod event;
@@ -21,7 +21,8 @@ pub use proof::PasskeyProof;
 /// Placeholder for a previous dataset version that no earlier entry records.
 pub const NOT_RECORDED: &str = "not recorded";
 
-/// A substring of every line that names a dataset version: the common prefix of those event kinds.
+/// The common prefix of the event kinds that contain a dataset version. It selects their log lines without parsing
+/// them.
 pub const DATASET_EVENT_MARKER: &str = "\"dataset-";
 
 /// Summary of a verified audit log.
@@ -49,12 +50,12 @@ pub enum AuditError {
     },
     /// The log does not contain a head that was stored elsewhere.
     #[error(
-        "the audit log has {found} entries and does not contain the head {kept}: entries at its end are missing, or \
+        "the audit log has {found} entries and does not contain the head {expected}: entries at its end are missing, or \
          it was rewritten"
     )]
     Head {
         /// The head that the log should contain.
-        kept: String,
+        expected: String,
         /// Number of entries in the log.
         found: u64,
     },
@@ -72,38 +73,40 @@ pub fn verify_log(
     verify_log_after(VerifiedAuditLog::default(), lines, key, expected_head)
 }
 
-/// Like [`verify_log`], for the lines that follow those verified `before`. `expected_head` must be among the new lines.
+/// Like [`verify_log`], but continues from `prefix`, the verified earlier part of the log. `expected_head` must be
+/// among the new lines.
 ///
 /// # Errors
 /// As [`verify_log`].
 pub fn verify_log_after(
-    before: VerifiedAuditLog,
+    prefix: VerifiedAuditLog,
     lines: &[String],
     key: &VerifyingKey,
     expected_head: Option<&Head>,
 ) -> Result<VerifiedAuditLog, AuditError> {
-    let (mut gaps, mut first_error, mut found) = (before.gaps, None, false);
+    let (mut gaps, mut first_error, mut contains_expected_head) = (prefix.gaps, None, false);
     let text = lines.join("\n");
     let head =
-        tributary_ledger::verify_lines_after(before.head, text.as_bytes(), &key.0, |entry| {
+        tributary_ledger::verify_lines_after(prefix.head, text.as_bytes(), &key.0, |entry| {
             gaps += u64::from(entry.kind == event::GAP);
             let event = Event::from_body(&entry.body).map_err(|error| error.to_string());
             let validation = event.and_then(|event| match event.kind() {
-                kind if kind == entry.kind => proof::check(&event),
+                kind if kind == entry.kind => proof::verify_proof(&event),
                 kind => Err(format!("an entry of kind {} has content of kind {kind}", entry.kind)),
             });
             if let (Err(problem), None) = (validation, &first_error) {
                 first_error = Some(AuditError::Entry { line: entry.sequence + 1, problem });
             }
-            found |= expected_head.is_some_and(|expected_head| is_head(entry, expected_head));
+            contains_expected_head |=
+                expected_head.is_some_and(|expected_head| is_head(entry, expected_head));
         })?;
     if let Some(first_error) = first_error {
         return Err(first_error);
     }
     match expected_head {
-        Some(expected_head) if !found && *expected_head != Head::default() => {
+        Some(expected_head) if !contains_expected_head && *expected_head != Head::default() => {
             Err(AuditError::Head {
-                kept: format!("{}:{}", expected_head.length, expected_head.hash),
+                expected: format!("{}:{}", expected_head.length, expected_head.hash),
                 found: head.length,
             })
         }

@@ -9,14 +9,15 @@ use crate::consent::{Passkey, SignedApproval};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PasskeyProof {
-    /// The statement and the assertion.
+    /// The approval statement and its WebAuthn assertion.
     pub approval: SignedApproval,
-    /// The passkey, whose fingerprint the entry names.
+    /// The public key of the passkey. The audit event contains its fingerprint.
     pub passkey: Passkey,
 }
 
-/// Verifies the assertion in an entry that has one, and that the entry says what the steward has signed.
-pub(super) fn check(event: &Event) -> Result<(), String> {
+/// Verifies an approval event's WebAuthn assertion, and that the event matches the statement that the steward signed.
+/// Events without a passkey proof pass.
+pub(super) fn verify_proof(event: &Event) -> Result<(), String> {
     let (Event::Approved {
         job: hash,
         dataset,
@@ -43,7 +44,7 @@ pub(super) fn check(event: &Event) -> Result<(), String> {
     let signed =
         proof.approval.verify_passkey(&proof.passkey).map_err(|error| error.to_string())?;
     let own_networks = matches!(event, Event::StudyApproved { own_networks: true, .. });
-    let is_same = [hash, dataset, dataset_version, steward, expires]
+    let fields_match = [hash, dataset, dataset_version, steward, expires]
         == [
             &signed.job,
             &signed.dataset,
@@ -51,7 +52,7 @@ pub(super) fn check(event: &Event) -> Result<(), String> {
             &signed.steward,
             &signed.expires,
         ];
-    if !is_same
+    if !fields_match
         || own_networks != signed.own_networks
         || *steward_key != proof.passkey.fingerprint()
     {

@@ -5,10 +5,10 @@ use tributary_secagg::Identity;
 
 use super::{AuditError, Event, event, verify_log};
 
-fn signed_log(n: u32, key: &Identity) -> (Vec<String>, Head) {
+fn signed_log(entry_count: u32, key: &Identity) -> (Vec<String>, Head) {
     let mut chain = Chain::new();
     let mut lines = Vec::new();
-    for round in 0..n {
+    for round in 0..entry_count {
         let event = Event::RoundCertified {
             job: "ab".into(),
             round,
@@ -25,31 +25,31 @@ fn signed_log(n: u32, key: &Identity) -> (Vec<String>, Head) {
 
 #[test]
 fn modified_missing_reordered_and_forged_entries_are_detected() {
-    let (key, other) = (Identity::generate().unwrap(), Identity::generate().unwrap());
+    let (key, other_key) = (Identity::generate().unwrap(), Identity::generate().unwrap());
     let (lines, head) = signed_log(6, &key);
-    let public = key.verifying_key();
-    let whole = verify_log(&lines, &public, Some(&head)).unwrap();
-    assert_eq!((whole.head.clone(), whole.gaps), (head.clone(), 0));
-    for at in 0..lines.len() {
+    let public_key = key.verifying_key();
+    let verified = verify_log(&lines, &public_key, Some(&head)).unwrap();
+    assert_eq!((verified.head.clone(), verified.gaps), (head.clone(), 0));
+    for index in 0..lines.len() {
         let mut changed = lines.clone();
-        changed[at] = changed[at].replace("\"b\"", "\"c\"");
-        assert!(verify_log(&changed, &public, Some(&head)).is_err(), "changed at {at}");
+        changed[index] = changed[index].replace("\"b\"", "\"c\"");
+        assert!(verify_log(&changed, &public_key, Some(&head)).is_err(), "changed at {index}");
         let mut missing = lines.clone();
-        missing.remove(at);
-        assert!(verify_log(&missing, &public, Some(&head)).is_err(), "missing at {at}");
-        let mut moved = lines.clone();
-        moved.swap(at, (at + 1) % lines.len());
-        assert!(verify_log(&moved, &public, Some(&head)).is_err(), "moved at {at}");
-        let cut = &lines[..at];
-        let error = verify_log(cut, &public, Some(&head)).unwrap_err();
+        missing.remove(index);
+        assert!(verify_log(&missing, &public_key, Some(&head)).is_err(), "missing at {index}");
+        let mut reordered = lines.clone();
+        reordered.swap(index, (index + 1) % lines.len());
+        assert!(verify_log(&reordered, &public_key, Some(&head)).is_err(), "moved at {index}");
+        let truncated = &lines[..index];
+        let error = verify_log(truncated, &public_key, Some(&head)).unwrap_err();
         assert!(matches!(error, AuditError::Head { .. }), "{error}");
     }
     // A log that was forged from the start with another key.
-    let (forged, _) = signed_log(6, &other);
-    assert!(verify_log(&forged, &public, None).is_err());
+    let (forged, _) = signed_log(6, &other_key);
+    assert!(verify_log(&forged, &public_key, None).is_err());
     // A longer log still contains the head.
     let (longer, _) = signed_log(8, &key);
-    verify_log(&longer, &public, Some(&head)).unwrap();
+    verify_log(&longer, &public_key, Some(&head)).unwrap();
 }
 
 #[test]
@@ -96,6 +96,6 @@ fn verification_counts_gap_entries() {
     let sign = |bytes: &[u8]| key.sign(bytes);
     let body = event.to_body().unwrap();
     let entry = chain.append("2026-01-01T00:00:00Z", event::GAP, body, sign).unwrap();
-    let checked = verify_log(&[entry.to_line().unwrap()], &key.verifying_key(), None).unwrap();
-    assert_eq!(checked.gaps, 1);
+    let verified = verify_log(&[entry.to_line().unwrap()], &key.verifying_key(), None).unwrap();
+    assert_eq!(verified.gaps, 1);
 }

@@ -1,5 +1,5 @@
-//! Absorbs the spending of another budget ledger of this agency, from a copy of the node directory that ran
-//! concurrently or from an earlier enrolment.
+//! Imports (absorbs) the spending of another budget ledger of this agency. That ledger comes from a copy of the node
+//! directory that ran concurrently, or from an earlier enrolment.
 
 use std::collections::BTreeSet;
 
@@ -19,85 +19,98 @@ impl BudgetLedger {
     /// other account's costs give no bound at this account's Renyi order. Also fails if the other ledger is invalid.
     pub fn absorb(
         &mut self,
-        own: &[Entry],
-        other: &[Entry],
+        local_entries: &[Entry],
+        other_entries: &[Entry],
         at: &str,
         identity: &Identity,
     ) -> Result<Vec<Entry>, BudgetError> {
-        let common = own.iter().zip(other).take_while(|(a, b)| a.hash == b.hash).count();
+        let common_prefix_length =
+            local_entries.iter().zip(other_entries).take_while(|(a, b)| a.hash == b.hash).count();
         let absorbed = |entry: &Entry| self.absorbed.iter().any(|head| head.hash == entry.hash);
-        let absorbed = other.iter().rposition(absorbed).map_or(0, |at| at + 1);
-        let counted_entries = absorbed.max(common);
-        if counted_entries == other.len() {
+        let absorbed = other_entries.iter().rposition(absorbed).map_or(0, |at| at + 1);
+        let counted_entries = absorbed.max(common_prefix_length);
+        if counted_entries == other_entries.len() {
             return Ok(Vec::new());
         }
         // Both ledgers may have fully charged a job that was open when they diverged. A job that was open when an
         // earlier part was absorbed is already counted.
-        let later = other.get(counted_entries..).unwrap_or_default().iter();
-        let released: BTreeSet<String> = later
+        let uncounted_entries = other_entries.get(counted_entries..).unwrap_or_default().iter();
+        let newly_charged_jobs: BTreeSet<String> = uncounted_entries
             .filter_map(|entry| match BudgetEntry::from_body(&entry.body) {
                 Ok(BudgetEntry::Charged { charge, .. }) => Some(charge.job),
                 _ => None,
             })
             .collect();
-        let counted = |earlier: &BudgetAccount| {
-            if absorbed > common {
-                (earlier.committed(), earlier.delta_terms())
+        let already_counted_spending = |prefix_account: &BudgetAccount| {
+            if absorbed > common_prefix_length {
+                (prefix_account.committed(), prefix_account.delta_terms())
             } else {
                 // A job with no further release in the other ledger consumes no further delta.
-                (earlier.charged_without(&released), earlier.delta_terms_without(&released))
+                (
+                    prefix_account.charged_without(&newly_charged_jobs),
+                    prefix_account.delta_terms_without(&newly_charged_jobs),
+                )
             }
         };
-        let after = Self::replay(other)?;
-        let before = Self::replay(other.get(..counted_entries).unwrap_or_default())?
-            .with_merges_from(&after);
+        let other_ledger = Self::replay(other_entries)?;
+        let counted_prefix =
+            Self::replay(other_entries.get(..counted_entries).unwrap_or_default())?
+                .with_merges_from(&other_ledger);
         let mut entries = Vec::new();
-        for (dataset, account) in &after.accounts {
-            let earlier = before.accounts.get(dataset);
-            let (spent, old) = earlier.map(counted).unwrap_or_default();
-            let (additional, terms) = (account.committed().since(spent), account.delta_terms());
+        for (dataset, account) in &other_ledger.accounts {
+            let prefix_account = counted_prefix.accounts.get(dataset);
+            let (spent, old) = prefix_account.map(already_counted_spending).unwrap_or_default();
+            let (additional, delta_terms) =
+                (account.committed().since(spent), account.delta_terms());
             let delta = DeltaCost {
-                additive: (terms.additive - old.additive).max(0.0),
-                distance: (terms.distance - old.distance).max(0.0),
+                additive: (delta_terms.additive - old.additive).max(0.0),
+                distance: (delta_terms.distance - old.distance).max(0.0),
             };
-            let is_new = |job: &&String| earlier.is_none_or(|old| !old.unprotected.contains(*job));
+            let is_new =
+                |job: &&String| prefix_account.is_none_or(|old| !old.unprotected.contains(*job));
             let unprotected: Vec<_> = account.unprotected.iter().filter(is_new).cloned().collect();
             // The charges in lost entries are unknown.
-            let lost = account.written_off && !earlier.is_some_and(|earlier| earlier.written_off);
-            let spent = additional != Spent::default() || lost;
+            let newly_written_off = account.written_off
+                && !prefix_account.is_some_and(|prefix_account| prefix_account.written_off);
+            let spent = additional != Spent::default() || newly_written_off;
             if !spent && delta == DeltaCost::default() && unprotected.is_empty() {
                 continue;
             }
-            let study_spending = account.studies_since(earlier, absorbed > common);
-            for name in self.corresponding_accounts(dataset, &after)? {
+            let study_spending =
+                account.studies_since(prefix_account, absorbed > common_prefix_length);
+            for name in self.corresponding_accounts(dataset, &other_ledger)? {
                 let local_account = self.account(&name).ok_or_else(|| unknown_dataset(&name))?;
-                // Renyi divergence grows with the order.
+                // Renyi divergence grows with the order, so a cost at a lower order is no bound at this account's
+                // order.
                 if account.limit.order < local_account.limit.order
                     || !account.limit.unit.covers(local_account.limit.unit)
                 {
                     return Err(BudgetError::IncompatibleTerms(name));
                 }
-                let priced = |gaussian: f64| {
+                let local_gaussian_cost = |gaussian: f64| {
                     local_account.limit.gaussian.map(|limit| match &account.limit.gaussian {
-                        Some(in_other_ledger) if limit.bounds(in_other_ledger) => gaussian,
+                        Some(other_limit) if limit.bounds(other_limit) => gaussian,
                         // The other account's Gaussian costs are absent or give no bound here.
                         _ => UNPRICED,
                     })
                 };
-                let gaussian =
-                    priced(additional.gaussian).map(|price| if spent { price } else { 0.0 });
+                let gaussian = local_gaussian_cost(additional.gaussian)
+                    .map(|price| if spent { price } else { 0.0 });
                 let study_cost = |(study, spent): (&String, &Spent)| {
-                    (study.clone(), StudyCost { rdp: spent.rdp, gaussian: priced(spent.gaussian) })
+                    (
+                        study.clone(),
+                        StudyCost { rdp: spent.rdp, gaussian: local_gaussian_cost(spent.gaussian) },
+                    )
                 };
                 let minimum_cost =
-                    if lost { local_account.full_budget() } else { Spent::default() };
+                    if newly_written_off { local_account.full_budget() } else { Spent::default() };
                 entries.push(BudgetEntry::Absorbed {
                     dataset: name,
                     rdp: additional.rdp.max(minimum_cost.rdp),
                     gaussian: gaussian.map(|gaussian| gaussian.max(minimum_cost.gaussian)),
                     delta,
                     unprotected: unprotected.clone(),
-                    until: after.head().clone(),
+                    until: other_ledger.head().clone(),
                     studies: study_spending.iter().map(study_cost).collect(),
                 });
             }
@@ -110,11 +123,11 @@ impl BudgetLedger {
     fn corresponding_accounts(
         &self,
         dataset: &str,
-        in_other_ledger: &Self,
+        other_ledger: &Self,
     ) -> Result<BTreeSet<String>, BudgetError> {
-        let own = self.account_name(dataset).ok_or_else(|| unknown_dataset(dataset))?;
-        let sharing = in_other_ledger.shared.iter().filter(|(_, account)| *account == dataset);
+        let local_account = self.account_name(dataset).ok_or_else(|| unknown_dataset(dataset))?;
+        let sharing = other_ledger.shared.iter().filter(|(_, account)| *account == dataset);
         let others = sharing.filter_map(|(name, _)| self.account_name(name));
-        Ok(others.chain([own]).map(str::to_owned).collect())
+        Ok(others.chain([local_account]).map(str::to_owned).collect())
     }
 }

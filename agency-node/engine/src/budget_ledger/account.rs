@@ -1,6 +1,9 @@
-//! A budget account: its limit, its spending and its open jobs.
+//! A privacy budget account: its limit, its spending and its open jobs.
 //!
-//! This module only applies entries in order. It is independent of the hash chain, signatures and the clock.
+//! Spending is tracked both in Renyi DP and in Gaussian DP. A grant holds the terms of a job's reservation, and
+//! `UNPRICED` is the Gaussian DP cost of spending that has no bound under that method.
+//!
+//! This module only applies ledger entries in order. It is independent of the hash chain, signatures and the clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +21,7 @@ use super::reservation::Reservation;
 pub struct BudgetAccount {
     /// The budget limit and the Renyi order.
     pub limit: BudgetLimit,
-    /// Jobs that may still charge.
+    /// Reservations of the jobs that may still be charged, by job hash.
     pub open: BTreeMap<String, Reservation>,
     /// Jobs that have ended. They are never reopened.
     pub closed: BTreeSet<String>,
@@ -28,7 +31,7 @@ pub struct BudgetAccount {
     pub written_off: bool,
     /// Total charges of closed jobs.
     pub(super) settled: Spent,
-    /// The delta that closed jobs consumed apart from their noise.
+    /// The delta that closed jobs consumed in addition to the delta of their noise mechanism.
     pub(super) settled_delta: DeltaCost,
     /// Every charge with its time.
     pub(super) history: Vec<super::year::Charge>,
@@ -65,22 +68,23 @@ impl BudgetAccount {
     }
 
     /// Like [`Self::charged`], but omits the given open jobs wherever their later releases cost as much as a separate
-    /// job. That applies in Gaussian differential privacy, and where each privacy unit pays for only one of a job's two
-    /// parts: the more expensive part may change later, and the difference of the two totals bounds neither part.
+    /// job. That always applies in Gaussian DP. In Renyi DP it applies to a job that is charged the maximum of its
+    /// costs on two disjoint parts of the data: the more expensive part may change later, so the difference between two
+    /// totals bounds neither part.
     pub(super) fn charged_without(&self, jobs: &BTreeSet<String>) -> Spent {
-        let sum = |counts: &dyn Fn(&String, &Reservation) -> bool| {
-            let open = self.open.iter().filter(|(job, open)| counts(job, open));
+        let sum = |is_included: &dyn Fn(&String, &Reservation) -> bool| {
+            let open = self.open.iter().filter(|(job, open)| is_included(job, open));
             open.map(|(_, open)| open.charged()).fold(self.settled, Spent::plus)
         };
         Spent {
-            rdp: sum(&|job, open| !jobs.contains(job) || !open.has_parts()).rdp,
+            rdp: sum(&|job, open| !jobs.contains(job) || !open.uses_data_subsets()).rdp,
             gaussian: sum(&|job, _| !jobs.contains(job)).gaussian,
         }
     }
 
-    /// Returns the delta that open and closed jobs consume apart from their noise.
+    /// Returns the delta that open and closed jobs consume in addition to the delta of their noise mechanism.
     pub fn delta_terms(&self) -> DeltaCost {
-        let open = self.open.values().filter_map(|r| r.grant.as_ref());
+        let open = self.open.values().filter_map(|reservation| reservation.grant.as_ref());
         open.fold(self.settled_delta, |sum, grant| sum.plus(&grant.delta))
     }
 
@@ -105,7 +109,7 @@ impl BudgetAccount {
         }
     }
 
-    /// Opens a job with a grant, if it fits.
+    /// Opens a job if its grant fits the remaining budget. `scope_keys` identify the job's study and project.
     pub(super) fn grant(
         &mut self,
         dataset: &str,
@@ -129,7 +133,7 @@ impl BudgetAccount {
         job: &str,
         grant: &Grant,
     ) -> Result<AccountingMethod, BudgetError> {
-        self.check_new(job)?;
+        self.check_job_is_new(job)?;
         if !grant.is_valid() {
             return Err(BudgetError::BadCost);
         }
@@ -159,30 +163,31 @@ impl BudgetAccount {
     /// that was lowered later, or that absorbed spending has consumed. A single open job may then continue until its
     /// charges reach the limit. Several may not, because they would compete for the remainder.
     fn gaussian_accounting_covers(&self, additional: Spent) -> bool {
-        let all =
+        let total =
             if self.open.len() > 1 { self.committed() } else { self.charged().plus(additional) };
-        self.limit.terms().covers(&all, AccountingMethod::Gaussian)
+        self.limit.terms().covers(&total, AccountingMethod::Gaussian)
     }
 
-    /// Opens a job as version 0.1 did: with attempt counts for two kinds of release, whose prices are given by the
-    /// charges.
+    /// Opens a job from a reservation entry of version 0.1, which has only attempt counts for statistics and training.
+    /// Each later charge entry states its own cost.
     pub(super) fn reserve_v1(
         &mut self,
         dataset: &str,
         job: &str,
         rdp: f64,
-        lines: BTreeMap<Operation, u32>,
+        attempt_counts: BTreeMap<Operation, u32>,
     ) -> Result<(), BudgetError> {
-        self.check_new(job)?;
+        self.check_job_is_new(job)?;
         if round_up(self.committed().rdp + rdp) > self.limit.rdp * (1.0 + 1e-8) {
             return Err(self.exhausted_error(dataset, Spent { rdp, gaussian: UNPRICED }));
         }
-        self.open.insert(job.to_owned(), Reservation::new(Some(Grant::from_v1(rdp, lines))));
+        self.open
+            .insert(job.to_owned(), Reservation::new(Some(Grant::from_v1(rdp, attempt_counts))));
         Ok(())
     }
 
     pub(super) fn open_unprotected(&mut self, job: &str) -> Result<(), BudgetError> {
-        self.check_new(job)?;
+        self.check_job_is_new(job)?;
         self.open.insert(job.to_owned(), Reservation::new(None));
         self.unprotected.insert(job.to_owned());
         Ok(())
@@ -192,12 +197,12 @@ impl BudgetAccount {
         &mut self,
         charge: &ChargeEntry,
         rdp: f64,
-        at: &str,
+        timestamp: &str,
     ) -> Result<(), BudgetError> {
         let open = self.open.get_mut(&charge.job);
         open.ok_or_else(|| BudgetError::NotReserved(charge.job.clone()))?
             .charge_attempt(charge, rdp)?;
-        self.history.push(super::year::Charge::new(at, &charge.job, rdp));
+        self.history.push(super::year::Charge::new(timestamp, &charge.job, rdp));
         if rdp > 0.0 && !self.gaussian_accounting_covers(Spent::default()) {
             self.exhaust_gaussian_accounting();
         }
@@ -225,7 +230,10 @@ impl BudgetAccount {
         round_and_attempt: (u32, u16),
         payload: &str,
     ) -> Result<(), BudgetError> {
-        let attempt = self.open.get_mut(job).and_then(|r| r.attempts.get_mut(&round_and_attempt));
+        let attempt = self
+            .open
+            .get_mut(job)
+            .and_then(|reservation| reservation.attempts.get_mut(&round_and_attempt));
         match attempt {
             Some(attempt) if attempt.payload == payload && !attempt.sent => {
                 attempt.sent = true;
@@ -244,7 +252,7 @@ impl BudgetAccount {
         self.settled = self.settled.plus(reservation.charged());
         self.gaussian_by_job.insert(job.to_owned(), reservation.charged().gaussian);
         reservation.scope_keys.iter().for_each(|key| self.settle_study(key, reservation.charged()));
-        // The delta terms of masks and samplers apply from the first release.
+        // The delta for imperfect masks and noise samplers is consumed only if the job made at least one release.
         if let Some(grant) = reservation.grant.filter(|_| !reservation.attempts.is_empty()) {
             self.settled_delta = self.settled_delta.plus(&grant.delta);
         }
@@ -258,22 +266,23 @@ impl BudgetAccount {
         spent: Spent,
         delta: &DeltaCost,
         unprotected: &[String],
-        at: &str,
+        timestamp: &str,
     ) {
         const ABSORBED_LABEL: &str = "another book";
         self.settled = self.settled.plus(spent);
         self.settled_delta = self.settled_delta.plus(delta);
         self.unprotected.extend(unprotected.iter().cloned());
-        self.history.push(super::year::Charge::new(at, ABSORBED_LABEL, spent.rdp));
-        let paid = self.gaussian_by_job.entry(ABSORBED_LABEL.to_owned()).or_default();
-        *paid = round_up(*paid + spent.gaussian);
+        self.history.push(super::year::Charge::new(timestamp, ABSORBED_LABEL, spent.rdp));
+        let absorbed_gaussian_cost =
+            self.gaussian_by_job.entry(ABSORBED_LABEL.to_owned()).or_default();
+        *absorbed_gaussian_cost = round_up(*absorbed_gaussian_cost + spent.gaussian);
     }
 
     /// Permanently lowers the limit.
     pub(super) fn tighten(&mut self, epsilon: f64) -> Result<(), BudgetError> {
         self.limit = self.limit.tightened(epsilon).ok_or(BudgetError::NotTighter {
             limit: self.limit.epsilon,
-            least: self.limit.terms().min_epsilon(),
+            min_epsilon: self.limit.terms().min_epsilon(),
         })?;
         Ok(())
     }
@@ -294,7 +303,7 @@ impl BudgetAccount {
         Spent { rdp: self.limit.rdp.max(f64::MIN_POSITIVE), gaussian: UNPRICED }
     }
 
-    fn check_new(&self, job: &str) -> Result<(), BudgetError> {
+    fn check_job_is_new(&self, job: &str) -> Result<(), BudgetError> {
         if self.closed.contains(job) {
             return Err(BudgetError::Ended(job.to_owned()));
         }
@@ -307,10 +316,10 @@ impl BudgetAccount {
 
     fn exhausted_error(&self, dataset: &str, additional: Spent) -> BudgetError {
         let status = self.status();
-        let would_be = self.limit.epsilon_at(&self.committed().plus(additional));
+        let epsilon_after_job = self.limit.epsilon_at(&self.committed().plus(additional));
         BudgetError::Exhausted(Box::new(super::BudgetShortfall {
             dataset: dataset.to_owned(),
-            epsilon_after_job: would_be,
+            epsilon_after_job: epsilon_after_job,
             committed: status.committed,
             reserved: status.committed - status.spent,
             limit: status.limit,

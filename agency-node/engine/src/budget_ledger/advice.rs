@@ -1,6 +1,7 @@
 //! Suggests a number of rounds or a noise multiplier with which a job would fit the remaining budget.
 //!
-//! The search uses only public parameters and prices a few variants of the job. It is independent of the accounts.
+//! The search uses only public parameters and computes the privacy cost of a few variants of the job. It is independent
+//! of the accounts.
 
 use tributary_dp::{Release, ReleaseParameters};
 
@@ -17,7 +18,7 @@ const NOISE_SEARCH_STEPS: usize = 5;
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct BudgetAdvice {
     /// Approximately the maximum number of training rounds that fit at the planned noise, and the number of spare
-    /// attempts.
+    /// attempts, which are reserved for retries.
     pub rounds: Option<(u32, u32)>,
     /// The planned noise multiplier of training or of the query, if it is known.
     pub planned_noise: Option<f64>,
@@ -29,31 +30,36 @@ impl BudgetAdvice {
     /// Finds settings for a job that does not fit. `budget_fraction` returns the fraction of the remaining budget that
     /// a variant of the job would use.
     pub(super) fn find(cost: &JobCost, budget_fraction: impl Fn(&JobCost) -> f64) -> Self {
-        let main = cost.main_operation().and_then(|kind| Some((kind, cost.releases.get(&kind)?)));
-        let Some((kind, planned)) = main else { return Self::default() };
-        let with = |main: Option<PlannedReleases>| {
-            let mut other = cost.clone();
-            match main {
-                Some(main) => drop(other.releases.insert(kind, main)),
-                None => drop(other.releases.remove(&kind)),
+        let main_releases =
+            cost.main_operation().and_then(|kind| Some((kind, cost.releases.get(&kind)?)));
+        let Some((kind, planned)) = main_releases else { return Self::default() };
+        let budget_fraction_with = |main_releases: Option<PlannedReleases>| {
+            let mut variant = cost.clone();
+            match main_releases {
+                Some(main_releases) => drop(variant.releases.insert(kind, main_releases)),
+                None => drop(variant.releases.remove(&kind)),
             }
-            budget_fraction(&other)
+            budget_fraction(&variant)
         };
-        if cost.releases.len() > 1 && with(None) >= 1.0 {
+        if cost.releases.len() > 1 && budget_fraction_with(None) >= 1.0 {
             return Self::default();
         }
         // A query has one round.
-        let releases = if kind.is_training() { find_release_count(planned, with) } else { None };
+        let releases = if kind.is_training() {
+            find_release_count(planned, budget_fraction_with)
+        } else {
+            None
+        };
         let rounds = releases.and_then(|count| count.checked_sub(planned.spare));
         Self {
             rounds: rounds.filter(|rounds| *rounds > 0).map(|rounds| (rounds, planned.spare)),
             planned_noise: planned.parameters.as_ref().map(|p| p.noise_multiplier),
-            noise_multiplier: find_noise_multiplier(planned, with),
+            noise_multiplier: find_noise_multiplier(planned, budget_fraction_with),
         }
     }
 }
 
-/// Returns a number of main releases that fits the budget.
+/// Returns a number of releases of the job's main operation (training) that fits the budget, found by bisection.
 fn find_release_count(
     planned: &PlannedReleases,
     budget_fraction: impl Fn(Option<PlannedReleases>) -> f64,
@@ -77,28 +83,29 @@ fn find_noise_multiplier(
 ) -> Option<f64> {
     let parameters = planned.parameters.as_ref()?;
     let budget_fraction = |noise_multiplier: f64| {
-        let with = ReleaseParameters { noise_multiplier, ..parameters.clone() };
-        let release = Release::derive(&with).ok()?;
+        let candidate = ReleaseParameters { noise_multiplier, ..parameters.clone() };
+        let release = Release::derive(&candidate).ok()?;
         let (curve, noise) = (release.rdp().ok()?, release.continuous().ok()?);
-        let (noise, parameters) = (Some(noise), Some(with));
+        let (noise, parameters) = (Some(noise), Some(candidate));
         Some(budget_fraction(Some(PlannedReleases { curve, noise, parameters, ..planned.clone() })))
     };
-    let thousandths = |z: f64| (z * 1000.0).ceil() / 1000.0;
+    let round_up_to_thousandths = |z: f64| (z * 1000.0).ceil() / 1000.0;
     let (mut low, mut high) = (parameters.noise_multiplier, parameters.noise_multiplier);
     loop {
-        // There is no solution once the noise overflows the lanes.
+        // There is no solution once the noise overflows the secure aggregation modulus.
         let used_fraction = budget_fraction(high)?;
         if used_fraction <= 1.0 {
             break;
         }
         // The cost falls roughly with the square of the noise, or faster.
-        (low, high) = (high, thousandths(high * used_fraction.clamp(1.2, 100.0).sqrt()));
+        (low, high) =
+            (high, round_up_to_thousandths(high * used_fraction.clamp(1.2, 100.0).sqrt()));
         if high > MAX_NOISE_MULTIPLIER {
             return None;
         }
     }
     for _ in 0..NOISE_SEARCH_STEPS {
-        let middle = thousandths(f64::midpoint(low, high));
+        let middle = round_up_to_thousandths(f64::midpoint(low, high));
         if budget_fraction(middle).is_some_and(|used_fraction| used_fraction <= 1.0) {
             high = middle
         } else {
@@ -121,7 +128,7 @@ impl std::fmt::Display for BudgetAdvice {
             .map(|z| format!("with a noise_multiplier of {z} for the planned rounds"));
         match (rounds, noise) {
             (Some(rounds), Some(noise)) => write!(f, "It would fit {rounds}, or {noise}"),
-            (Some(one), None) | (None, Some(one)) => write!(f, "It would fit {one}"),
+            (Some(suggestion), None) | (None, Some(suggestion)) => write!(f, "It would fit {suggestion}"),
             (None, None) => f.write_str(
                 "No number of rounds and no training noise would make it fit; the limit is permanent",
             ),

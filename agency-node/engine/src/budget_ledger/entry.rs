@@ -1,4 +1,5 @@
-//! The entries of the budget ledger. They contain only public parameters, so a withdrawal leaks nothing.
+//! The entries of the privacy budget ledger. They contain only public parameters, so a node that withdraws from a job
+//! for lack of budget reveals nothing about its data.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +25,7 @@ pub enum BudgetEntry {
     Tightened {
         /// The dataset.
         dataset: String,
-        /// The new limit.
+        /// The new epsilon limit.
         epsilon: f64,
     },
     /// Spending is absorbed from another ledger of this agency: that of a concurrently running copy of the node
@@ -34,16 +35,16 @@ pub enum BudgetEntry {
         dataset: String,
         /// Renyi divergence at the account's order.
         rdp: f64,
-        /// `mu^2` of Gaussian differential privacy. Absent where this account does not count it.
+        /// The cost as `mu^2` of Gaussian differential privacy. Absent if the account uses only Renyi accounting.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         gaussian: Option<f64>,
-        /// The delta that the other ledger's jobs consumed apart from their noise.
+        /// The delta that the other ledger's jobs consumed in addition to the delta of their noise mechanism.
         delta: DeltaCost,
         /// The other ledger's jobs without differential privacy.
         unprotected: Vec<String>,
-        /// The head of the other ledger.
+        /// The head (length and last hash) of the other ledger, up to which its spending is absorbed.
         until: Head,
-        /// The part committed by the jobs of each study or project, by its key.
+        /// The part of this spending that belongs to each study or project, by study hash or project key.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         studies: BTreeMap<String, StudyCost>,
     },
@@ -86,9 +87,9 @@ pub enum BudgetEntry {
         job: String,
         /// Renyi divergence at the account's order.
         rdp: f64,
-        /// Statistics attempts that this pays for.
+        /// Number of statistics attempts that the reservation covers.
         statistics: u32,
-        /// Training attempts that this pays for.
+        /// Number of training attempts that the reservation covers.
         training: u32,
     },
     /// A job without differential privacy (mode `none`) was accepted. Exact sums may be released, so no epsilon bounds
@@ -117,7 +118,7 @@ pub enum BudgetEntry {
         job: String,
         /// The number of the secure aggregation round.
         round: u32,
-        /// Attempt.
+        /// The attempt number within the round.
         attempt: u16,
         /// Hash of the masked vector, hex, as it was charged.
         payload: String,
@@ -129,7 +130,7 @@ pub enum BudgetEntry {
         /// The job's hash, hex.
         job: String,
     },
-    /// A job that has charged nothing gives its reservation back. It is not over, and may reserve again.
+    /// The reservation of a job without charges is freed. The job has not ended and may reserve budget again.
     Released {
         /// The dataset.
         dataset: String,
@@ -152,18 +153,18 @@ pub struct ChargeEntry {
     pub job: String,
     /// The number of the secure aggregation round.
     pub round: u32,
-    /// Attempt.
+    /// The attempt number within the round.
     pub attempt: u16,
     /// The kind of release. Named `operation` in ledgers of version 0.1.
     #[serde(alias = "operation")]
     pub kind: Operation,
-    /// Hash of the round's parameters (mechanism, noise, thresholds), hex. Empty in ledgers of
-    /// version 0.1, whose context covers it.
+    /// Hash of the round's parameters (mechanism, noise, thresholds), hex. Empty in ledgers of version 0.1, where only
+    /// `ctx` covers the parameters.
     #[serde(default)]
     pub params: String,
-    /// Context of the attempt, hex.
+    /// The attempt's context: the hash of everything that the attempt depends on, hex.
     pub ctx: String,
-    /// Hash of the masked vector, hex. Never of the vector itself.
+    /// Hash of the masked vector, hex. It is never a hash of the unmasked vector.
     pub payload: String,
     /// In mode `none`, a keyed digest of the vector, used to check that a repeated round sends the same vector. Empty
     /// in other modes and in jobs of manifest version 1.
@@ -220,7 +221,7 @@ pub const SENT: &str = "budget-sent";
 pub struct StudyCost {
     /// Renyi divergence at the account's order.
     pub rdp: f64,
-    /// `mu^2` of Gaussian differential privacy. Absent where this account does not count it.
+    /// The cost as `mu^2` of Gaussian differential privacy. Absent if the account uses only Renyi accounting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gaussian: Option<f64>,
 }

@@ -1,6 +1,6 @@
 //! Errors of the budget ledger, with messages for the agency's own log.
 //!
-//! These messages are never sent, because the remaining budget is confidential to the agency.
+//! These messages are never sent to the aggregator, because the remaining budget is confidential to the agency.
 
 use super::advice::BudgetAdvice;
 use super::unit::ProtectedUnit;
@@ -12,7 +12,9 @@ pub enum BudgetError {
     #[error("dataset {0} has no budget; register it with `agency-node dataset add`")]
     UnknownDataset(String),
     /// The dataset already has a budget.
-    #[error("dataset {0} already has a budget; its unit, delta and limit stay as registered")]
+    #[error(
+        "dataset {0} already has a budget; its privacy unit, delta and limit stay as registered"
+    )]
     AlreadyRegistered(String),
     /// The limit would be exceeded.
     #[error("{0}")]
@@ -20,8 +22,8 @@ pub enum BudgetError {
     /// The part of delta that is reserved for terms other than noise would be exceeded.
     #[error(
         "dataset {dataset}: {jobs} jobs have used up the part of delta {delta:e} that is reserved for masking, \
-         sampling and cryptography. A job's share of it grows with the epsilon limit, so a lower limit makes room \
-         again (`agency-node budget tighten`)"
+         sampling and cryptography. A job's share of it grows with the epsilon limit, so a lower limit allows more \
+         jobs (`agency-node budget tighten`)"
     )]
     DeltaExhausted {
         /// The dataset.
@@ -31,22 +33,22 @@ pub enum BudgetError {
         /// Number of closed jobs.
         jobs: usize,
     },
-    /// The account in the other ledger has incompatible accounting terms.
+    /// The ledger whose spending is being imported has incompatible accounting terms for this dataset.
     #[error(
-        "dataset {0} was registered in the other ledger with other terms, so its amounts cannot be added here: \
-         register it with the same --epsilon-limit, --delta and --unit. If it shares a budget there, let it share \
-         that one here, too (`agency-node dataset share-budget`)"
+        "dataset {0} was registered in the other ledger with other terms, so its spending cannot be added to this \
+         ledger: register it with the same --epsilon-limit, --delta and --unit. If it shares a budget in the other \
+         ledger, share the same budget here (`agency-node dataset share-budget`)"
     )]
     IncompatibleTerms(String),
     /// The new limit is not lower, or leaves nothing to spend.
     #[error(
-        "the limit is {limit}: a new one must be lower, and above {least:.3}, at which nothing is left to spend"
+        "the limit is {limit}: a new one must be lower, and above {min_epsilon:.3}, at which nothing is left to spend"
     )]
     NotTighter {
-        /// The limit.
+        /// The current epsilon limit.
         limit: f64,
-        /// Epsilon of the smallest release.
-        least: f64,
+        /// Epsilon of the smallest possible release, which a new limit must exceed.
+        min_epsilon: f64,
     },
     /// The job's privacy unit differs from the account's.
     #[error(
@@ -56,13 +58,13 @@ pub enum BudgetError {
     UnitMismatch {
         /// The dataset.
         dataset: String,
-        /// The account's unit.
+        /// The account's privacy unit.
         registered: ProtectedUnit,
-        /// The job's unit.
+        /// The job's privacy unit.
         job: ProtectedUnit,
     },
-    /// A charge beyond its reservation, or without one.
-    #[error("job {0}: no reservation covers another attempt")]
+    /// A charge exceeds the job's reservation, or the job has no reservation.
+    #[error("job {0}: no budget reservation covers another attempt")]
     NotReserved(String),
     /// A reservation cannot be released once an attempt is charged to it.
     #[error("job {0} has charged an attempt, so its reservation stands until the job ends")]
@@ -94,14 +96,14 @@ pub enum BudgetError {
     #[error("job {0} already has a reservation")]
     AlreadyReserved(String),
     /// The job has already ended.
-    #[error("job {0} has ended here before; it has to be submitted again as a new job")]
+    #[error("job {0} has ended at this node; it has to be submitted again as a new job")]
     Ended(String),
     /// Two accounts cannot be merged.
     #[error(transparent)]
     Merge(#[from] MergeError),
     /// The cost is invalid.
     #[error(
-        "a cost must be finite, positive with noise and zero without, and equal to the granted cost"
+        "a privacy cost must be finite, positive for a noisy release and zero otherwise, and equal to the reserved cost"
     )]
     BadCost,
     /// The stored ledger is inconsistent.
@@ -117,7 +119,7 @@ pub enum BudgetError {
     },
 }
 
-/// A limit that a job would exceed.
+/// The amounts by which a job would exceed a dataset's privacy budget.
 #[derive(Debug, Clone, PartialEq)]
 pub struct BudgetShortfall {
     /// The dataset.
@@ -128,7 +130,7 @@ pub struct BudgetShortfall {
     pub committed: f64,
     /// The part of `committed` that is reserved but not yet charged.
     pub reserved: f64,
-    /// The limit.
+    /// The account's epsilon limit.
     pub limit: f64,
     /// The account's delta.
     pub delta: f64,
@@ -140,25 +142,24 @@ impl std::fmt::Display for BudgetShortfall {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self {
             dataset,
-            epsilon_after_job: would_be,
+            epsilon_after_job: epsilon_after_job,
             committed,
             reserved,
             limit,
             delta,
             advice,
         } = self;
-        let (left, needs) = ((limit - committed).max(0.0), would_be - committed);
+        let (remaining, required) = ((limit - committed).max(0.0), epsilon_after_job - committed);
         write!(
             f,
-            "dataset {dataset}: this job would bring the total to epsilon {would_be:.3}, the limit \
-             is {limit:.3} (delta {delta:e}): {committed:.3} is spent or reserved so far, {left:.3} \
-             is left, and the job needs {needs:.3}"
+            "dataset {dataset}: this job would bring the total to epsilon {epsilon_after_job:.3}, the limit \
+             is {limit:.3} (delta {delta:e}): {committed:.3} is spent or reserved so far, {remaining:.3} \
+             is left, and the job needs {required:.3}"
         )?;
         if *reserved > 0.0005 {
             write!(
                 f,
-                "; {reserved:.3} is only reserved, and what the running job does not use of it is \
-                 free again when that job ends"
+                "; {reserved:.3} is only reserved, and its unused part is freed when the running job ends"
             )?;
         }
         match advice {
@@ -192,6 +193,6 @@ pub enum MergeError {
     )]
     DifferentUnits(ProtectedUnit, ProtectedUnit),
     /// The entry's terms are weaker than those of one of the accounts.
-    #[error("the joint terms are looser than those of one of the budgets")]
+    #[error("the merged budget's limits are weaker than those of one of the original budgets")]
     LooserTerms,
 }

@@ -1,6 +1,7 @@
-//! Read-only forecasts of a job's effect on an account, and of how many times it would fit.
+//! Read-only forecasts of a job's effect on a privacy budget account, and of how many runs of the job the budget
+//! allows.
 //!
-//! Forecasts use the same grants and checks as a reservation, but write no entry.
+//! Forecasts use the same costs and checks as a reservation, but write no ledger entry.
 
 use time::OffsetDateTime;
 use tributary_dp::account::{Spent, UNPRICED};
@@ -28,7 +29,7 @@ impl BudgetLedger {
         }
     }
 
-    /// Adds settings that would fit to a budget exhaustion error.
+    /// If `error` reports an exhausted budget, adds suggested job settings that would fit.
     pub(super) fn with_advice(
         &self,
         dataset: &str,
@@ -37,8 +38,9 @@ impl BudgetLedger {
     ) -> BudgetError {
         match (error, self.account(dataset)) {
             (BudgetError::Exhausted(mut exhausted), Some(account)) => {
-                exhausted.advice =
-                    Some(BudgetAdvice::find(cost, |other| account.fraction_of_remaining(other)));
+                exhausted.advice = Some(BudgetAdvice::find(cost, |variant| {
+                    account.fraction_of_remaining(variant)
+                }));
                 BudgetError::Exhausted(exhausted)
             }
             (error, _) => error,
@@ -55,8 +57,8 @@ impl BudgetLedger {
         now: Option<OffsetDateTime>,
     ) -> Option<YearlySpending> {
         let account = self.account(dataset)?;
-        let committed = account.committed_since(now);
-        // A job that is open is in the sum already.
+        let committed = account.committed_in_last_year(now);
+        // An open job's reservation is already included in `committed`.
         let additional = match cost.filter(|_| !account.open.contains_key(job)) {
             Some(cost) => cost.grant(&account.limit)?.reserved(),
             None => Spent::default(),
@@ -111,7 +113,7 @@ impl BudgetLedger {
 }
 
 impl BudgetAccount {
-    /// Whether a job fits now.
+    /// Returns whether a job fits the remaining budget.
     pub fn fits(&self, cost: &JobCost) -> bool {
         cost.grant(&self.limit).is_some_and(|grant| self.check_grant("", "", &grant).is_ok())
     }
@@ -146,23 +148,24 @@ impl BudgetAccount {
         } else {
             0
         };
-        let terms = self.delta_terms();
+        let consumed_delta = self.delta_terms();
         largest_fitting(jobs, |jobs| {
-            let times = |each: f64| each * f64::from(jobs);
-            let (additive, distance) = (times(cost.delta.additive), times(cost.delta.distance));
-            self.limit.delta_share(&terms.plus(&DeltaCost { additive, distance })) <= 1.0
+            let total_over_jobs = |per_job: f64| per_job * f64::from(jobs);
+            let (additive, distance) =
+                (total_over_jobs(cost.delta.additive), total_over_jobs(cost.delta.distance));
+            self.limit.delta_share(&consumed_delta.plus(&DeltaCost { additive, distance })) <= 1.0
         })
     }
 
-    fn budget_fraction(&self, cost: &JobCost, now: &Spent) -> f64 {
+    fn budget_fraction(&self, cost: &JobCost, spent: &Spent) -> f64 {
         let grant = cost.grant(&self.limit);
         grant.map_or(f64::INFINITY, |grant| {
-            self.limit.terms().share_of_remaining(now, &grant.reserved())
+            self.limit.terms().share_of_remaining(spent, &grant.reserved())
         })
     }
 }
 
-/// Returns the largest number up to `max` that fits, or 0 if 1 does not fit.
+/// Returns the largest `n <= max` that satisfies the monotonic predicate `fits`, or 0 if `fits(1)` is false.
 pub fn largest_fitting(max: u32, fits: impl Fn(u32) -> bool) -> u32 {
     let (mut low, mut high) = (0, max);
     while low < high {
@@ -178,8 +181,8 @@ mod tests {
 
     #[test]
     fn largest_fitting_finds_the_exact_boundary() {
-        for edge in [0, 1, 2, 1000, u32::MAX] {
-            assert_eq!(largest_fitting(u32::MAX, |n| n <= edge), edge);
+        for boundary in [0, 1, 2, 1000, u32::MAX] {
+            assert_eq!(largest_fitting(u32::MAX, |n| n <= boundary), boundary);
         }
         assert_eq!(largest_fitting(7, |_| true), 7);
     }

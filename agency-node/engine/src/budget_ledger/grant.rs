@@ -1,7 +1,7 @@
-//! A job's maximum privacy cost and the grant that an account makes for it: the kinds of release, their numbers, and
-//! their prices under the account's terms.
+//! A job's maximum privacy cost, and its grant: the terms on which a budget account reserves that cost. A grant lists
+//! each kind of release (invocation of the privacy mechanism), the number of releases, and their privacy cost (price).
 //!
-//! This module uses only the public numbers of a plan. It is independent of accounts and ledger entries.
+//! This module uses only the public parameters of the job's plan. It is independent of accounts and ledger entries.
 
 use std::collections::BTreeMap;
 
@@ -17,24 +17,24 @@ use tributary_secagg::MAX_COMPLETE_GRAPH;
 use super::limits::BudgetLimit;
 use super::unit::ProtectedUnit;
 
-/// Whether a job's releases were all fixed before the first.
+/// Whether the parameters of all of a job's releases are fixed before the job starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum PlanKind {
-    /// Numbers and noise of all releases are fixed: each kind has one price, and the job's own
-    /// statement may take the best order of its whole curve.
+    /// The number and noise of all releases are fixed. Each kind of release has one cost, and the job's privacy
+    /// statement may use the Renyi order that minimises epsilon.
     Static,
-    /// Later releases depend on earlier results: prices come one by one and are summed at the one
-    /// order that the account committed to beforehand (Feldman and Zrnic 2021); no other order may
-    /// be chosen afterwards, for the statement either.
+    /// Later releases depend on earlier results. Their costs are summed at the Renyi order that the account fixed in
+    /// advance (Feldman and Zrnic 2021). No other order may be chosen afterwards, even for the privacy statement.
     Adaptive,
 }
 
-/// The delta that a job consumes apart from its noise.
+/// The delta that a job consumes in addition to the delta of its noise mechanism.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DeltaCost {
-    /// Failure probabilities: that of masking, and the beta of a probabilistic sensitivity bound.
+    /// Sum of the probabilities that secure aggregation's masking fails and that randomised rounding exceeds the
+    /// sensitivity bound.
     pub additive: f64,
     /// Statistical distance between the real and ideal distributions: the sampler's total variation distance over all
     /// releases, plus the cryptographic advantage. It is multiplied by `1 + e^epsilon`.
@@ -50,7 +50,7 @@ pub struct PlannedReleases {
     pub noise: Option<SampledNoise>,
     /// Maximum number of releases, including all repeated attempts.
     pub count: u32,
-    /// The number of spare attempts included in `count`.
+    /// The number of attempts in `count` that are reserved for retries.
     pub spare: u32,
     /// The parameters of the curve, used to suggest a noise multiplier that would fit.
     pub parameters: Option<ReleaseParameters>,
@@ -61,17 +61,16 @@ pub struct PlannedReleases {
 /// The maximum privacy cost of a job.
 #[derive(Debug, Clone, PartialEq)]
 pub struct JobCost {
-    /// The whole cost of an adaptive plan; `None` for a static one, whose cost is the sum of its
-    /// releases.
-    pub adaptive: Option<RdpCurve>,
+    /// The total Renyi curve of an adaptive plan. `None` for a static plan, whose cost is the sum over its releases.
+    pub adaptive_total: Option<RdpCurve>,
     /// The privacy unit that the job protects.
     pub unit: ProtectedUnit,
     /// The planned releases, by kind.
     pub releases: BTreeMap<Operation, PlannedReleases>,
-    /// Deductions from delta.
+    /// The delta consumed by masking, rounding, noise sampling and cryptography.
     pub delta: DeltaCost,
     /// The guarantee in the job's privacy statement, at the best Renyi order. Static plans only.
-    pub stated: Option<StatedGuarantee>,
+    pub stated_guarantee: Option<StatedGuarantee>,
 }
 
 /// An (epsilon, delta) guarantee.
@@ -98,8 +97,8 @@ pub struct GrantLine {
     /// Price in Gaussian differential privacy. Absent if the account has no Gaussian accounting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gaussian: Option<Price>,
-    /// The subset of privacy units that the releases use. Of two disjoint subsets, a job pays for the more expensive
-    /// one.
+    /// The subset of privacy units that the releases use. For two disjoint subsets, the job is charged the larger of
+    /// their costs (parallel composition).
     #[serde(default, skip_serializing_if = "Part::is_all")]
     pub part: Part,
 }
@@ -116,7 +115,7 @@ pub struct Grant {
     pub rdp: f64,
     /// The granted releases, by kind.
     pub lines: BTreeMap<Operation, GrantLine>,
-    /// Deductions from delta.
+    /// The delta consumed by masking, rounding, noise sampling and cryptography.
     pub delta: DeltaCost,
     /// The guarantee of this job alone, for comparison with its privacy statement.
     pub stated: Option<StatedGuarantee>,
@@ -124,7 +123,8 @@ pub struct Grant {
 
 impl DeltaCost {
     /// The default for a job without further details: masking failure and cryptographic advantage.
-    pub const JOB: Self = Self { additive: MASKING_FAILURE, distance: CRYPTO_ADVANTAGE };
+    pub const DEFAULT_PER_JOB: Self =
+        Self { additive: MASKING_FAILURE, distance: CRYPTO_ADVANTAGE };
 
     /// The sum, rounded up.
     #[must_use]
@@ -140,8 +140,8 @@ impl DeltaCost {
 }
 
 impl JobCost {
-    /// Computes the maximum cost of a job as a static plan. `spare` is the number of its main releases that are spare
-    /// attempts.
+    /// Computes the maximum cost of a job as a static plan. `spare` is the number of its training or query releases
+    /// that are reserved for retries.
     ///
     /// # Errors
     /// Returns errors of the privacy accountant.
@@ -170,18 +170,19 @@ impl JobCost {
         let terms = guarantee.delta_terms;
         // Remove the factor 1 + e^epsilon that the guarantee applied at the job's own epsilon.
         let distance = (terms.sampler + terms.cryptography) / (1.0 + terms.at_epsilon.exp());
-        // In the complete graph every node has enough neighbours, so masking cannot fail by chance.
-        let complete = privacy.main.release.parameters.cohort <= MAX_COMPLETE_GRAPH;
-        let additive = terms.rounding + if complete { 0.0 } else { terms.masking };
+        // In the complete masking graph, every node shares masks with all others, so masking cannot fail by chance.
+        let is_complete_graph = privacy.main.release.parameters.cohort <= MAX_COMPLETE_GRAPH;
+        let additive = terms.rounding + if is_complete_graph { 0.0 } else { terms.masking };
         let add_margin = |v: f64| v * (1.0 + 1e-9);
-        let e = guarantee.epsilon;
-        let stated = StatedGuarantee { epsilon: e.epsilon, delta: e.delta, order: e.order };
+        let bound = guarantee.epsilon;
+        let stated =
+            StatedGuarantee { epsilon: bound.epsilon, delta: bound.delta, order: bound.order };
         Ok(Self {
-            adaptive: None,
+            adaptive_total: None,
             unit,
             releases,
             delta: DeltaCost { additive: add_margin(additive), distance: add_margin(distance) },
-            stated: Some(stated),
+            stated_guarantee: Some(stated),
         })
     }
 
@@ -190,22 +191,23 @@ impl JobCost {
         self.releases.keys().copied().find(|kind| kind.is_training() || kind.is_query())
     }
 
-    /// The grant on an account's terms; `None` if a number is not finite or the order is unknown.
+    /// Computes the grant under an account's terms. Returns `None` if a cost is not finite or a Renyi curve lacks the
+    /// account's order.
     pub(super) fn grant(&self, limit: &BudgetLimit) -> Option<Grant> {
         let (terms, mut lines) = (limit.terms(), BTreeMap::new());
         for (kind, planned) in &self.releases {
-            let noise = planned.noise.as_ref().filter(|_| self.adaptive.is_none());
+            let noise = planned.noise.as_ref().filter(|_| self.adaptive_total.is_none());
             let (each, gaussian) = terms.price(&planned.curve, noise, planned.count)?;
             let (releases, part) = (planned.count, planned.part);
             lines.insert(*kind, GrantLine { releases, each, gaussian, part });
         }
         let sum = total_rdp(lines.values().map(|line| (line, line.releases)));
-        let (plan, rdp, stated) = match &self.adaptive {
-            None => (PlanKind::Static, sum, self.stated),
+        let (plan, rdp, stated) = match &self.adaptive_total {
+            None => (PlanKind::Static, sum, self.stated_guarantee),
             Some(total_curve) => {
                 let rdp = total_curve.at(limit.order)?;
-                let all = Spent { rdp, gaussian: UNPRICED };
-                let (epsilon, delta) = (limit.epsilon_at(&all), limit.delta);
+                let total = Spent { rdp, gaussian: UNPRICED };
+                let (epsilon, delta) = (limit.epsilon_at(&total), limit.delta);
                 let stated = StatedGuarantee { epsilon, delta, order: limit.order };
                 (PlanKind::Adaptive, rdp, Some(stated))
             }
@@ -230,18 +232,18 @@ impl Grant {
                     (kind, GrantLine { releases, each: rdp, gaussian: None, part: Part::All })
                 })
                 .collect(),
-            delta: DeltaCost::JOB,
+            delta: DeltaCost::DEFAULT_PER_JOB,
             stated: None,
         }
     }
 
     /// Returns the amount that the grant reserves.
     pub(super) fn reserved(&self) -> Spent {
-        Spent { rdp: self.rdp, gaussian: self.gaussian(|_, line| line.releases) }
+        Spent { rdp: self.rdp, gaussian: self.gaussian_cost(|_, line| line.releases) }
     }
 
     /// Returns the cost in Gaussian differential privacy of the given number of releases of each kind.
-    pub(super) fn gaussian(&self, releases: impl Fn(&Operation, &GrantLine) -> u32) -> f64 {
+    pub(super) fn gaussian_cost(&self, releases: impl Fn(&Operation, &GrantLine) -> u32) -> f64 {
         let cost =
             |(kind, line): (&Operation, &GrantLine)| match (releases(kind, line), &line.gaussian) {
                 (0, _) => (line.part, 0.0),
@@ -258,11 +260,11 @@ impl Grant {
         let lines = self.lines.values();
         let covers_releases = self.plan == PlanKind::Adaptive
             || self.rdp >= total_rdp(lines.clone().map(|line| (line, line.releases)));
-        let priced = |line: &GrantLine| line.gaussian.is_none_or(|price| price.is_valid());
+        let has_valid_price = |line: &GrantLine| line.gaussian.is_none_or(|price| price.is_valid());
         valid(self.rdp)
             && self.delta.is_valid()
             && covers_releases
-            && lines.clone().all(|line| valid(line.each) && priced(line))
+            && lines.clone().all(|line| valid(line.each) && has_valid_price(line))
     }
 }
 

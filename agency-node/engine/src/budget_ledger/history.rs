@@ -44,15 +44,15 @@ impl BudgetLedger {
     pub fn daily_balances(
         entries: &[Entry],
     ) -> Result<BTreeMap<String, Vec<DailyBalance>>, BudgetError> {
-        let (mut ledger, mut amounts) = (Self::empty(), BTreeMap::new());
+        let (mut ledger, mut latest_amounts) = (Self::empty(), BTreeMap::new());
         let mut days: BTreeMap<String, Vec<DailyBalance>> = BTreeMap::new();
         let date = |entry: &Entry| Some(OffsetDateTime::parse(&entry.at, &Rfc3339).ok()?.date());
-        for day_entries in entries.chunk_by(|one, next| date(one) == date(next)) {
+        for day_entries in entries.chunk_by(|previous, next| date(previous) == date(next)) {
             ledger.apply_entries(day_entries)?;
             let Some(date) = day_entries.last().and_then(date) else { continue };
             for (name, account) in &ledger.accounts {
-                let now = (account.charged(), account.committed());
-                if amounts.insert(name.clone(), now) == Some(now) {
+                let current_amounts = (account.charged(), account.committed());
+                if latest_amounts.insert(name.clone(), current_amounts) == Some(current_amounts) {
                     continue;
                 }
                 let (status, balances) = (account.status(), days.entry(name.clone()).or_default());
@@ -75,10 +75,10 @@ impl BudgetAccount {
     pub fn spending_by_job(&self) -> Vec<JobSpending> {
         let charged = self.history.iter().map(|charge| charge.job.as_str());
         let jobs: BTreeSet<&str> = charged.chain(self.open.keys().map(String::as_str)).collect();
-        let mut parts: Vec<JobSpending> =
+        let mut spending: Vec<JobSpending> =
             jobs.into_iter().map(|job| self.job_spending(job)).collect();
-        parts.sort_by_key(|part| std::cmp::Reverse(part.last_charged));
-        parts
+        spending.sort_by_key(|job_spending| std::cmp::Reverse(job_spending.last_charged));
+        spending
     }
 
     fn job_spending(&self, job: &str) -> JobSpending {
@@ -116,34 +116,38 @@ mod tests {
     #[test]
     fn daily_and_per_job_history_match_the_account_status() {
         let identity = Identity::generate().unwrap();
-        let at = |day: u32| format!("2026-01-{day:02}T12:00:00Z");
+        let timestamp = |day: u32| format!("2026-01-{day:02}T12:00:00Z");
         let mut ledger = BudgetLedger::replay(&[]).unwrap();
         let limit = BudgetLimit::new(8.0, 1e-6).unwrap();
-        let mut entries = vec![ledger.register("d", limit, &at(1), &identity).unwrap()];
+        let mut entries = vec![ledger.register("d", limit, &timestamp(1), &identity).unwrap()];
         let curve = tributary_dp::subsampled_gaussian(1.0, 20.0).unwrap();
         let cost = cost(&[(Operation::Training, 20.0, 4)]);
         for (job, day) in [("a", 3), ("b", 7)] {
-            entries.extend(ledger.reserve("d", job, &cost, &at(day), &identity).unwrap());
-            let paid = ledger.charge("d", charge(job, 0), Some(&curve), &at(day), &identity);
-            entries.push(paid.unwrap());
+            entries.extend(ledger.reserve("d", job, &cost, &timestamp(day), &identity).unwrap());
+            let charge_entry =
+                ledger.charge("d", charge(job, 0), Some(&curve), &timestamp(day), &identity);
+            entries.push(charge_entry.unwrap());
         }
-        entries.extend(ledger.close("a", &at(9), &identity).unwrap());
+        entries.extend(ledger.close("a", &timestamp(9), &identity).unwrap());
 
         let days = BudgetLedger::daily_balances(&entries).unwrap().remove("d").unwrap();
         let dates: Vec<u8> = days.iter().map(|day| day.date.day()).collect();
         assert_eq!(dates, [1, 3, 7, 9]);
-        assert!(days.iter().is_sorted_by(|one, next| one.spent <= next.spent), "{days:?}");
+        assert!(
+            days.iter().is_sorted_by(|previous, next| previous.spent <= next.spent),
+            "{days:?}"
+        );
         let (status, last) = (ledger.status("d").unwrap(), days[3]);
         assert_eq!((last.spent, last.committed), (status.spent, status.committed));
-        assert!(
-            last.committed < days[2].committed,
-            "the end of a job gives back what it did not use"
-        );
+        assert!(last.committed < days[2].committed, "closing a job frees its unused reservation");
 
-        let parts = ledger.accounts()["d"].spending_by_job();
-        let jobs: Vec<_> = parts.iter().map(|part| (part.job.as_str(), part.is_open)).collect();
+        let spending = ledger.accounts()["d"].spending_by_job();
+        let jobs: Vec<_> = spending
+            .iter()
+            .map(|job_spending| (job_spending.job.as_str(), job_spending.is_open))
+            .collect();
         assert_eq!(jobs, [("b", true), ("a", false)]);
-        assert!((parts[0].share - parts[1].share).abs() < 1e-6, "{parts:?}");
-        assert!(0.0 < parts[0].epsilon && parts[0].epsilon < status.spent, "{parts:?}");
+        assert!((spending[0].share - spending[1].share).abs() < 1e-6, "{spending:?}");
+        assert!(0.0 < spending[0].epsilon && spending[0].epsilon < status.spent, "{spending:?}");
     }
 }

@@ -1,6 +1,6 @@
 //! The stored terms of a budget account, and the status that is shown to users.
 //!
-//! [`AccountTerms`] interprets the numbers and decides how much fits.
+//! [`AccountTerms`] converts spending to epsilon and decides whether a cost fits the limit.
 
 use serde::{Deserialize, Serialize};
 use tributary_dp::GaussianLimit;
@@ -15,7 +15,7 @@ use super::unit::ProtectedUnit;
 pub struct BudgetLimit {
     /// Maximum total epsilon of all jobs.
     pub epsilon: f64,
-    /// Delta of that epsilon.
+    /// The delta at which the epsilon limit holds.
     pub delta: f64,
     /// Renyi order of the account.
     pub order: u32,
@@ -47,7 +47,7 @@ pub struct BudgetStatus {
     pub committed: f64,
     /// The limit minus the committed epsilon, or 0 if nothing more fits.
     pub left: f64,
-    /// The limit.
+    /// The epsilon limit.
     pub limit: f64,
     /// Delta.
     pub delta: f64,
@@ -96,7 +96,7 @@ impl BudgetLimit {
         Some(Self::from_terms(self.terms().tightened(epsilon)?, self.unit))
     }
 
-    /// The same terms for another unit.
+    /// Returns these terms with another privacy unit.
     #[must_use]
     pub fn for_unit(self, unit: ProtectedUnit) -> Self {
         Self { unit, ..self }
@@ -105,9 +105,9 @@ impl BudgetLimit {
     /// Returns whether a job fits an unused account with these terms.
     pub fn fits_job(&self, cost: &JobCost) -> bool {
         let grant = cost.grant(self);
-        let room =
+        let fitting_method =
             |additional: Spent| self.terms().method_with_room(&Spent::default(), &additional);
-        grant.is_some_and(|grant| room(grant.reserved()).is_some())
+        grant.is_some_and(|grant| fitting_method(grant.reserved()).is_some())
     }
 
     /// Converts spending to epsilon.
@@ -120,10 +120,18 @@ impl BudgetLimit {
         self.terms().delta_share(terms.additive, terms.distance)
     }
 
-    /// Computes the status from the charges, and from the charges plus reservations (`all`).
-    pub fn status(&self, charged: &Spent, all: &Spent, terms: &DeltaCost) -> BudgetStatus {
-        let committed = self.epsilon_at(all);
-        let share = self.terms().share_of_remaining(&Spent::default(), all).clamp(0.0, 1.0);
+    /// Computes the status from the charges, the charges plus reservations, and the consumed delta terms.
+    pub fn status(
+        &self,
+        charged: &Spent,
+        charged_and_reserved: &Spent,
+        terms: &DeltaCost,
+    ) -> BudgetStatus {
+        let committed = self.epsilon_at(charged_and_reserved);
+        let share = self
+            .terms()
+            .share_of_remaining(&Spent::default(), charged_and_reserved)
+            .clamp(0.0, 1.0);
         BudgetStatus {
             spent: self.epsilon_at(charged),
             committed,
@@ -151,10 +159,10 @@ mod tests {
         assert_eq!(BudgetLimit::from_terms(limit.terms(), limit.unit), limit);
         let text = serde_json::to_string(&limit).unwrap();
         assert_eq!(serde_json::from_str::<BudgetLimit>(&text).unwrap(), limit);
-        let first = r#"{"epsilon": 8.0, "delta": 1e-6, "order": 6, "rdp": 5.5}"#;
-        let first: BudgetLimit = serde_json::from_str(first).unwrap();
-        assert_eq!((first.gaussian, first.kept), (None, MIN_RESERVED_SHARE));
-        assert_eq!(first.unit, ProtectedUnit::Record);
+        let legacy = r#"{"epsilon": 8.0, "delta": 1e-6, "order": 6, "rdp": 5.5}"#;
+        let legacy: BudgetLimit = serde_json::from_str(legacy).unwrap();
+        assert_eq!((legacy.gaussian, legacy.kept), (None, MIN_RESERVED_SHARE));
+        assert_eq!(legacy.unit, ProtectedUnit::Record);
         assert!(limit.tightened(2.0).is_some_and(|lower| lower.unit == limit.unit));
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The charges are summed, and the tighter terms apply to the sum. The merged terms are chosen so that both accounts'
 //! amounts remain valid bounds ([`AccountTerms::joined`]). If an account without Gaussian accounting has any charges,
-//! the sum has no Gaussian price, and the merged account continues with Renyi accounting.
+//! the sum has no bound in Gaussian differential privacy, and the merged account continues with Renyi accounting.
 
 use tributary_dp::account::{AccountTerms, round_up};
 use tributary_ledger::Entry;
@@ -12,44 +12,47 @@ use super::account::BudgetAccount;
 use super::{BudgetEntry, BudgetError, BudgetLedger, BudgetLimit, MergeError, unknown_dataset};
 
 impl BudgetLedger {
-    /// Merges the account of `dataset` into that of `with`, together with its spending and all datasets that share it.
+    /// Merges the account of `dataset` into that of `target_dataset`, together with its spending and all datasets that
+    /// share it.
     ///
     /// # Errors
     /// [`BudgetError::UnknownDataset`] or [`BudgetError::Merge`].
     pub fn merge_accounts(
         &mut self,
         dataset: &str,
-        with: &str,
+        target_dataset: &str,
         at: &str,
         identity: &Identity,
     ) -> Result<Entry, BudgetError> {
-        let (one, two) = self.mergeable_accounts(dataset, with)?;
-        let limit = merged_limit(one, two);
-        let (dataset, with) = (dataset.to_owned(), with.to_owned());
-        self.write(BudgetEntry::Joined { dataset, with, limit }, at, identity)
+        let (source, target) = self.mergeable_accounts(dataset, target_dataset)?;
+        let limit = merged_limit(source, target);
+        let (dataset, target_dataset) = (dataset.to_owned(), target_dataset.to_owned());
+        self.write(BudgetEntry::Joined { dataset, with: target_dataset, limit }, at, identity)
     }
 
     /// Returns the accounts of two datasets if they can be merged.
     fn mergeable_accounts(
         &self,
         dataset: &str,
-        with: &str,
+        target_dataset: &str,
     ) -> Result<(&BudgetAccount, &BudgetAccount), BudgetError> {
-        let one = self.account(dataset).ok_or_else(|| unknown_dataset(dataset))?;
-        let two = self.account(with).ok_or_else(|| unknown_dataset(with))?;
-        if self.account_name(dataset) == self.account_name(with) {
-            return Err(MergeError::AlreadyShared(dataset.to_owned(), with.to_owned()).into());
+        let source = self.account(dataset).ok_or_else(|| unknown_dataset(dataset))?;
+        let target = self.account(target_dataset).ok_or_else(|| unknown_dataset(target_dataset))?;
+        if self.account_name(dataset) == self.account_name(target_dataset) {
+            return Err(
+                MergeError::AlreadyShared(dataset.to_owned(), target_dataset.to_owned()).into()
+            );
         }
-        for (name, account) in [(dataset, one), (with, two)] {
+        for (name, account) in [(dataset, source), (target_dataset, target)] {
             if let Some(job) = account.open.keys().next() {
                 let (dataset, job) = (name.to_owned(), job.clone());
                 return Err(MergeError::JobOpen { dataset, job }.into());
             }
         }
-        if one.limit.unit == two.limit.unit {
-            Ok((one, two))
+        if source.limit.unit == target.limit.unit {
+            Ok((source, target))
         } else {
-            Err(MergeError::DifferentUnits(one.limit.unit, two.limit.unit).into())
+            Err(MergeError::DifferentUnits(source.limit.unit, target.limit.unit).into())
         }
     }
 
@@ -57,20 +60,20 @@ impl BudgetLedger {
     pub(super) fn apply_merge(
         &mut self,
         dataset: &str,
-        with: &str,
+        target_dataset: &str,
         limit: &BudgetLimit,
     ) -> Result<(), BudgetError> {
-        let (one, two) = self.mergeable_accounts(dataset, with)?;
-        if !(is_as_tight(limit, one) && is_as_tight(limit, two)) {
+        let (source, target) = self.mergeable_accounts(dataset, target_dataset)?;
+        if !(is_at_least_as_strict(limit, source) && is_at_least_as_strict(limit, target)) {
             return Err(MergeError::LooserTerms.into());
         }
         let account = |name: &str| self.account_name(name).unwrap_or(name).to_owned();
-        let (from, into) = (account(dataset), account(with));
-        if let Some(joint) = self.move_account(&from, &into) {
-            joint.limit = *limit;
+        let (from, into) = (account(dataset), account(target_dataset));
+        if let Some(merged) = self.move_account(&from, &into) {
+            merged.limit = *limit;
             // Terms that leave nothing to spend exhaust the account even if it has no charges.
-            if joint.written_off || limit.terms().min_epsilon() >= limit.epsilon {
-                joint.settled = joint.settled.max(joint.full_budget());
+            if merged.written_off || limit.terms().min_epsilon() >= limit.epsilon {
+                merged.settled = merged.settled.max(merged.full_budget());
             }
         }
         Ok(())
@@ -92,48 +95,51 @@ impl BudgetLedger {
         }
         self.shared.insert(from.to_owned(), into.to_owned());
         let empty = || BudgetAccount::new(account.limit);
-        let joint = self.accounts.entry(into.to_owned()).or_insert_with(empty);
-        joint.settled = joint.settled.plus(account.settled);
-        joint.settled_delta = joint.settled_delta.plus(&account.settled_delta);
-        joint.written_off |= account.written_off;
-        joint.open.extend(account.open);
-        joint.closed.extend(account.closed);
-        joint.unprotected.extend(account.unprotected);
-        joint.history.extend(account.history);
-        for (job, paid) in account.gaussian_by_job {
-            let sum = joint.gaussian_by_job.entry(job).or_default();
-            *sum = round_up(*sum + paid);
+        let merged = self.accounts.entry(into.to_owned()).or_insert_with(empty);
+        merged.settled = merged.settled.plus(account.settled);
+        merged.settled_delta = merged.settled_delta.plus(&account.settled_delta);
+        merged.written_off |= account.written_off;
+        merged.open.extend(account.open);
+        merged.closed.extend(account.closed);
+        merged.unprotected.extend(account.unprotected);
+        merged.history.extend(account.history);
+        for (job, gaussian_cost) in account.gaussian_by_job {
+            let sum = merged.gaussian_by_job.entry(job).or_default();
+            *sum = round_up(*sum + gaussian_cost);
         }
         for (study, spent) in account.studies {
-            joint.settle_study(&study, spent);
+            merged.settle_study(&study, spent);
         }
-        Some(joint)
+        Some(merged)
     }
 }
 
 /// Returns the merged terms of two accounts with the same privacy unit.
-fn merged_limit(one: &BudgetAccount, two: &BudgetAccount) -> BudgetLimit {
-    let [a, b] = [one, two].map(|account| account.limit.terms());
+fn merged_limit(source: &BudgetAccount, target: &BudgetAccount) -> BudgetLimit {
+    let [source_terms, target_terms] = [source, target].map(|account| account.limit.terms());
     // An account without charges is compatible with any accounting method.
     let with_limits_of = |old: AccountTerms, new: &AccountTerms| {
         let AccountTerms { epsilon, delta, reserved_delta_share: reserved_share, .. } = *new;
         AccountTerms { epsilon, delta, reserved_delta_share: reserved_share, ..old }
     };
-    let joint = match (one.has_spent(), two.has_spent()) {
-        (true, true) => a.joined(&b),
-        (true, false) => a.joined(&with_limits_of(a, &b)),
-        (false, true) => b.joined(&with_limits_of(b, &a)),
+    let merged = match (source.has_spent(), target.has_spent()) {
+        (true, true) => source_terms.joined(&target_terms),
+        (true, false) => source_terms.joined(&with_limits_of(source_terms, &target_terms)),
+        (false, true) => target_terms.joined(&with_limits_of(target_terms, &source_terms)),
         (false, false) => {
-            let new = AccountTerms::new(a.epsilon.min(b.epsilon), a.delta.min(b.delta));
-            new.unwrap_or_else(|| a.joined(&b))
+            let new = AccountTerms::new(
+                source_terms.epsilon.min(target_terms.epsilon),
+                source_terms.delta.min(target_terms.delta),
+            );
+            new.unwrap_or_else(|| source_terms.joined(&target_terms))
         }
     };
-    BudgetLimit::from_terms(joint, one.limit.unit)
+    BudgetLimit::from_terms(merged, source.limit.unit)
 }
 
 /// Returns whether `limit` is at least as strict as the account's terms, and its existing charges remain valid under
 /// it.
-fn is_as_tight(limit: &BudgetLimit, account: &BudgetAccount) -> bool {
+fn is_at_least_as_strict(limit: &BudgetLimit, account: &BudgetAccount) -> bool {
     let old = &account.limit;
     limit.epsilon <= old.epsilon
         && limit.delta <= old.delta

@@ -6,7 +6,7 @@
 //! each job's privacy loss distribution ([`tributary_dp::GaussianLimit`]) and by Renyi divergence at one order (Feldman
 //! and Zrnic 2021); see [`tributary_dp::account`]. Datasets about the same people share an account. The steps are
 //! always reserve, charge, persist, send, and mark as sent. Only the unused part of a reservation is ever refunded.
-//! Every kind of release is charged.
+//! Every kind of release (one invocation of the privacy mechanism) is charged.
 //!
 //! Several jobs may be open, and their releases may interleave. Each job reserves its maximum cost, and both accounting
 //! methods act as filters on each release, whichever job it belongs to.
@@ -89,11 +89,14 @@ impl BudgetLedger {
     /// afterwards.
     pub fn catch_up(&mut self, entries: &[Entry]) -> Result<(), BudgetError> {
         let head = self.head();
-        let known = usize::try_from(head.length).ok().and_then(|at| entries.split_at_checked(at));
-        match known.filter(|(known, _)| known.last().is_none_or(|last| last.hash == head.hash)) {
+        let applied_entries =
+            usize::try_from(head.length).ok().and_then(|length| entries.split_at_checked(length));
+        match applied_entries.filter(|(applied_entries, _)| {
+            applied_entries.last().is_none_or(|last| last.hash == head.hash)
+        }) {
             Some((_, new)) => self.apply_entries(new),
             None => {
-                let problem = "is not where the running node has left it".to_owned();
+                let problem = "differs from the running node's ledger head".to_owned();
                 Err(BudgetError::Damaged { at: head.length, problem })
             }
         }
@@ -103,8 +106,8 @@ impl BudgetLedger {
     fn apply_entries(&mut self, entries: &[Entry]) -> Result<(), BudgetError> {
         let mut head = self.chain.head().clone();
         for entry in entries {
-            let at = head.length;
-            let damaged = |problem: String| BudgetError::Damaged { at, problem };
+            let sequence = head.length;
+            let damaged = |problem: String| BudgetError::Damaged { at: sequence, problem };
             if entry.sequence != head.length || entry.previous != head.hash {
                 return Err(damaged("does not follow the entry before it".into()));
             }
@@ -118,13 +121,13 @@ impl BudgetLedger {
                 return Err(damaged("kind and content differ".into()));
             }
             self.apply(&ledger_entry, &entry.at).map_err(|e| damaged(e.to_string()))?;
-            head = Head { length: at + 1, hash };
+            head = Head { length: sequence + 1, hash };
         }
         self.chain = Chain::resume(head);
         Ok(())
     }
 
-    /// Returns the head of the ledger.
+    /// Returns the head of the ledger: its length and the hash of its last entry.
     pub fn head(&self) -> &Head {
         self.chain.head()
     }
@@ -159,12 +162,15 @@ impl BudgetLedger {
 
     /// Returns whether a job has ended at this node. A closed job is never reopened.
     pub fn is_closed(&self, job: &str) -> bool {
-        self.accounts.values().any(|d| d.closed.contains(job))
+        self.accounts.values().any(|account| account.closed.contains(job))
     }
 
     /// Returns whether any attempt of a job's round has been charged.
     pub fn is_round_charged(&self, job: &str, round: u32) -> bool {
-        self.accounts.values().filter_map(|d| d.open.get(job)).any(|r| r.is_round_charged(round))
+        self.accounts
+            .values()
+            .filter_map(|account| account.open.get(job))
+            .any(|reservation| reservation.is_round_charged(round))
     }
 
     /// Returns whether this ledger records any release.
@@ -183,14 +189,19 @@ impl BudgetLedger {
         &mut self,
         dataset: &str,
         limit: BudgetLimit,
-        at: &str,
+        timestamp: &str,
         identity: &Identity,
     ) -> Result<Entry, BudgetError> {
-        self.write(BudgetEntry::Registered { dataset: dataset.to_owned(), limit }, at, identity)
+        self.write(
+            BudgetEntry::Registered { dataset: dataset.to_owned(), limit },
+            timestamp,
+            identity,
+        )
     }
 
-    /// Permanently lowers an account's limit. A lower limit is a stronger guarantee for everything that the account has
-    /// ever released, and it reduces the weight of the jobs' delta terms that do not come from the noise.
+    /// Permanently lowers an account's epsilon limit. A lower limit is a stronger guarantee for everything that the
+    /// account has ever released. It also reduces the delta consumed by the jobs' statistical distance terms, whose
+    /// weight grows with epsilon.
     ///
     /// # Errors
     /// If the dataset has no budget of its own, or the limit is not lower or leaves nothing to spend.
@@ -198,11 +209,11 @@ impl BudgetLedger {
         &mut self,
         dataset: &str,
         epsilon: f64,
-        at: &str,
+        timestamp: &str,
         identity: &Identity,
     ) -> Result<Entry, BudgetError> {
         let dataset = dataset.to_owned();
-        self.write(BudgetEntry::Tightened { dataset, epsilon }, at, identity)
+        self.write(BudgetEntry::Tightened { dataset, epsilon }, timestamp, identity)
     }
 
     /// Lets a dataset share another dataset's account, under that account's terms. This is for copies, and for any
@@ -213,12 +224,12 @@ impl BudgetLedger {
     pub fn share(
         &mut self,
         dataset: &str,
-        with: &str,
-        at: &str,
+        account_owner: &str,
+        timestamp: &str,
         identity: &Identity,
     ) -> Result<Entry, BudgetError> {
-        let (dataset, with) = (dataset.to_owned(), with.to_owned());
-        self.write(BudgetEntry::Shared { dataset, with }, at, identity)
+        let (dataset, account_owner) = (dataset.to_owned(), account_owner.to_owned());
+        self.write(BudgetEntry::Shared { dataset, with: account_owner }, timestamp, identity)
     }
 
     /// Reserves a job's maximum cost. Returns `None` if the job already has an open reservation, which stays in force.
@@ -232,10 +243,10 @@ impl BudgetLedger {
         dataset: &str,
         job: &str,
         cost: &JobCost,
-        at: &str,
+        timestamp: &str,
         identity: &Identity,
     ) -> Result<Option<Entry>, BudgetError> {
-        self.reserve_for(dataset, (job, None, None), cost, at, identity)
+        self.reserve_for(dataset, (job, None, None), cost, timestamp, identity)
     }
 
     /// Records that a job without differential privacy was accepted. Returns `None` if that is already recorded.
@@ -246,25 +257,26 @@ impl BudgetLedger {
         &mut self,
         dataset: &str,
         job: &str,
-        at: &str,
+        timestamp: &str,
         identity: &Identity,
     ) -> Result<Option<Entry>, BudgetError> {
         let (dataset, job) = (dataset.to_owned(), job.to_owned());
-        self.open_job(BudgetEntry::Unprotected { dataset, job }, at, identity)
+        self.open_job(BudgetEntry::Unprotected { dataset, job }, timestamp, identity)
     }
 
-    /// Charges one attempt. The entry must be durable before the first byte is sent. A static plan pays the price in
-    /// its grant, and an adaptive plan pays according to `curve`, which is `None` for a release without noise.
+    /// Charges one attempt. The entry must be durable before the first byte is sent. A job with a static plan is
+    /// charged the cost per release that its reservation fixed. A job with an adaptive plan is charged according to
+    /// `curve`, which is `None` for a release without noise.
     ///
     /// # Errors
-    /// If the job's reservation does not cover it, or the attempt (in mode `none`: the round) is
-    /// charged already.
+    /// Fails if the job's reservation does not cover the attempt, or if the attempt (in mode `none`, its round) is
+    /// already charged.
     pub fn charge(
         &mut self,
         dataset: &str,
         charge: ChargeEntry,
         curve: Option<&RdpCurve>,
-        at: &str,
+        timestamp: &str,
         identity: &Identity,
     ) -> Result<Entry, BudgetError> {
         let account = self.account(dataset).ok_or_else(|| unknown_dataset(dataset))?;
@@ -272,13 +284,17 @@ impl BudgetLedger {
             Some(curve) => Some(curve.at(account.limit.order).ok_or(BudgetError::BadCost)?),
             None => None,
         };
-        let open = account.open.get(&charge.job);
-        let open = open.ok_or_else(|| BudgetError::NotReserved(charge.job.clone()))?;
-        let rdp =
-            if charge.empty { 0.0 } else { open.price(&charge.job, charge.kind, release_rdp)? };
+        let reservation = account.open.get(&charge.job);
+        let reservation =
+            reservation.ok_or_else(|| BudgetError::NotReserved(charge.job.clone()))?;
+        let rdp = if charge.empty {
+            0.0
+        } else {
+            reservation.price(&charge.job, charge.kind, release_rdp)?
+        };
         account.check_charge(dataset, &charge, rdp)?;
         let dataset = dataset.to_owned();
-        self.write(BudgetEntry::Charged { dataset, rdp, charge }, at, identity)
+        self.write(BudgetEntry::Charged { dataset, rdp, charge }, timestamp, identity)
     }
 
     /// Records that a charged attempt was sent completely. Returns `None` if that is already recorded or the job has
@@ -290,11 +306,14 @@ impl BudgetLedger {
         &mut self,
         job: &str,
         (round, attempt): (u32, u16),
-        at: &str,
+        timestamp: &str,
         identity: &Identity,
     ) -> Result<Option<Entry>, BudgetError> {
-        let open = self.accounts.iter().find_map(|(name, d)| Some((name, d.open.get(job)?)));
-        let found = open.and_then(|(name, r)| Some((name, r.attempts.get(&(round, attempt))?)));
+        let open =
+            self.accounts.iter().find_map(|(name, account)| Some((name, account.open.get(job)?)));
+        let found = open.and_then(|(name, reservation)| {
+            Some((name, reservation.attempts.get(&(round, attempt))?))
+        });
         let Some((dataset, charged_attempt)) =
             found.filter(|(_, charged_attempt)| !charged_attempt.sent)
         else {
@@ -303,7 +322,7 @@ impl BudgetLedger {
         let (dataset, payload, job) =
             (dataset.clone(), charged_attempt.payload.clone(), job.to_owned());
         let sent = BudgetEntry::Sent { dataset, job, round, attempt, payload };
-        self.write(sent, at, identity).map(Some)
+        self.write(sent, timestamp, identity).map(Some)
     }
 
     /// Permanently closes a job and frees the unused part of its reservation. Returns `None` if the job is not open.
@@ -313,13 +332,13 @@ impl BudgetLedger {
     pub fn close(
         &mut self,
         job: &str,
-        at: &str,
+        timestamp: &str,
         identity: &Identity,
     ) -> Result<Option<Entry>, BudgetError> {
-        let open = self.accounts.iter().find(|(_, d)| d.open.contains_key(job));
+        let open = self.accounts.iter().find(|(_, account)| account.open.contains_key(job));
         let Some((dataset, _)) = open else { return Ok(None) };
         let (dataset, job) = (dataset.clone(), job.to_owned());
-        self.write(BudgetEntry::Closed { dataset, job }, at, identity).map(Some)
+        self.write(BudgetEntry::Closed { dataset, job }, timestamp, identity).map(Some)
     }
 
     /// Writes off permanently lost entries by treating every account as fully spent.
@@ -328,20 +347,20 @@ impl BudgetLedger {
     /// If the entry cannot be written.
     pub fn write_off(
         &mut self,
-        lost: &Head,
-        at: &str,
+        lost_head: &Head,
+        timestamp: &str,
         identity: &Identity,
     ) -> Result<Entry, BudgetError> {
-        self.write(BudgetEntry::WrittenOff { lost: lost.clone() }, at, identity)
+        self.write(BudgetEntry::WrittenOff { lost: lost_head.clone() }, timestamp, identity)
     }
 
     fn open_job(
         &mut self,
         ledger_entry: BudgetEntry,
-        at: &str,
+        timestamp: &str,
         identity: &Identity,
     ) -> Result<Option<Entry>, BudgetError> {
-        match self.write(ledger_entry, at, identity) {
+        match self.write(ledger_entry, timestamp, identity) {
             Err(BudgetError::AlreadyReserved(_)) => Ok(None),
             written => written.map(Some),
         }
@@ -351,21 +370,21 @@ impl BudgetLedger {
     fn write(
         &mut self,
         ledger_entry: BudgetEntry,
-        at: &str,
+        timestamp: &str,
         identity: &Identity,
     ) -> Result<Entry, BudgetError> {
-        self.apply(&ledger_entry, at)?;
+        self.apply(&ledger_entry, timestamp)?;
         let damaged =
             |problem: String| BudgetError::Damaged { at: self.chain.head().length, problem };
         let body = ledger_entry.to_body().map_err(|error| damaged(error.to_string()))?;
         let head = self.chain.head().length;
         self.chain
-            .append(at, ledger_entry.kind(), body, |bytes| identity.sign(bytes))
+            .append(timestamp, ledger_entry.kind(), body, |bytes| identity.sign(bytes))
             .map_err(|e| BudgetError::Damaged { at: head, problem: e.to_string() })
     }
 
-    fn apply(&mut self, ledger_entry: &BudgetEntry, at: &str) -> Result<(), BudgetError> {
-        let cost = |rdp: f64| {
+    fn apply(&mut self, ledger_entry: &BudgetEntry, timestamp: &str) -> Result<(), BudgetError> {
+        let validate_cost = |rdp: f64| {
             if rdp.is_finite() && rdp >= 0.0 { Ok(rdp) } else { Err(BudgetError::BadCost) }
         };
         match ledger_entry {
@@ -387,47 +406,58 @@ impl BudgetLedger {
             } => {
                 let spent = |rdp: f64, gaussian: Option<f64>| {
                     let unpriced = if rdp > 0.0 { UNPRICED } else { 0.0 };
-                    let gaussian = cost(gaussian.unwrap_or(unpriced))?;
-                    Ok::<_, BudgetError>(Spent { rdp: cost(rdp)?, gaussian })
+                    let gaussian = validate_cost(gaussian.unwrap_or(unpriced))?;
+                    Ok::<_, BudgetError>(Spent { rdp: validate_cost(rdp)?, gaussian })
                 };
-                let all = spent(*rdp, *gaussian)?;
-                let study_spending = |(study, cost): (&String, &StudyCost)| {
-                    Ok::<_, BudgetError>((study.clone(), spent(cost.rdp, cost.gaussian)?))
+                let total = spent(*rdp, *gaussian)?;
+                let study_spending = |(study, validate_cost): (&String, &StudyCost)| {
+                    Ok::<_, BudgetError>((
+                        study.clone(),
+                        spent(validate_cost.rdp, validate_cost.gaussian)?,
+                    ))
                 };
                 let studies =
                     studies.iter().map(study_spending).collect::<Result<Vec<_>, BudgetError>>()?;
                 let account = self.account_mut(dataset)?;
-                account.absorb(all, delta, unprotected, at);
+                account.absorb(total, delta, unprotected, timestamp);
                 for (study, spent) in studies {
                     account.settle_study(&study, spent);
                 }
                 self.absorbed.push(until.clone());
             }
-            BudgetEntry::Shared { dataset, with } => {
+            BudgetEntry::Shared { dataset, with: account_owner } => {
                 self.check_unregistered(dataset)?;
-                let account =
-                    self.account_name(with).ok_or_else(|| unknown_dataset(with))?.to_owned();
+                let account = self
+                    .account_name(account_owner)
+                    .ok_or_else(|| unknown_dataset(account_owner))?
+                    .to_owned();
                 self.shared.insert(dataset.clone(), account);
             }
-            BudgetEntry::Joined { dataset, with, limit } => {
-                self.apply_merge(dataset, with, limit)?
+            BudgetEntry::Joined { dataset, with: account_owner, limit } => {
+                self.apply_merge(dataset, account_owner, limit)?
             }
             BudgetEntry::Granted { dataset, job, grant, study, project } => {
                 let scope_keys = study.iter().cloned().chain(project.as_deref().map(project_key));
                 self.account_mut(dataset)?.grant(dataset, (job, scope_keys.collect()), grant)?;
             }
             BudgetEntry::Reserved { dataset, job, rdp, statistics, training } => {
-                let lines = [("statistics", *statistics), ("training", *training)].into_iter();
-                let lines =
-                    lines.filter_map(|(kind, count)| Some((Operation::from_name(kind)?, count)));
-                let lines = lines.collect();
-                self.account_mut(dataset)?.reserve_v1(dataset, job, cost(*rdp)?, lines)?;
+                let attempt_counts =
+                    [("statistics", *statistics), ("training", *training)].into_iter();
+                let attempt_counts = attempt_counts
+                    .filter_map(|(kind, count)| Some((Operation::from_name(kind)?, count)));
+                let attempt_counts = attempt_counts.collect();
+                self.account_mut(dataset)?.reserve_v1(
+                    dataset,
+                    job,
+                    validate_cost(*rdp)?,
+                    attempt_counts,
+                )?;
             }
             BudgetEntry::Unprotected { dataset, job } => {
                 self.account_mut(dataset)?.open_unprotected(job)?;
             }
             BudgetEntry::Charged { dataset, rdp, charge } => {
-                self.account_mut(dataset)?.charge(charge, cost(*rdp)?, at)?;
+                self.account_mut(dataset)?.charge(charge, validate_cost(*rdp)?, timestamp)?;
             }
             BudgetEntry::Sent { dataset, job, round, attempt, payload } => {
                 self.account_mut(dataset)?.mark_sent(job, (*round, *attempt), payload)?;

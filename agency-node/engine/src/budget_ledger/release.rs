@@ -15,14 +15,13 @@ use super::{BudgetEntry, BudgetError, BudgetLedger};
 pub(crate) struct SuspendedReservations(Vec<(String, String, Reservation)>);
 
 impl BudgetLedger {
-    /// Whether a job has a reservation and has charged no attempt to it, not even an empty one.
+    /// Returns whether a job has a reservation with no charged attempt, not even an empty (zero-cost) attempt.
     pub fn is_unused(&self, job: &str) -> bool {
         let mut open = self.accounts.values().filter_map(|account| account.open.get(job));
         open.next().is_some_and(|reservation| reservation.attempts.is_empty())
     }
 
-    /// Gives a job's reservation back without ending the job. The entry must be durable before another job uses the
-    /// budget.
+    /// Frees a job's reservation without ending the job. The entry must be durable before another job uses the budget.
     ///
     /// # Errors
     /// [`BudgetError::InUse`] if the job has charged an attempt, and [`BudgetError::NotReserved`] if it has no
@@ -30,17 +29,17 @@ impl BudgetLedger {
     pub fn release_reservation(
         &mut self,
         job: &str,
-        at: &str,
+        timestamp: &str,
         identity: &Identity,
     ) -> Result<Entry, BudgetError> {
         let open = self.accounts.iter().find(|(_, account)| account.open.contains_key(job));
         let (dataset, _) = open.ok_or_else(|| BudgetError::NotReserved(job.to_owned()))?;
         let (dataset, job) = (dataset.clone(), job.to_owned());
-        self.write(BudgetEntry::Released { dataset, job }, at, identity)
+        self.write(BudgetEntry::Released { dataset, job }, timestamp, identity)
     }
 
-    /// Leaves these jobs' reservations out until [`BudgetLedger::restore_reservations`]. Nothing may be written in
-    /// between.
+    /// Temporarily removes these jobs' reservations until [`BudgetLedger::restore_reservations`] is called. No ledger
+    /// entry may be written in between.
     pub(crate) fn suspend_reservations(&mut self, jobs: &[String]) -> SuspendedReservations {
         let mut suspended = Vec::new();
         for (name, account) in &mut self.accounts {

@@ -1,6 +1,7 @@
-//! One job's reservation in an account, and its charges so far.
+//! One job's reservation in a privacy budget account, and its charges so far.
 //!
-//! This module uses only the job's grant. It is independent of other jobs and of the account's limit.
+//! This module uses only the job's grant, which lists the number and cost of its releases. It is independent of other
+//! jobs and of the account's limit.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,8 @@ use super::grant::{Grant, PlanKind, total_rdp};
 /// The budget reserved for one job.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Reservation {
-    /// The terms. `None` in mode `none`, where each round is uploaded once and has no numeric cost.
+    /// The terms of the reservation. `None` in privacy mode `none`, where each round is uploaded once and has no
+    /// numeric cost.
     pub grant: Option<Grant>,
     /// Keys of the study and the project that the job names.
     pub scope_keys: Vec<String>,
@@ -22,8 +24,8 @@ pub struct Reservation {
     pub attempts: BTreeMap<(u32, u16), ChargedAttempt>,
     /// Number of charged releases of each kind.
     used: BTreeMap<Operation, u32>,
-    /// Renyi divergence charged under an adaptive plan.
-    spent: f64,
+    /// Renyi divergence charged under an adaptive plan, in which each release has its own cost.
+    adaptive_rdp: f64,
 }
 
 /// A charged attempt.
@@ -35,18 +37,18 @@ pub struct ChargedAttempt {
     pub payload: String,
     /// Whether the vector was sent completely.
     pub sent: bool,
-    /// As [`ChargeEntry::vector`].
+    /// Keyed digest of the unmasked vector in mode `none`; see [`ChargeEntry::vector`].
     pub vector: String,
 }
 
 impl Reservation {
     pub(super) fn new(grant: Option<Grant>) -> Self {
         let (attempts, used) = (BTreeMap::new(), BTreeMap::new());
-        Self { grant, scope_keys: Vec::new(), attempts, used, spent: 0.0 }
+        Self { grant, scope_keys: Vec::new(), attempts, used, adaptive_rdp: 0.0 }
     }
 
     /// Returns whether some releases use only a subset of the privacy units.
-    pub(super) fn has_parts(&self) -> bool {
+    pub(super) fn uses_data_subsets(&self) -> bool {
         self.grant.iter().flat_map(|grant| grant.lines.values()).any(|line| !line.part.is_all())
     }
 
@@ -59,27 +61,28 @@ impl Reservation {
     pub fn charged(&self) -> Spent {
         let Some(grant) = &self.grant else { return Spent::default() };
         let rdp = match grant.plan {
-            PlanKind::Adaptive => self.spent,
+            PlanKind::Adaptive => self.adaptive_rdp,
             // Multiply instead of summing the charges, so that rounding never exceeds the reservation.
             PlanKind::Static => {
                 total_rdp(grant.lines.iter().map(|(kind, line)| (line, self.used(*kind))))
             }
         };
-        Spent { rdp, gaussian: grant.gaussian(|kind, _| self.used(*kind)) }
+        Spent { rdp, gaussian: grant.gaussian_cost(|kind, _| self.used(*kind)) }
     }
 
     /// Returns the cost in Gaussian differential privacy of one more release of a kind.
     pub(super) fn marginal_gaussian_cost(&self, next: Operation) -> f64 {
         let Some(grant) = &self.grant else { return 0.0 };
-        let after = grant.gaussian(|kind, _| self.used(*kind) + u32::from(*kind == next));
-        (after - grant.gaussian(|kind, _| self.used(*kind))).max(0.0)
+        let cost_with_release =
+            grant.gaussian_cost(|kind, _| self.used(*kind) + u32::from(*kind == next));
+        (cost_with_release - grant.gaussian_cost(|kind, _| self.used(*kind))).max(0.0)
     }
 
     /// Returns the number of remaining releases of each kind, or `None` in mode `none`.
     pub fn remaining_releases(&self) -> Option<BTreeMap<Operation, u32>> {
         let lines = &self.grant.as_ref()?.lines;
-        let left = |kind: &Operation, releases: u32| releases.saturating_sub(self.used(*kind));
-        Some(lines.iter().map(|(kind, line)| (*kind, left(kind, line.releases))).collect())
+        let remaining = |kind: &Operation, releases: u32| releases.saturating_sub(self.used(*kind));
+        Some(lines.iter().map(|(kind, line)| (*kind, remaining(kind, line.releases))).collect())
     }
 
     /// Returns whether any attempt of a round has been charged.
@@ -119,13 +122,13 @@ impl Reservation {
     ) -> Result<(), BudgetError> {
         let not_reserved = || BudgetError::NotReserved(charge.job.clone());
         let (round, attempt) = (charge.round, charge.attempt);
-        let uploaded = match self.grant {
+        let is_duplicate = match self.grant {
             Some(_) => self.attempts.contains_key(&(round, attempt)),
-            // Without noise, the difference between two sums of a round would reveal an agency that is in only one, or
-            // a change in the data. Only an identical vector may be sent again.
+            // Without noise, the difference between two sums of a round would reveal the vector of an agency that is
+            // in only one sum, or a change in the data. Only an identical vector may be sent again.
             None => self.attempts.contains_key(&(round, attempt)) || !self.repeats_vector(charge),
         };
-        if uploaded {
+        if is_duplicate {
             return Err(BudgetError::AlreadyCharged { job: charge.job.clone(), round, attempt });
         }
         if (self.grant.is_some() && !charge.empty) != (rdp > 0.0) {
@@ -134,7 +137,7 @@ impl Reservation {
         let used = self.used(charge.kind);
         if let Some(grant) = self.grant.as_ref().filter(|_| !charge.empty) {
             let line = grant.lines.get(&charge.kind).ok_or_else(not_reserved)?;
-            let spent = round_up(self.spent + rdp);
+            let spent = round_up(self.adaptive_rdp + rdp);
             if used >= line.releases {
                 return Err(not_reserved());
             }
@@ -144,7 +147,7 @@ impl Reservation {
                     return Err(not_reserved());
                 }
                 PlanKind::Static => {}
-                PlanKind::Adaptive => self.spent = spent,
+                PlanKind::Adaptive => self.adaptive_rdp = spent,
             }
         }
         self.used.insert(charge.kind, used + u32::from(!charge.empty));
@@ -160,9 +163,9 @@ impl Reservation {
 
     /// Whether every earlier attempt of a charge's round had the same vector.
     fn repeats_vector(&self, charge: &ChargeEntry) -> bool {
-        let same =
+        let has_same_vector =
             |attempt: &ChargedAttempt| !charge.vector.is_empty() && attempt.vector == charge.vector;
-        self.round_attempts(charge.round).all(same)
+        self.round_attempts(charge.round).all(has_same_vector)
     }
 
     fn round_attempts(&self, round: u32) -> impl Iterator<Item = &ChargedAttempt> {

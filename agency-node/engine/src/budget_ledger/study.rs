@@ -1,7 +1,7 @@
 //! An upper bound on the epsilon that a study's jobs have committed, under the terms of the dataset's account.
 //!
-//! A study states its own epsilon limit. This module identifies a study by its hash, and accounts for a project in the
-//! same way under its [key](project_key).
+//! A study (a data access request) states its own epsilon limit. This module identifies a study by its hash, and
+//! accounts for a project in the same way under its [key](project_key).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,8 +13,8 @@ use super::account::BudgetAccount;
 use super::reservation::Reservation;
 use super::{BudgetEntry, BudgetError, BudgetLedger, JobCost, unknown_dataset};
 
-/// Returns the key under which a project is accounted, in place of a study's hash. It uses the name, so a new charter
-/// does not reset the total.
+/// Returns the key under which a project is accounted, in place of a study's hash. The key depends only on the
+/// project's name, so amending the project's charter does not reset the total.
 pub fn project_key(project: &str) -> String {
     format!("project/{project}")
 }
@@ -30,7 +30,7 @@ impl BudgetLedger {
         dataset: &str,
         (job, study, project): (&str, Option<&str>, Option<&str>),
         cost: &JobCost,
-        at: &str,
+        timestamp: &str,
         identity: &Identity,
     ) -> Result<Option<Entry>, BudgetError> {
         let account = self.account(dataset).ok_or_else(|| unknown_dataset(dataset))?;
@@ -39,11 +39,12 @@ impl BudgetLedger {
         let project = project.map(str::to_owned);
         let entry =
             BudgetEntry::Granted { dataset: dataset.to_owned(), job, grant, study, project };
-        let opened = self.open_job(entry, at, identity);
+        let opened = self.open_job(entry, timestamp, identity);
         opened.map_err(|error| self.with_advice(dataset, cost, error))
     }
 
-    /// Epsilon that all jobs of a study have committed on a dataset's account. `None` without an account.
+    /// Returns the epsilon that a study's jobs have spent or reserved on a dataset, or `None` if the dataset has no
+    /// account.
     pub fn committed_by_study(&self, dataset: &str, study: &str) -> Option<f64> {
         let account = self.account(dataset)?;
         Some(account.limit.epsilon_at(&account.committed_by(study)))
@@ -79,7 +80,7 @@ impl BudgetAccount {
         earlier: Option<&Self>,
         reservations_counted: bool,
     ) -> BTreeMap<String, Spent> {
-        let before = |study: &String| match earlier {
+        let already_counted = |study: &String| match earlier {
             Some(earlier) if reservations_counted => earlier.study_total(study),
             Some(earlier) => earlier.studies.get(study).copied().unwrap_or_default(),
             None => Spent::default(),
@@ -87,7 +88,7 @@ impl BudgetAccount {
         let open = self.open.values().flat_map(|open| &open.scope_keys);
         let studies: BTreeSet<&String> = self.studies.keys().chain(open).collect();
         let additional =
-            |study: &String| (study.clone(), self.study_total(study).since(before(study)));
+            |study: &String| (study.clone(), self.study_total(study).since(already_counted(study)));
         studies
             .into_iter()
             .map(additional)
@@ -97,7 +98,7 @@ impl BudgetAccount {
 
     fn committed_by(&self, study: &str) -> Spent {
         let sum = self.study_total(study);
-        // The lost entries may have belonged to this study.
+        // A written-off account has lost ledger entries, which may have belonged to this study.
         if self.written_off { sum.max(self.full_budget()) } else { sum }
     }
 

@@ -13,7 +13,7 @@ pub enum ProtectedUnit {
     /// One record. In a text dataset, this is the whole text of a row.
     #[default]
     Record,
-    /// One window of a text, as protected by jobs of manifest version 1. A longer text counts as several windows.
+    /// One token window of a text, as protected by jobs of manifest version 1. A longer text counts as several windows.
     Window,
     /// All records of one person at this agency.
     Person,
@@ -22,11 +22,11 @@ pub enum ProtectedUnit {
 }
 
 impl ProtectedUnit {
-    /// The unit that a job protects; `None` if it protects nothing.
+    /// Returns the privacy unit of a job, or `None` if the job has no differential privacy.
     pub fn from_job(job: &JobSpec, version: Version) -> Option<Self> {
-        let windows = job.data.is_language_model() && !version.protects_texts();
+        let protects_windows = job.data.is_language_model() && !version.protects_texts();
         job.privacy.mode.is_private().then(|| match job.unit() {
-            Unit::Record if windows => Self::Window,
+            Unit::Record if protects_windows => Self::Window,
             Unit::Record => Self::Record,
             Unit::Person => Self::Person,
             Unit::Silo => Self::Silo,
@@ -105,8 +105,8 @@ mod tests {
         let mut job = JobSpec::from_toml(text).unwrap();
         job.data.person_column = None;
         job.privacy.mode = PrivacyMode::Record;
-        let first = Version::new(1).unwrap();
-        assert_eq!(ProtectedUnit::from_job(&job, first), Some(ProtectedUnit::Window));
+        let version_1 = Version::new(1).unwrap();
+        assert_eq!(ProtectedUnit::from_job(&job, version_1), Some(ProtectedUnit::Window));
         assert_eq!(ProtectedUnit::from_job(&job, Version::NEWEST), Some(ProtectedUnit::Record));
     }
 }

@@ -1,7 +1,7 @@
 //! An account's spending over the last year, which limits the rate of spending in addition to the permanent limit.
 //!
-//! The same additive filter is applied to the charges of the last 365 days plus all open reservations. Earlier releases
-//! are bounded only by the account's limit. The caller supplies the current time.
+//! The account's additive privacy filter is also applied to the charges of the last 365 days plus all open
+//! reservations. Earlier releases are bounded only by the account's limit. The caller supplies the current time.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +31,7 @@ pub struct YearlySpending {
 /// A charge with its time.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Charge {
-    /// `None` if its time cannot be read: then it counts in every year.
+    /// `None` if the timestamp cannot be parsed. Such a charge counts in every yearly window.
     pub(super) at: Option<OffsetDateTime>,
     pub(super) job: String,
     pub(super) rdp: f64,
@@ -46,48 +46,55 @@ impl Charge {
 impl BudgetAccount {
     /// Returns the charges of the 365 days up to `now` plus all open reservations. If `now` is `None`, all charges
     /// count. In Gaussian differential privacy a job counts in full, because its first release is the most expensive.
-    pub(super) fn committed_since(&self, now: Option<OffsetDateTime>) -> Spent {
-        self.spent_since(now, true)
+    pub(super) fn committed_in_last_year(&self, now: Option<OffsetDateTime>) -> Spent {
+        self.spent_in_last_year(now, true)
     }
 
-    /// The share of the limit that is left within both the limit and a yearly one, rounded up to a thousandth: after the jobs
-    /// that are over, and after the reservations of open jobs too. Neither changes with the rounds of a running job.
-    pub fn remaining_shares(&self, per_year: f64, now: Option<OffsetDateTime>) -> (f64, f64) {
+    /// Returns the fraction of the total budget that remains under both the permanent limit and the yearly epsilon
+    /// limit, rounded up to a thousandth. The first value counts only closed jobs; the second also counts the
+    /// reservations of open jobs. Neither changes with the rounds of a running job.
+    pub fn remaining_shares(
+        &self,
+        yearly_epsilon_limit: f64,
+        now: Option<OffsetDateTime>,
+    ) -> (f64, f64) {
         let terms = self.limit.terms();
-        let used = |spent: Spent| terms.share_of_remaining(&Spent::default(), &spent);
-        let yearly = match terms.tightened(per_year) {
-            Some(year) => {
-                let gaussian = year.gaussian.map_or(0.0, |limit| limit.mu_squared);
-                let whole = terms.gaussian.map_or(f64::INFINITY, |limit| limit.mu_squared);
-                (gaussian / whole).max(year.rdp / terms.rdp)
+        let used_share = |spent: Spent| terms.share_of_remaining(&Spent::default(), &spent);
+        let yearly_share = match terms.tightened(yearly_epsilon_limit) {
+            Some(yearly_terms) => {
+                let gaussian = yearly_terms.gaussian.map_or(0.0, |limit| limit.mu_squared);
+                let total_mu_squared =
+                    terms.gaussian.map_or(f64::INFINITY, |limit| limit.mu_squared);
+                (gaussian / total_mu_squared).max(yearly_terms.rdp / terms.rdp)
             }
-            None if per_year >= terms.epsilon => 1.0,
+            None if yearly_epsilon_limit >= terms.epsilon => 1.0,
             None => 0.0,
         };
-        let remaining_share = |all: Spent, in_year: Spent| {
-            let share = (1.0 - used(all)).min(yearly - used(in_year));
+        let remaining_share = |total: Spent, in_year: Spent| {
+            let share = (1.0 - used_share(total)).min(yearly_share - used_share(in_year));
             ((share * 1000.0).ceil() / 1000.0).clamp(0.0, 1.0).abs()
         };
-        let finished = remaining_share(self.settled, self.spent_since(now, false));
-        (finished, remaining_share(self.committed(), self.committed_since(now)))
+        let after_closed_jobs = remaining_share(self.settled, self.spent_in_last_year(now, false));
+        (after_closed_jobs, remaining_share(self.committed(), self.committed_in_last_year(now)))
     }
 
-    fn spent_since(&self, now: Option<OffsetDateTime>, with_open: bool) -> Spent {
-        let begin = now.and_then(|now| now.checked_sub(Duration::days(DAYS_PER_YEAR)));
-        let recent = |charge: &&Charge| match (charge.at, begin) {
-            (Some(at), Some(begin)) => at > begin,
+    fn spent_in_last_year(&self, now: Option<OffsetDateTime>, include_open_jobs: bool) -> Spent {
+        let window_start = now.and_then(|now| now.checked_sub(Duration::days(DAYS_PER_YEAR)));
+        let recent = |charge: &&Charge| match (charge.at, window_start) {
+            (Some(at), Some(window_start)) => at > window_start,
             _ => true,
         };
         let closed = |charge: &&Charge| !self.open.contains_key(&charge.job);
         let charges = || self.history.iter().filter(closed).filter(recent);
-        let open = self.open.values().filter(|_| with_open).map(Reservation::reserved);
+        let open = self.open.values().filter(|_| include_open_jobs).map(Reservation::reserved);
         let rdp = charges().map(|charge| charge.rdp).chain(open.clone().map(|open| open.rdp));
         let jobs: BTreeSet<&str> = charges().map(|charge| charge.job.as_str()).collect();
-        let paid = jobs.into_iter().filter_map(|job| self.gaussian_by_job.get(job).copied());
-        let gaussian = paid.chain(open.map(|open| open.gaussian));
+        let closed_job_costs =
+            jobs.into_iter().filter_map(|job| self.gaussian_by_job.get(job).copied());
+        let gaussian = closed_job_costs.chain(open.map(|open| open.gaussian));
         let sum = |sum: f64, cost: f64| round_up(sum + cost);
         let sum = Spent { rdp: rdp.fold(0.0, sum), gaussian: gaussian.fold(0.0, sum) };
-        // The times of the lost charges are unknown.
+        // A written-off account has lost ledger entries, whose charges may fall in this year.
         if self.written_off { sum.max(self.full_budget()) } else { sum }
     }
 

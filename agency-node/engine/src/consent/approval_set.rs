@@ -18,9 +18,9 @@ pub(super) struct ApprovalSet {
     pub(super) names: String,
     /// The time at which too few approvals remain valid, in RFC 3339 format.
     pub(super) expires: String,
-    /// The version of the dataset that they are for, or [`ANY_VERSION`].
+    /// The approved version of the dataset, or [`ANY_VERSION`].
     pub(super) dataset_version: String,
-    /// Whether all approvals cover custom networks.
+    /// Whether all approvals cover custom neural networks that a study's jobs supply.
     pub(super) own_networks: bool,
 }
 
@@ -41,7 +41,7 @@ pub struct ApprovalSummary {
 }
 
 impl ApprovalSubject<'_> {
-    /// Returns the approvals that authorise the subject. With `with_networks`, only approvals that cover custom
+    /// Returns the approvals that authorise the job or study. With `with_networks`, only approvals that cover custom
     /// networks count.
     ///
     /// # Errors
@@ -57,8 +57,10 @@ impl ApprovalSubject<'_> {
             match self.validate_approval(policy, consent, signed).map_err(ApprovalLapse::from) {
                 Ok(approval) if approval.own_networks || !with_networks => valid.push(approval),
                 Ok(_) => {}
-                Err(ApprovalLapse::Void(why)) => problems.push(why),
-                Err(ApprovalLapse::Unreadable { why, expires }) => unreadable.push((why, expires)),
+                Err(ApprovalLapse::Void(reason)) => problems.push(reason),
+                Err(ApprovalLapse::Unreadable { why: reason, expires }) => {
+                    unreadable.push((reason, expires))
+                }
             }
         }
         let required = policy.people as usize;
@@ -66,28 +68,30 @@ impl ApprovalSubject<'_> {
         valid.sort_by_key(|approval: &Approval| std::cmp::Reverse(parse_time(&approval.expires)));
         let mut keys = BTreeSet::new();
         valid.retain(|approval| {
-            let signed =
-                consent.approvals.get(self.hash).and_then(|all| all.get(&approval.steward));
+            let signed = consent
+                .approvals
+                .get(self.hash)
+                .and_then(|by_steward| by_steward.get(&approval.steward));
             let key = signed.and_then(|signed| consent.steward_key(&approval.steward, signed));
             key.is_some_and(|key| keys.insert(key))
         });
         if let Some(counted) = valid.get(..required)
-            && let Some(first_to_end) = counted.last()
+            && let Some(first_to_expire) = counted.last()
         {
             let names: Vec<&str> = counted.iter().map(|one| one.steward.as_str()).collect();
             let mut versions = counted.iter().map(|one| &one.dataset_version);
             let version = versions.find(|version| *version != ANY_VERSION);
             return Ok(ApprovalSet {
                 names: names.join(" and "),
-                expires: first_to_end.expires.clone(),
+                expires: first_to_expire.expires.clone(),
                 dataset_version: version.map_or_else(|| ANY_VERSION.to_owned(), Clone::clone),
                 own_networks: counted.iter().all(|one| one.own_networks),
             });
         }
         if valid.len() + unreadable.len() >= required
-            && let Some((why, expires)) = unreadable.into_iter().next()
+            && let Some((reason, expires)) = unreadable.into_iter().next()
         {
-            return Err(ApprovalLapse::Unreadable { why, expires });
+            return Err(ApprovalLapse::Unreadable { why: reason, expires });
         }
         let names: Vec<&str> = valid.iter().map(|one| one.steward.as_str()).collect();
         if !names.is_empty() {
@@ -131,7 +135,9 @@ impl ApprovalSubject<'_> {
                 .map_err(ApprovalLapse::from)
             {
                 Ok(_) => None,
-                Err(ApprovalLapse::Void(why) | ApprovalLapse::Unreadable { why, .. }) => Some(why),
+                Err(
+                    ApprovalLapse::Void(reason) | ApprovalLapse::Unreadable { why: reason, .. },
+                ) => Some(reason),
             };
             let Approval { steward, issued, expires, dataset_version, .. } = statement;
             Some(ApprovalSummary { steward, issued, expires, dataset_version, problem })

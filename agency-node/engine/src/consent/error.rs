@@ -35,8 +35,9 @@ pub enum ApprovalError {
         /// The required value.
         expected: String,
     },
-    /// The dataset's card has hidden columns since the approval.
-    #[error("the card of {dataset} hides {} since {steward} approved the {what}, which reads it: approve it again, or show the column", .columns.join(", "))]
+    /// The dataset card now hides columns that were visible at the time of approval and that the approved work reads.
+    #[error("the card of {dataset} hides {}, unlike when {steward} approved the {what} that reads it: approve the {what} \
+     again, or show the column", .columns.join(", "))]
     ColumnsHidden {
         /// The dataset.
         dataset: String,
@@ -117,19 +118,19 @@ pub enum VersionError {
     /// No dataset of this name is registered.
     #[error("no dataset {0}")]
     UnknownDataset(String),
-    /// The driver cannot read the dataset, with the driver's message.
+    /// The engine's caller (the daemon or a simulation) cannot read the dataset. Contains the caller's error message.
     #[error("{0}")]
     Unreadable(String),
 }
 
-/// Serialises the error as its message, which is the form used in a brief's JSON.
+/// Serialises the error as its message, which is the form used in the JSON of a job summary for data stewards.
 impl Serialize for VersionError {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }
 }
 
-/// A stored card that cannot be parsed.
+/// A stored dataset card that cannot be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the card of {dataset} cannot be read: {problem}")]
 pub struct UnreadableCard {

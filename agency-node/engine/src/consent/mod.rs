@@ -1,8 +1,8 @@
 //! The agency's consent: data stewards, their approvals and other decisions, and the pinned keys of other agencies.
 //!
-//! [`judge_job`] checks a job against this state and the policy at the offer, before every round and
-//! before every charge. The caller supplies the decisions and the time, so this module uses no database or clock. An
-//! approval is trusted because a registered steward signed it, not because it is stored.
+//! [`judge_job`] checks a job against this state and the policy when the job is offered, before every round and before
+//! every privacy budget charge. The caller supplies the decisions and the time, so this module uses no database or
+//! clock. An approval is trusted because a registered steward signed it, not because it is stored.
 
 mod approval_set;
 pub mod brief;
@@ -46,7 +46,7 @@ pub(crate) const AGGREGATOR: &str = "the aggregator";
 /// The stewards, decisions and pinned keys of this agency.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Consent {
-    /// The data stewards who have registered a key file, and its public key.
+    /// The public keys of the data stewards who have registered a key file, by steward name.
     pub stewards: BTreeMap<String, VerifyingKey>,
     /// The data stewards who have registered a passkey. A steward may have both.
     pub passkeys: BTreeMap<String, Passkey>,
@@ -57,7 +57,7 @@ pub struct Consent {
     pub refusals: BTreeMap<String, Decision>,
     /// Each steward's latest approval that has not been revoked, by job or study hash and steward name.
     pub approvals: BTreeMap<String, BTreeMap<String, SignedApproval>>,
-    /// Studies that were offered, by their hashes in hex.
+    /// The studies (data access requests) that the aggregator has offered, by hex hash.
     pub studies: BTreeMap<String, Study>,
     /// Fingerprints of other agencies' signing keys, by agency.
     pub peers: BTreeMap<String, String>,
@@ -112,14 +112,15 @@ pub enum Decision {
 }
 
 impl Consent {
-    /// Applies a decision about a job or study. A denial or revocation speaks for the whole agency and cancels all
+    /// Applies a decision about a job or study. A denial or revocation applies to the whole agency and cancels all
     /// earlier approvals.
     pub fn decide(&mut self, hash: &str, decision: Decision) {
         let approvals = self.approvals.entry(hash.to_owned()).or_default();
         match &decision {
             Decision::Approved { approval } => {
                 // An unreadable approval is kept so that the problem can be reported.
-                let steward = approval.read().map(|read| read.steward).unwrap_or_default();
+                let steward =
+                    approval.read().map(|statement| statement.steward).unwrap_or_default();
                 approvals.insert(steward, approval.clone());
             }
             Decision::Denied { .. } | Decision::Revoked { .. } => {
@@ -138,10 +139,11 @@ impl Consent {
         self.stewards.contains_key(steward) || self.passkeys.contains_key(steward)
     }
 
-    /// The statement of an approval, if the steward whom it names has signed it with a registered key of its kind.
+    /// Verifies an approval against the key file or passkey that its steward has registered, and returns the signed
+    /// statement.
     ///
     /// # Errors
-    /// If it cannot be read, there is no such key, or the signature does not verify.
+    /// Fails if the statement is malformed, the steward has no such key, or the signature is invalid.
     pub fn verify(&self, signed: &SignedApproval) -> Result<Approval, ApprovalError> {
         let steward = signed.read()?.steward;
         match (&signed.passkey, self.stewards.get(&steward), self.passkeys.get(&steward)) {
@@ -152,7 +154,7 @@ impl Consent {
         }
     }
 
-    /// The public key in hex by which a steward's approval is verified.
+    /// Returns the hex public key that verifies a steward's approval.
     fn steward_key(&self, steward: &str, signed: &SignedApproval) -> Option<String> {
         match signed.passkey {
             None => self.stewards.get(steward).map(VerifyingKey::to_string),
@@ -178,7 +180,7 @@ impl Consent {
         self.refusals.get(hash).and_then(Decision::refusal)
     }
 
-    /// Describes a study's latest refusal if it has no later approval left, or if the study has ended.
+    /// Describes a study's latest refusal, unless a later approval supersedes it and the study has not ended.
     pub fn effective_refusal(&self, hash: &str) -> Option<String> {
         let is_approved = self.approvals_of(hash).next().is_some();
         self.refusal(hash).filter(|_| !is_approved || self.has_ended(hash))
@@ -192,8 +194,8 @@ impl Consent {
     }
 
     /// Prefixes the reason why a study is waiting with its latest refusal, if any.
-    fn with_refusal(&self, hash: &str, why: String) -> String {
-        self.refusal(hash).map(|refusal| format!("{refusal}; {why}")).unwrap_or(why)
+    fn with_refusal(&self, hash: &str, reason: String) -> String {
+        self.refusal(hash).map(|refusal| format!("{refusal}; {reason}")).unwrap_or(reason)
     }
 
     /// Returns the approvals of a job or study that have not been revoked, including those that are no longer valid.
@@ -245,7 +247,7 @@ pub struct StewardRow {
     pub added: String,
 }
 
-/// A job that was offered and waited for an approval, or still does.
+/// A stored approval request for an offered job, whether pending or decided.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestRow {
     /// The job's hash, hex.
@@ -258,7 +260,7 @@ pub struct RequestRow {
     pub outcome: Option<String>,
 }
 
-/// A pinned key.
+/// Another agency's pinned signing key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerRow {
     /// The agency.
@@ -275,9 +277,9 @@ pub struct PeerRow {
 ///
 /// # Errors
 /// Fails if the name is empty, is too long or has an unsupported character.
-pub fn check_name(name: &str) -> Result<(), InvalidName> {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "._@-".contains(c);
-    if name.is_empty() || name.len() > MAX_NAME || !name.chars().all(plain) {
+pub fn check_steward_name(name: &str) -> Result<(), InvalidName> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._@-".contains(c);
+    if name.is_empty() || name.len() > MAX_NAME || !name.chars().all(is_allowed) {
         return Err(InvalidName(name.to_owned()));
     }
     Ok(())

@@ -26,7 +26,7 @@ pub enum PinStatus {
     },
 }
 
-/// A member whose key is pinned by its first use.
+/// A roster member whose key is to be pinned under trust on first use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewPin {
     /// The agency.
@@ -73,13 +73,15 @@ pub fn check_roster(
     own_agency: &str,
     manifest: &Manifest,
 ) -> Result<Vec<NewPin>, RosterProblem> {
-    let (mut problems, mut new) = (Vec::new(), Vec::new());
+    let (mut problems, mut new_pins) = (Vec::new(), Vec::new());
     for entry in &manifest.roster {
         let (agency, fingerprint) = (entry.agency.clone(), fingerprint_of(entry));
         match (pin_status(consent, own_agency, entry), trust) {
             (PinStatus::Own | PinStatus::Pinned, _)
             | (PinStatus::Unknown, RosterTrust::Aggregator) => {}
-            (PinStatus::Unknown, RosterTrust::FirstUse) => new.push(NewPin { agency, fingerprint }),
+            (PinStatus::Unknown, RosterTrust::FirstUse) => {
+                new_pins.push(NewPin { agency, fingerprint })
+            }
             (PinStatus::Unknown, RosterTrust::Pinned) => {
                 problems.push(format!("{agency} with {fingerprint}, for which no key is pinned"));
             }
@@ -88,7 +90,7 @@ pub fn check_roster(
             }
         }
     }
-    if problems.is_empty() { Ok(new) } else { Err(RosterProblem(problems)) }
+    if problems.is_empty() { Ok(new_pins) } else { Err(RosterProblem(problems)) }
 }
 
 /// Parses a fingerprint or a hex signing key that a user entered.
@@ -100,10 +102,10 @@ pub fn parse_fingerprint(text: &str) -> Result<String, InvalidFingerprint> {
         return Ok(key.fingerprint());
     }
     let groups: Vec<_> = text.split('-').collect();
-    let hex = |group: &&str| {
+    let is_hex_group = |group: &&str| {
         group.len() == 4 && group.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b))
     };
-    if groups.len() == 8 && groups.iter().all(hex) {
+    if groups.len() == 8 && groups.iter().all(is_hex_group) {
         return Ok(text.to_owned());
     }
     Err(InvalidFingerprint(text.to_owned()))

@@ -1,7 +1,8 @@
 //! Decides whether this agency has joined a project, and whether the project covers a job or study that names it.
 //!
-//! An agency joins with one dataset by approving the project's charter, in the same way as a study. Joining authorises
-//! no job; it is an additional requirement. Only the aggregator knows which users are members.
+//! An agency joins with one dataset by approving the project's charter (its epsilon limit, end date and agencies),
+//! which is stored and approved like a study (a data access request). Joining authorises no job; it is an additional
+//! requirement. Only the aggregator knows which users are members.
 
 use time::OffsetDateTime;
 use tributary_job::catalogue::Study;
@@ -45,42 +46,46 @@ pub(super) fn check_job(
     let Some(project) = &case.spec.project else { return Ok(()) };
     let JobCase { agency, now, dataset_version, spec, .. } = *case;
     let dataset = spec.dataset.as_str();
-    let outside =
-        |why: String| Err(Verdict::OutsideProject(format!("the job's project {project} {why}")));
+    let reject = |reason: String| {
+        Err(Verdict::OutsideProject(format!("the job's project {project} {reason}")))
+    };
     let context = MembershipContext { agency, dataset, now, dataset_version };
     let Some((charter, status)) = membership(policy, consent, project, &context) else {
-        return outside(format!("is not known here with the dataset {dataset}, or ended long ago"));
+        return reject(format!("is not known here with the dataset {dataset}, or ended long ago"));
     };
     let waiting_verdict = match status {
         StudyStatus::Approved { .. } => None,
-        StudyStatus::Pending(why) => Some(Verdict::Pending(format!("project {project}: {why}"))),
-        StudyStatus::Unreadable { why, .. } => Some(Verdict::Unreadable(why)),
-        StudyStatus::Refused(why) | StudyStatus::Excluded(why) => {
-            return outside(format!("is not joined: {why}"));
+        StudyStatus::Pending(reason) => {
+            Some(Verdict::Pending(format!("project {project}: {reason}")))
         }
-        StudyStatus::Expired(why) => return outside(format!("is over: {why}")),
+        StudyStatus::Unreadable { why: reason, .. } => Some(Verdict::Unreadable(reason)),
+        StudyStatus::Refused(reason) | StudyStatus::Excluded(reason) => {
+            return reject(format!("is not joined: {reason}"));
+        }
+        StudyStatus::Expired(reason) => return reject(format!("is over: {reason}")),
     };
     let is_outside_project = |agency: &&String| !charter.agencies.contains(agency);
     if let Some(other) =
         spec.agencies.iter().find(is_outside_project).filter(|_| !charter.agencies.is_empty())
     {
-        return outside(format!("does not include {other}, which the job names"));
+        return reject(format!("does not include {other}, which the job names"));
     }
     if !spec.privacy.mode.is_private() {
-        let why = "has an epsilon limit, which a job without differential privacy cannot meet";
-        return outside(why.to_owned());
+        let reason = "has an epsilon limit, which a job without differential privacy cannot meet";
+        return reject(reason.to_owned());
     }
     let committed = (case.study_epsilon)(&project_key(project));
     if let Some(committed) = committed.filter(|committed| *committed > charter.epsilon) {
-        return outside(format!(
-            "may spend epsilon {} of the budget of {dataset}; with this job it would come to {committed:.3}",
+        return reject(format!(
+            "may spend epsilon {} of the budget of {dataset}; with this job the total would come to {committed:.3}",
             charter.epsilon
         ));
     }
     waiting_verdict.map_or(Ok(()), Err)
 }
 
-/// Returns the status that a study's project, or its lack of one, imposes on it, or `None` if there is no restriction.
+/// Returns the status that a study must have because of its project, or because it lacks a required project. Returns
+/// `None` if the project does not restrict the study.
 pub(super) fn study_restriction(
     policy: &policy::Approval,
     consent: &Consent,
@@ -88,22 +93,25 @@ pub(super) fn study_restriction(
 ) -> Option<StudyStatus> {
     let StudyCase { agency, now, dataset_version, study, .. } = *case;
     let Some(project) = &study.project else {
-        let why = "it names no project, and the policy requires one (`approval.project_required`)";
-        return policy.project_required.then(|| StudyStatus::Refused(why.to_owned()));
+        let reason =
+            "it names no project, and the policy requires one (`approval.project_required`)";
+        return policy.project_required.then(|| StudyStatus::Refused(reason.to_owned()));
     };
     if study.charter {
         return None;
     }
     let context = MembershipContext { agency, dataset: &study.dataset, now, dataset_version };
-    let describe = |why: &str| format!("its project {project}: {why}");
+    let describe = |reason: &str| format!("its project {project}: {reason}");
     Some(match membership(policy, consent, project, &context).map(|(_, status)| status) {
         Some(StudyStatus::Approved { .. } | StudyStatus::Unreadable { .. }) => return None,
         // The project's charter may still arrive.
         None => StudyStatus::Pending(describe("the aggregator has not offered it")),
-        Some(StudyStatus::Pending(why)) => StudyStatus::Pending(describe(&why)),
+        Some(StudyStatus::Pending(reason)) => StudyStatus::Pending(describe(&reason)),
         Some(
-            StudyStatus::Refused(why) | StudyStatus::Excluded(why) | StudyStatus::Expired(why),
-        ) => StudyStatus::Refused(describe(&why)),
+            StudyStatus::Refused(reason)
+            | StudyStatus::Excluded(reason)
+            | StudyStatus::Expired(reason),
+        ) => StudyStatus::Refused(describe(&reason)),
     })
 }
 
@@ -116,13 +124,13 @@ fn membership<'a>(
     context: &MembershipContext<'_>,
 ) -> Option<(&'a Study, StudyStatus)> {
     let MembershipContext { agency, dataset, now, dataset_version } = *context;
-    let all = charters(consent, project, dataset).into_iter().map(|(hash, study)| {
+    let statuses = charters(consent, project, dataset).into_iter().map(|(hash, study)| {
         let terms = &Ok(None);
         let case =
             StudyCase { agency, hash, study, terms, now, dataset_version, with_networks: false };
         (study, study_status(policy, consent, &case))
     });
-    all.max_by_key(|(_, status)| match status {
+    statuses.max_by_key(|(_, status)| match status {
         StudyStatus::Approved { .. } => 0,
         StudyStatus::Unreadable { .. } => 1,
         StudyStatus::Pending(_) => 2,

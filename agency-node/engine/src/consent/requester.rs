@@ -8,13 +8,13 @@ use tributary_wire::{Text, session};
 /// The person behind a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Requester {
-    /// Role and name at the aggregator, or `local` for its own machine.
+    /// The user's role and name at the aggregator, or `local` for a command run on the aggregator's own host.
     pub member: String,
-    /// One entry for each party that has described this person.
+    /// The person's details, once for each source (a sign-in provider or an aggregator operator).
     pub details: Vec<PersonDetails>,
 }
 
-/// One party's description of a person. Unknown fields are empty.
+/// A person's details according to one source. Unknown fields are empty.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PersonDetails {
     /// The issuer of the sign-in provider that supplied the details; `None` if an aggregator operator entered them.
@@ -29,13 +29,13 @@ pub struct PersonDetails {
 
 impl From<&session::Requester> for Requester {
     fn from(requester: &session::Requester) -> Self {
-        let shown = |text: &Text| printable(text.as_str());
+        let sanitize = |text: &Text| printable(text.as_str());
         let details = requester.details.iter().map(|details| PersonDetails {
-            provider: Some(shown(&details.provider)).filter(|issuer| !issuer.is_empty()),
-            full_name: shown(&details.full_name),
-            organisation: shown(&details.organisation),
-            email: shown(&details.email),
+            provider: Some(sanitize(&details.provider)).filter(|issuer| !issuer.is_empty()),
+            full_name: sanitize(&details.full_name),
+            organisation: sanitize(&details.organisation),
+            email: sanitize(&details.email),
         });
-        Self { member: shown(&requester.member), details: details.collect() }
+        Self { member: sanitize(&requester.member), details: details.collect() }
     }
 }

@@ -1,5 +1,5 @@
-//! The limits of approvals that are given without seeing the job: those of a study, and the policy's automatic
-//! approval.
+//! Finds the properties of a job that a blanket approval does not cover. The approval of a study (a data access
+//! request) and the policy's automatic approval are both given without seeing the job.
 //!
 //! Each field of a job is either bounded by some other rule or needs human review, in which case a data steward must
 //! read that specific job. The approval guide has the same list.
@@ -13,7 +13,7 @@ use tributary_job::spec::BoundsFrom;
 /// A property of a job that requires review by a data steward.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReviewReason {
-    /// The job supplies a custom network.
+    /// The job supplies a custom neural network.
     Network,
     /// The job learns numeric targets without noise.
     ExactTargets,
@@ -23,7 +23,7 @@ pub(super) enum ReviewReason {
     ExactAnalysis,
     /// The job is a regression with a term for each agency.
     AgencyEffects,
-    /// The job's bounds and values were read from a table, so epsilon does not cover them.
+    /// The job's feature bounds and category values were read from a data table, so epsilon does not cover them.
     TableBounds,
     /// The model's documents name the agencies.
     AgencyNames,
@@ -52,12 +52,15 @@ impl fmt::Display for ReviewReason {
     }
 }
 
-/// Returns the first property of a job that requires review. `knows_network` states that the automatic bounds or the
-/// study's approval also cover the job's network.
-pub(super) fn find_review_reason(spec: &JobSpec, knows_network: bool) -> Option<ReviewReason> {
+/// Returns the first property of a job that requires review. `is_network_approved` states that the policy's automatic
+/// approval or the study's approval also covers the job's custom network.
+pub(super) fn find_review_reason(
+    spec: &JobSpec,
+    is_network_approved: bool,
+) -> Option<ReviewReason> {
     // Destructure exhaustively, so that a new field causes a compile error.
     let JobSpec {
-        // A label in lists and logs.
+        // The name is only a label in lists and logs.
         name: _,
         // Free text that affects no computation. It needs review only if it mentions agencies.
         description,
@@ -65,29 +68,30 @@ pub(super) fn find_review_reason(spec: &JobSpec, knows_network: bool) -> Option<
         agencies,
         // Must be the study's dataset or one that the policy lists.
         dataset: _,
-        // The card or the study limits the columns, and noise hides each record. Numeric targets without noise, and
-        // bounds read from a table, need review.
+        // The dataset card or the study limits the columns, and noise hides each record. Numeric targets without
+        // noise, and bounds read from a table, need review.
         data: _,
         // The policy limits model families and sizes. A custom network needs review.
         model,
-        // The policy's limits on rounds, passes, memory and disk.
+        // Bounded by the policy's limits on rounds, local epochs, memory and disk.
         training: _,
-        // The policy's modes and limits, and the budget.
+        // Bounded by the policy's privacy modes and limits, and by the privacy budget.
         privacy: _,
-        // Operations that a study or the policy has to name.
+        // The study or the policy must allow these operations explicitly.
         evaluation: _,
         fairness: _,
-        // Likewise. An analysis without noise, or with a term for each agency, needs review.
+        // Queries must be allowed explicitly too. An analysis without noise, or with a term for each agency, needs
+        // review.
         query,
-        // Leaves records out of training, by a column of `data`.
+        // Fairness repair only excludes records from training, based on a column listed in `data`.
         repair: _,
         card,
         // Bounded by the policy's minimum numbers of survivors and colluders.
         secure_aggregation: _,
-        // These have their own approvals.
+        // Studies and projects have their own approvals.
         study: _,
         project: _,
-        // Not part of a manifest.
+        // This field is not part of a signed manifest.
         open: _,
     } = spec;
     let (mut names_agencies, mut has_agency_text) =
@@ -97,7 +101,7 @@ pub(super) fn find_review_reason(spec: &JobSpec, knows_network: bool) -> Option<
         has_agency_text |= intended_use.is_some() || limits.is_some();
         names_agencies = *name_agencies;
     }
-    let has_unreviewed_network = !knows_network && model.family().custom_network().is_some();
+    let has_unreviewed_network = !is_network_approved && model.family().custom_network().is_some();
     let objections = [
         (has_unreviewed_network, ReviewReason::Network),
         (spec.may_reveal_targets(), ReviewReason::ExactTargets),
@@ -125,10 +129,10 @@ fn has_word(text: &str, name: &str) -> bool {
     }
     let (text, name) = (text.to_lowercase(), name.to_lowercase());
     let is_boundary = |letter: Option<char>| letter.is_none_or(|letter| !letter.is_alphanumeric());
-    text.match_indices(&name).any(|(at, found)| {
-        let (before, behind) = text.split_at(at);
+    text.match_indices(&name).any(|(offset, found)| {
+        let (before, from_match) = text.split_at(offset);
         is_boundary(before.chars().next_back())
-            && is_boundary(behind.chars().nth(found.chars().count()))
+            && is_boundary(from_match.chars().nth(found.chars().count()))
     })
 }
 
@@ -136,7 +140,7 @@ fn has_word(text: &str, name: &str) -> bool {
 mod tests {
     use super::*;
     use crate::fixtures::groups;
-    use crate::fixtures::questions::QUESTION;
+    use crate::fixtures::queries::QUESTION;
 
     const GUIDE: &str = include_str!("../../../../docs/agency/approve.md");
 
@@ -166,9 +170,10 @@ mod tests {
 
     #[test]
     fn the_guide_names_every_field_of_a_job() {
-        let more = "\n[repair]\nby = \"sex\"\nkeep = [[0.5, 1.0], [1.0, 0.5]]\nshare = 0.7\n";
-        let trains = groups::job("") + more + "\n[card]\nlimits = \"none\"\n";
-        for job in [trains, QUESTION.to_owned()] {
+        let repair_section =
+            "\n[repair]\nby = \"sex\"\nkeep = [[0.5, 1.0], [1.0, 0.5]]\nshare = 0.7\n";
+        let training_job = groups::job("") + repair_section + "\n[card]\nlimits = \"none\"\n";
+        for job in [training_job, QUESTION.to_owned()] {
             let mut spec = JobSpec::from_toml(&job).unwrap();
             (spec.study, spec.project) = (Some("77".repeat(32)), Some("cardio".to_owned()));
             let fields = serde_json::to_value(&spec).unwrap();

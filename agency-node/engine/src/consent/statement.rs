@@ -15,9 +15,9 @@ use super::passkey::{Passkey, PasskeyError, SignedData};
 const VERSION: u32 = 1;
 
 /// Maximum size of a statement, in bytes.
-const MAX_BYTES: usize = 1 << 16;
+const MAX_STATEMENT_BYTES: usize = 1 << 16;
 
-/// The statement.
+/// A data steward's statement that approves one job, study or project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Approval {
@@ -25,7 +25,7 @@ pub struct Approval {
     pub version: u32,
     /// The agency that holds the data.
     pub agency: String,
-    /// The job's hash, hex.
+    /// The hex hash of the approved job, study or project.
     pub job: String,
     /// The dataset.
     pub dataset: String,
@@ -44,7 +44,7 @@ pub struct Approval {
     /// covers. Columns hidden later are not covered. `None` if the signing software did not record this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hidden: Option<Vec<String>>,
-    /// For a passkey: random bytes in hex, so that no earlier assertion answers this statement's challenge.
+    /// For a passkey, random bytes in hex that prevent the replay of an earlier assertion.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nonce: Option<String>,
 }
@@ -65,19 +65,19 @@ pub struct SignedApproval {
 /// Why an approval is not valid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StatementError {
-    /// Not a statement of this version.
+    /// The text is not a well-formed statement of the supported format version.
     #[error("the approval cannot be read: {0}")]
     Malformed(String),
     /// The signature is by a different key, or the statement was modified.
     #[error("the approval is not signed by the registered key of {steward}")]
     Signature {
-        /// The steward that it names.
+        /// The steward named in the statement.
         steward: String,
     },
     /// The passkey's assertion is invalid.
     #[error("the approval is not confirmed by the registered passkey of {steward}: {problem}")]
     Passkey {
-        /// The steward that it names.
+        /// The steward named in the statement.
         steward: String,
         /// The check that has failed.
         problem: PasskeyError,
@@ -85,7 +85,7 @@ pub enum StatementError {
 }
 
 impl Approval {
-    /// A statement of the present version.
+    /// Creates a statement in the current format version.
     pub fn new(
         (agency, job): (&str, &str),
         (dataset, dataset_version): (&str, &str),
@@ -117,7 +117,7 @@ impl Approval {
         Ok(SignedApproval { statement, signature, passkey: None })
     }
 
-    /// The challenge that a passkey signs for this statement: its hash.
+    /// Returns the statement's hash, which is the WebAuthn challenge that a passkey signs.
     ///
     /// # Errors
     /// If it cannot be written as JSON.
@@ -125,7 +125,7 @@ impl Approval {
         Ok(digest(&self.to_canonical()?).0)
     }
 
-    /// The statement with a passkey's assertion, which is not verified here.
+    /// Attaches a passkey's assertion to the statement, without verifying it.
     ///
     /// # Errors
     /// If it cannot be written as JSON.
@@ -149,7 +149,7 @@ impl SignedApproval {
     /// If it is not an approval, or not in canonical form.
     pub fn read(&self) -> Result<Approval, StatementError> {
         let malformed = |e: &dyn std::fmt::Display| StatementError::Malformed(e.to_string());
-        if self.statement.len() > MAX_BYTES {
+        if self.statement.len() > MAX_STATEMENT_BYTES {
             return Err(malformed(&"it is too long"));
         }
         let approval: Approval =
@@ -163,10 +163,10 @@ impl SignedApproval {
         Ok(approval)
     }
 
-    /// The statement, if this key signed it.
+    /// Verifies the Ed25519 signature and returns the statement.
     ///
     /// # Errors
-    /// If it is not an approval, or another key signed it.
+    /// Fails if the statement is malformed or was not signed by `key`.
     pub fn verify(&self, key: &VerifyingKey) -> Result<Approval, StatementError> {
         let approval = self.read()?;
         let signature_error = || StatementError::Signature { steward: approval.steward.clone() };
@@ -178,10 +178,10 @@ impl SignedApproval {
         Ok(approval)
     }
 
-    /// The statement, if this passkey has signed its hash.
+    /// Verifies the passkey's assertion and returns the statement.
     ///
     /// # Errors
-    /// If it is not an approval, or the assertion does not hold.
+    /// Fails if the statement is malformed or the assertion is invalid.
     pub fn verify_passkey(&self, passkey: &Passkey) -> Result<Approval, StatementError> {
         let approval = self.read()?;
         let data = self.passkey.as_ref().ok_or(PasskeyError::Malformed);

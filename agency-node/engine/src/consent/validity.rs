@@ -12,8 +12,8 @@ use crate::policy;
 /// The dataset version in an approval that covers every version. It is not valid for a job.
 pub const ANY_VERSION: &str = "any";
 
-/// The prefix of the command that shows a waiting request; its hash and a backtick follow. Web pages leave the hint
-/// out.
+/// The start of a hint that names the command to show a pending request. The request's hash and a closing backtick
+/// follow. Web pages omit the hint.
 pub const SHOW_HINT: &str = ": `agency-node study show ";
 
 /// Maximum time by which an approval may be dated in the future, to allow for clock skew.
@@ -53,11 +53,11 @@ pub(super) struct ApprovalSubject<'a> {
     pub(super) hash: &'a str,
     /// The subject's dataset.
     pub(super) dataset: &'a str,
-    /// As [`JobCase::now`](super::JobCase::now).
+    /// The current time; see [`JobCase::now`](super::JobCase::now).
     pub(super) now: Option<OffsetDateTime>,
     /// Columns that the job reads and the dataset card hides. Empty for a study, which never covers such columns.
-    pub(super) hidden: Vec<String>,
-    /// As [`JobCase::dataset_version`](super::JobCase::dataset_version).
+    pub(super) hidden_columns: Vec<String>,
+    /// Returns the dataset's current version; see [`JobCase::dataset_version`](super::JobCase::dataset_version).
     pub(super) dataset_version: &'a dyn Fn() -> Result<String, VersionError>,
 }
 
@@ -93,10 +93,10 @@ impl ApprovalSubject<'_> {
         policy: &policy::Approval,
         consent: &Consent,
     ) -> String {
-        let entitled: Vec<_> = policy.stewards_of(self.dataset).collect();
+        let authorised_stewards: Vec<_> = policy.stewards_of(self.dataset).collect();
         let registered = self.has_stewards(policy, consent);
         let short_hash = self.hash.get(..12).unwrap_or(self.hash);
-        match (entitled.is_empty(), registered) {
+        match (authorised_stewards.is_empty(), registered) {
             (true, _) => format!(
                 "no data steward may approve jobs on {}: name one in the policy under approval.stewards",
                 self.dataset
@@ -104,15 +104,15 @@ impl ApprovalSubject<'_> {
             (_, false) => {
                 format!(
                     "none of {} is registered here: `agency-node steward add`",
-                    entitled.join(", ")
+                    authorised_stewards.join(", ")
                 )
             }
             (_, true) => {
-                let who = match policy.people {
-                    1 => entitled.join(" or "),
-                    people => format!("{people} of {}", entitled.join(", ")),
+                let approvers = match policy.people {
+                    1 => authorised_stewards.join(" or "),
+                    people => format!("{people} of {}", authorised_stewards.join(", ")),
                 };
-                format!("waits for {who}{SHOW_HINT}{short_hash}`")
+                format!("waits for {approvers}{SHOW_HINT}{short_hash}`")
             }
         }
     }
@@ -188,14 +188,18 @@ impl ApprovalSubject<'_> {
 
     fn check_hidden_columns(&self, approval: &Approval) -> Result<(), ApprovalError> {
         let Some(hidden_at_signing) = &approval.hidden else { return Ok(()) };
-        let new: Vec<String> =
-            self.hidden.iter().filter(|name| !hidden_at_signing.contains(name)).cloned().collect();
-        if new.is_empty() {
+        let newly_hidden: Vec<String> = self
+            .hidden_columns
+            .iter()
+            .filter(|name| !hidden_at_signing.contains(name))
+            .cloned()
+            .collect();
+        if newly_hidden.is_empty() {
             Ok(())
         } else {
             Err(ApprovalError::ColumnsHidden {
                 dataset: self.dataset.to_owned(),
-                columns: new,
+                columns: newly_hidden,
                 steward: approval.steward.clone(),
                 what: self.kind.name(),
             })
@@ -208,8 +212,8 @@ impl ApprovalSubject<'_> {
         approval: &Approval,
     ) -> Result<(), ApprovalError> {
         let now = self.now.ok_or(ApprovalError::NoClock)?;
-        let times = (parse_time(&approval.issued), parse_time(&approval.expires));
-        let (Some(issued), Some(expires)) = times else {
+        let timestamps = (parse_time(&approval.issued), parse_time(&approval.expires));
+        let (Some(issued), Some(expires)) = timestamps else {
             return Err(ApprovalError::InvalidTime);
         };
         let steward = || approval.steward.clone();

@@ -1,4 +1,5 @@
-//! A round of a statistical analysis: each unit's contribution is clipped to norm 1, summed, rounded, and noise is added.
+//! A round of a statistical analysis. Each privacy unit's contribution is clipped to norm 1, the contributions are
+//! summed and rounded, and noise is added.
 
 use tributary_dp::{PreparedNoise, SecretRng};
 use tributary_job::analyses::{Table, sum_units};
@@ -8,10 +9,10 @@ use zeroize::Zeroizing;
 
 use super::ContributionError;
 
-/// Returns the vector of the round that follows `state`, and consumes the noise.
+/// Computes this node's vector for the round that follows `state`, and consumes the noise.
 ///
 /// # Errors
-/// If the job is no analysis, or the plan has noise and none is given.
+/// Fails if the job is not an analysis, or if the plan requires noise and `noise` is `None`.
 pub(crate) fn analysis_vector(
     (spec, plan): (&JobSpec, &Plan),
     operation: &OperationPlan,
@@ -25,9 +26,9 @@ pub(crate) fn analysis_vector(
     }
     let requested = spec.query.as_ref().and_then(|query| query.analysis_at(&spec.agencies));
     let (analysis, context) = requested.ok_or(ContributionError::QueryAsRound)?;
-    let program = analysis.method().round(&context, &plan.published_sums(state));
+    let round_computation = analysis.method().round(&context, &plan.published_sums(state));
     let (sensitivity, length) = operation.analysis_vector();
-    let sum = Zeroizing::new(sum_units(program.as_ref(), table, length, sensitivity));
+    let sum = Zeroizing::new(sum_units(round_computation.as_ref(), table, length, sensitivity));
     let mut integers = Zeroizing::new(operation.encode_analysis_sum(&sum, rng));
     if let Some(noise) = noise {
         noise.add_to(&mut integers)?;

@@ -1,4 +1,5 @@
-//! The attribution round, which estimates the influence of this agency's records on the gap between two groups.
+//! The attribution round, which estimates the influence of this agency's records on the fairness gap: the difference in
+//! a fairness metric between two groups. It uses the result of the preceding direction round.
 
 use tributary_data::Dataset;
 use tributary_dp::Unit;
@@ -16,21 +17,23 @@ use super::{
 pub(super) struct Attribution;
 
 impl Contribution for Attribution {
-    /// Sums over the training records, into this agency's own coordinates.
+    /// Sums the influence scores of the training records into the vector coordinates that are assigned to this agency.
     fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
         let (job, roster_index) = input.job()?;
         let scores =
             Scores::from_job(job, input.state).ok_or(ContributionError::MissingGapDirection)?;
-        let (model, released) = (attribution_model(job.spec()), input.state.released());
-        let trained = input.sample()?;
+        let (model, released_parameters) =
+            (attribution_model(job.spec()), input.state.released_parameters());
+        let training_sample = input.sample()?;
         group_sums::sum_units(
             input,
-            &trained,
-            |_, features| model.compute_last_layer(released, features),
+            &training_sample,
+            |_, features| model.compute_last_layer(released_parameters, features),
             |record, out| {
-                let group_sums::PredictedRecord { groups, label, inputs, p, is_kept } = *record;
+                let group_sums::PredictedRecord { groups, label, inputs, probability, is_kept } =
+                    *record;
                 if is_kept {
-                    scores.add(roster_index, groups, label, inputs, p, out);
+                    scores.add(roster_index, groups, label, inputs, probability, out);
                 }
             },
         )
@@ -39,20 +42,20 @@ impl Contribution for Attribution {
     fn describe_disclosure(&self, _: &Plan, operation: &OperationPlan) -> String {
         let unit = if operation.unit == Unit::Person { "person" } else { "record" };
         format!(
-            "if the model does not pass: NUMBERS ABOUT THIS AGENCY ALONE, which the whole federation and anyone with \
-             the job's evidence see beside its name: how its records moved the gap between two groups, and how many \
-             it has of each group with which label. Noise limits what they reveal about a single {unit}, and does \
-             not hide the agency (up to {} attempts)",
+            "if the model fails the fairness gate: NUMBERS ABOUT THIS AGENCY ALONE, which the whole federation and \
+             anyone with the job's evidence see beside its name: its records' influence on the gap between two \
+             groups, and its record counts by group and label. Noise limits what they reveal about a single {unit}, \
+             and does not hide the agency (up to {} attempts)",
             operation.attempts
         )
     }
 }
 
-/// One record's influence on the gap.
+/// One record's influence on the fairness gap.
 pub struct RecordInfluence {
     /// The record's row index.
     pub row: u32,
-    /// Its [`Scores::score`].
+    /// The record's influence score; see [`Scores::score`].
     pub score: f64,
     /// The record's weight: the probability that training keeps it, divided by the number of records of its person.
     pub weight: f64,
@@ -68,30 +71,33 @@ pub fn score_records(
     data: &Dataset,
 ) -> Result<Vec<RecordInfluence>, ContributionError> {
     let scores = Scores::from_job(job, state).ok_or(ContributionError::MissingGapDirection)?;
-    let planned = job
+    let operation_plan = job
         .plan()
         .for_operation(Operation::Attribution)
         .ok_or(ContributionError::MissingGapDirection)?;
-    let (spec, version, holdout) = (job.spec(), planned.version, planned.holdout);
+    let (spec, version, holdout) = (job.spec(), operation_plan.version, operation_plan.holdout);
     let (model, repair) = (attribution_model(spec), Repair::from_spec(spec));
     let is_trained_on = |row: &u32| !data.is_held_out_in(version, *row, holdout);
-    let trained: Vec<u32> = (0..data.len() as u32).filter(is_trained_on).collect();
+    let training_sample: Vec<u32> = (0..data.len() as u32).filter(is_trained_on).collect();
     let mut unit_weights = vec![1.0; data.len()];
-    if let Some(units) = unit_grouping(planned, data)? {
+    if let Some(units) = unit_grouping(operation_plan, data)? {
         for rows in (0..units.len() as u32).map(|unit| units.rows_of(unit)) {
             for row in rows {
                 unit_weights[*row as usize] = 1.0 / rows.len() as f64;
             }
         }
     }
-    let (mut influences, mut features) = (Vec::with_capacity(trained.len()), Vec::new());
-    for rows in trained.chunks(SUM_GROUP_ROWS) {
+    let (mut influences, mut features) = (Vec::with_capacity(training_sample.len()), Vec::new());
+    for rows in training_sample.chunks(SUM_GROUP_ROWS) {
         data.features(rows, &state.normalisation, &mut features);
         let features = Rows::new(&features, data.input_width())?;
-        let last_layer = model.compute_last_layer(state.released(), features)?;
-        for (i, (row, p)) in rows.iter().zip(&last_layer.probabilities).enumerate() {
-            let score =
-                scores.score(last_layer.inputs_of(i), f64::from(*p), is_positive(data, *row));
+        let last_layer = model.compute_last_layer(state.released_parameters(), features)?;
+        for (i, (row, probability)) in rows.iter().zip(&last_layer.probabilities).enumerate() {
+            let score = scores.score(
+                last_layer.inputs_of(i),
+                f64::from(*probability),
+                is_positive(data, *row),
+            );
             let unit_weight = unit_weights.get(*row as usize).copied().unwrap_or(1.0);
             let weight =
                 unit_weight * repair.map_or(1.0, |repair| repair.keep_probability(data, *row));

@@ -1,7 +1,7 @@
-//! A calibration round: a round of training whose vector holds label totals or residuals in place of gradients.
+//! A calibration round: a training round whose vector holds label totals or residuals instead of gradients.
 //!
-//! Units are sampled as in every round of training, and each adds a vector within the clip norm, so the round's noise and
-//! cost are those of training.
+//! Privacy units are sampled as in every training round, and each adds a vector within the clip norm. The round
+//! therefore has the same noise and privacy cost as other training rounds.
 
 use rand_core::RngCore as _;
 use tributary_job::Job;
@@ -12,7 +12,8 @@ use super::gradients::UnitChunk;
 use super::padding::{ComputedRows, missing_rows};
 use super::{ContributionError, LocalSum, RoundInput};
 
-/// The sum over a sample's units, padded with zeros to the length of a training vector.
+/// Returns the calibration statistic summed over the sampled units, padded with zeros to the length of a training
+/// vector.
 pub(super) fn sum(
     input: &mut RoundInput<'_>,
     (job, calibration, statistic): (&Job, &Calibration, Statistic),
@@ -32,11 +33,15 @@ pub(super) fn sum(
     values.resize(operation.vector_len as usize, 0.0);
     // The round's duration must not show the size of the sample. Predictions are faster than the gradients that pad other
     // rounds, so this one is padded with predictions.
-    let missing = missing_rows((spec, operation), (data.len(), input.cached_rows), sampled_rows);
-    let [cached, uncached] = [&missing[0], &missing[1]].map(|(_, count)| *count);
-    // Random rows take as long as sampled ones of the same stratum.
+    let padding_by_stratum =
+        missing_rows((spec, operation), (data.len(), input.cached_rows), sampled_rows);
+    let [cached, uncached] =
+        [&padding_by_stratum[0], &padding_by_stratum[1]].map(|(_, count)| *count);
+    // Randomly chosen padding rows take as long as sampled rows of the same stratum (cached or uncached).
     let mut padding = Vec::new();
-    for (stratum, count) in missing.into_iter().filter(|(stratum, _)| !stratum.is_empty()) {
+    for (stratum, count) in
+        padding_by_stratum.into_iter().filter(|(stratum, _)| !stratum.is_empty())
+    {
         let random_row = |_| stratum.start as u64 + input.rng.next_u64() % stratum.len() as u64;
         padding.extend((0..count).map(random_row).map(|row| row as u32));
     }

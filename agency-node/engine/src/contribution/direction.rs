@@ -1,4 +1,5 @@
-//! The direction round, which estimates how the gap between two groups depends on the training data.
+//! The direction round, which prepares fairness attribution. It estimates how the fairness gap, the difference in a
+//! metric between two groups, depends on the training data.
 
 use tributary_job::{OperationPlan, Plan, fairness};
 
@@ -12,26 +13,27 @@ impl Contribution for Direction {
         let (job, _) = input.job()?;
         let direction = fairness::Direction::from_job(job, input.state);
         let direction = direction.ok_or(ContributionError::MissingGap)?;
-        let (model, released, all) =
-            (attribution_model(job.spec()), input.state.released(), input.sample()?);
+        let (model, released_parameters, all_units) =
+            (attribution_model(job.spec()), input.state.released_parameters(), input.sample()?);
         group_sums::sum_units(
             input,
-            &all,
-            |_, features| model.compute_last_layer(released, features),
+            &all_units,
+            |_, features| model.compute_last_layer(released_parameters, features),
             |record, out| {
-                let group_sums::PredictedRecord { groups, label, inputs, p, is_kept } = *record;
+                let group_sums::PredictedRecord { groups, label, inputs, probability, is_kept } =
+                    *record;
                 if is_kept {
-                    direction.add_training(label, inputs, p, out);
+                    direction.add_training(label, inputs, probability, out);
                 }
-                direction.add_held_out(groups, label, inputs, p, out);
+                direction.add_held_out(groups, label, inputs, probability, out);
             },
         )
     }
 
     fn describe_disclosure(&self, _: &Plan, operation: &OperationPlan) -> String {
         format!(
-            "if the model does not pass: one masked vector of {} numbers on how what it has learned moves the gap between two \
-             groups (up to {} attempts)",
+            "if the model fails the fairness gate: one masked vector of {} numbers on how the model's parameters \
+             affect the gap between two groups (up to {} attempts)",
             operation.vector_len, operation.attempts
         )
     }

@@ -4,8 +4,8 @@ use tributary_data::sums::ClipNormError;
 use tributary_dp::DpError;
 use tributary_training::TrainerError;
 
-/// A failure to compute a contribution. The text stays at the agency: a trainer's message may name anything on its
-/// machine.
+/// A failure to compute a contribution. The message is never sent, because a trainer's error may reveal details of the
+/// agency's machine.
 #[derive(Debug, thiserror::Error)]
 pub enum ContributionError {
     /// The trainer failed, or refused a batch.
@@ -18,37 +18,39 @@ pub enum ContributionError {
     #[error(transparent)]
     ClipNorm(#[from] ClipNormError),
     /// A private release was given no noise.
-    #[error("a private release without its noise")]
+    #[error("a differentially private release was given no noise")]
     MissingNoise,
-    /// A private release asks for control variates.
-    #[error("a private release with control variates, in which its noise would add up")]
+    /// A differentially private release requests SCAFFOLD control variates.
+    #[error(
+        "a differentially private release cannot use SCAFFOLD control variates, because noise would accumulate in them"
+    )]
     PrivateControlVariates,
     /// The control variates are absent or have the wrong length.
-    #[error("a round of SCAFFOLD without its control variates")]
+    #[error("the SCAFFOLD control variates are missing or have the wrong length")]
     MissingControlVariates,
-    /// The data has persons, and the release protects single records.
-    #[error("the job names persons, but its release protects single records")]
+    /// The data is grouped by person, but the privacy unit is the record.
+    #[error("the job has a person_column, but its privacy unit is the record")]
     PersonsUnprotected,
-    /// The release protects persons, and the data has none.
-    #[error("the unit is a person, but the job names no person_column")]
+    /// The privacy unit is the person, but the data has no person column.
+    #[error("the privacy unit is a person, but the job names no person_column")]
     MissingPersonColumn,
-    /// A round that compares groups was given no job.
-    #[error("a round that compares groups, without its job")]
+    /// A fairness, direction or attribution round was computed without its job.
+    #[error("a fairness round was computed without its job")]
     MissingJob,
-    /// The state has no gap between groups to explain.
-    #[error("the round needs a gap between groups, but the state has none")]
+    /// The model state has no fairness gap between groups to attribute.
+    #[error("the round needs a fairness gap between groups, but the model state has none")]
     MissingGap,
-    /// The state lacks the gap's direction.
-    #[error("the round needs the gap's direction, but the state has none")]
+    /// The model state lacks the result of the direction round, which attribution needs.
+    #[error("the round needs the result of the direction round, but the model state has none")]
     MissingGapDirection,
-    /// The agency's personal tensors are absent or do not fit.
-    #[error("a round without this agency's own tensors")]
+    /// The agency's personalised tensors are absent or have the wrong length.
+    #[error("this agency's personalised tensors are missing or have the wrong length")]
     MissingPersonalTensors,
     /// The trained model does not fit the job's layout.
-    #[error("the trainer's model and the job's model differ in length")]
+    #[error("the trainer's model and the job's model have different numbers of parameters")]
     ModelLength,
     /// The trainer's gradient sums have different lengths.
-    #[error("the trainer's sums differ in length")]
+    #[error("the trainer's gradient sums differ in length")]
     GradientLength,
     /// A query was treated as a round over records.
     #[error("a query's sums are computed before its round, not during it")]
@@ -56,17 +58,17 @@ pub enum ContributionError {
     /// The vector does not have the planned length.
     #[error("the vector has {found} coordinates, but the plan requires {planned}")]
     VectorLength {
-        /// Coordinates of the vector.
+        /// The vector's length.
         found: usize,
-        /// Coordinates in the plan.
+        /// The planned length.
         planned: u32,
     },
     /// A query does not have the planned number of sums.
     #[error("there are {found} sums, but the plan requires {planned}")]
     SumCount {
-        /// Sums that were counted.
+        /// Number of computed sums.
         found: usize,
-        /// Sums in the plan.
+        /// Planned number of sums.
         planned: u32,
     },
 }

@@ -1,4 +1,5 @@
-//! A round of evaluation: counts and losses of the units that are held out of training.
+//! An evaluation round, which sums prediction histograms and losses over the privacy units that are held out of
+//! training.
 
 use tributary_dp::Unit;
 use tributary_job::evaluation::Bins;
@@ -24,13 +25,13 @@ impl Contribution for Evaluation {
             1 => Bins::Probability,
             _ => Bins::Confidence,
         };
-        let norm = &state.normalisation;
+        let normalisation = &state.normalisation;
         let sum = quality::contribution(
             input.trainer,
             full_parameters,
             data,
             &units,
-            norm,
+            normalisation,
             (bins, bin_count),
             operation.counts_once,
         )?;
@@ -40,7 +41,7 @@ impl Contribution for Evaluation {
 
     fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String {
         let early_stopping_note = if plan.rules.is_some_and(|rules| rules.patience.is_some()) {
-            "; the job ends early once they stop improving"
+            "; the job ends early once the results stop improving"
         } else {
             ""
         };

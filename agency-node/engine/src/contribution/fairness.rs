@@ -11,16 +11,17 @@ pub(super) struct Fairness;
 impl Contribution for Fairness {
     fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
         let (job, _) = input.job()?;
-        let (cells, released) = (Cells::from_spec(job.spec()), input.state.released());
+        let (cells, released_parameters) =
+            (Cells::from_spec(job.spec()), input.state.released_parameters());
         let held_out = input.sample()?;
         group_sums::sum_units(
             input,
             &held_out,
             |trainer, features| {
-                let probabilities = trainer.predict(released, features)?;
+                let probabilities = trainer.predict(released_parameters, features)?;
                 Ok(LastLayer { probabilities, ..LastLayer::default() })
             },
-            |record, out| cells.add(record.groups, record.label, record.p, out),
+            |record, out| cells.add(record.groups, record.label, record.probability, out),
         )
     }
 

@@ -10,7 +10,7 @@ use tributary_training::{Batch, ClippedSum, Rows, SelectedUnits, Trainer};
 use super::ContributionError;
 use super::LocalSum;
 
-/// Sums clipped gradients in chunks of units, so that a large batch is never entirely in memory.
+/// Sums clipped gradients in chunks of privacy units, so that a large batch is never entirely in memory.
 ///
 /// The summation tree is one level deeper than the trainer's: within a microbatch, over a chunk's microbatches, and
 /// over chunks. `table_float_error` bounds its rounding error.
@@ -28,10 +28,10 @@ pub(crate) fn clipped_gradients(
     sum_chunks(operation, data, trainer, state, chunk_units(persons, sample))
 }
 
-/// As [`clipped_gradients`], over only those rows of each unit that lie in `stratum`.
+/// Like [`clipped_gradients`], but uses only the rows of each privacy unit whose index is in the range `stratum`.
 ///
 /// # Errors
-/// From the trainer.
+/// Returns errors of the trainer.
 pub(crate) fn clipped_gradients_within(
     (operation, stratum): (&OperationPlan, &Range<usize>),
     persons: Option<&Persons>,
@@ -48,7 +48,7 @@ pub(crate) fn clipped_gradients_within(
 /// Sums the clipped gradients of a sample that is already split into chunks.
 ///
 /// # Errors
-/// From the trainer.
+/// Returns errors of the trainer.
 pub(super) fn sum_chunks(
     operation: &OperationPlan,
     data: &Dataset,
@@ -56,13 +56,13 @@ pub(super) fn sum_chunks(
     state: &ModelState,
     chunks: Vec<UnitChunk>,
 ) -> Result<LocalSum, ContributionError> {
-    let clip = operation.clip_norm_at(state);
+    let clip_norm = operation.clip_norm_at(state);
     let mut selected = SelectedUnits::default();
     // Trainers that cannot sum a whole table receive the rows chunk by chunk below.
     let table_sum_chunks = chunks.iter().filter(|_| trainer.supports_table_sums());
     table_sum_chunks.for_each(|chunk| selected.append(&chunk.rows, chunk.lengths.as_deref()));
     let table_sum =
-        trainer.table_sum(&state.parameters, (data, &state.normalisation), &selected, clip);
+        trainer.table_sum(&state.parameters, (data, &state.normalisation), &selected, clip_norm);
     if let Some(ClippedSum { sum, non_finite, unclipped }) = table_sum? {
         let count = centred_count(unclipped, selected.len());
         return Ok(LocalSum {
@@ -83,14 +83,14 @@ pub(super) fn sum_chunks(
             None => Batch::new(rows, &labels),
             Some(lengths) => Batch::with_units(rows, &labels, lengths),
         };
-        let clipped = trainer.clipped_gradient_sum(&state.parameters, &batch?, clip)?;
+        let clipped = trainer.clipped_gradient_sum(&state.parameters, &batch?, clip_norm)?;
         if clipped.sum.len() != values.len() {
             return Err(ContributionError::GradientLength);
         }
-        values.iter_mut().zip(&clipped.sum).for_each(|(t, s)| *t += s);
+        values.iter_mut().zip(&clipped.sum).for_each(|(total, addend)| *total += addend);
         non_finite += clipped.non_finite;
         unclipped += clipped.unclipped;
-        units += chunk.units();
+        units += chunk.unit_count();
     }
     let count = centred_count(unclipped, units);
     Ok(LocalSum { values, centred_unclipped_count: count, non_finite, ..LocalSum::default() })
@@ -104,14 +104,14 @@ pub(super) struct UnitChunk {
 }
 
 impl UnitChunk {
-    fn units(&self) -> usize {
+    fn unit_count(&self) -> usize {
         self.lengths.as_ref().map_or(self.rows.len(), Vec::len)
     }
 
-    /// The records of each unit.
+    /// Returns the row indices of each privacy unit.
     pub(super) fn unit_rows(&self) -> impl Iterator<Item = &[u32]> {
         let mut rest = &self.rows[..];
-        (0..self.units()).map_while(move |unit| {
+        (0..self.unit_count()).map_while(move |unit| {
             let length = self.lengths.as_ref().map_or(1, |lengths| lengths[unit] as usize);
             rest.split_off(..length)
         })

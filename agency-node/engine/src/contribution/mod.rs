@@ -1,8 +1,8 @@
 //! A node's contribution to a round: sample, clip, sum, quantise and add the noise share.
 //!
 //! The steps follow the privacy argument (see `dp/`). The result of [`compute_lanes`] is the only value derived from
-//! records that is ever sent, and it is always masked. Each kind of release has a submodule that turns records into its
-//! vector.
+//! records that is ever sent, and it is always masked. A lane is one element of that vector, an integer modulo `2^b`.
+//! Each kind of release (training, statistics, query and so on) has a submodule that turns records into its vector.
 
 mod analysis;
 mod attribution;
@@ -36,7 +36,7 @@ pub(crate) use self::query::query_vector;
 
 /// The computation for one kind of release.
 pub(crate) trait Contribution {
-    /// Returns the sum of the agency's clipped privacy units, before quantisation.
+    /// Returns the sum of the clipped contributions of the agency's privacy units, before quantisation.
     ///
     /// # Errors
     /// Fails if the inputs are inconsistent or the trainer fails.
@@ -45,8 +45,8 @@ pub(crate) trait Contribution {
     /// Describes the data that leaves this node, for the steward who approves the job.
     fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String;
 
-    /// Returns the number of rows to which each attempt is padded for a table of the given size, or 0 if the duration
-    /// reveals nothing about a sample.
+    /// Returns the number of rows to which each attempt is padded, so that its duration hides the sample size. Returns
+    /// 0 if the duration reveals nothing about a sample.
     fn constant_time_rows(&self, _: &JobSpec, _: &OperationPlan, _table_rows: u64) -> usize {
         0
     }
@@ -70,12 +70,12 @@ pub(crate) fn for_operation(kind: Operation) -> &'static dyn Contribution {
 pub(crate) struct AttemptContext<'a> {
     /// The plan for this kind of round.
     pub(crate) operation: &'a OperationPlan,
-    /// The job's rounds of training before this one.
+    /// Number of training rounds that precede this round.
     pub(crate) training_rounds_before: u32,
-    /// The job and this agency's roster index. Rounds that compare groups need both.
+    /// The job and this agency's roster index. Fairness rounds, which compare groups, need both.
     pub(crate) job: Option<(&'a Job, usize)>,
-    /// Number of leading table rows that the trainer has cached. It is at least the table's length if all rows take the
-    /// trainer equally long.
+    /// Number of leading table rows that the trainer has cached. It is at least the table's length if the trainer needs
+    /// the same time for every row.
     pub(crate) cached_rows: usize,
 }
 
@@ -89,21 +89,21 @@ impl<'a> From<(&'a OperationPlan, u32)> for AttemptContext<'a> {
 /// The inputs of one attempt's computation.
 pub(crate) struct RoundInput<'a> {
     operation: &'a OperationPlan,
-    /// As in [`AttemptContext`].
+    /// The job and this agency's roster index; see [`AttemptContext`].
     job: Option<(&'a Job, usize)>,
-    /// As in [`AttemptContext`].
+    /// Number of leading table rows that the trainer has cached; see [`AttemptContext`].
     cached_rows: usize,
     data: &'a Dataset,
     /// The grouping of records into privacy units, unless each record is a unit.
     persons: Option<&'a Persons>,
     /// Number of privacy units from which the sample is drawn.
-    units: usize,
+    unit_count: usize,
     trainer: &'a mut dyn Trainer,
     state: &'a ModelState,
     /// The state's shared parameters merged with the agency's personalised tensors.
     full_parameters: &'a [f32],
     variates: Option<&'a scaffold::ControlVariates<'a>>,
-    /// Rounds of training before this one.
+    /// Number of training rounds that precede this round.
     round: u32,
     rng: &'a mut SecretRng,
 }
@@ -111,13 +111,14 @@ pub(crate) struct RoundInput<'a> {
 /// The sum over a node's privacy units, before quantisation.
 #[derive(Default)]
 pub(crate) struct LocalSum {
-    /// Clipped contributions.
+    /// The sum of the clipped contributions.
     values: Vec<f64>,
-    /// The sum of +1/2 for each unit within the clip norm and -1/2 for each other unit.
+    /// The statistic for adaptive clipping: the sum of +1/2 for each unit within the clip norm and -1/2 for each other
+    /// unit.
     centred_unclipped_count: f64,
-    /// Units that count as zero because they are not finite.
+    /// Number of privacy units whose contribution is not finite and is replaced by zero.
     non_finite: usize,
-    /// As [`NoisyVector::rows`].
+    /// Row counts of the gradient computation; see [`NoisyVector::rows`].
     rows: ComputedRows,
     /// The personalised tensors after local training.
     client_state: Option<Vec<f32>>,
@@ -125,18 +126,18 @@ pub(crate) struct LocalSum {
 
 /// A vector ready to be masked.
 pub(crate) struct MaskableVector {
-    /// Two's complement lanes of the plan's width.
+    /// The vector's elements as two's complement integers of the plan's bit width.
     pub(crate) lanes: Lanes,
-    /// As [`NoisyVector::non_finite`].
+    /// Number of privacy units without a finite gradient; see [`NoisyVector::non_finite`].
     pub(crate) non_finite: usize,
-    /// As [`NoisyVector::rows`].
+    /// Row counts of the gradient computation; see [`NoisyVector::rows`].
     pub(crate) rows: ComputedRows,
-    /// As [`NoisyVector::client_state`].
+    /// The agency's next private state; see [`NoisyVector::client_state`].
     pub(crate) client_state: Option<Vec<f32>>,
 }
 
 impl From<Lanes> for MaskableVector {
-    /// A vector that no trainer has computed.
+    /// Wraps a vector that was computed without a trainer, such as that of a query.
     fn from(lanes: Lanes) -> Self {
         Self { lanes, non_finite: 0, rows: ComputedRows::default(), client_state: None }
     }
@@ -144,11 +145,11 @@ impl From<Lanes> for MaskableVector {
 
 /// An agency's contribution to a round, including noise.
 pub(crate) struct NoisyVector {
-    /// In integers of the release's scale.
+    /// The quantised values, as fixed-point integers at the release's scale.
     pub(crate) values: Vec<i64>,
-    /// Records (or persons) without a finite gradient. Stays at the agency.
+    /// Number of records (or persons) without a finite gradient. It is never sent.
     pub(crate) non_finite: usize,
-    /// Rows whose gradients were computed one by one. Stays at the agency.
+    /// Numbers of rows for which per-example gradients were computed. They are never sent.
     pub(crate) rows: ComputedRows,
     /// The client state that takes effect if this vector is in a certified sum: the SCAFFOLD control variate or the
     /// personalised tensors. It is never sent, and is absent if the round does not change it.
@@ -223,7 +224,7 @@ pub(crate) fn compute_vector(
         cached_rows,
         data,
         persons,
-        units,
+        unit_count: units,
         trainer,
         state,
         full_parameters: &full_parameters,
@@ -238,8 +239,8 @@ pub(crate) fn compute_vector(
     }
     let scale = operation.scale_at(state);
     let mut integers = tributary_dp::quantise(&values, scale, operation.clamp(), rng);
-    if let Some(unit) = operation.count_scale() {
-        integers.extend(tributary_dp::quantise(&[count], unit, operation.clamp(), rng));
+    if let Some(count_scale) = operation.count_scale() {
+        integers.extend(tributary_dp::quantise(&[count], count_scale, operation.clamp(), rng));
     }
     if integers.len() != operation.vector_len as usize {
         let (found, planned) = (integers.len(), operation.vector_len);
@@ -262,15 +263,16 @@ impl<'a> RoundInput<'a> {
     /// Draws a Poisson sample of the privacy units for this attempt.
     fn sample(&mut self) -> Result<Vec<u32>, ContributionError> {
         let rate = self.operation.sampling_rate();
-        let sampled = tributary_dp::poisson_sample(self.units, rate, self.rng);
+        let sampled = tributary_dp::poisson_sample(self.unit_count, rate, self.rng);
         Ok(self.retain_release_subset(sampled?))
     }
 
-    /// Keeps the units of the subset (training or held-out) that the release uses. Membership depends only on the unit
-    /// itself, so a Poisson sample remains one.
+    /// Keeps the privacy units of the subset (training or held-out) that the release uses. Membership depends only on
+    /// the unit itself, so the result is still a Poisson sample.
     ///
-    /// A unit of one subset must not affect a sum over the other, even in the last bit. Identical records are
-    /// distinguished by position, so an added record can move another. The units are therefore sorted by content.
+    /// A unit of one subset must not affect a sum over the other, even through floating-point summation order.
+    /// Identical records are distinguished by position, so an added record can change the order of others. The units
+    /// are therefore sorted by content.
     fn retain_release_subset(&self, mut units: Vec<u32>) -> Vec<u32> {
         match self.operation.operation.part() {
             Part::All => return units,
@@ -297,8 +299,8 @@ impl<'a> RoundInput<'a> {
     }
 }
 
-/// Returns the number of rows that a training round computes for a table of `records` rows, including those that only
-/// hide the sample's size.
+/// Returns the number of rows that a training round computes for a table of `records` rows, including padding rows that
+/// only hide the sample's size.
 pub fn computed_rows_per_round(job: &Job, records: u64) -> u64 {
     let (spec, operation) = (job.spec(), job.plan().main());
     let padded =
@@ -337,7 +339,8 @@ fn attribution_model(spec: &JobSpec) -> ExplainableModel<'_> {
     ExplainableModel::new(&spec.model, &spec.data)
 }
 
-/// Averages an agency's moments so that it counts as one unit. The norm of the mean is at most that of a record.
+/// Averages an agency's moments so that the agency counts as one privacy unit. The norm of the mean is at most the
+/// maximum norm of one record.
 fn mean(mut sum: Vec<f64>, records: usize) -> Vec<f64> {
     let divisor = records.max(1) as f64;
     sum.iter_mut().for_each(|v| *v /= divisor);

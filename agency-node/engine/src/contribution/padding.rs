@@ -1,4 +1,4 @@
-//! Pads a sampled round to a fixed number of rows.
+//! Pads the computation of a sampled round to a fixed number of rows, to prevent a timing side channel.
 //!
 //! A row that the trainer has cached costs a fraction of one that it has not. The table is therefore padded in two
 //! strata, its cached first rows and the rest, so that the duration shows neither the size of the sample nor how it is
@@ -13,7 +13,7 @@ use tributary_job::{JobSpec, OperationPlan};
 /// The padding bound, in standard deviations above the mean sample size. One round in three million exceeds it.
 const PADDING_STANDARD_DEVIATIONS: f64 = 5.0;
 
-/// Rows that a round has computed.
+/// The numbers of rows for which a round has computed gradients.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct ComputedRows {
     /// Rows in the cached prefix of the table, or all rows if the trainer has no cache.
@@ -38,12 +38,13 @@ impl ComputedRows {
 }
 
 /// Returns a high-probability upper bound on the sample size for a table of `rows` rows. The size is a sum of
-/// independent draws of at most r rows each, with a variance of at most `q N r`.
+/// independent draws of at most r rows each, with a variance of at most `q N r`, where q is the sampling rate, N is
+/// `rows`, and r is the maximum number of rows per privacy unit.
 pub(super) fn max_sampled_rows(spec: &JobSpec, operation: &OperationPlan, rows: usize) -> usize {
     let is_one_row = |text: &TextSpec| text.has_answers() || text.conversation.is_some();
     let rows_per_unit = match operation.unit {
         Unit::Person => spec.data.records_per_person(),
-        // An answer or a conversation is one row, however long it is.
+        // A prompt with its answer, or a conversation, is one row regardless of its length.
         Unit::Record if spec.data.text.as_ref().is_some_and(is_one_row) => 1,
         Unit::Record if operation.groups_texts(spec) => MAX_RECORDS_PER_PERSON,
         Unit::Record | Unit::Silo => 1,
@@ -53,8 +54,8 @@ pub(super) fn max_sampled_rows(spec: &JobSpec, operation: &OperationPlan, rows: 
     (bound as usize).min(rows)
 }
 
-/// The rows that a round still has to compute after `computed`: for each stratum its range in the table and how many.
-/// The counts are 0 for a round whose duration shows no sample.
+/// Returns each stratum's row range and the number of padding rows that it needs in addition to `computed`. The counts
+/// are 0 if the round's duration reveals nothing about a sample.
 pub(crate) fn missing_rows(
     (spec, operation): (&JobSpec, &OperationPlan),
     (table_rows, cached_rows): (usize, usize),
@@ -67,7 +68,7 @@ pub(crate) fn missing_rows(
     );
     let split = cached_rows.min(table_rows);
     let bound = |rows| max_sampled_rows(spec, operation, rows).min(total);
-    // The total is rounded up to whole microbatches, which the cheaper stratum makes up for.
+    // The total is rounded up to whole microbatches. The extra rows come from the cached stratum, which is cheaper.
     let uncached = if split == 0 { total } else { bound(table_rows - split) };
     let cached = bound(split).max(total - uncached);
     [
@@ -89,7 +90,7 @@ mod tests {
             "mode = \"none\"",
             "mode = \"record\"\nnoise_multiplier = 1.0\ndelta = 1e-6\nsampling_rate = 0.01",
         );
-        let padded = |text: &str| {
+        let padding_rows = |text: &str| {
             let spec = JobSpec::from_toml(
                 &job.replace("column = \"text\"", text).replace("rank = 8", "rank = 1"),
             )
@@ -97,8 +98,8 @@ mod tests {
             let plan = Plan::expected(&spec, &[10_000; 3], false).unwrap();
             missing_rows((&spec, plan.main()), (10_000, 0), ComputedRows::default())[1].1
         };
-        // A mean of 100 and five standard deviations.
-        assert_eq!(padded("column = \"text\"\nprompt = \"{q}\""), 150);
-        assert!(padded("column = \"text\"") > 500);
+        // The bound is the mean sample size of 100 plus five standard deviations of 10.
+        assert_eq!(padding_rows("column = \"text\"\nprompt = \"{q}\""), 150);
+        assert!(padding_rows("column = \"text\"") > 500);
     }
 }

@@ -29,11 +29,11 @@ impl Contribution for Query {
     }
 }
 
-/// Computes the vector of one attempt of a query from the table's sums, which are in steps of the release's grid.
-/// Consumes the noise.
+/// Computes the vector of one attempt of a query from the table's sums, which are integer multiples of the release's
+/// quantisation step. Consumes the noise.
 ///
 /// # Errors
-/// If the sums are not as many as planned, or there is no noise.
+/// Fails if the number of sums differs from the plan, or if there is no noise.
 pub(crate) fn query_vector(
     operation: &OperationPlan,
     sums: &[i64],
@@ -57,20 +57,21 @@ mod tests {
     use tributary_dp::SecretRng;
 
     use super::*;
-    use crate::fixtures::questions;
+    use crate::fixtures::queries;
 
     #[test]
     fn query_vector_is_clamped_and_gets_fresh_noise() {
-        let job = questions::job();
+        let job = queries::job();
         let operation = job.plan().main();
         let release = operation.release().unwrap();
         let mut rng = SecretRng::danger_deterministic([5; 32]);
         let sampler = release.sampler().unwrap();
         let length = operation.vector_len as usize;
-        let mut draw = || Some(sampler.prepare(length, &mut rng));
+        let mut draw_noise = || Some(sampler.prepare(length, &mut rng));
         let mut sums = vec![0; length];
         sums[0] = i64::MAX;
-        let mut vector = || operation.from_lanes(&query_vector(operation, &sums, draw()).unwrap());
+        let mut vector =
+            || operation.from_lanes(&query_vector(operation, &sums, draw_noise()).unwrap());
         let (first, second) = (vector(), vector());
         assert_ne!(first, second);
         let max_magnitude = release.clamp as f64 + 8.0 * release.sigma_local;
@@ -79,6 +80,6 @@ mod tests {
             "{first:?}"
         );
         assert!(query_vector(operation, &sums, None).is_err());
-        assert!(query_vector(operation, &sums[1..], draw()).is_err());
+        assert!(query_vector(operation, &sums[1..], draw_noise()).is_err());
     }
 }

@@ -1,4 +1,5 @@
-//! `[repair]`: subsamples training records so that the label is equally frequent in each group.
+//! Fairness repair (`[repair]` in a job file), which subsamples training records so that the label is equally frequent
+//! in each group.
 //!
 //! The probability of keeping a record is public and depends only on its group and label. A record's sampling rate is
 //! therefore at most the planned one, and the privacy cost is unchanged. This module is independent of the sample and
@@ -14,7 +15,7 @@ use tributary_job::JobSpec;
 pub(super) struct Repair<'a> {
     /// Index of the repair column among the job's group columns.
     column: usize,
-    keep: &'a [[f64; 2]],
+    keep_probabilities: &'a [[f64; 2]],
 }
 
 impl<'a> Repair<'a> {
@@ -22,13 +23,13 @@ impl<'a> Repair<'a> {
     pub(super) fn from_spec(spec: &'a JobSpec) -> Option<Self> {
         let repair = spec.repair.as_ref()?;
         let column = spec.data.groups.iter().position(|groups| groups.column == repair.by)?;
-        Some(Self { column, keep: &repair.keep })
+        Some(Self { column, keep_probabilities: &repair.keep })
     }
 
     /// Returns the probability of keeping a record, which is 1 for a record in no group.
     pub(super) fn keep_probability(&self, data: &Dataset, row: u32) -> f64 {
         let group = data.groups(row).get(self.column).copied();
-        match group.and_then(|group| self.keep.get(usize::from(group))) {
+        match group.and_then(|group| self.keep_probabilities.get(usize::from(group))) {
             Some([_, positive]) if is_positive(data, row) => *positive,
             Some([negative, _]) => *negative,
             None => 1.0,
@@ -38,12 +39,12 @@ impl<'a> Repair<'a> {
     /// Randomly decides whether to keep a record.
     pub(super) fn keeps(&self, data: &Dataset, row: u32, rng: &mut SecretRng) -> bool {
         let probability = self.keep_probability(data, row);
-        // Multiplying by a power of two is exact; the conversion truncates.
+        // Scales the probability by 2^64. Multiplying by a power of two is exact, and the conversion truncates.
         probability >= 1.0 || rng.next_u64() < (probability * 18_446_744_073_709_551_616.0) as u64
     }
 }
 
-/// Whether a record of a binary label is a positive one.
+/// Returns whether a record's binary label is positive.
 pub(super) fn is_positive(data: &Dataset, row: u32) -> bool {
     data.label(row) > 0.5
 }
@@ -56,7 +57,8 @@ mod tests {
     use crate::fixtures::groups::{Table, data, federation, job};
     use tributary_training::ReferenceTrainer;
 
-    /// In the table nine of ten women are negative and nine of ten men positive: 0.505 of the records stay.
+    /// In the test table, nine of ten women have a negative label and nine of ten men a positive one, so these
+    /// probabilities keep a fraction 0.505 of the records.
     const REPAIR: &str =
         "\n[repair]\nby = \"sex\"\nkeep = [[0.5, 1.0], [1.0, 0.4]]\nshare = 0.505\n";
 
@@ -68,18 +70,19 @@ mod tests {
         let mut trainer = ReferenceTrainer::new(&job.spec().model, 1, 1);
         let mut rng = SecretRng::danger_deterministic([6; 32]);
         let state = job.initial_state();
-        let mut mean = |job| {
+        let mut mean_sample_size = |job| {
             let attempt = AttemptContext { job, ..(&operation, 0).into() };
             let mut rows =
                 || compute_lanes(attempt, &data, &mut trainer, &state, None, None, &mut rng);
             (0..100).map(|_| rows().unwrap().rows.cached).sum::<usize>() as f64 / 100.0
         };
-        let (repaired, unrepaired) = (mean(Some((job, 0))), mean(None));
+        let (repaired, unrepaired) = (mean_sample_size(Some((job, 0))), mean_sample_size(None));
         let repair = Repair::from_spec(job.spec()).unwrap();
-        let trained = (0..data.len() as u32).filter(|row| !data.is_held_out(*row, 0.5));
-        let (expected_kept, records) = trained.fold((0.0, 0.0), |(expected_kept, records), row| {
-            (expected_kept + repair.keep_probability(&data, row), records + 1.0)
-        });
+        let training_rows = (0..data.len() as u32).filter(|row| !data.is_held_out(*row, 0.5));
+        let (expected_kept, records) =
+            training_rows.fold((0.0, 0.0), |(expected_kept, records), row| {
+                (expected_kept + repair.keep_probability(&data, row), records + 1.0)
+            });
         // The tolerance is five standard errors of the mean.
         assert!(
             (repaired - 0.5 * expected_kept).abs() < 3.5,

@@ -13,14 +13,14 @@ impl Contribution for Statistics {
     fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
         let mut sampled = input.sample()?;
         sampled.retain(|unit| !input.is_held_out(*unit));
-        let RoundInput { operation, data, persons, units, .. } = *input;
+        let RoundInput { operation, data, persons, unit_count: units, .. } = *input;
         let mut selected = SelectedUnits::default();
         let chunks = if input.trainer.supports_table_sums() {
             chunk_units(persons, &sampled)
         } else {
             Vec::new()
         };
-        chunks.iter().for_each(|group| selected.append(&group.rows, group.lengths.as_deref()));
+        chunks.iter().for_each(|chunk| selected.append(&chunk.rows, chunk.lengths.as_deref()));
         let counts = input.trainer.table_counts(data, &selected, operation.clip_norm());
         if let Some(values) = counts? {
             return Ok(LocalSum { values, ..LocalSum::default() });
@@ -36,13 +36,13 @@ impl Contribution for Statistics {
     }
 
     fn describe_disclosure(&self, plan: &Plan, operation: &OperationPlan) -> String {
-        let what = if plan.grows_trees() {
+        let content = if plan.grows_trees() {
             "counts of records by column, range of values and outcome"
         } else {
             "the means and variances of the numeric columns"
         };
         format!(
-            "one masked vector of {} numbers for {what} (up to {} attempts)",
+            "one masked vector of {} numbers for {content} (up to {} attempts)",
             operation.vector_len, operation.attempts
         )
     }

@@ -17,7 +17,7 @@ pub(super) struct Training;
 
 impl Contribution for Training {
     fn sum(&self, input: &mut RoundInput<'_>) -> Result<LocalSum, ContributionError> {
-        let RoundInput { operation, job, data, persons, units, state, .. } = *input;
+        let RoundInput { operation, job, data, persons, unit_count: units, state, .. } = *input;
         let sample: Vec<u32> = match (&operation.local, operation.release()) {
             // If the privacy unit is the agency, it trains on all its records.
             (Some(_), Some(_)) => input.retain_release_subset((0..units as u32).collect()),
@@ -35,8 +35,8 @@ impl Contribution for Training {
                     let calibration = job.plan().calibration()?;
                     Some((job, calibration, calibration.statistic(input.round, input.state)?))
                 });
-                let drawn = chunks.iter().flat_map(|chunk| &chunk.rows);
-                let rows = ComputedRows::count(drawn, input.cached_rows);
+                let sampled = chunks.iter().flat_map(|chunk| &chunk.rows);
+                let rows = ComputedRows::count(sampled, input.cached_rows);
                 match calibration_round {
                     Some(round) => calibration::sum(input, round, (&chunks, rows)),
                     None => Ok(LocalSum {
@@ -52,7 +52,8 @@ impl Contribution for Training {
         let content = match plan.calibration() {
             Some(_) => "; the last rounds sum labels and prediction errors to calibrate the model",
             None if plan.sums_histograms() => {
-                "; its exact histograms by leaf and column can show the approximate cells of a record that is alone in a leaf"
+                "; its exact histograms by leaf and column can show the approximate feature values of a record that \
+                 is alone in a leaf"
             }
             None => "",
         };
@@ -74,9 +75,10 @@ impl Contribution for Training {
         if operation.release().is_none() || operation.local.is_some() || uses_all_records {
             return 0;
         }
-        // A pretrained language model computes record by record, and each takes long.
-        let step = if spec.model.tunes_language_model() { 1 } else { MICROBATCH };
-        max_sampled_rows(spec, operation, table_rows as usize).next_multiple_of(step)
+        // A pretrained language model processes one record at a time, at high cost, so padding is not rounded up to
+        // microbatches.
+        let row_multiple = if spec.model.tunes_language_model() { 1 } else { MICROBATCH };
+        max_sampled_rows(spec, operation, table_rows as usize).next_multiple_of(row_multiple)
     }
 }
 
@@ -105,7 +107,7 @@ fn local_update(
     let correction = variates.zip(shift.as_deref());
     let correction = correction.map(|(v, shift)| Correction { shift, steps: v.steps });
     let (norm, full_parameters) = (&state.normalisation, full_parameters.to_vec());
-    let after = match train_corrected(
+    let trained_parameters = match train_corrected(
         input.trainer,
         &sources,
         norm,
@@ -113,7 +115,7 @@ fn local_update(
         &settings,
         correction,
     ) {
-        Ok(after) => after,
+        Ok(trained_parameters) => trained_parameters,
         Err(TrainerError::NonFinite) => {
             let values = vec![0.0; state.parameters.len()];
             return Ok(LocalSum {
@@ -125,15 +127,16 @@ fn local_update(
         }
         Err(other) => return Err(other.into()),
     };
-    let (after, client_state) = personal::split_parameters(operation, after)?;
+    let (trained_parameters, client_state) =
+        personal::split_parameters(operation, trained_parameters)?;
     let change = |(a, b): (&f32, &f32)| f64::from(*a) - f64::from(*b);
     let mut values: Vec<f64> = match variates {
         Some(variates) if rows.is_empty() => variates.update_without_records(),
-        _ => state.parameters.iter().zip(&after).map(change).collect(),
+        _ => state.parameters.iter().zip(&trained_parameters).map(change).collect(),
     };
-    let clip = operation.clip_norm_at(state);
-    let norm = tributary_dp::clip_in_place(&mut values, clip);
-    let (finite, unclipped) = (norm.is_finite(), usize::from(norm <= clip));
+    let clip_norm = operation.clip_norm_at(state);
+    let norm = tributary_dp::clip_in_place(&mut values, clip_norm);
+    let (finite, unclipped) = (norm.is_finite(), usize::from(norm <= clip_norm));
     let client_state =
         client_state.filter(|client_state| finite && client_state.iter().all(|v| v.is_finite()));
     Ok(LocalSum {
@@ -158,20 +161,23 @@ mod tests {
         let (spec, training) = (federation.job.spec(), federation.job.plan().main());
         assert!(training.sampling_rate() < 1.0);
         let mut rng = SecretRng::danger_deterministic([3; 32]);
-        for declared in [100, 3000, 40_000] {
-            let planned = Training.constant_time_rows(spec, training, declared);
-            let mean = training.sampling_rate() * declared as f64;
-            assert!(planned as f64 <= 1.5 * mean + 600.0, "{declared}: {planned}");
+        for declared_records in [100, 3000, 40_000] {
+            let padded_rows = Training.constant_time_rows(spec, training, declared_records);
+            let mean = training.sampling_rate() * declared_records as f64;
+            assert!(padded_rows as f64 <= 1.5 * mean + 600.0, "{declared_records}: {padded_rows}");
             for _ in 0..200 {
-                let drawn = tributary_dp::poisson_sample(
-                    declared as usize,
+                let sampled = tributary_dp::poisson_sample(
+                    declared_records as usize,
                     training.sampling_rate(),
                     &mut rng,
                 );
-                assert!(drawn.unwrap().len() <= planned);
+                assert!(sampled.unwrap().len() <= padded_rows);
             }
         }
-        let exact = Federation::new(&job_without_noise());
-        assert_eq!(Training.constant_time_rows(exact.job.spec(), exact.job.plan().main(), 3000), 0);
+        let noise_free = Federation::new(&job_without_noise());
+        assert_eq!(
+            Training.constant_time_rows(noise_free.job.spec(), noise_free.job.plan().main(), 3000),
+            0
+        );
     }
 }

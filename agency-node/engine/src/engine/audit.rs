@@ -14,12 +14,12 @@ use tributary_training::Trainer;
 use crate::contribution::ContributionError;
 use crate::contribution::{self, AttemptContext};
 
-/// One node's vector for one round before its masks: the records are sampled, clipped, summed, scaled,
-/// clamped and rounded, and the noise share is added, by the very function that every round uses.
+/// Computes one node's unmasked vector for one round. The production code samples, clips, sums, scales, clamps and
+/// rounds the records' contributions, and adds the noise share.
 ///
-/// `noise` is the sampler of the operation's release, which a round makes with `Release::sampler`.
-/// A decaying learning rate has its value of the first round.
-/// The result has `vector_len` two's complement lanes, of which the lowest `lane_bits` bits count.
+/// `noise` is the sampler of the operation's release, from `Release::sampler`. A decaying learning rate keeps its
+/// initial value. The result has `vector_len` two's complement integers (lanes), of which only the lowest `lane_bits`
+/// bits are significant.
 ///
 /// # Errors
 /// If the model, the state and the operation do not fit together, or if the operation is private and
@@ -35,7 +35,8 @@ pub fn vector(
     compute_seeded((operation, 0).into(), data, trainer, state, noise, seed)
 }
 
-/// Like [`vector`], for the agency at a given index of the job's roster. Rounds that compare groups need both.
+/// Like [`vector`], for the agency at a given index of the job's roster. Fairness rounds need both the job and the
+/// index.
 ///
 /// # Errors
 /// As [`vector`].
@@ -48,7 +49,7 @@ pub fn vector_for_agency(
     noise: Option<&DiscreteGaussian>,
     seed: [u8; 32],
 ) -> Result<Lanes, ContributionError> {
-    let training_rounds_before = job.plan().schedule.trained_in(state.completed);
+    let training_rounds_before = job.plan().schedule.training_rounds_in(state.completed);
     let attempt = AttemptContext {
         job: Some((job, roster_index)),
         ..(operation, training_rounds_before).into()
@@ -72,7 +73,7 @@ fn compute_seeded(
 /// Like [`vector`], for a query whose sums have been computed from the table.
 ///
 /// # Errors
-/// If the sums are not as many as planned.
+/// Fails if the number of sums differs from the plan.
 pub fn answer_vector(
     operation: &OperationPlan,
     sums: &[i64],
@@ -82,10 +83,11 @@ pub fn answer_vector(
     contribution::query_vector(operation, sums, prepare_noise(operation, Some(noise), seed))
 }
 
-/// As [`vector`], for the round of an analysis that follows `state`. Without `noise`, the plan must have none either.
+/// Like [`vector`], for the round of an analysis that follows `state`. `noise` may be `None` only if the plan has no
+/// noise.
 ///
 /// # Errors
-/// If the job is no analysis.
+/// Fails if the job is not an analysis.
 pub fn analysis_vector(
     job: (&JobSpec, &Plan),
     state: &ModelState,

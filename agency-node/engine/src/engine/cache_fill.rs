@@ -1,9 +1,10 @@
 //! Fills a trainer's cache of records in table order, so that what it holds does not depend on any sample.
 //!
-//! If sampled records were cached when they are first drawn, a round's duration would show how many of them earlier rounds
-//! have drawn. Filling the whole cache before the first round could take longer than the aggregator waits for a job to be
-//! accepted. So each sampled round first caches as many further rows as it computes anyway, until the table ends or the
-//! cache is full, and [`padding`](crate::contribution::padding) evens out cached and uncached rows separately.
+//! If sampled records were cached when they are first drawn, a round's duration would show how many of them earlier
+//! rounds have drawn. Filling the whole cache before the first round could take longer than the aggregator waits for a
+//! job to be accepted. So each sampled round first caches as many further rows as it computes anyway, until the table
+//! ends or the cache is full, and [`padding`](crate::contribution::padding) pads the numbers of cached and uncached
+//! rows separately.
 
 use tributary_data::Dataset;
 use tributary_job::{ModelState, OperationPlan};
@@ -12,27 +13,28 @@ use tributary_training::Trainer;
 use crate::contribution::ContributionError;
 use crate::contribution::clipped_gradients;
 
-/// Rows in one call to the trainer, enough for several threads. Those of the call that finds the cache full count as
-/// uncached.
+/// Rows per call to the trainer, enough to occupy several threads. If the cache fills up during a call, all rows of
+/// that call count as uncached.
 const ROWS_PER_CALL: usize = 64;
 
-/// How far a table has been cached.
+/// The progress of caching a table.
 #[derive(Debug, Default)]
 pub(super) struct CacheFill {
     /// Number of leading rows of the table that are cached.
     rows: usize,
-    /// Whether the cache had no room for the rows after them.
+    /// Whether the cache has rejected further rows for lack of space.
     is_full: bool,
-    /// Entries of the cache after the last call.
+    /// Number of cache entries after the last call, used to detect a restart of the trainer.
     entries: u64,
 }
 
 impl CacheFill {
-    /// Caches up to `max_rows` further rows and leaves the trainer's cache read-only. Returns how many of the table's first
-    /// rows are cached; all of them for a trainer without a cache, to which every row costs the same.
+    /// Caches up to `max_rows` further rows and leaves the trainer's cache read-only. Returns the number of leading
+    /// rows that are cached. For a trainer without a cache, every row takes equally long, so this returns the table's
+    /// length.
     ///
     /// # Errors
-    /// From the trainer.
+    /// Returns errors of the trainer.
     pub(super) fn advance(
         &mut self,
         max_rows: usize,
@@ -50,7 +52,8 @@ impl CacheFill {
         while self.rows < end && !self.is_full {
             let next = end.min(self.rows + ROWS_PER_CALL);
             let rows: Vec<u32> = (self.rows as u32..next as u32).collect();
-            // A forward pass would be cheaper, but a trainer may cut texts differently there and cache other values.
+            // A forward pass would be cheaper than computing gradients, but it may truncate texts differently and so
+            // cache other values.
             clipped_gradients(operation, None, data, trainer, state, &rows)?;
             let rejected = status.rejected;
             status = trainer.cache_status()?.unwrap_or_default();

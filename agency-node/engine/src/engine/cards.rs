@@ -1,7 +1,8 @@
-//! Dataset cards. The hello frame lists their hashes, and the aggregator requests those that it lacks.
+//! Dataset cards, the public descriptions of datasets. The hello frame lists their hashes, and the aggregator requests
+//! the cards that it lacks.
 //!
-//! The driver supplies the published text. [`consent::columns`](crate::consent::columns) decides which columns a job
-//! may read.
+//! The engine's caller supplies the published text. [`consent::columns`](crate::consent::columns) decides which columns
+//! a job may read.
 
 use std::collections::BTreeMap;
 
@@ -18,12 +19,12 @@ use crate::policy::Refusal;
 impl Engine {
     /// Replaces the published cards (canonical text by dataset), and returns whether they changed.
     pub fn set_cards(&mut self, cards: BTreeMap<String, String>) -> bool {
-        let is_new = self.cards != cards;
-        if is_new {
+        let has_changed = self.cards != cards;
+        if has_changed {
             self.study_replies.invalidate();
         }
         self.cards = cards;
-        is_new
+        has_changed
     }
 
     /// Hash of a dataset's card, if it has one.
@@ -45,10 +46,10 @@ impl Engine {
         Ok(columns.filter(|(_, column)| column.hidden).map(|(name, _)| name).collect())
     }
 
-    /// Sends the card of a dataset that is on offer.
+    /// Signs and sends the card of a registered dataset.
     pub(super) fn send_card(&self, dataset: DatasetName, out: &mut Vec<Output>) {
-        let offered = self.setup.datasets.contains_key(dataset.as_str());
-        let Some(text) = self.cards.get(dataset.as_str()).filter(|_| offered) else {
+        let is_registered = self.setup.datasets.contains_key(dataset.as_str());
+        let Some(text) = self.cards.get(dataset.as_str()).filter(|_| is_registered) else {
             out.push(Output::Note(format!(
                 "the aggregator requested the card of {dataset}, which has none"
             )));
@@ -83,7 +84,10 @@ mod tests {
         let cards =
             || BTreeMap::from(["d", "retired"].map(|name| (name.to_owned(), "{}".to_owned())));
         assert!(federation.engines[0].set_cards(cards()));
-        assert!(!federation.engines[0].set_cards(cards()), "nothing is new");
+        assert!(
+            !federation.engines[0].set_cards(cards()),
+            "setting the same cards is not a change"
+        );
         let digest = card_digest(b"{}").0;
         assert_eq!(advertised_hash(&mut federation), Some(digest));
         let sent = request_card(&mut federation, "d");
@@ -91,6 +95,6 @@ mod tests {
         assert_eq!((card.dataset.as_str(), card.card.as_slice()), ("d", b"{}".as_slice()));
         let key = federation.setup(0).identity.verifying_key();
         key.verify(&digest, &card.signature).unwrap();
-        assert_eq!(request_card(&mut federation, "retired"), [], "it is not on offer");
+        assert_eq!(request_card(&mut federation, "retired"), [], "the dataset is not registered");
     }
 }

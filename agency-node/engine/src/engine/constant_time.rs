@@ -16,11 +16,11 @@ use tributary_training::Trainer;
 use crate::contribution::ContributionError;
 use crate::contribution::{clipped_gradients_within, unit_grouping};
 
-/// Computes and discards the gradients of at least `rows` rows in a stratum of the table, grouped into random units as
-/// in a real sample.
+/// Computes and discards the gradients of at least `rows` rows in a stratum of the table (its cached or its uncached
+/// rows). The rows are grouped into random privacy units, as in a real sample.
 ///
 /// # Errors
-/// From the trainer.
+/// Returns errors of the trainer.
 pub(super) fn compute_padding(
     (stratum, rows): (Range<usize>, usize),
     operation: &OperationPlan,
@@ -34,11 +34,14 @@ pub(super) fn compute_padding(
     }
     let persons = unit_grouping(operation, data)?;
     let candidates = persons.filter(|_| rows > 0).map(|persons| units_in(persons, &stratum));
-    let units = candidates.as_ref().map_or(stratum.len(), Vec::len) as u64;
-    let (mut padding_units, mut remaining_rows) = (Vec::new(), if units == 0 { 0 } else { rows });
+    let unit_count = candidates.as_ref().map_or(stratum.len(), Vec::len) as u64;
+    let (mut padding_units, mut remaining_rows) =
+        (Vec::new(), if unit_count == 0 { 0 } else { rows });
     while remaining_rows > 0 {
-        let index = (rng.next_u64() % units) as usize;
-        let unit = candidates.as_ref().map_or((stratum.start + index) as u32, |all| all[index]);
+        let index = (rng.next_u64() % unit_count) as usize;
+        let unit = candidates
+            .as_ref()
+            .map_or((stratum.start + index) as u32, |candidate_units| candidate_units[index]);
         padding_units.push(unit);
         remaining_rows = remaining_rows
             .saturating_sub(persons.map_or(1, |persons| rows_in(persons, unit, &stratum)));
@@ -56,7 +59,8 @@ pub(super) fn compute_padding(
     Ok(())
 }
 
-/// The persons who have a row in a stratum. In a table that is sorted by date, most have rows in both.
+/// Returns the persons who have a row in a stratum. In a table that is sorted by date, most persons have rows in both
+/// strata.
 fn units_in(persons: &Persons, stratum: &Range<usize>) -> Vec<u32> {
     (0..persons.len() as u32).filter(|unit| rows_in(persons, *unit, stratum) > 0).collect()
 }

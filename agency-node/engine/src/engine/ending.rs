@@ -23,12 +23,15 @@ impl ActiveJob {
         }
         let local_state_hash = self.state().hash(&self.job.hash());
         let certificate = end.certificate.as_deref();
-        let certified = certificate.map(|qc| ResultQc::decode_verified(qc, self.job.roster()));
+        let certified =
+            certificate.map(|encoded| ResultQc::decode_verified(encoded, self.job.roster()));
         let (completed, rounds) = (self.state().completed, self.plan().rounds);
         match certified {
             None => Some("the job ended without a certificate of its last round".into()),
-            Some(Err(why)) => Some(format!("the certificate of the last round is invalid: {why}")),
-            Some(Ok(last)) if last.state_hash != local_state_hash => None,
+            Some(Err(error)) => {
+                Some(format!("the certificate of the last round is invalid: {error}"))
+            }
+            Some(Ok(last_round)) if last_round.state_hash != local_state_hash => None,
             Some(Ok(_)) if self.plan().next(self.state()).is_none() => None,
             Some(Ok(_)) => Some(format!(
                 "{completed} of {rounds} rounds are certified, and their sums do not end the job"

@@ -1,4 +1,4 @@
-//! Errors in receiving a state, resuming a job, parsing a study, and creating a trainer or a model file.
+//! Errors in receiving a model state, resuming a job, parsing a study, and creating a trainer or a model file.
 
 use std::str::Utf8Error;
 
@@ -20,22 +20,22 @@ pub(super) enum TransferError {
     /// The certificate does not verify.
     #[error(transparent)]
     Certificate(#[from] Fault),
-    /// The state has applied this many rounds, which is not more than the node's own.
-    #[error("a state of round {0}, no newer than this node's own")]
+    /// The received state has this many completed rounds, which is no more than the node's current state has.
+    #[error("the state of round {0} is no newer than this node's own")]
     NotNewer(u32),
-    /// The number of pieces does not fit the job's state.
-    #[error("{count} pieces for a state of {max_bytes} bytes")]
-    PieceCount {
-        /// Announced pieces.
+    /// The announced number of chunks is inconsistent with the size of the job's state.
+    #[error("{count} chunks were announced for a state of at most {max_bytes} bytes")]
+    ChunkCount {
+        /// The announced number of chunks.
         count: u32,
-        /// Largest size of the state.
+        /// Maximum size of the state, in bytes.
         max_bytes: usize,
     },
-    /// A piece arrived before the certificate.
-    #[error("a piece of a state without its certificate")]
+    /// A chunk arrived before the round certificate.
+    #[error("a state chunk arrived without its certificate")]
     MissingCertificate,
-    /// The piece with this index is out of order, or makes the state too large.
-    #[error("piece {0} of a state arrived out of order")]
+    /// The chunk with this index is out of order, or makes the state too large.
+    #[error("chunk {0} of a state arrived out of order")]
     OutOfOrder(u32),
 }
 
@@ -56,13 +56,13 @@ pub(super) enum RestoreError {
     CertifiedState(#[from] TransferError),
     /// The stored initial state is malformed.
     #[error(transparent)]
-    FirstState(#[from] StateError),
+    InitialState(#[from] StateError),
     /// The stored initial state already has completed rounds.
     #[error("its stored initial state already has completed rounds")]
-    FirstStateHasRounds,
+    InitialStateHasRounds,
     /// The agency's client state is missing or damaged.
     #[error(
-        "this agency's client state in the job (its control variate or its own tensors) is missing or damaged"
+        "this agency's client state in the job (its control variate or its personalised tensors) is missing or damaged"
     )]
     ClientState,
     /// The stored keys of the key epoch are malformed.
@@ -81,7 +81,7 @@ pub(super) enum StudyOfferError {
     Encoding(#[from] Utf8Error),
     /// The text is not a valid study.
     #[error(transparent)]
-    Form(#[from] CardError),
+    Malformed(#[from] CardError),
     /// The study does not include this agency.
     #[error("it is for other agencies")]
     OtherAgencies,
@@ -96,10 +96,10 @@ pub(super) enum StudyOfferError {
 /// Why there is no trainer for a job.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MakeTrainerError {
-    /// The driver's factory failed, with its message.
+    /// The trainer factory supplied by the engine's caller failed with this message.
     #[error("{0}")]
     Factory(String),
-    /// A public file that the job names is not at this node yet; the message says which.
+    /// A public file that the job needs, such as a base model, is not at this node yet. The message names the file.
     #[error("{0}")]
     MissingFile(String),
     /// The thread that loads the trainer panicked.
@@ -119,15 +119,16 @@ pub enum AgencyModelError {
     /// The node has no certified state of the job.
     #[error("no round of this job is certified here")]
     NoCertifiedRound,
-    /// The agency's personal tensors are not stored.
+    /// The agency's personalised tensors are not stored.
     #[error(
-        "this agency's own tensors are no longer stored: they were deleted, or the job ended here before it stored any"
+        "this agency's personalised tensors are no longer stored: they were deleted, or the job ended at this node \
+         before it stored any"
     )]
     TensorsMissing,
-    /// The stored personal tensors cannot be decoded.
-    #[error("this agency's own tensors are damaged")]
+    /// The stored personalised tensors cannot be decoded.
+    #[error("this agency's personalised tensors are damaged")]
     TensorsDamaged,
-    /// The given personal tensors do not fit the job.
+    /// The given tensors do not match the job's personalised tensors.
     #[error("the tensors do not match the job's personalised tensors")]
     TensorsMismatch,
     /// The model's description cannot be written.

@@ -13,10 +13,10 @@ impl Engine {
     /// awaits upload, because the aggregator waits for it. Between rounds it holds only if no job message has arrived
     /// recently (`is_idle`), because each attempt opens as soon as the previous one ends.
     pub fn may_reconnect(&self, is_idle: bool) -> bool {
-        let mut busy = self.jobs.iter().filter(|job| job.is_under_way());
-        match (busy.next(), busy.next()) {
+        let mut busy_jobs = self.jobs.iter().filter(|job| job.is_under_way());
+        match (busy_jobs.next(), busy_jobs.next()) {
             (None, _) => is_idle || self.jobs.first().is_none(),
-            (Some(job), None) => job.awaits_turn() && self.jobs.can_resume(job),
+            (Some(job), None) => job.awaits_upload() && self.jobs.can_resume(job),
             _ => false,
         }
     }
@@ -24,10 +24,11 @@ impl Engine {
     /// Builds the first frame of a session. An attempt from the previous session is dropped, because the aggregator
     /// counted this node as a dropout. If its vector is already masked, the upload can resume instead.
     pub fn hello(&mut self, software_version: &str) -> FromNode {
-        let lost =
+        let attempt_lost =
             |job: &&ActiveJob| job.resumable_upload().is_none() || !self.jobs.can_resume(job);
-        let lost: Vec<_> = self.jobs.iter().filter(lost).map(ActiveJob::hash).collect();
-        for job in self.jobs.iter_mut().filter(|job| lost.contains(&job.hash())) {
+        let attempt_lost: Vec<_> =
+            self.jobs.iter().filter(attempt_lost).map(ActiveJob::hash).collect();
+        for job in self.jobs.iter_mut().filter(|job| attempt_lost.contains(&job.hash())) {
             job.abandon_round();
         }
         // The aggregator offers pending jobs again.
@@ -51,19 +52,20 @@ impl Engine {
             manifest_version: MANIFEST_VERSION,
             process: self.process_id,
             withdrawals: self.withdrawals.iter().take(MAX_WITHDRAWALS).cloned().collect(),
-            // The session fills this in, because it manages the salt of the ledger mark.
+            // The daemon's session code sets this field, because it manages the salt with which the budget ledger's
+            // head is hashed.
             ledger: None,
             training_jobs: self.max_training_jobs(),
             other_jobs: others.map(resume_point).take(MAX_TRAINING_JOBS as usize - 1).collect(),
-            // Each of these jobs occupies a slot, so the node must learn if it has ended, even from an aggregator that
-            // ignores `other_jobs`.
+            // Each of these jobs occupies a job slot, so the node must learn if it has ended, even from an older
+            // aggregator that ignores `other_jobs`.
             waiting_jobs: self
                 .jobs
                 .iter()
                 .filter(is_other)
                 .map(ActiveJob::hash)
-                .chain(self.postponed.iter().map(|job| job.hash()))
-                .chain(self.stuck.iter().map(|stuck| stuck.job))
+                .chain(self.postponed_queries.iter().map(|job| job.hash()))
+                .chain(self.unresumable_jobs.iter().map(|stuck| stuck.job))
                 .chain(self.earlier_requests.iter().copied())
                 .take(MAX_WAITING_JOBS)
                 .collect(),

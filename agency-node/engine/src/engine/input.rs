@@ -75,36 +75,36 @@ pub(super) enum JobInput {
         data: Box<Dataset>,
         /// The trainer that computes gradients.
         trainer: Box<dyn Trainer>,
-        /// How far the trainer has cached them.
+        /// The trainer's progress in caching the records.
         cache: CacheFill,
     },
-    /// A query's sums over the whole table, in steps of the release's grid. They are computed before a round opens,
-    /// which hides the duration. Each attempt adds its own noise.
+    /// A query's sums over the whole table, as integer multiples of the quantisation step. They are computed before a
+    /// round opens, so that the round's timing reveals nothing about the data. Each attempt adds its own noise.
     Sums(Zeroizing<Vec<i64>>),
     /// The rows of a statistical analysis, which every round sums anew.
     Rows(Table),
 }
 
 impl JobInput {
-    /// Reads a job's dataset and returns it with its version. `hidden` lists the columns that no query may read.
-    /// `trainer` is the job's trainer if its creation has already started.
+    /// Reads a job's dataset and returns it with its version. `hidden_columns` lists the columns that no query may
+    /// read. `trainer` is the job's trainer if its creation has already started.
     pub(super) fn read(
         setup: &EngineSetup,
         source: &DatasetSource,
         (job, trainer): (&Job, Option<TrainerHandle>),
-        hidden: &[String],
+        hidden_columns: &[String],
     ) -> Result<(Self, String), Deferral> {
         let spec = job.spec();
         if let Some(query) = spec.query.as_ref().filter(|query| query.analysis.is_some()) {
             let (table, version) = read_consistently(source, || {
                 let mut rng = (setup.randomness)().map_err(|error| error.to_string())?;
-                (source.read_analysis)(query, hidden, &mut rng)
+                (source.read_analysis)(query, hidden_columns, &mut rng)
             })?;
             let agency = spec.agencies.iter().position(|name| *name == setup.agency);
             return Ok((Self::Rows(table.at_agency(agency.unwrap_or_default())), version));
         }
         if let Some(query) = &spec.query {
-            let (sums, version) = compute_query_sums(setup, source, (job, query), hidden)?;
+            let (sums, version) = compute_query_sums(setup, source, (job, query), hidden_columns)?;
             return Ok((Self::Sums(sums), version));
         }
         let trainer = trainer.unwrap_or_else(|| TrainerHandle::for_job(setup, spec)).wait();
@@ -129,7 +129,7 @@ impl JobInput {
         setup: &EngineSetup,
         source: &DatasetSource,
         job: &Job,
-        hidden: &[String],
+        hidden_columns: &[String],
     ) -> Result<String, Deferral> {
         let version;
         match (self, &job.spec().query) {
@@ -138,7 +138,9 @@ impl JobInput {
                 (**data, version) = load(source, job)?;
                 *cache = CacheFill::default();
             }
-            (input, _) => (*input, version) = Self::read(setup, source, (job, None), hidden)?,
+            (input, _) => {
+                (*input, version) = Self::read(setup, source, (job, None), hidden_columns)?
+            }
         }
         Ok(version)
     }
@@ -155,14 +157,14 @@ fn compute_query_sums(
     setup: &EngineSetup,
     source: &DatasetSource,
     (job, query): (&Job, &QuerySpec),
-    hidden: &[String],
+    hidden_columns: &[String],
 ) -> Result<(Zeroizing<Vec<i64>>, String), DatasetProblem> {
     let release = job.plan().main().release();
     read_consistently(source, || {
         let grid = release.and_then(Release::grid);
-        let grid = grid.ok_or_else(|| "the query's release has no grid".to_owned())?;
+        let grid = grid.ok_or_else(|| "the query's release has no quantisation grid".to_owned())?;
         let mut rng = (setup.randomness)().map_err(|error| error.to_string())?;
-        (source.compute_sums)(query, hidden, grid, &mut rng).map(Zeroizing::new)
+        (source.compute_sums)(query, hidden_columns, grid, &mut rng).map(Zeroizing::new)
     })
 }
 
@@ -174,20 +176,20 @@ fn read_consistently<T>(
     // Compare the version before and after, in case the file is replaced during the read.
     let version =
         || (source.version)().map_err(|error| DatasetProblem::Unreadable(error.to_string()));
-    let mut before = version()?;
+    let mut version_before = version()?;
     for _ in 0..MAX_READ_ATTEMPTS {
         // Only the file, header or specification can cause a failure, so an offer cannot be used to probe a record.
         // The details of a mismatch still stay at the agency.
-        let found = match read() {
+        let read_result = match read() {
             Err(unreadable @ DatasetProblem::Unreadable(_)) => return Err(unreadable),
             // A half-written file may have no columns, which is not a mismatch with the job.
-            found => found,
+            read_result => read_result,
         };
-        let after = version()?;
-        if after == before {
-            return Ok((found?, before));
+        let version_after = version()?;
+        if version_after == version_before {
+            return Ok((read_result?, version_before));
         }
-        before = after;
+        version_before = version_after;
     }
     let text = "the dataset was changed while it was read".to_owned();
     Err(DatasetProblem::Unreadable(text))

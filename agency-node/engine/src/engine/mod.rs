@@ -91,20 +91,21 @@ pub struct DatasetSource {
     /// failure ([`Dataset::load_tolerant`]). The error text stays at the agency.
     pub load: DatasetLoader,
     /// Computes a query's sums over the whole table. As with `load`, no cell value may cause a failure.
-    pub compute_sums: QueryCounter,
-    /// Reads the rows that a statistical analysis uses. No cell may make it fail, as above.
+    pub compute_sums: QuerySumComputer,
+    /// Reads the rows that a statistical analysis uses. As with `load`, no cell value may cause a failure.
     pub read_analysis: AnalysisReader,
     /// Returns the version of the source's current contents. Equal bytes give equal versions, and no other party can
     /// compute them. It is called before every round, so it should be fast if nothing has changed.
     pub version: DatasetVersion,
 }
 
-/// Computes a query's sums in steps of a grid. The listed columns are treated as missing.
-pub type QueryCounter = Box<
+/// Computes a query's sums as integer multiples of the quantisation step (`Grid`). The listed columns are treated as
+/// missing.
+pub type QuerySumComputer = Box<
     dyn Fn(&QuerySpec, &[String], Grid, &mut SecretRng) -> Result<Vec<i64>, DatasetProblem> + Send,
 >;
 
-/// Reads the rows of an analysis. The names are those of the columns that it must not read.
+/// Reads the rows of an analysis. The string slice lists the hidden columns, which must not be read.
 pub type AnalysisReader = Box<
     dyn Fn(
             &QuerySpec,
@@ -123,10 +124,10 @@ pub struct Engine {
     ledger: BudgetLedger,
     /// The jobs in progress.
     jobs: slots::JobSlots,
-    /// Accepted queries that are waiting for other agencies.
-    postponed: Vec<Box<ActiveJob>>,
+    /// Accepted queries that wait for other agencies and do not occupy the query slot.
+    postponed_queries: Vec<Box<ActiveJob>>,
     /// Stored jobs that cannot be resumed. No other training job is accepted until the operator resolves them.
-    stuck: Vec<StuckJob>,
+    unresumable_jobs: Vec<UnresumableJob>,
     /// The agency's stewards, decisions and pinned keys.
     consent: Consent,
     /// Offers that wait for an approval, a permitted hour or a trainer.
@@ -145,20 +146,20 @@ pub struct Engine {
     withdrawals: Vec<Withdrawal>,
     offer_limiter: admission::rate_limit::OfferLimiter,
     study_replies: studies::StudyReplies,
-    /// The limits that were sent to the aggregator in this session, by dataset.
+    /// The policy and budget limits that were published to the aggregator in this session, by dataset.
     published_limits: BTreeMap<String, tributary_job::catalogue::Limits>,
 }
 
 /// A stored job that cannot be resumed.
-struct StuckJob {
+struct UnresumableJob {
     job: [u8; 32],
-    /// As [`StoredJob::dataset`].
+    /// The job's dataset; see [`StoredJob::dataset`].
     dataset: Option<String>,
-    /// As [`StoredJob::keeps_tensors`].
+    /// Whether the job has personalised tensors; see [`StoredJob::keeps_tensors`].
     keeps_tensors: bool,
 }
 
-impl StuckJob {
+impl UnresumableJob {
     fn new(stored: &StoredJob) -> Self {
         Self {
             job: stored.hash(),
@@ -182,12 +183,13 @@ impl Now {
 /// An action for the driver. Outputs must be processed in order.
 #[derive(Debug)]
 pub enum Output {
-    /// Make durable before anything that follows.
+    /// Persist the change durably before processing any later output.
     Persist(StateChange),
     /// Send to the aggregator.
     Send(FromNode),
     /// Send the messages of an upload one by one, as fast as the connection takes them, then call
-    /// [`Engine::confirm_upload`]. The upload's charge precedes it, which the driver should verify.
+    /// [`Engine::confirm_upload`]. The driver should verify that the upload's privacy budget charge was persisted
+    /// first.
     Upload {
         /// The job's hash.
         job: [u8; 32],
@@ -221,7 +223,7 @@ pub enum StateChange {
         /// The job's hash, hex.
         job: String,
     },
-    /// The epoch's secret keys and the latest attempt that has used them.
+    /// The key epoch's secret keys and the latest attempt that has used them.
     Epoch {
         /// The job's hash, hex.
         job: String,
@@ -239,9 +241,9 @@ pub enum StateChange {
     State {
         /// The job's hash, hex.
         job: String,
-        /// Canonical bytes.
+        /// The model state in its canonical encoding.
         state: Vec<u8>,
-        /// The result quorum's certificate.
+        /// The round certificate: a quorum's signatures on the sum and the state.
         certificate: Vec<u8>,
         /// The secret client state. `None` in a job without one, which leaves the stored value unchanged.
         client_state: Option<Secret>,
@@ -250,7 +252,7 @@ pub enum StateChange {
     Start {
         /// The job's hash, hex.
         job: String,
-        /// Canonical bytes.
+        /// The model state in its canonical encoding.
         state: Vec<u8>,
     },
     /// The client state, including the pending update from the vector that is about to be sent.
@@ -282,7 +284,7 @@ pub enum StateChange {
     },
     /// The end of a job with its budget ledger entry, to be stored atomically.
     Ended {
-        /// The ledger entry, or `None` if the job was already closed there.
+        /// The ledger entry, or `None` if the job was already closed in the ledger.
         entry: Option<Entry>,
         /// The job's hash, hex.
         job: String,
@@ -307,7 +309,7 @@ pub enum StateChange {
         /// Description of how the job ended.
         outcome: String,
     },
-    /// A peer's key, pinned by its first use.
+    /// Another agency's key, pinned under trust on first use.
     Pinned(PeerRow),
     /// A study that a data steward may decide about.
     StudyOffered {
@@ -331,7 +333,8 @@ pub enum StateChange {
     },
 }
 
-/// Bytes of secret keys, or of what is derived from records, on their way to the state database: wiped when dropped, never printed.
+/// Secret keys, or values derived from records, to be stored in the state database. The bytes are wiped when dropped
+/// and are never printed.
 pub struct Secret(pub zeroize::Zeroizing<Vec<u8>>);
 
 impl std::fmt::Debug for Secret {
@@ -344,13 +347,13 @@ impl std::fmt::Debug for Secret {
 pub struct StoredJob {
     /// Canonical manifest.
     pub manifest: String,
-    /// Secret bytes of the epoch.
+    /// The encoded secret keys of the key epoch.
     pub epoch: Option<Vec<u8>>,
     /// The initial state, if it came from another job and no round is certified yet.
     pub start: Option<Vec<u8>>,
     /// The encoded certified state and its round certificate.
     pub state: Option<(Vec<u8>, Vec<u8>)>,
-    /// The newest epoch and restart that were answered.
+    /// The number and restart count of the latest key epoch whose start message this node answered.
     pub answered: Option<(u32, u8)>,
     /// The encoded client state.
     pub client_state: Option<Vec<u8>>,
@@ -394,8 +397,8 @@ impl Engine {
             setup,
             ledger,
             jobs: slots::JobSlots::default(),
-            postponed: Vec::new(),
-            stuck: Vec::new(),
+            postponed_queries: Vec::new(),
+            unresumable_jobs: Vec::new(),
             consent: Consent::default(),
             waiting: Vec::new(),
             trainer: None,
@@ -436,7 +439,7 @@ impl Engine {
 
     /// Checks the jobs in progress against the policy.
     fn recheck_policy(&mut self) {
-        for job in self.jobs.iter_mut().chain(self.postponed.iter_mut().map(Box::as_mut)) {
+        for job in self.jobs.iter_mut().chain(self.postponed_queries.iter_mut().map(Box::as_mut)) {
             let refusal = self.setup.policy.check(&job.job).err();
             job.obstacles.policy_violation = refusal.map(|refusal| refusal.to_string());
         }
@@ -455,7 +458,7 @@ impl Engine {
                 self.recheck_policy();
             }
             Err(problem) => {
-                self.stuck.push(StuckJob::new(stored));
+                self.unresumable_jobs.push(UnresumableJob::new(stored));
                 return Err(ResumeError(problem));
             }
         }
@@ -506,14 +509,15 @@ impl Engine {
         self.jobs.training.first()
     }
 
-    /// Returns whether a restart would cause no more than a short absence. It would end an accepted query.
+    /// Returns whether the daemon can restart without losing work. A restart would interrupt an attempt and end an
+    /// accepted query.
     pub fn can_restart(&self) -> bool {
         self.jobs.iter().all(ActiveJob::is_idle)
             && self.jobs.query.is_none()
-            && self.postponed.is_empty()
+            && self.postponed_queries.is_empty()
     }
 
-    /// Whether an attempt of a round runs here.
+    /// Returns whether this node is in an attempt of any job's round.
     pub fn in_attempt(&self) -> bool {
         self.jobs.iter().any(|job| job.running.is_some())
     }
@@ -540,7 +544,9 @@ impl Engine {
                 "the aggregator ended the session: {}: {}",
                 refused.code, refused.text
             ))),
-            ToNode::Idle { text } => out.push(Output::Note(format!("sitting out: {text}"))),
+            ToNode::Idle { text } => {
+                out.push(Output::Note(format!("not participating for now: {text}")))
+            }
             ToNode::JobOffer(offer) => self.handle_offer(now, &offer, &mut out),
             ToNode::Secagg(frame) => self.handle_secagg(now, &frame, &mut out),
             ToNode::StateChunk(chunk) => self.handle_state_chunk(&chunk, &mut out),
@@ -552,7 +558,7 @@ impl Engine {
             ToNode::Checkpoint(checkpoint) => self.handle_checkpoint(&checkpoint, &mut out),
             ToNode::CardRequest { dataset } => self.send_card(dataset, &mut out),
             ToNode::StudyOffer(offer) => self.handle_study_offer(now, &offer, &mut out),
-            // The session has already checked this against the budget ledger.
+            // The daemon's session code has already compared this frame with the budget ledger.
             ToNode::KnownLedger(_) => {}
         }
         for job in self.jobs.iter_mut() {
@@ -592,13 +598,15 @@ impl Engine {
         self.activate_query(hash);
         self.jobs.mark_latest(hash);
         let Some(job) = self.jobs.get_mut(hash) else {
-            out.push(Output::Note("a frame for a job this node is not in; ignored".into()));
+            out.push(Output::Note(
+                "ignored a frame for a job in which this node does not participate".into(),
+            ));
             return;
         };
-        let message = match ServerMessage::decode(&frame.frame, &job.limits()) {
+        let message = match ServerMessage::decode(&frame.frame, &job.message_limits()) {
             Ok(message) => message,
             Err(error) => {
-                let text = format!("a frame that cannot be read: {error}");
+                let text = format!("received a frame that cannot be read: {error}");
                 job.report_failure(ReportCode::ProtocolFault, &text, out);
                 return;
             }
@@ -615,10 +623,10 @@ impl Engine {
             | ServerMessage::EpochPeers(_)
             | ServerMessage::EpochKems(_) => job.handle_epoch_message(&self.setup, message, out),
             ServerMessage::RoundStart(start) if job.lacks_initial_state() => {
-                let (number, code) =
+                let (round_and_attempt, code) =
                     ((start.view.round, start.view.attempt), ReportCode::StateMissing);
                 job.report_attempt_failure(
-                    number,
+                    round_and_attempt,
                     code,
                     "this node does not have the job's initial model",
                     out,
@@ -635,10 +643,10 @@ impl Engine {
         let mut outcome = released::outcome_text(end.outcome, &end.text.to_string());
         // This includes requests from before this process started, which are not in memory.
         self.close_request(end.job, outcome.clone(), out);
-        let earlier = self.earlier_requests.remove(&end.job);
-        let before = self.waiting.len();
+        let was_earlier_request = self.earlier_requests.remove(&end.job);
+        let waiting_count = self.waiting.len();
         self.waiting.retain(|waiting| waiting.hash != end.job);
-        if earlier || self.waiting.len() < before {
+        if was_earlier_request || self.waiting.len() < waiting_count {
             out.push(Output::Note(format!("a waiting job has ended: {outcome}")));
             if self.offer_limiter.admit_event(now) {
                 let (job, outcome) = (hex::encode(end.job), outcome.clone());
@@ -647,16 +655,17 @@ impl Engine {
         }
         let name = match self.jobs.get(&end.job) {
             Some(job) => {
-                if let Some(why) = job.completion_conflict(end) {
-                    out.push(Output::Note(why.clone()));
-                    outcome = format!("stopped, and not completed as the aggregator says: {why}");
+                if let Some(conflict) = job.completion_conflict(end) {
+                    out.push(Output::Note(conflict.clone()));
+                    outcome =
+                        format!("stopped, and not completed as the aggregator says: {conflict}");
                 } else if job.missed_final_rounds(end) {
                     outcome += "; this node did not see the last rounds and cannot check that";
                 }
                 job.manifest().spec.name.clone()
             }
             // The end of a job that could not be resumed unblocks this node.
-            None if self.stuck.iter().any(|stuck| stuck.job == end.job) => {
+            None if self.unresumable_jobs.iter().any(|unresumable| unresumable.job == end.job) => {
                 outcome += "; this node could not resume it and cannot check that";
                 "that could not be resumed".to_owned()
             }
@@ -671,7 +680,8 @@ fn reply(job: [u8; 32], answer: session::JobDecision) -> Output {
     Output::Send(FromNode::JobReply(JobReply { job, answer, source: None }))
 }
 
-/// A report with public numbers only; the local text goes to the log.
+/// Builds a failure report for the aggregator. It has only a code and public numbers; the explanation goes to the local
+/// log.
 fn report(job: [u8; 32], round: u32, attempt: u16, code: ReportCode) -> Output {
     let text = Text::clipped("");
     Output::Send(FromNode::Report(Report { job, round, attempt, code, text }))

@@ -24,16 +24,21 @@ pub struct AgencyModel {
 }
 
 impl AgencyModel {
-    /// Builds the model of a simulation, which has no certificates. `own` holds the agency's personalised tensors.
+    /// Builds the model of a simulation, which has no certificates. `personal_parameters` holds the agency's
+    /// personalised tensors.
     ///
     /// # Errors
     /// Fails if they do not match the job's personalised tensors.
     pub fn from_simulation(
         job: &Job,
         state: &ModelState,
-        own: &[f32],
+        personal_parameters: &[f32],
     ) -> Result<Self, AgencyModelError> {
-        let merged = job.plan().personal.as_ref().and_then(|p| p.join(state.released(), own));
+        let merged = job
+            .plan()
+            .personal
+            .as_ref()
+            .and_then(|p| p.join(state.released_parameters(), personal_parameters));
         let parameters = merged.ok_or(AgencyModelError::TensorsMismatch)?;
         Ok(Self { job: job.clone(), state: state.clone(), parameters, certificate: Vec::new() })
     }
@@ -41,20 +46,21 @@ impl AgencyModel {
     /// Builds the model from a job's stored state.
     ///
     /// # Errors
-    /// If there is no certified round yet, or the agency's own tensors are not here any more.
+    /// If there is no certified round yet, or the agency's personalised tensors are no longer stored.
     pub fn from_stored(stored: &StoredJob) -> Result<Self, AgencyModelError> {
         let job = Job::from_canonical(&stored.manifest)?;
         let (state, certificate) =
             stored.state.as_ref().ok_or(AgencyModelError::NoCertifiedRound)?;
         let state = job.plan().read_state(state)?;
         let parameters = match &job.plan().personal {
-            None => state.released().to_vec(),
+            None => state.released_parameters().to_vec(),
             Some(personal) => {
                 let bytes =
                     stored.client_state.as_deref().ok_or(AgencyModelError::TensorsMissing)?;
-                let client_state = ClientState::decode(bytes, personal.own().total());
-                let merged = client_state
-                    .and_then(|client_state| personal.join(state.released(), client_state.value()));
+                let client_state = ClientState::decode(bytes, personal.personalised().total());
+                let merged = client_state.and_then(|client_state| {
+                    personal.join(state.released_parameters(), client_state.value())
+                });
                 merged.ok_or(AgencyModelError::TensorsDamaged)?
             }
         };

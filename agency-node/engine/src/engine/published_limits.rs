@@ -1,6 +1,7 @@
-//! The limits that this node publishes, if its policy says so.
+//! The policy and budget limits that this node publishes to the aggregator if `publish_limits` is set.
 //!
-//! They travel in a heartbeat, which older aggregators accept and ignore. Nothing in them depends on a record.
+//! The limits are sent in a heartbeat frame, which older aggregators accept and ignore. They do not depend on any
+//! record.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,7 @@ use tributary_wire::session::FromNode;
 use super::{Engine, Now};
 
 impl Engine {
-    /// The frame that tells the aggregator of the limits, if they have changed since the last one of this session.
+    /// Returns a frame with the limits, or `None` if they have not changed since they were last sent in this session.
     pub fn limits_update(&mut self, now: &Now) -> Option<FromNode> {
         let limits = self.published_limits(now);
         if limits == self.published_limits {
@@ -21,7 +22,7 @@ impl Engine {
         Some(FromNode::Limits(json))
     }
 
-    /// The limits of each dataset on offer; empty unless the policy publishes them.
+    /// Returns the limits of each available dataset. The map is empty unless the policy publishes them.
     fn published_limits(&self, now: &Now) -> BTreeMap<String, Limits> {
         if !self.setup.policy.publish_limits || self.missing_policy().is_some() {
             return BTreeMap::new();
@@ -29,10 +30,10 @@ impl Engine {
         let is_offered =
             |name: &&String| !self.retired.contains(*name) && self.check_withdrawn(name).is_ok();
         let offered = self.setup.datasets.keys().filter(is_offered);
-        offered.map(|name| (name.clone(), self.limits_of(name, now))).collect()
+        offered.map(|name| (name.clone(), self.dataset_limits(name, now))).collect()
     }
 
-    fn limits_of(&self, dataset: &str, now: &Now) -> Limits {
+    fn dataset_limits(&self, dataset: &str, now: &Now) -> Limits {
         let policy = &self.setup.policy;
         let families = policy.model_families.iter().filter(|family| is_word(family));
         Limits {
@@ -53,11 +54,11 @@ impl Engine {
             max_cells: policy.max_cells,
             exact_analyses: policy.exact_analyses,
             agency_effects: policy.agency_effects,
-            budget: self.budget_of(dataset, now),
+            budget: self.dataset_budget(dataset, now),
         }
     }
 
-    fn budget_of(&self, dataset: &str, now: &Now) -> Option<Budget> {
+    fn dataset_budget(&self, dataset: &str, now: &Now) -> Option<Budget> {
         let (policy, account) = (&self.setup.policy, self.ledger.account(dataset)?);
         let remaining = policy.publish_budget.then(|| {
             let (share, unreserved_share) =
@@ -81,19 +82,20 @@ mod tests {
     fn limits_are_sent_only_if_published_and_changed() {
         let mut federation = Federation::new(JOB);
         let engine = &mut federation.engines[0];
-        let sent = |engine: &mut Engine, publish_limits, publish_budget| {
+        let published = |engine: &mut Engine, publish_limits, publish_budget| {
             engine.set_policy(Policy { publish_limits, publish_budget, ..policy() });
             let FromNode::Limits(json) = engine.limits_update(&now())? else { panic!() };
             Some(Limits::by_dataset(&json))
         };
-        let remaining =
-            |sent: Option<BTreeMap<String, Limits>>| sent.unwrap()["d"].budget.unwrap().remaining;
-        assert_eq!(sent(engine, false, false), None);
-        assert_eq!(remaining(sent(engine, true, false)), None);
-        assert_eq!(sent(engine, true, false), None);
-        assert_eq!(remaining(sent(engine, true, true)).unwrap().share, 1.0);
+        let remaining = |published: Option<BTreeMap<String, Limits>>| {
+            published.unwrap()["d"].budget.unwrap().remaining
+        };
+        assert_eq!(published(engine, false, false), None);
+        assert_eq!(remaining(published(engine, true, false)), None);
+        assert_eq!(published(engine, true, false), None);
+        assert_eq!(remaining(published(engine, true, true)).unwrap().share, 1.0);
         engine.hello("test");
-        assert_eq!(sent(engine, true, true).unwrap()["d"].max_rounds, policy().max_rounds);
-        assert_eq!(sent(engine, false, false), Some(BTreeMap::new()));
+        assert_eq!(published(engine, true, true).unwrap()["d"].max_rounds, policy().max_rounds);
+        assert_eq!(published(engine, false, false), Some(BTreeMap::new()));
     }
 }

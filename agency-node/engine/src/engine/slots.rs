@@ -1,4 +1,4 @@
-//! The jobs in progress at a node: several training jobs and one query.
+//! The jobs in progress at a node: several training jobs and one query, each of which occupies a slot.
 //!
 //! Each job has its own keys, state, records and reservation. The engine handles one frame at a time, so attempts of
 //! different jobs may interleave or overlap. This module is independent of the policy.
@@ -12,7 +12,7 @@ pub(super) struct JobSlots {
     pub(super) training: Vec<ActiveJob>,
     /// The current query. Others may be [postponed](crate::engine::admission::postponed).
     pub(super) query: Option<Box<ActiveJob>>,
-    /// The training job of the aggregator's latest message.
+    /// Hash of the training job for which the aggregator most recently sent a message.
     latest: Option<[u8; 32]>,
 }
 
@@ -55,14 +55,15 @@ impl JobSlots {
         }
     }
 
-    /// Returns the job that the hello frame names first. An aggregator that trains one job at a time ignores the
-    /// others, so this is the job of its latest message.
+    /// Returns the job that the hello frame names first: the one for which the aggregator most recently sent a message.
+    /// An older aggregator that trains one job at a time ignores the other jobs in that frame.
     pub(super) fn first(&self) -> Option<&ActiveJob> {
         let latest = self.latest.and_then(|hash| self.get(&hash));
         latest.or(self.training.last()).or(self.query.as_deref())
     }
 
-    /// Returns whether the hello frame has a field for this job's upload progress.
+    /// Returns whether this job's upload can resume after a reconnection, which requires a field for its progress in
+    /// the hello frame.
     pub(super) fn can_resume(&self, job: &ActiveJob) -> bool {
         !job.job.spec().is_query() || self.training.is_empty()
     }

@@ -1,5 +1,5 @@
-//! Handles the studies that the aggregator offers. Each is persisted, answered immediately, and answered again in the
-//! same session if the answer changes.
+//! Handles the studies (data access requests) and project charters that the aggregator offers. Each is persisted,
+//! answered immediately, and answered again in the same session if the answer changes.
 //!
 //! [`consent::studies`](crate::consent::studies) decides who may approve a study and what it covers.
 
@@ -26,7 +26,7 @@ use crate::engine::error::StudyOfferError;
 const MAX_OPEN_WITHOUT_APPROVAL: usize = 10 * MAX_WAITING;
 
 /// Maximum number of retained studies that ended before the agency decided about them.
-const MAX_ENDED: usize = MAX_WAITING;
+const MAX_ENDED_STUDIES: usize = MAX_WAITING;
 
 /// The study replies that were sent to the aggregator in this session.
 #[derive(Debug, Default)]
@@ -87,25 +87,26 @@ impl Engine {
                     StudyReply { study: hash.0, answer, until: 0, message: Text::default() };
                 Output::Send(FromNode::StudyReply(reply))
             };
-            // An honest aggregator does not offer such studies, and no steward could decide about them.
+            // An honest aggregator offers no study of an unknown dataset, and no steward could decide about one.
             if !self.setup.datasets.contains_key(&study.dataset) {
                 return out.push(reply(StudyAnswer::UnknownDataset));
             }
-            // A second charter could undo a refusal or raise the agreed epsilon. A charter that the agency has decided
-            // about is never deleted.
+            // A second charter for the same project could undo a refusal or raise the agreed epsilon. A charter that
+            // the agency has decided about is never deleted, so it is always found here.
             if let Some(project) = study.charter_project()
-                && let Some((first, _)) = charters(&self.consent, project, &study.dataset).first()
+                && let Some((existing_charter, _)) =
+                    charters(&self.consent, project, &study.dataset).first()
             {
                 out.push(Output::Note(format!(
-                    "study {hash} is refused: it gives project {project} other terms than {first} has, and a project \
-                     never changes; ask the aggregator's operator"
+                    "study {hash} is refused: it gives project {project} other terms than its charter \
+                     {existing_charter}, and a project never changes; ask the aggregator's operator"
                 )));
                 return out.push(reply(StudyAnswer::Refused));
             }
-            if !self.has_room(now, &study) {
+            if !self.can_store_study(now, &study) {
                 let by = &study.asked.by;
                 out.push(Output::Note(format!(
-                    "study {hash} of {by} is deferred: too many others, or too many of {by}, wait for a decision \
+                    "study {hash} of {by} is deferred: too many studies, in total or from {by}, wait for a decision \
                      (`agency-node study list`); it is offered again in the next session"
                 )));
                 return out.push(reply(StudyAnswer::Waits));
@@ -128,15 +129,15 @@ impl Engine {
     /// Handles the aggregator's notice that a study ended early. Regardless of earlier decisions, no job runs under it
     /// and no steward is asked about it.
     fn end_study(&mut self, now: &Now, study: String, why: &str, out: &mut Vec<Output>) {
-        let decided = self.consent.decisions.get(&study);
-        let is_refused = decided.is_some_and(|decision| decision.refusal().is_some());
+        let latest_decision = self.consent.decisions.get(&study);
+        let is_refused = latest_decision.is_some_and(|decision| decision.refusal().is_some());
         if is_refused || self.consent.has_ended(&study) {
             return;
         }
         // This is untrusted text that will be printed to a terminal.
         let reason = printable(why);
         let by = AGGREGATOR.to_owned();
-        let (decision, event) = match decided {
+        let (decision, event) = match latest_decision {
             Some(_) => (
                 Decision::Revoked {
                     by: by.clone(),
@@ -156,7 +157,7 @@ impl Engine {
                 Event::StudyDenied { study: study.clone(), by, reason },
             ),
         };
-        let is_decided = decided.is_some();
+        let is_decided = latest_decision.is_some();
         self.consent.decide(&study, decision.clone());
         // The end of a project also ends its studies.
         self.study_replies.invalidate();
@@ -164,7 +165,7 @@ impl Engine {
         if !forgotten.is_empty() {
             out.push(Output::Note(format!(
                 "{} studies that ended without a decision by this agency were removed: the oldest are removed first, \
-                 and {MAX_ENDED} are kept",
+                 and {MAX_ENDED_STUDIES} are kept",
                 forgotten.len()
             )));
         }
@@ -187,17 +188,20 @@ impl Engine {
         };
         let mut ended: Vec<(String, String)> = decisions.iter().filter_map(ended).collect();
         ended.sort_unstable();
-        ended.truncate(ended.len().saturating_sub(MAX_ENDED));
+        ended.truncate(ended.len().saturating_sub(MAX_ENDED_STUDIES));
         let forgotten: Vec<String> = ended.into_iter().map(|(_, hash)| hash).collect();
         forgotten.iter().for_each(|hash| self.consent.forget_study(hash));
         forgotten
     }
 
-    /// Answers studies of datasets that are not on offer any more: the aggregator does not offer them again.
+    /// Replies to the stored studies whose dataset is no longer registered, because the aggregator does not offer those
+    /// studies again.
     fn answer_unoffered_studies(&mut self, now: &Now, out: &mut Vec<Output>) {
         let answer_if_unoffered = |(hash, study): (&String, &Study)| {
-            let is_gone = !self.setup.datasets.contains_key(&study.dataset);
-            let hash = Digest::from_hex(hash).ok().filter(|_| is_gone && !is_over(study, now))?;
+            let is_unregistered = !self.setup.datasets.contains_key(&study.dataset);
+            let hash = Digest::from_hex(hash)
+                .ok()
+                .filter(|_| is_unregistered && !is_expired(study, now))?;
             self.study_answer(now, hash.0, study)
         };
         let answers: Vec<_> = self.consent.studies.iter().filter_map(answer_if_unoffered).collect();
@@ -221,7 +225,7 @@ impl Engine {
             let has_ended = sent.as_ref().is_some_and(|sent| (1..=unix_now).contains(&sent.until));
             let is_approved = |sent: &StudyReply| sent.answer == StudyAnswer::Approved;
             let is_due = rechecks_approved && sent.as_ref().is_some_and(is_approved);
-            if !rechecks_all && ((!has_ended && !is_due) || is_over(study, now)) {
+            if !rechecks_all && ((!has_ended && !is_due) || is_expired(study, now)) {
                 return None;
             }
             self.study_answer(now, *hash, study).filter(|answer| Some(answer) != sent.as_ref())
@@ -230,13 +234,13 @@ impl Engine {
         changed.into_iter().for_each(|answer| self.send_study_reply(Some(answer), out));
     }
 
-    /// Returns the reply for a study, or `None` if it has expired, which both sides can determine.
+    /// Returns the reply for a study, or `None` if it has expired, which the aggregator can determine itself.
     fn study_answer(&self, now: &Now, hash: [u8; 32], study: &Study) -> Option<StudyReply> {
         let reply = |answer, until| {
             Some(StudyReply { study: hash, answer, until, message: Text::default() })
         };
         let dataset = &study.dataset;
-        if !self.has_dataset(dataset) {
+        if !self.is_dataset_usable(dataset) {
             return reply(StudyAnswer::UnknownDataset, 0);
         }
         let version = || match self.dataset_version(dataset) {
@@ -285,8 +289,8 @@ impl Engine {
         }
     }
 
-    /// Whether jobs may use a dataset at all.
-    fn has_dataset(&self, dataset: &str) -> bool {
+    /// Returns whether a dataset is registered, not retired, and allowed by the policy.
+    fn is_dataset_usable(&self, dataset: &str) -> bool {
         self.setup.datasets.contains_key(dataset)
             && !self.retired.contains(dataset)
             && self.setup.policy.datasets.iter().any(|allowed| allowed == dataset)
@@ -294,25 +298,26 @@ impl Engine {
 
     /// Returns whether there is room for another undecided study. One requester may use at most half, so that others
     /// can still submit.
-    fn has_room(&self, now: &Now, new: &Study) -> bool {
+    fn can_store_study(&self, now: &Now, new_study: &Study) -> bool {
         let max_open = if self.setup.policy.approval.required {
             MAX_WAITING
         } else {
             MAX_OPEN_WITHOUT_APPROVAL
         };
-        let open = |(hash, study): &(&String, &Study)| {
-            !self.consent.decisions.contains_key(*hash) && !is_over(study, now)
+        let undecided = |(hash, study): &(&String, &Study)| {
+            !self.consent.decisions.contains_key(*hash) && !is_expired(study, now)
         };
-        let open: Vec<_> = self.consent.studies.iter().filter(open).collect();
-        let by_requester = open.iter().filter(|(_, study)| study.asked.by == new.asked.by).count();
-        open.len() < max_open && by_requester < max_open / 2
+        let undecided: Vec<_> = self.consent.studies.iter().filter(undecided).collect();
+        let by_requester =
+            undecided.iter().filter(|(_, study)| study.asked.by == new_study.asked.by).count();
+        undecided.len() < max_open && by_requester < max_open / 2
     }
 
     fn read_study(&self, now: &Now, offer: &StudyOffer) -> Result<Study, StudyOfferError> {
-        let signed = study_digest(&offer.study);
+        let digest = study_digest(&offer.study);
         self.setup
             .aggregator
-            .verify(&signed.0, &offer.signature)
+            .verify(&digest.0, &offer.signature)
             .map_err(|_| StudyOfferError::Signature)?;
         let text = std::str::from_utf8(&offer.study)?;
         let study = Study::from_canonical(text)?;
@@ -324,7 +329,7 @@ impl Engine {
         if tomorrow.is_none_or(|tomorrow| study.asked.on > tomorrow.date().to_string()) {
             return Err(StudyOfferError::FromFuture(study.asked.on));
         }
-        if is_over(&study, now) { Err(StudyOfferError::Expired(study.until)) } else { Ok(study) }
+        if is_expired(&study, now) { Err(StudyOfferError::Expired(study.until)) } else { Ok(study) }
     }
 
     /// Persists a study and adds it to the consent state.
@@ -364,7 +369,7 @@ fn study_event(hash: String, study: &Study) -> audit::event::Study {
     }
 }
 
-fn is_over(study: &Study, now: &Now) -> bool {
+fn is_expired(study: &Study, now: &Now) -> bool {
     let (now, end) = (now.time(), study_end(study));
     now.zip(end).is_none_or(|(now, end)| now >= end)
 }

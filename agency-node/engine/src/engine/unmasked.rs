@@ -15,10 +15,10 @@ use crate::contribution::ContributionError;
 use crate::contribution::{self, AttemptContext};
 use crate::policy::Refusal;
 
-/// A job whose agencies mask nothing.
+/// A job that is simulated without secure aggregation.
 pub struct UnmaskedJob {
     job: Job,
-    /// Held only so that the sampling tables for the usual noise shares stay in memory.
+    /// Held only so that the noise samplers' precomputed tables stay cached between rounds.
     _samplers: Vec<DiscreteGaussian>,
 }
 
@@ -36,7 +36,7 @@ pub struct Agency<'a> {
 
 /// An agency's unmasked contribution.
 pub struct Addend {
-    /// In integers of the release's scale.
+    /// The quantised values, as fixed-point integers at the release's scale.
     pub values: Vec<i64>,
     /// The client state that applies if this contribution is in the sum.
     pub client_state: Option<Vec<f32>>,
@@ -60,11 +60,11 @@ impl UnmaskedJob {
 
     /// Returns an agency's client state before the first round, or `None` if the job has none.
     #[must_use]
-    pub fn first_client_state(&self) -> Option<Vec<f32>> {
+    pub fn initial_client_state(&self) -> Option<Vec<f32>> {
         let plan = self.job.plan();
         match &plan.personal {
             Some(personal) => {
-                Some(personal.own().initial_parameters(self.job.spec().training.seed))
+                Some(personal.personalised().initial_parameters(self.job.spec().training.seed))
             }
             None => self.job.initial_state().control.map(|shared| vec![0.0; shared.len()]),
         }
@@ -92,7 +92,7 @@ impl UnmaskedJob {
         let sampler = sampler?.zip(noise);
         let noise = sampler
             .map(|(sampler, mut rng)| sampler.prepare(operation.vector_len as usize, &mut rng));
-        let training_rounds_before = plan.schedule.trained_in(state.completed);
+        let training_rounds_before = plan.schedule.training_rounds_in(state.completed);
         let attempt = AttemptContext {
             job: Some((&self.job, agency.roster_index)),
             ..(operation, training_rounds_before).into()

@@ -1,24 +1,24 @@
 //! Datasets that this agency has withdrawn. No job may use them again, regardless of approvals, and every hello frame
 //! lists them.
 //!
-//! The driver supplies the signed withdrawals and keeps their reasons to itself.
+//! The engine's caller supplies the signed withdrawals, which do not include the agency's reasons.
 
 use tributary_wire::session::{RefusalCode, Withdrawal};
 
-use super::{Engine, Now, Output, StoredJob, StuckJob};
+use super::{Engine, Now, Output, StoredJob, UnresumableJob};
 use crate::engine::admission::deferral::Deferral;
 use crate::policy::Refusal;
 
-/// The outcome recorded for a stored job that is not in memory.
-const OUTCOME: &str = "its dataset is withdrawn";
+/// The outcome recorded for a stored, unloaded job whose dataset is withdrawn.
+const WITHDRAWN_OUTCOME: &str = "its dataset is withdrawn";
 
 impl Engine {
     /// Replaces the list of withdrawals and returns whether it changed. A running job on a withdrawn dataset ends
     /// before its next charge.
     pub fn set_withdrawals(&mut self, withdrawals: Vec<Withdrawal>) -> bool {
-        let is_new = self.withdrawals != withdrawals;
+        let has_changed = self.withdrawals != withdrawals;
         self.withdrawals = withdrawals;
-        is_new
+        has_changed
     }
 
     /// Refuses any use of a withdrawn dataset.
@@ -32,22 +32,31 @@ impl Engine {
         Err(Deferral { local, ..public.into() })
     }
 
-    /// Ends a job that was in progress when the process ended, and whose dataset is withdrawn: its file may be gone.
+    /// Ends a stored job whose dataset is withdrawn. The job is not loaded, because the dataset's file may be gone.
     pub fn end_withdrawn(&mut self, now: &Now, stored: &StoredJob) -> Vec<Output> {
         if !stored.is_query() {
-            // The agency's part of the model is kept, as for every finished job.
-            self.stuck.push(StuckJob::new(stored));
+            // Listing the job as unresumable preserves its personalised tensors when it ends, as for every finished
+            // job.
+            self.unresumable_jobs.push(UnresumableJob::new(stored));
         }
-        self.end_stored(now, stored, OUTCOME)
+        self.end_stored(now, stored, WITHDRAWN_OUTCOME)
     }
 
     /// Ends jobs that cannot be resumed if their dataset is withdrawn, since they no longer need repair.
-    pub(super) fn end_stuck(&mut self, now: &Now, out: &mut Vec<Output>) {
+    pub(super) fn end_unresumable_jobs(&mut self, now: &Now, out: &mut Vec<Output>) {
         let is_withdrawn = |dataset: &String| self.check_withdrawn(dataset).is_err();
-        let stuck =
-            self.stuck.iter().filter(|stuck| stuck.dataset.as_ref().is_some_and(is_withdrawn));
-        for job in stuck.map(|stuck| stuck.job).collect::<Vec<_>>() {
-            self.end_job_locally(now, job, "that could not be resumed", OUTCOME.to_owned(), out);
+        let unresumable = self
+            .unresumable_jobs
+            .iter()
+            .filter(|unresumable| unresumable.dataset.as_ref().is_some_and(is_withdrawn));
+        for job in unresumable.map(|unresumable| unresumable.job).collect::<Vec<_>>() {
+            self.end_job_locally(
+                now,
+                job,
+                "that could not be resumed",
+                WITHDRAWN_OUTCOME.to_owned(),
+                out,
+            );
         }
     }
 }

@@ -90,29 +90,38 @@ impl Default for Approval {
 }
 
 impl Approval {
-    /// No approval at all: jobs pass by the rest of the policy alone.
+    /// Returns settings that require no approval, so that only the other policy rules apply.
     pub fn not_required() -> Self {
         Self { required: false, ..Self::default() }
     }
 
     /// Whether a steward may approve jobs on a dataset.
     pub fn may_approve(&self, steward: &str, dataset: &str) -> bool {
-        self.stewards.get(steward).is_some_and(|sets| sets.iter().any(|set| set == dataset))
+        self.stewards.get(steward).is_some_and(|steward_datasets| {
+            steward_datasets.iter().any(|listed_dataset| listed_dataset == dataset)
+        })
     }
 
     /// Returns whether some dataset has stewards, but fewer than the required number of approvals.
-    pub fn lacks_people(&self) -> bool {
-        let sets = self.stewards.values().flatten();
-        sets.into_iter().any(|set| self.stewards_of(set).count() < self.people as usize)
+    pub fn has_too_few_stewards(&self) -> bool {
+        let steward_datasets = self.stewards.values().flatten();
+        steward_datasets
+            .into_iter()
+            .any(|listed_dataset| self.stewards_of(listed_dataset).count() < self.people as usize)
     }
 
     /// Stewards who may approve jobs on a dataset.
     pub fn stewards_of<'a>(&'a self, dataset: &'a str) -> impl Iterator<Item = &'a str> {
-        let may = move |sets: &Vec<String>| sets.iter().any(|set| set == dataset);
-        self.stewards.iter().filter(move |(_, sets)| may(sets)).map(|(name, _)| name.as_str())
+        let covers_dataset = move |steward_datasets: &Vec<String>| {
+            steward_datasets.iter().any(|listed_dataset| listed_dataset == dataset)
+        };
+        self.stewards
+            .iter()
+            .filter(move |(_, steward_datasets)| covers_dataset(steward_datasets))
+            .map(|(name, _)| name.as_str())
     }
 
-    /// Checks the numbers and that datasets are those of the policy.
+    /// Validates the numeric settings, and that every named dataset is one of the policy's `datasets`.
     ///
     /// # Errors
     /// Returns the first invalid setting.
@@ -123,18 +132,22 @@ impl Approval {
         if self.people == 0 {
             return Err(PolicyError::ApprovalPeople);
         }
-        let known = |name: &String| datasets.contains(name);
-        for (steward, sets) in &self.stewards {
-            if let Some(other) = sets.iter().find(|set| !known(set)) {
+        let is_listed = |name: &String| datasets.contains(name);
+        for (steward, steward_datasets) in &self.stewards {
+            if let Some(unlisted) =
+                steward_datasets.iter().find(|listed_dataset| !is_listed(listed_dataset))
+            {
                 return Err(PolicyError::UnlistedStewardDataset {
                     steward: steward.clone(),
-                    dataset: other.clone(),
+                    dataset: unlisted.clone(),
                 });
             }
         }
         let Some(auto) = &self.auto else { return Ok(()) };
-        if let Some(other) = auto.datasets.iter().find(|set| !known(set)) {
-            return Err(PolicyError::UnlistedAutomaticDataset(other.clone()));
+        if let Some(unlisted) =
+            auto.datasets.iter().find(|listed_dataset| !is_listed(listed_dataset))
+        {
+            return Err(PolicyError::UnlistedAutomaticDataset(unlisted.clone()));
         }
         if !(auto.max_epsilon.is_finite() && auto.max_epsilon > 0.0) {
             return Err(PolicyError::NotPositive("approval.auto.max_epsilon"));

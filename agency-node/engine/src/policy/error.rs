@@ -4,12 +4,12 @@ use tributary_job::version::{FRESH_VERSION, MANIFEST_VERSION};
 use tributary_settings::SettingsError;
 use tributary_wire::limits::MAX_TRAINING_JOBS;
 
-/// The first invalid setting of a policy, or all mistakes in its form.
+/// An invalid policy file: its first invalid setting, or all of its syntax and type errors.
 #[derive(Debug, thiserror::Error)]
 pub enum PolicyError {
     /// The text is not TOML, or does not have the keys and types of a policy.
     #[error(transparent)]
-    Form(#[from] SettingsError),
+    Syntax(#[from] SettingsError),
     /// The value of this key is not a positive number.
     #[error("{0} must be finite and positive")]
     NotPositive(&'static str),
@@ -19,7 +19,7 @@ pub enum PolicyError {
     /// `min_corrupt_fraction` is out of range.
     #[error("min_corrupt_fraction must be at least 0 and below 1")]
     CorruptFraction,
-    /// `modes` lists the mode of simulations.
+    /// `modes` lists `central`, which only simulations support.
     #[error(
         "modes: \"central\" trusts the aggregator with everything and exists in simulations only"
     )]
@@ -29,11 +29,11 @@ pub enum PolicyError {
     UnknownManifestVersion,
     /// `min_manifest_version` would exclude most jobs.
     #[error(
-        "min_manifest_version: most jobs that start afresh have version {FRESH_VERSION}, and none of them would run"
+        "min_manifest_version: most jobs that train from scratch have version {FRESH_VERSION}, and none of them would run"
     )]
     ManifestVersionTooHigh,
     /// `min_survivors` is too small.
-    #[error("min_survivors below 3 would open sums of too few agencies")]
+    #[error("min_survivors below 3 would let the aggregator unmask sums of too few agencies")]
     TooFewSurvivors,
     /// `max_training_jobs` is out of range.
     #[error("max_training_jobs must be from 1 to {MAX_TRAINING_JOBS}")]
@@ -48,7 +48,7 @@ pub enum PolicyError {
         "graphs: {0:?} is not the hash of a network: 64 digits, as `agency-node study show` prints them"
     )]
     GraphHash(String),
-    /// The transformers trainer is allowed for no model type.
+    /// The transformers trainer is allowed, but `transformers_model_types` is empty.
     #[error(
         "model_families has \"transformers\": list the model types that it may load, such as transformers_model_types = [\"llama\"]"
     )]
@@ -91,9 +91,9 @@ pub enum HoursError {
         "hours: from {from:?} to {to:?} is not a time span; a whole day is \"00:00\" to \"24:00\""
     )]
     EmptySpan {
-        /// Its start, as written.
+        /// The window's start time, as written.
         from: String,
-        /// Its end, as written.
+        /// The window's end time, as written.
         to: String,
     },
 }

@@ -1,4 +1,5 @@
-//! The policy for custom networks: which may run at this node, and which of those may be approved automatically.
+//! The policy for custom neural networks (the model family `graph`): which may run at this node, and which of those may
+//! be approved automatically.
 //!
 //! With noise, the privacy guarantee holds for any network. Without noise, a crafted network or crafted initial
 //! parameters can leak individual records into the sum. This module identifies a network only by its hash.
@@ -15,17 +16,19 @@ impl Policy {
         self.model_families.iter().any(|family| family == "graph")
     }
 
-    /// Whether a job's network is one of the policy's `graphs`. A model whose family is known here needs no entry.
+    /// Returns whether a job's custom network is listed in the policy's `graphs`. Returns true for a built-in model
+    /// family, which needs no entry.
     pub fn lists_network(&self, spec: &JobSpec) -> bool {
         let Some(network) = spec.model.family().custom_network() else { return true };
         let hash = network.hash();
         self.graphs.iter().flatten().any(|listed| *listed == hash)
     }
 
-    /// Whether a job's network may run here.
+    /// Checks that a job's custom network may run at this node. Without noise, the network must be listed, and must
+    /// start from seeded random parameters instead of another job's model.
     ///
     /// # Errors
-    /// The rule that it breaks.
+    /// Returns a refusal for the rule that the job violates.
     pub(super) fn check_network(&self, job: &Job) -> Result<(), Refusal> {
         let spec = job.spec();
         let Some(network) = spec.model.family().custom_network() else { return Ok(()) };
@@ -41,7 +44,7 @@ impl Policy {
             return refuse(" without noise, which needs to be listed");
         }
         if !is_private && job.manifest().start.is_some() {
-            return refuse(" without noise, which has to begin from the seed");
+            return refuse(" without noise, which may not start from another job's model");
         }
         Ok(())
     }
@@ -51,10 +54,10 @@ impl Policy {
     /// # Errors
     /// Returns the first entry that is not a hash.
     pub(super) fn check_graphs(&self) -> Result<(), PolicyError> {
-        let digit = |c: u8| c.is_ascii_digit() || (b'a'..=b'f').contains(&c);
-        let is_hash = |text: &str| text.len() == 64 && text.bytes().all(digit);
+        let is_hex_digit = |c: u8| c.is_ascii_digit() || (b'a'..=b'f').contains(&c);
+        let is_hash = |text: &str| text.len() == 64 && text.bytes().all(is_hex_digit);
         match self.graphs.iter().flatten().find(|listed| !is_hash(listed)) {
-            Some(other) => Err(PolicyError::GraphHash(other.clone())),
+            Some(invalid) => Err(PolicyError::GraphHash(invalid.clone())),
             None => Ok(()),
         }
     }

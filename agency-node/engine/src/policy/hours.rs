@@ -53,22 +53,24 @@ impl Hours {
     /// Whether a time lies within the window.
     pub fn contains(&self, at: OffsetDateTime) -> bool {
         let at = at.to_offset(time::UtcOffset::UTC);
-        let (today, now) = (at.weekday(), u16::from(at.hour()) * 60 + u16::from(at.minute()));
+        let (today, minute_of_day) =
+            (at.weekday(), u16::from(at.hour()) * 60 + u16::from(at.minute()));
         let starts_on = |day: Weekday| self.days.contains(&day);
         if self.from < self.to {
-            starts_on(today) && (self.from..self.to).contains(&now)
+            starts_on(today) && (self.from..self.to).contains(&minute_of_day)
         } else {
-            (starts_on(today) && now >= self.from) || (starts_on(today.previous()) && now < self.to)
+            (starts_on(today) && minute_of_day >= self.from)
+                || (starts_on(today.previous()) && minute_of_day < self.to)
         }
     }
 }
 
-/// Whether rounds may run at a time. No window means at any time.
+/// Returns whether rounds may run at a time. An empty list of windows permits any time.
 pub fn is_permitted(windows: &[Hours], at: OffsetDateTime) -> bool {
     windows.is_empty() || windows.iter().any(|window| window.contains(at))
 }
 
-/// When rounds may run next, to the minute; `None` if never.
+/// Returns the next minute at which rounds may run, or `None` if there is none.
 pub fn next_opening(windows: &[Hours], at: OffsetDateTime) -> Option<OffsetDateTime> {
     let minute = at.replace_second(0).and_then(|at| at.replace_nanosecond(0)).ok()?;
     let within_a_week = 0..=i64::from(MINUTES_PER_DAY) * 7 + 1;
@@ -93,8 +95,8 @@ fn parse_weekday(text: &str) -> Result<Weekday, HoursError> {
 fn parse_time_of_day(text: &str) -> Result<u16, HoursError> {
     let invalid_time = || HoursError::Time(text.to_owned());
     let (hours, minutes) = text.split_once(':').ok_or_else(invalid_time)?;
-    let digits = |s: &str| s.len() == 2 && s.bytes().all(|b| b.is_ascii_digit());
-    if !(digits(hours) && digits(minutes)) {
+    let is_two_digits = |s: &str| s.len() == 2 && s.bytes().all(|b| b.is_ascii_digit());
+    if !(is_two_digits(hours) && is_two_digits(minutes)) {
         return Err(invalid_time());
     }
     let hours: u16 = hours.parse().map_err(|_| invalid_time())?;
@@ -137,7 +139,10 @@ mod tests {
         ] {
             assert_eq!(is_permitted(&night, at(time)), inside, "{time}");
         }
-        assert!(is_permitted(&[], at("2026-01-02T12:00:00Z")), "no window, no bound");
+        assert!(
+            is_permitted(&[], at("2026-01-02T12:00:00Z")),
+            "without windows, any time is permitted"
+        );
         let next = next_opening(&night, at("2026-01-03T07:00:30Z")).unwrap();
         assert_eq!(next, at("2026-01-09T20:00:00Z"));
     }

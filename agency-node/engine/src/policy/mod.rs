@@ -29,7 +29,7 @@ pub use approval::{Approval, Automatic};
 pub use error::{HoursError, PolicyError};
 pub use hours::Hours;
 
-/// `policy.toml`.
+/// The settings of `policy.toml`, which determine the jobs that this node accepts.
 #[derive(Debug, Clone, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Policy {
@@ -38,12 +38,12 @@ pub struct Policy {
     /// Privacy modes that may run.
     pub modes: Vec<PrivacyMode>,
     /// Model families that may run: `trees`, `mlp`, `cnn`, `cox`, `decoder`, `encoder` (adapters on a frozen base),
-    /// `encoder-pairs` (the same for pairs of texts), `encoder-whole`, `pretrained` (adapters on a pretrained language
-    /// model), `graph` (custom networks that jobs supply), `transformers` (the transformers trainer, for the model
-    /// types in `transformers_model_types`).
+    /// `encoder-pairs` (the same for pairs of texts), `encoder-whole` (an encoder that is trained in full),
+    /// `pretrained` (adapters on a pretrained language model), `graph` (custom networks that jobs supply),
+    /// `transformers` (the transformers trainer, for the model types in `transformers_model_types`).
     pub model_families: Vec<String>,
-    /// The model types that the transformers trainer may load, as `model_type` in a base's `config.json` names them, such as
-    /// `llama`, `gemma3_text` or `t5`. It is needed if `model_families` has `transformers`.
+    /// The model types that the transformers trainer may load, as `model_type` in a base model's `config.json` names
+    /// them, such as `llama`, `gemma3_text` or `t5`. It is needed if `model_families` has `transformers`.
     #[serde(default)]
     pub transformers_model_types: Vec<String>,
     /// This node's trainers, device and precision, on which estimates of memory depend. The node takes them from `node.toml`.
@@ -53,9 +53,9 @@ pub struct Policy {
     /// listed to run in mode `none` or to be approved by `approval.auto`.
     #[serde(default)]
     pub graphs: Option<Vec<String>>,
-    /// Permitted kinds of release: `statistics`, `training`, `evaluation`, `query` (answers to queries), `fairness`
-    /// (counts by group), and `direction` and `attribution` (estimates of which agency's data widened a gap between
-    /// groups).
+    /// Permitted kinds of release (aggregated results that leave this node): `statistics`, `training`, `evaluation`,
+    /// `query` (answers to queries), `fairness` (counts by group), and `direction` and `attribution` (estimates of
+    /// which agency's data widened a gap between groups).
     pub operations: Vec<Operation>,
     /// Maximum epsilon of one job.
     pub max_epsilon_per_job: f64,
@@ -119,8 +119,8 @@ pub struct Policy {
     /// How the other agencies' signing keys are verified; `pinned` if left out.
     #[serde(default)]
     pub roster: RosterTrust,
-    /// How the terms of use on a dataset card apply to a job without a study; `enforce` if left out. `NRES`, and `GRU`
-    /// without conditions, impose no restriction.
+    /// How the terms of use on a dataset card apply to a job without a study; `enforce` if left out. The codes `NRES`
+    /// (no restriction) and `GRU` (general research use) restrict nothing unless they have further conditions.
     #[serde(default)]
     pub terms: TermsRule,
     /// Whether the catalogue shows this policy's limits and the total of each dataset's budget, so that researchers write
@@ -206,7 +206,7 @@ fn default_max_parameters() -> u64 {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{code}: {text}")]
 pub struct Refusal {
-    /// The code.
+    /// The category of the refusal.
     pub code: RefusalCode,
     /// The special case of that code, if any.
     pub detail: Option<RefusalDetail>,
@@ -215,12 +215,12 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// A refusal.
+    /// Creates a refusal without a detail.
     pub fn new(code: RefusalCode, text: impl Into<String>) -> Self {
         Self { code, detail: None, text: text.into() }
     }
 
-    /// A refusal for a special case, with the fixed text by which released aggregators recognise that case.
+    /// Creates a refusal for a special case, with the fixed text by which older aggregators recognise that case.
     pub fn with_detail(code: RefusalCode, detail: RefusalDetail) -> Self {
         Self { code, detail: Some(detail), text: released::detail_text(detail).to_owned() }
     }
@@ -238,7 +238,7 @@ impl Policy {
         (self.max_memory_mib << 20) / 4
     }
 
-    /// Parses and checks the text.
+    /// Parses and validates a policy file.
     ///
     /// # Errors
     /// Returns the syntax errors or the first invalid setting.
@@ -296,7 +296,7 @@ impl Policy {
                  under approval.stewards",
             );
         }
-        if approval.required && approval.lacks_people() {
+        if approval.required && approval.has_too_few_stewards() {
             remarks.push(
                 "approval.people exceeds the number of data stewards of a dataset: its jobs will wait indefinitely. \
                  Name more under approval.stewards",
@@ -311,7 +311,7 @@ impl Policy {
     /// Checks a job against the policy.
     ///
     /// # Errors
-    /// The first rule that it breaks.
+    /// Returns a refusal for the first rule that the job violates.
     pub fn check(&self, job: &Job) -> Result<(), Refusal> {
         let (spec, plan) = (job.spec(), job.plan());
         let refuse = |code, text: String| Err(Refusal::new(code, text));
@@ -333,34 +333,45 @@ impl Policy {
             return refuse(RefusalCode::PolicyMode, text);
         }
         self.check_model(job)?;
-        let denied = |kind: &Operation| !self.operations.contains(kind);
-        if let Some(kind) = plan.releases().map(|planned| planned.operation).find(denied) {
+        let is_denied = |kind: &Operation| !self.operations.contains(kind);
+        if let Some(kind) = plan.releases().map(|planned| planned.operation).find(is_denied) {
             return refuse(RefusalCode::PolicyOperation, format!("operation {}", kind.name()));
         }
         self.check_size(job)?;
         self.check_analysis(job)?;
-        // An exact analysis clusters by the column that it names, which may be hidden otherwise.
-        let clusters = spec.analysis().is_some() && spec.person_column().is_some();
-        if clusters || (spec.privacy.mode.is_private() && spec.unit() == Unit::Person) {
+        // Even an analysis without noise groups records by its person column. That column may be hidden on the dataset
+        // card, so it must be the one that the policy names.
+        let groups_by_person = spec.analysis().is_some() && spec.person_column().is_some();
+        if groups_by_person || (spec.privacy.mode.is_private() && spec.unit() == Unit::Person) {
             let column = spec.person_column();
             if column != self.person_columns.get(&spec.dataset) || column.is_none() {
                 let text = "the job's person column differs from the one in this agency's policy";
                 return refuse(RefusalCode::PolicyMode, text.into());
             }
         }
-        let t = plan.thresholds;
-        if t.u_min < self.min_survivors {
-            let text = format!("opens sums of {}, at least {}", t.u_min, self.min_survivors);
+        let thresholds = plan.thresholds;
+        if thresholds.u_min < self.min_survivors {
+            let text = format!(
+                "the job unmasks sums of {} agencies; the policy requires at least {}",
+                thresholds.u_min, self.min_survivors
+            );
             return refuse(RefusalCode::PolicySurvivors, text);
         }
-        if t.corrupt < self.min_colluders {
-            let text = format!("allows for {}, at least {}", t.corrupt, self.min_colluders);
+        if thresholds.corrupt < self.min_colluders {
+            let text = format!(
+                "the job tolerates {} colluders; the policy requires at least {}",
+                thresholds.corrupt, self.min_colluders
+            );
             return refuse(RefusalCode::PolicyCollusion, text);
         }
-        if f64::from(t.corrupt) < self.min_corrupt_fraction * f64::from(t.n) - 1e-9 {
+        if f64::from(thresholds.corrupt)
+            < self.min_corrupt_fraction * f64::from(thresholds.n) - 1e-9
+        {
             let minimum = self.min_corrupt_fraction;
-            let text =
-                format!("allows for {} of {}, at least a share of {minimum}", t.corrupt, t.n);
+            let text = format!(
+                "the job tolerates {} colluders among {} agencies; the policy requires a fraction of at least {minimum}",
+                thresholds.corrupt, thresholds.n
+            );
             return refuse(RefusalCode::PolicyCollusion, text);
         }
         if spec.privacy.mode.is_private() && spec.privacy.delta > self.max_delta {
@@ -378,7 +389,8 @@ impl Policy {
         }
     }
 
-    /// Checks the two kinds of analyses that need the agency's explicit consent.
+    /// Checks the two kinds of analysis that the policy must allow explicitly: those without noise, and those with a
+    /// term for each agency.
     fn check_analysis(&self, job: &Job) -> Result<(), Refusal> {
         let Some(analysis) = job.spec().analysis() else { return Ok(()) };
         if !job.spec().privacy.mode.is_private() && !self.exact_analyses {
@@ -392,10 +404,10 @@ impl Policy {
         Ok(())
     }
 
-    /// Whether a job's family, network and model type are allowed.
+    /// Checks that the policy allows a job's model family, custom network and model type.
     ///
     /// # Errors
-    /// The first rule that it breaks.
+    /// Returns a refusal for the first rule that the job violates.
     pub fn check_model(&self, job: &Job) -> Result<(), Refusal> {
         let family = job.spec().model.policy_name();
         if job.spec().query.is_none() && !self.model_families.iter().any(|f| f == family) {
@@ -411,7 +423,7 @@ impl Policy {
     /// Checks a job against the limits on time, memory and disk.
     ///
     /// # Errors
-    /// The first bound that it breaks.
+    /// Returns a refusal for the first limit that the job exceeds.
     pub fn check_size(&self, job: &Job) -> Result<(), Refusal> {
         let (spec, plan) = (job.spec(), job.plan());
         let refuse = |text: String| Err(Refusal::new(RefusalCode::PolicyOperation, text));

@@ -21,7 +21,7 @@ use super::Policy;
 /// way to disk (16).
 const BYTES_PER_COORDINATE: u64 = 64;
 
-/// Bytes per cell of a table in memory, counted twice for the time in which it is read.
+/// Bytes per table cell in memory: 4 bytes, doubled for the temporary copy while the table is read.
 const BYTES_PER_CELL: u64 = 8;
 
 /// Approximate multiply-adds per second of one thread.
@@ -36,12 +36,12 @@ const SECONDS_PER_OPERATION: f64 = 1e-5;
 /// Memory of an idle process, including libtorch, in bytes.
 const BASE_BYTES: u64 = 256 << 20;
 
-/// Bytes on disk per parameter: parameter and momentum, once in the database, once in its log, once
-/// while the log is written back.
+/// Bytes on disk per parameter. The parameter and its momentum take 8 bytes and are stored three times: in the
+/// database, in its write-ahead log, and during the log's write-back.
 const DISK_PER_PARAMETER: u64 = 3 * 8;
 
-/// Bytes in memory per parameter for each further vector of a state ([`extra_state_vectors`]): in the state, in the
-/// next one, encoded and its copy.
+/// Bytes in memory per parameter for each additional state vector ([`extra_state_vectors`]). There are four f32 copies:
+/// the current state, the next state, the encoded state and its copy for writing.
 const MEMORY_PER_EXTRA_VECTOR: u64 = 16;
 
 /// Bytes on disk per parameter for each additional state vector, which is also stored three times.
@@ -49,11 +49,11 @@ const DISK_PER_EXTRA_VECTOR: u64 = 3 * 4;
 
 /// Additional bytes on disk per parameter with SCAFFOLD: the shared control variate, this agency's, and its pending
 /// update.
-const DISK_PER_CONTROL: u64 = 3 * 12;
+const DISK_PER_SCAFFOLD_PARAMETER: u64 = 3 * 12;
 
 /// Additional bytes in memory per parameter with SCAFFOLD: the three variates, a copy of each for writing, and the step
 /// correction in f64.
-const MEMORY_PER_CONTROL: u64 = 40;
+const MEMORY_PER_SCAFFOLD_PARAMETER: u64 = 40;
 
 /// Bytes per text column for the cache of distinct values while a query is computed.
 const TEXT_CACHE_BYTES: u64 = 4 << 20;
@@ -62,11 +62,11 @@ const TEXT_CACHE_BYTES: u64 = 4 << 20;
 /// the smaller table that it replaces.
 const BYTES_PER_PERSON: u64 = 120;
 
-/// Bytes per retained row, table of sums and summed number: 8 bytes, doubled while the list grows.
+/// Bytes for each value that a query retains per row: 8 bytes, doubled for the spare capacity of a growing list.
 const BYTES_PER_RETAINED_VALUE: u64 = 16;
 
-/// Maximum slots allocated per row when several rows of a person count. Capacity doubles, and earlier allocations
-/// remain.
+/// Maximum number of storage slots allocated per row when a query uses several rows of each person. Capacity grows by
+/// doubling, and earlier allocations are not freed.
 const SLOTS_PER_ROW: u64 = 4;
 
 /// Estimates a job's memory in MiB, rounded up, at a node with `declared_records` records.
@@ -74,9 +74,9 @@ pub fn memory_mib(job: &Job, declared_records: u64, policy: &Policy) -> u64 {
     let (spec, plan) = (job.spec(), job.plan());
     if let Some(query) = &spec.query {
         // An analysis keeps the sum of every round, as integers and as real numbers, in two states at a time.
-        let retained = if plan.is_analysis { 32 * u64::from(plan.rounds) } else { 0 };
+        let retained_bytes = if plan.is_analysis { 32 * u64::from(plan.rounds) } else { 0 };
         let sums =
-            u64::from(plan.main().vector_len).saturating_mul(BYTES_PER_COORDINATE + retained);
+            u64::from(plan.main().vector_len).saturating_mul(BYTES_PER_COORDINATE + retained_bytes);
         return mib(sums
             .saturating_add(query_bytes(query, declared_records))
             .saturating_add(BASE_BYTES));
@@ -89,15 +89,15 @@ pub fn memory_mib(job: &Job, declared_records: u64, policy: &Policy) -> u64 {
         non_evaluation_releases.map(|planned| u64::from(planned.vector_len)).max().unwrap_or(0);
     let coordinates = coordinates.max(plan.layout.total() as u64);
     let cells = values_per_row(spec).saturating_mul(declared_records);
-    let control = plan.main().local_steps.map_or(0, |_| MEMORY_PER_CONTROL);
+    let scaffold_bytes = plan.main().local_steps.map_or(0, |_| MEMORY_PER_SCAFFOLD_PARAMETER);
     let bytes_per_item =
-        BYTES_PER_COORDINATE + control + extra_state_vectors(job) * MEMORY_PER_EXTRA_VECTOR;
-    // Personalised tensors are in no vector, but are part of the trained model.
+        BYTES_PER_COORDINATE + scaffold_bytes + extra_state_vectors(job) * MEMORY_PER_EXTRA_VECTOR;
+    // Personalised tensors are not part of any aggregated vector, but are part of the trained model.
     let personalised_parameters =
-        plan.personal.as_ref().map_or(0, |personal| personal.own().total() as u64);
-    let vectors = (coordinates + personalised_parameters).saturating_mul(bytes_per_item);
+        plan.personal.as_ref().map_or(0, |personal| personal.personalised().total() as u64);
+    let vector_bytes = (coordinates + personalised_parameters).saturating_mul(bytes_per_item);
     let cells = cells.saturating_mul(BYTES_PER_CELL);
-    mib(vectors
+    mib(vector_bytes
         .saturating_add(cells)
         .saturating_add(training_bytes(spec, declared_records, policy))
         .saturating_add(BASE_BYTES))
@@ -115,21 +115,23 @@ pub fn peak_memory_mib(job: &Job, policy: &Policy) -> u64 {
 pub fn seconds_per_round(job: &Job, declared_records: u64) -> Option<f64> {
     let spec = job.spec();
     let network = spec.model.family().custom_network()?;
-    let [effort, frozen_effort] = network.record_costs();
+    let [trained_cost, frozen_cost] = network.record_costs();
     let declared = declared_records as f64;
     let records = match (spec.training.local, job.plan().main().local_steps) {
         (Some(local), Some(steps)) => f64::from(steps) * f64::from(local.batch_size),
         (Some(local), None) => f64::from(local.epochs) * declared,
         (None, _) => spec.privacy.sampling_rate * declared,
     };
-    let computed = effort.multiply_adds as f64 + MULTIPLY_ADDS_PER_VALUE * effort.numbers as f64;
-    let overhead = SECONDS_PER_OPERATION * effort.operations as f64 / f64::from(network.microbatch);
+    let multiply_adds = trained_cost.multiply_adds as f64
+        + MULTIPLY_ADDS_PER_VALUE * trained_cost.activations as f64;
+    let overhead =
+        SECONDS_PER_OPERATION * trained_cost.operations as f64 / f64::from(network.microbatch);
     let frozen =
-        frozen_effort.multiply_adds as f64 + MULTIPLY_ADDS_PER_VALUE * frozen_effort.numbers as f64;
+        frozen_cost.multiply_adds as f64 + MULTIPLY_ADDS_PER_VALUE * frozen_cost.activations as f64;
     let frozen =
-        frozen / MULTIPLY_ADDS_PER_SECOND + SECONDS_PER_OPERATION * frozen_effort.operations as f64;
+        frozen / MULTIPLY_ADDS_PER_SECOND + SECONDS_PER_OPERATION * frozen_cost.operations as f64;
     Some(
-        3.0 * records * (computed / MULTIPLY_ADDS_PER_SECOND + overhead)
+        3.0 * records * (multiply_adds / MULTIPLY_ADDS_PER_SECOND + overhead)
             + records.min(declared) * frozen,
     )
 }
@@ -139,45 +141,48 @@ fn query_bytes(query: &QuerySpec, declared_records: u64) -> u64 {
     let texts = query.columns.values().filter(|column| matches!(column, Column::Text { .. }));
     let texts = texts.count() as u64 * TEXT_CACHE_BYTES;
     if query.analysis.is_some() {
-        // An analysis keeps every row, and the end of each unit. With persons the rows are copied once more, and ranked.
-        let row = (query.columns.len() as u64 + 2) * BYTES_PER_RETAINED_VALUE;
-        let row = if query.person.is_some() { 2 * row + BYTES_PER_PERSON } else { row };
-        return texts.saturating_add(declared_records.saturating_mul(row));
+        // An analysis keeps every row, and the index at which each privacy unit ends. With a person column, the rows
+        // are copied once more and ranked.
+        let row_bytes = (query.columns.len() as u64 + 2) * BYTES_PER_RETAINED_VALUE;
+        let row_bytes =
+            if query.person.is_some() { 2 * row_bytes + BYTES_PER_PERSON } else { row_bytes };
+        return texts.saturating_add(declared_records.saturating_mul(row_bytes));
     }
     let Some(person) = &query.person else { return texts };
-    let retained = |tally: &Tally| {
+    let retained_bytes = |tally: &Tally| {
         let columns: BTreeSet<_> = tally.moments.iter().flat_map(|sums| &sums.columns).collect();
         (1 + columns.len() as u64) * BYTES_PER_RETAINED_VALUE
     };
-    let retained: u64 = query.tables.iter().map(retained).sum();
+    let retained_bytes: u64 = query.tables.iter().map(retained_bytes).sum();
     // Take the worse case: one person per row, or several rows per person.
-    let single_row_bytes = BYTES_PER_PERSON + retained;
+    let single_row_bytes = BYTES_PER_PERSON + retained_bytes;
     let bytes_per_item = if person.records == 1 {
         single_row_bytes
     } else {
-        single_row_bytes.max(BYTES_PER_PERSON / 2 + SLOTS_PER_ROW * retained)
+        single_row_bytes.max(BYTES_PER_PERSON / 2 + SLOTS_PER_ROW * retained_bytes)
     };
     texts.saturating_add(declared_records.saturating_mul(bytes_per_item))
 }
 
 /// Returns the additional memory for training, as the model family reports it.
 fn training_bytes(spec: &JobSpec, declared_records: u64, policy: &Policy) -> u64 {
-    let Memory { microbatch, frozen, cached_per_record: kept_per_record } =
+    let Memory { microbatch, frozen, cached_per_record: cached_bytes_per_record } =
         policy.machine.memory((&spec.model, &spec.data), Some(policy.allowed_model_types()));
     let microbatch = microbatch.unwrap_or_else(|| {
         let (inputs, outputs) = (spec.data.input_width(), spec.data.output_width());
         ReferenceTrainer::new(&spec.model, inputs, outputs).bytes_per_thread()
     });
-    let retained = kept_per_record.saturating_mul(declared_records).min(MAX_CACHE_BYTES);
-    microbatch.saturating_add(frozen).saturating_add(retained)
+    let retained_bytes =
+        cached_bytes_per_record.saturating_mul(declared_records).min(MAX_CACHE_BYTES);
+    microbatch.saturating_add(frozen).saturating_add(retained_bytes)
 }
 
 /// Mebibytes that a job's state takes on disk, rounded up.
 pub fn disk_mib(job: &Job) -> u64 {
     let plan = job.plan();
-    let control = plan.main().local_steps.map_or(0, |_| DISK_PER_CONTROL);
+    let scaffold_bytes = plan.main().local_steps.map_or(0, |_| DISK_PER_SCAFFOLD_PARAMETER);
     let bytes_per_item =
-        DISK_PER_PARAMETER + control + extra_state_vectors(job) * DISK_PER_EXTRA_VECTOR;
+        DISK_PER_PARAMETER + scaffold_bytes + extra_state_vectors(job) * DISK_PER_EXTRA_VECTOR;
     mib((plan.full_layout().total() as u64).saturating_mul(bytes_per_item))
 }
 
@@ -188,7 +193,8 @@ fn extra_state_vectors(job: &Job) -> u64 {
     u64::from(keeps_best) + u64::from(job.spec().training.has_second_moment())
 }
 
-/// Values that a job keeps of a row: features or the tokens of a text, label with its duration, person, groups.
+/// Returns the number of values that a job stores per row: the features or text tokens, the label and its duration or
+/// exposure, the person, and the groups.
 fn values_per_row(spec: &JobSpec) -> u64 {
     let width = |feature: &FeatureSpec| match feature {
         FeatureSpec::Block { count, .. } => u64::from(*count),

@@ -1,4 +1,4 @@
-//! Policies: what parses, and what each bound refuses.
+//! Tests of policy parsing and of the jobs that each limit refuses.
 
 use tributary_job::Manifest;
 use tributary_job::query::Person;
@@ -48,29 +48,29 @@ fn person_column_must_match_the_policy() {
     let mut policy = Policy::parse(EXAMPLE).unwrap();
     policy.modes.push(PrivacyMode::Person);
     policy.max_epsilon_per_job = 100.0;
-    let refused = |policy: &Policy| policy.check(&job).err().map(|r| r.text);
+    let refusal_text = |policy: &Policy| policy.check(&job).err().map(|r| r.text);
     for column in [None, Some("passenger")] {
         policy.person_columns = column.map(|c| ("flights".into(), c.into())).into_iter().collect();
-        assert!(refused(&policy).unwrap().contains("person column differs"), "{column:?}");
+        assert!(refusal_text(&policy).unwrap().contains("person column differs"), "{column:?}");
     }
     policy.person_columns = [("flights".into(), "row_id".into())].into();
-    assert_eq!(refused(&policy), None);
+    assert_eq!(refusal_text(&policy), None);
 }
 
 #[test]
 fn omitted_settings_default_to_the_strict_choice() {
     let end = EXAMPLE.find("\n[approval]").unwrap();
-    let bare =
+    let minimal_policy =
         EXAMPLE[..end].replace("roster = \"pinned\"\n", "").replace("terms = \"enforce\"\n", "");
-    let policy = Policy::parse(&bare).unwrap();
+    let policy = Policy::parse(&minimal_policy).unwrap();
     assert_eq!((policy.roster, policy.terms), (RosterTrust::Pinned, TermsRule::Enforce));
     assert!(policy.approval.required && policy.approval.auto.is_none());
-    assert!(policy.approval.stewards.is_empty(), "nobody is named, so nobody can approve");
+    assert!(policy.approval.stewards.is_empty(), "by default no steward may approve jobs");
     assert_eq!((policy.max_memory_mib, policy.max_disk_mib), (8192, 4096));
     for line in ["operations", "max_epsilon_per_year", "datasets", "modes", "max_rounds"] {
-        let without: String =
+        let without_setting: String =
             EXAMPLE.lines().filter(|l| !l.starts_with(line)).map(|l| format!("{l}\n")).collect();
-        let error = Policy::parse(&without).unwrap_err().to_string();
+        let error = Policy::parse(&without_setting).unwrap_err().to_string();
         assert!(error.contains(line), "{error}");
     }
 }
@@ -110,15 +110,15 @@ fn operation_and_resource_limits_are_enforced() {
     let federation = crate::fixtures::Federation::new(crate::fixtures::JOB);
     assert_eq!(crate::fixtures::policy().check(&federation.job), Ok(()));
     type Change = fn(&mut Policy);
-    let narrow: [(Change, &str); 4] = [
+    let restriction: [(Change, &str); 4] = [
         (|p| p.operations = vec![Operation::Training], "operation statistics"),
         (|p| p.operations = vec![Operation::Statistics], "operation training"),
         (|p| p.max_memory_mib = 256, "MiB of memory, at most 256"),
         (|p| p.max_disk_mib = 0, "MiB of disk, at most 0"),
     ];
-    for (narrow, expected_text) in narrow {
+    for (restriction, expected_text) in restriction {
         let mut policy = crate::fixtures::policy();
-        narrow(&mut policy);
+        restriction(&mut policy);
         let refusal = policy.check(&federation.job).unwrap_err();
         assert_eq!(refusal.code, RefusalCode::PolicyOperation);
         assert!(refusal.text.contains(expected_text), "{refusal}");
@@ -145,21 +145,21 @@ fn fairness_operations_must_be_allowed_explicitly() {
 
 #[test]
 fn queries_must_be_allowed_and_within_policy_limits() {
-    let job = crate::fixtures::questions::job();
+    let job = crate::fixtures::queries::job();
     let mut policy = crate::fixtures::policy();
     policy.model_families.clear();
     assert_eq!(policy.check(&job), Ok(()));
     assert!(!Policy::parse(EXAMPLE).unwrap().operations.iter().any(|kind| kind.is_query()));
     type Change = fn(&mut Policy);
-    let narrow: [(Change, &str); 4] = [
+    let restriction: [(Change, &str); 4] = [
         (|p| p.operations.retain(|kind| !kind.is_query()), "operation query"),
         (|p| p.max_cells = 11, "12 sums, at most 11"),
         (|p| p.max_memory_mib = 256, "MiB of memory, at most 256"),
         (|p| p.modes = vec![PrivacyMode::None], "mode record"),
     ];
-    for (narrow, expected_text) in narrow {
+    for (restriction, expected_text) in restriction {
         let mut policy = policy.clone();
-        narrow(&mut policy);
+        restriction(&mut policy);
         let refusal = policy.check(&job).unwrap_err();
         assert!(refusal.text.contains(expected_text), "{refusal}");
     }
@@ -167,23 +167,28 @@ fn queries_must_be_allowed_and_within_policy_limits() {
 
 #[test]
 fn person_level_query_needs_the_policy_column_and_more_memory() {
-    let rows = crate::fixtures::questions::job();
-    let mut spec = rows.spec().clone();
+    let record_level_job = crate::fixtures::queries::job();
+    let mut spec = record_level_job.spec().clone();
     let person = Person { column: "who".into(), records: 1 };
     spec.query.as_mut().unwrap().person = Some(person);
     spec.privacy.mode = PrivacyMode::Person;
-    let persons = job(spec);
+    let person_level_job = job(spec);
     let mut policy = crate::fixtures::policy();
     policy.modes.push(PrivacyMode::Person);
     policy.person_columns = [("d".into(), "row_id".into())].into();
-    assert!(policy.check(&persons).unwrap_err().text.contains("person column differs"));
+    assert!(policy.check(&person_level_job).unwrap_err().text.contains("person column differs"));
     policy.person_columns = [("d".into(), "who".into())].into();
-    assert_eq!(policy.check(&persons), Ok(()));
+    assert_eq!(policy.check(&person_level_job), Ok(()));
     let memory = |job: &Job| resources::memory_mib(job, 10_000_000, &crate::fixtures::policy());
-    assert!(memory(&rows) < 300 && memory(&persons) > 1200, "{}", memory(&persons));
+    assert!(
+        memory(&record_level_job) < 300 && memory(&person_level_job) > 1200,
+        "{}",
+        memory(&person_level_job)
+    );
 }
 
-/// The aggregator may not choose an older version, with its weaker promises, than the agency asks for.
+/// The aggregator may not choose a manifest version below the policy's minimum, because older versions give weaker
+/// guarantees.
 #[test]
 fn an_older_manifest_than_the_policy_asks_for_is_refused() {
     let job = crate::fixtures::Federation::new(crate::fixtures::JOB).job;
@@ -193,25 +198,25 @@ fn an_older_manifest_than_the_policy_asks_for_is_refused() {
     let refusal = policy.check(&older).unwrap_err();
     assert_eq!(refusal.to_string(), "policy-mode: manifest version 1, at least 2");
     let unknown = format!("min_manifest_version = {}\n{EXAMPLE}", MANIFEST_VERSION + 1);
-    let newest = format!("supports versions up to {MANIFEST_VERSION}");
-    assert!(Policy::parse(&unknown).unwrap_err().to_string().contains(&newest));
+    let expected_message = format!("supports versions up to {MANIFEST_VERSION}");
+    assert!(Policy::parse(&unknown).unwrap_err().to_string().contains(&expected_message));
 }
 
 #[test]
 fn a_second_moment_takes_memory_and_disk() {
-    let needs = |rule: &str| {
+    let memory_and_disk = |rule: &str| {
         let text = crate::fixtures::JOB.replace("hidden = []", "hidden = [2000, 2000]");
         let text = text.replace("rounds = 3", &format!("rounds = 3\n{rule}"));
         let job = job(tributary_job::JobSpec::from_toml(&text).unwrap());
         assert_eq!(job.plan().layout.total(), 4_008_001);
         (resources::memory_mib(&job, 0, &crate::fixtures::policy()), resources::disk_mib(&job))
     };
-    let plain = needs("");
+    let baseline = memory_and_disk("");
     for rule in ["optimiser = \"adam\"", "server = { rule = \"yogi\" }"] {
-        let (memory, disk) = needs(rule);
-        // 16 and 12 bytes for each parameter.
-        assert!((memory - plain.0).abs_diff(61) <= 1, "{rule}: {memory} {}", plain.0);
-        assert!((disk - plain.1).abs_diff(45) <= 1, "{rule}: {disk} {}", plain.1);
+        let (memory, disk) = memory_and_disk(rule);
+        // The second moment adds 16 bytes of memory and 12 bytes of disk per parameter, about 61 and 45 MiB.
+        assert!((memory - baseline.0).abs_diff(61) <= 1, "{rule}: {memory} {}", baseline.0);
+        assert!((disk - baseline.1).abs_diff(45) <= 1, "{rule}: {disk} {}", baseline.1);
     }
 }
 
@@ -232,7 +237,8 @@ fn a_microbatch_of_a_transformer_takes_memory() {
     let small = memory(&[]);
     let wide = [("context = 32", "context = 256"), ("microbatch = 16", "microbatch = 256")];
     let large = memory(&wide);
-    // 65,536 positions, and for each 576 values of the block and 90 of logits, twice, of four bytes.
+    // The microbatch grows from 512 to 65,536 token positions. Each position holds 576 values for the transformer
+    // block and 90 for the logits, counted twice, at four bytes each.
     let expected = ((65_536 - 512) * 2 * 4 * (320 + 256 + 90)) >> 20;
     assert!((large - small).abs_diff(expected) <= 1, "{small} {large} {expected}");
 }
@@ -260,33 +266,37 @@ fn custom_networks_are_checked_against_the_allow_list() {
         max_parameters: 10_000,
         ..crate::fixtures::policy()
     };
-    let refused = |policy: &Policy, job: &Job| policy.check(job).err().map(|r| r.text);
-    let none = Policy { model_families: vec!["mlp".into()], ..policy(None) };
-    assert_eq!(refused(&none, &private).unwrap(), "model family graph");
-    assert_eq!(refused(&policy(None), &private), None);
+    let refusal_text = |policy: &Policy, job: &Job| policy.check(job).err().map(|r| r.text);
+    let without_graph_family = Policy { model_families: vec!["mlp".into()], ..policy(None) };
+    assert_eq!(refusal_text(&without_graph_family, &private).unwrap(), "model family graph");
+    assert_eq!(refusal_text(&policy(None), &private), None);
     let unlisted = format!("graph {hash} without noise, which needs to be listed");
-    assert_eq!(refused(&policy(None), &noiseless), Some(unlisted));
-    let other = policy(Some(vec!["0".repeat(64)]));
+    assert_eq!(refusal_text(&policy(None), &noiseless), Some(unlisted));
+    let listing_another_network = policy(Some(vec!["0".repeat(64)]));
     for job in [&private, &noiseless] {
-        assert_eq!(refused(&other, job), Some(format!("graph {hash}, which is not listed")));
+        assert_eq!(
+            refusal_text(&listing_another_network, job),
+            Some(format!("graph {hash}, which is not listed"))
+        );
     }
     let listed = policy(Some(vec![hash.clone()]));
-    assert_eq!((refused(&listed, &private), refused(&listed, &noiseless)), (None, None));
+    assert_eq!((refusal_text(&listed, &private), refusal_text(&listed, &noiseless)), (None, None));
     // Hidden units that differ only in their biases: the difference between two of them can isolate a record.
     let mut equal_weights = noiseless.spec().clone();
     let tributary_job::family::ModelSpec::Graph(network) = &mut equal_weights.model else {
-        panic!("another family")
+        panic!("expected the graph family")
     };
     network.tensors[1].initial = tributary_job::family::graph::GraphInitial::Fill(1.0);
-    assert!(refused(&listed, &job(equal_weights)).unwrap().ends_with(", which is not listed"));
+    assert!(refusal_text(&listed, &job(equal_weights)).unwrap().ends_with(", which is not listed"));
     let zeros = || "0".repeat(64);
     let start = tributary_job::Start { job: zeros(), state_hash: zeros() };
     let warm_started = |job: &Job| {
         Job::new(Manifest { start: Some(start.clone()), ..job.manifest().clone() }).unwrap()
     };
-    assert_eq!(refused(&listed, &warm_started(&private)), None);
-    let crafted = format!("graph {hash} without noise, which has to begin from the seed");
-    assert_eq!(refused(&listed, &warm_started(&noiseless)), Some(crafted));
+    assert_eq!(refusal_text(&listed, &warm_started(&private)), None);
+    let warm_start_refusal =
+        format!("graph {hash} without noise, which may not start from another job's model");
+    assert_eq!(refusal_text(&listed, &warm_started(&noiseless)), Some(warm_start_refusal));
 }
 
 #[test]
@@ -297,16 +307,16 @@ fn round_time_is_estimated_from_network_operations() {
     // as forward.
     let multiply_adds = 32 * 784 * 9 + 64 * 196 * 32 * 9 + 640;
     let expected = 3.0 * f64::from(multiply_adds) * 1000.0 / 4e9;
-    let found = resources::seconds_per_round(&digits, 10_000).unwrap();
+    let estimate = resources::seconds_per_round(&digits, 10_000).unwrap();
     // Elementwise functions and pooling account for the remainder.
-    assert!((1.0..1.3).contains(&(found / expected)), "{found} {expected}");
+    assert!((1.0..1.3).contains(&(estimate / expected)), "{estimate} {expected}");
     // Time steps run sequentially, however small each one is.
     let text = include_str!("../../../../proto/job/src/family/graph/samples/text-lstm.toml");
     let text = job(tributary_job::JobSpec::from_toml(text).unwrap());
     let rate = text.spec().privacy.sampling_rate;
     let overhead_seconds = 3.0 * rate * 10_000.0 * 20.0 * 16.0 * 1e-5 / 32.0;
-    let found = resources::seconds_per_round(&text, 10_000).unwrap();
-    assert!((1.0..1.5).contains(&(found / overhead_seconds)), "{found} {overhead_seconds}");
+    let estimate = resources::seconds_per_round(&text, 10_000).unwrap();
+    assert!((1.0..1.5).contains(&(estimate / overhead_seconds)), "{estimate} {overhead_seconds}");
     let federation = crate::fixtures::Federation::new(crate::fixtures::JOB);
     assert_eq!(resources::seconds_per_round(&federation.job, 10_000), None);
 }
@@ -317,7 +327,7 @@ fn transformers_job_needs_allowed_family_model_type_and_memory() {
 
     let text = include_str!("../../../../proto/job/src/family/transformers/llama-8b.toml");
     let job = job(tributary_job::JobSpec::from_toml(text).unwrap());
-    let refused = |family: &str, model_type: &str, device, precision| {
+    let refusal_text = |family: &str, model_type: &str, device, precision| {
         let mut policy = Policy {
             datasets: vec!["notes".into()],
             modes: vec![PrivacyMode::None],
@@ -335,16 +345,17 @@ fn transformers_job_needs_allowed_family_model_type_and_memory() {
         policy.check(&job).err().map(|refusal| refusal.text).unwrap_or_default()
     };
     let (gpu, full) = (Device::Cuda, Precision::Full);
-    assert_eq!(refused("pretrained", "llama", gpu, full), "model family transformers");
+    assert_eq!(refusal_text("pretrained", "llama", gpu, full), "model family transformers");
     assert_eq!(
-        refused("transformers", "t5", gpu, full),
+        refusal_text("transformers", "t5", gpu, full),
         "model type llama is not in transformers_model_types"
     );
-    assert_eq!(refused("transformers", "llama", gpu, full), "");
+    assert_eq!(refusal_text("transformers", "llama", gpu, full), "");
     assert!(
-        refused("transformers", "llama", Device::Cpu, Precision::Mixed).contains("MiB of memory")
+        refusal_text("transformers", "llama", Device::Cpu, Precision::Mixed)
+            .contains("MiB of memory")
     );
-    assert_eq!(refused("transformers", "llama", Device::Cpu, Precision::FourBit), "");
+    assert_eq!(refusal_text("transformers", "llama", Device::Cpu, Precision::FourBit), "");
     let unlisted = EXAMPLE.replace("model_families = [", "model_families = [\"transformers\", ");
     assert!(matches!(Policy::parse(&unlisted), Err(PolicyError::NoModelTypes)));
 }

@@ -1,5 +1,5 @@
-//! Which models the transformers trainer may load. It runs far more third-party code on records than the other trainers do,
-//! so a policy allows it by name and lists each model type.
+//! The policy for the transformers trainer. That trainer runs far more third-party code on records than the others do,
+//! so a policy must allow it explicitly and list each model type that it may load.
 
 use tributary_job::Job;
 use tributary_job::family::transformers::NAME;

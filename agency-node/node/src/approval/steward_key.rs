@@ -16,14 +16,14 @@ use zeroize::{Zeroize as _, Zeroizing};
 /// Version of the format.
 const VERSION: u32 = 1;
 
-/// Iterations of new files (OWASP's recommendation of 2023 for this function).
+/// PBKDF2 iteration count for new files (OWASP's 2023 recommendation).
 const ITERATIONS: u32 = 600_000;
 
 /// Accepted iteration counts in a file: high enough to be useful, and low enough to terminate.
 const ITERATION_RANGE: std::ops::RangeInclusive<u32> = 1000..=20_000_000;
 
 /// Minimum passphrase length, in bytes.
-pub const MIN_PASSPHRASE: usize = 12;
+pub const MIN_PASSPHRASE_BYTES: usize = 12;
 
 /// A steward's name and key.
 pub struct StewardKey {
@@ -39,7 +39,7 @@ pub struct KeyFile {
     /// The steward that the file names.
     pub name: String,
     /// Whether the key is encrypted with a passphrase.
-    pub is_sealed: bool,
+    pub is_encrypted: bool,
 }
 
 /// Why a key file cannot be used.
@@ -75,7 +75,7 @@ pub enum KeyFileError {
     },
     /// The passphrase is too short.
     #[error(
-        "the passphrase has {found} bytes, at least {MIN_PASSPHRASE} are needed; --no-passphrase leaves the key file \
+        "the passphrase has {found} bytes, at least {MIN_PASSPHRASE_BYTES} are needed; --no-passphrase leaves the key file \
          unencrypted, readable only by its owner"
     )]
     Short {
@@ -94,7 +94,7 @@ struct Fields {
     tributary_steward_key: u32,
     name: String,
     public: String,
-    /// PKCS#8 in hex, where the file is not sealed.
+    /// The private key as PKCS#8 in hex, if the file is not encrypted. Otherwise `sealed` holds the ciphertext.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     secret: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -139,7 +139,7 @@ impl KeyFile {
     pub fn inspect(path: &Path) -> Result<Self, KeyFileError> {
         let fields =
             Fields::parse(&tributary_files::read_secret(path)?, &path.display().to_string())?;
-        Ok(Self { name: fields.name.clone(), is_sealed: fields.sealed.is_some() })
+        Ok(Self { name: fields.name.clone(), is_encrypted: fields.sealed.is_some() })
     }
 }
 
@@ -151,7 +151,8 @@ impl Fields {
         if fields.tributary_steward_key != VERSION {
             return Err(malformed("its version is not supported"));
         }
-        crate::consent::check_name(&fields.name).map_err(|error| malformed(&error.to_string()))?;
+        crate::consent::check_steward_name(&fields.name)
+            .map_err(|error| malformed(&error.to_string()))?;
         Ok(fields)
     }
 }
@@ -161,10 +162,10 @@ fn malformed(path: &str, problem: &str) -> KeyFileError {
 }
 
 impl StewardKey {
-    /// Writes the key to a file, sealed if there is a passphrase.
+    /// Writes the key to a file, encrypted if a passphrase is given.
     ///
     /// # Errors
-    /// For a passphrase that is too short, and from the file system.
+    /// Fails if the passphrase is too short or the file cannot be written.
     pub fn save(&self, path: &Path, passphrase: Option<&str>) -> Result<(), KeyFileError> {
         let text = self.to_text(passphrase, ITERATIONS)?;
         Ok(tributary_files::save(path, text.as_bytes(), true)?)
@@ -185,20 +186,21 @@ impl StewardKey {
         iterations: u32,
     ) -> Result<Zeroizing<String>, KeyFileError> {
         let (name, public) = (self.name.clone(), self.identity.verifying_key().to_string());
-        let document = self.identity.to_pkcs8();
+        let pkcs8 = self.identity.to_pkcs8();
         let mut fields =
             Fields { tributary_steward_key: VERSION, name, public, secret: None, sealed: None };
         match passphrase {
-            None => fields.secret = Some(hex::encode(&*document)),
-            Some(passphrase) if passphrase.len() < MIN_PASSPHRASE => {
+            None => fields.secret = Some(hex::encode(&*pkcs8)),
+            Some(passphrase) if passphrase.len() < MIN_PASSPHRASE_BYTES => {
                 return Err(KeyFileError::Short { found: passphrase.len() });
             }
             Some(passphrase) => {
                 let mut salt = [0; 16];
                 rand::fill(&mut salt).map_err(|_| KeyFileError::Library)?;
-                // Room for the tag: growing would leave a copy of the key behind.
-                let mut text = Zeroizing::new(Vec::with_capacity(document.len() + 64));
-                text.extend_from_slice(&document);
+                // Reserve space for the authentication tag, because a reallocation would leave a copy of the key in
+                // memory.
+                let mut text = Zeroizing::new(Vec::with_capacity(pkcs8.len() + 64));
+                text.extend_from_slice(&pkcs8);
                 let key = derive_key(passphrase, &salt, iterations)?;
                 let aad = associated_data(&fields.name, &fields.public);
                 let nonce = key
@@ -218,7 +220,7 @@ impl StewardKey {
     fn from_text(text: &str, passphrase: Option<&str>, path: &str) -> Result<Self, KeyFileError> {
         let malformed = |problem: &str| malformed(path, problem);
         let fields = Fields::parse(text, path)?;
-        let document = match (&fields.secret, &fields.sealed, passphrase) {
+        let pkcs8 = match (&fields.secret, &fields.sealed, passphrase) {
             (Some(secret), None, _) => {
                 Zeroizing::new(hex::decode(secret).map_err(|_| malformed("not hex"))?)
             }
@@ -226,12 +228,13 @@ impl StewardKey {
             (None, Some(sealed), Some(passphrase)) => {
                 decrypt(&fields, sealed, passphrase, &malformed, path)?
             }
-            _ => return Err(malformed("it must hold one key, sealed or plain")),
+            _ => return Err(malformed("it must hold exactly one key, encrypted or plain")),
         };
-        let identity = Identity::from_pkcs8(&document).map_err(|e| malformed(&e.to_string()))?;
-        let public = VerifyingKey::from_hex(&fields.public).map_err(|_| malformed("not a key"))?;
+        let identity = Identity::from_pkcs8(&pkcs8).map_err(|e| malformed(&e.to_string()))?;
+        let public =
+            VerifyingKey::from_hex(&fields.public).map_err(|_| malformed("invalid public key"))?;
         if identity.verifying_key() != public {
-            return Err(malformed("its public and private key do not belong together"));
+            return Err(malformed("its public and private keys do not match"));
         }
         Ok(Self { name: fields.name.clone(), identity })
     }
@@ -253,8 +256,9 @@ fn decrypt(
     let key = derive_key(passphrase, &bytes(&sealed.salt)?, sealed.iterations)?;
     let mut text = Zeroizing::new(bytes(&sealed.text)?);
     let aad = associated_data(&fields.name, &fields.public);
-    let opened = key.open_in_place(Nonce::assume_unique_for_key(nonce), Aad::from(aad), &mut text);
-    let length = opened.map_err(|_| KeyFileError::Passphrase { path: path.to_owned() })?.len();
+    let decrypted =
+        key.open_in_place(Nonce::assume_unique_for_key(nonce), Aad::from(aad), &mut text);
+    let length = decrypted.map_err(|_| KeyFileError::Passphrase { path: path.to_owned() })?.len();
     text.truncate(length);
     Ok(text)
 }
@@ -293,7 +297,7 @@ mod tests {
         let key = key();
         let text = key.to_text(Some("correct horse battery"), 1000).unwrap();
         let secret = hex::encode(&*key.identity.to_pkcs8());
-        assert!(!text.contains(&secret[32..64]), "the key is in the file");
+        assert!(!text.contains(&secret[32..64]), "the file contains the plaintext key");
         let loaded = read(&text, Some("correct horse battery")).unwrap();
         assert_eq!(loaded.identity.verifying_key(), key.identity.verifying_key());
         for wrong in ["correct horse batterz", ""] {
@@ -303,9 +307,15 @@ mod tests {
         assert!(matches!(read(&text, None), Err(KeyFileError::Sealed { .. })));
         let renamed = text.replace("name = \"jane\"", "name = \"john\"");
         assert_ne!(renamed, *text);
-        assert!(read(&renamed, Some("correct horse battery")).is_err(), "another name");
-        let endless = text.replace("iterations = 1000", "iterations = 4294967295");
-        assert!(matches!(read(&endless, Some("x")), Err(KeyFileError::Malformed { .. })));
+        assert!(
+            read(&renamed, Some("correct horse battery")).is_err(),
+            "a changed steward name must fail decryption"
+        );
+        let excessive_iterations = text.replace("iterations = 1000", "iterations = 4294967295");
+        assert!(matches!(
+            read(&excessive_iterations, Some("x")),
+            Err(KeyFileError::Malformed { .. })
+        ));
         assert!(matches!(key.to_text(Some("short"), 1000), Err(KeyFileError::Short { found: 5 })));
     }
 
@@ -315,7 +325,7 @@ mod tests {
         let path = dir.path().join("key.toml");
         let key = key();
         key.save(&path, None).unwrap();
-        let expected = KeyFile { name: "jane".into(), is_sealed: false };
+        let expected = KeyFile { name: "jane".into(), is_encrypted: false };
         assert_eq!(KeyFile::inspect(&path).unwrap(), expected);
         let loaded = StewardKey::load(&path, None).unwrap();
         assert_eq!(loaded.identity.verifying_key(), key.identity.verifying_key());

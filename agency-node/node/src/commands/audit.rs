@@ -18,7 +18,7 @@ pub enum Audit {
     Export(DataDirArg),
     /// Verify the audit log's hash chain and signatures, and that it is not truncated.
     Verify {
-        /// The data directory; may be left out for a file with --key.
+        /// The data directory. It may be omitted when an export is verified with --key.
         #[arg(
             long,
             env = "TRIBUTARY_NODE_DIR",
@@ -32,7 +32,7 @@ pub enum Audit {
         /// The agency's signing key, hex: for an auditor who has no data directory.
         #[arg(long, value_name = "HEX", requires = "file")]
         key: Option<String>,
-        /// Also check that the log contains this previously printed head.
+        /// Also check that the log contains this previously printed head (its length and last hash at that time).
         #[arg(long, value_name = "LENGTH:HASH")]
         head: Option<String>,
     },

@@ -1,7 +1,9 @@
 //! The `agency-node backup` commands, which copy the state while the daemon runs or restore a copy.
 //!
-//! A backup does not include later releases. It therefore omits the jobs' keys, restoring it ends the jobs in progress,
-//! and nothing is released until the budget ledger is known to be up to date or is written off.
+//! A backup does not record the privacy budget that was spent after it was made. It therefore omits the jobs' keys,
+//! restoring it ends the jobs in progress, and the node releases no results until the budget ledger is known to be up
+//! to date or is written off (every budget then counts as spent). The *head file*, `book.head`, stores the length and
+//! last hash of the ledger outside the database, so that a rollback is detected.
 
 use std::path::{Path, PathBuf};
 
@@ -26,14 +28,15 @@ use crate::state::lock::DirLock;
 use crate::state::storage::{self, Storage, StorageError};
 use crate::state::{audit, halt};
 
-/// Why jobs end when a backup is restored.
-const RESTORE_END_REASONS: (&str, &str) = ("a backup was put back", "its keys are in no backup");
+/// Why jobs end when a backup is restored: the cause that is stored with each job, and the explanation that is printed.
+const RESTORE_END_REASONS: (&str, &str) =
+    ("a backup was put back", "backups do not contain its keys");
 
 /// Copy the state while the daemon runs, or restore a copy.
 #[derive(Debug, Subcommand)]
 pub enum Backup {
-    /// Write state, configuration, policy and the authorities' certificates into one file, with hashes. The
-    /// daemon may run meanwhile.
+    /// Write the state, configuration, policy and CA certificates into one file, with checksums. The daemon may keep
+    /// running.
     Create {
         #[command(flatten)]
         dir: DataDirArg,
@@ -111,7 +114,7 @@ fn backup_files(dir: &Path) -> [BackupPart; 7] {
     ]
 }
 
-async fn create(dir: &DataDir, out: &Path, keys: bool) -> anyhow::Result<Contents> {
+async fn create(dir: &DataDir, out: &Path, with_keys: bool) -> anyhow::Result<Contents> {
     let staging = StagingFolder::create_beside(out)?;
     let copy = staging.path().join(storage::FILE);
     let storage = dir.storage_unchecked().await?;
@@ -125,8 +128,8 @@ async fn create(dir: &DataDir, out: &Path, keys: bool) -> anyhow::Result<Content
             "the policy is stored elsewhere and is not in the backup: keep a copy of that file, too"
         );
     }
-    let contents = staging.finish(out, &backup_files(dir.path()), &copy, (keys, now))?;
-    let outcome = if keys { "made, with the keys" } else { "made, without the keys" };
+    let contents = staging.finish(out, &backup_files(dir.path()), &copy, (with_keys, now))?;
+    let outcome = if with_keys { "made, with the keys" } else { "made, without the keys" };
     context::audit_command(&storage, "backup create", outcome).await?;
     storage.close().await;
     Ok(contents)
@@ -147,7 +150,7 @@ async fn restore(
          --write-off counts every budget as spent. Nothing was changed",
         path.display()
     );
-    let new = !path.exists();
+    let is_new_dir = !path.exists();
     // The marker keeps the ledger from being trusted before it is reconciled, even if this process is killed.
     let pending = path.join(RESTORE_PENDING_FILE);
     tributary_files::create_folder(path)?;
@@ -158,7 +161,7 @@ async fn restore(
     )?;
     let contents = archive::restore(file, path, &backup_files(path), keys).inspect_err(|_| {
         let _ = std::fs::remove_file(&pending);
-        if new {
+        if is_new_dir {
             let _ = std::fs::remove_dir(path);
         }
     })?;
@@ -166,22 +169,23 @@ async fn restore(
     let reconciled = reconcile(&dir, has_head, later_charges).await;
     if reconciled.is_err() && !has_head {
         // Without a head file, the older ledger could be mistaken for the latest one.
-        for end in ["", "-wal", "-shm"] {
-            let _ = std::fs::remove_file(path.join(format!("{}{end}", storage::FILE)));
+        for suffix in ["", "-wal", "-shm"] {
+            let _ = std::fs::remove_file(path.join(format!("{}{suffix}", storage::FILE)));
         }
     }
     // Without a database, or with a head file, an outdated ledger cannot be mistaken for the latest one.
     if reconciled.is_ok() || has_head || !path.join(storage::FILE).exists() {
         std::fs::remove_file(&pending)?;
     }
-    let behind = reconciled.context("the budget ledger was not brought up to date")?;
+    let missing_entries_error =
+        reconciled.context("the budget ledger was not brought up to date")?;
     println!("{} is as it was when the backup was made", path.display());
     println!("  made by version {} at {}", contents.software, contents.date());
     println!(
         "  repeat any later registrations, withdrawals, pins and decisions (`dataset`, `peers`, `steward`, `requests`)"
     );
-    if let Some(behind) = behind {
-        println!("the node does not start yet: {behind}");
+    if let Some(missing_entries_error) = missing_entries_error {
+        println!("the node does not start yet: {missing_entries_error}");
         return Ok(());
     }
     if dir.credentials(&dir.config()?).is_err() {
@@ -201,18 +205,19 @@ async fn reconcile(
 ) -> anyhow::Result<Option<StorageError>> {
     let storage = dir.storage_unchecked().await?;
     let reconciled = reconcile_ledger(dir, &storage, has_head, later_charges).await;
-    // SQLite's side files would otherwise be applied to a database that replaces this one.
+    // Close the database, because SQLite would otherwise apply its write-ahead log to a database that replaces this
+    // one.
     storage.close().await;
-    remove_empty_log(&dir.path().join(storage::FILE));
+    remove_empty_wal(&dir.path().join(storage::FILE));
     reconciled
 }
 
 /// Removes an empty write-ahead log. Connections that close simultaneously each leave it for the other to delete. It
 /// holds no data, and no other process has the database open.
-fn remove_empty_log(database: &Path) {
-    let side_file = |end: &str| {
+fn remove_empty_wal(database: &Path) {
+    let side_file = |suffix: &str| {
         let mut name = database.as_os_str().to_owned();
-        name.push(end);
+        name.push(suffix);
         PathBuf::from(name)
     };
     if std::fs::metadata(side_file("-wal")).is_ok_and(|log| log.len() == 0) {
@@ -238,8 +243,9 @@ async fn reconcile_ledger(
     } else {
         match (storage.check_ledger_head().await, &later_charges.book) {
             (Ok(()), _) => {
-                let mut complete = BudgetLedger::replay(&storage.ledger_entries().await?)?;
-                ledger::end_jobs(dir, storage, Some(&mut complete), RESTORE_END_REASONS).await?;
+                let mut complete_ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
+                ledger::end_jobs(dir, storage, Some(&mut complete_ledger), RESTORE_END_REASONS)
+                    .await?;
             }
             (Err(StorageError::LedgerHead(LedgerHeadError::Behind { .. })), Some(file)) => {
                 ledger::recover_from(dir, file).await?;
@@ -249,7 +255,7 @@ async fn reconcile_ledger(
             {
                 ledger::write_off(dir).await?;
             }
-            // The latest state may still be found, so write nothing that would conflict with it.
+            // The operator may still find the latest database, so write nothing that would conflict with it.
             (Err(error @ StorageError::LedgerHead(LedgerHeadError::Behind { .. })), None) => {
                 return Ok(Some(error));
             }
@@ -272,14 +278,14 @@ async fn catch_up_from_export(dir: &DataDir, storage: &Storage, file: &Path) -> 
          --write-off",
         file.display()
     );
-    let ends = export_end_warning(&exported)?;
+    let end_warning = export_end_warning(&exported)?;
     if exported != local_lines {
         ledger::recover_from(dir, file).await?;
     } else {
         let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
         storage.ledger_head().set(ledger.head())?;
     }
-    println!("{ends}");
+    println!("{end_warning}");
     Ok(())
 }
 
@@ -337,7 +343,7 @@ mod tests {
     use crate::state::storage::Durable as _;
     use tributary_job::Operation;
 
-    /// Charges rounds of job `j` from the next one up to this many; opens the account if there is none.
+    /// Charges job `j` for each uncharged round below `rounds`. Registers the dataset's budget first if necessary.
     async fn charge_up_to(dir: &DataDir, rounds: u32) {
         let (storage, identity) = (dir.storage().await.unwrap(), dir.identity().unwrap());
         let mut ledger = BudgetLedger::replay(&storage.ledger_entries().await.unwrap()).unwrap();
@@ -348,8 +354,8 @@ mod tests {
                 .append_ledger_entry(&ledger.register("d", limit, &at, &identity).unwrap())
                 .await
                 .unwrap();
-            let granted = ledger.reserve("d", "j", &cost, &at, &identity).unwrap().unwrap();
-            storage.append_ledger_entry(&granted).await.unwrap();
+            let reservation = ledger.reserve("d", "j", &cost, &at, &identity).unwrap().unwrap();
+            storage.append_ledger_entry(&reservation).await.unwrap();
         }
         let curve = &cost.releases[&Operation::Training].curve;
         for round in
@@ -385,11 +391,11 @@ mod tests {
     }
 
     /// Copies the directory without its database.
-    fn without_database(dir: &DataDir, new: &Path) {
-        std::fs::create_dir(new).unwrap();
+    fn without_database(dir: &DataDir, target: &Path) {
+        std::fs::create_dir(target).unwrap();
         for file in std::fs::read_dir(dir.path()).unwrap().map(Result::unwrap) {
             if !file.file_name().to_str().unwrap().starts_with(storage::FILE) {
-                std::fs::copy(file.path(), new.join(file.file_name())).unwrap();
+                std::fs::copy(file.path(), target.join(file.file_name())).unwrap();
             }
         }
     }
@@ -398,10 +404,10 @@ mod tests {
     async fn restore_on_a_new_machine_needs_a_ledger_export_or_write_off() {
         let (root, dir, file, newest) = backup_and_later_export().await;
         let before = status(&dir).await;
-        let new = root.path().join("new");
+        let new_dir = root.path().join("new");
         let error =
-            restore(&file, &new, None, &LaterCharges::default()).await.unwrap_err().to_string();
-        assert!(error.contains("--book") && !new.exists(), "{error}");
+            restore(&file, &new_dir, None, &LaterCharges::default()).await.unwrap_err().to_string();
+        assert!(error.contains("--book") && !new_dir.exists(), "{error}");
         // Restoring with another agency's ledger export leaves no usable node directory.
         let foreign = root.path().join("foreign.jsonl");
         std::fs::write(&foreign, "{}").unwrap();
@@ -410,8 +416,8 @@ mod tests {
         restore(&file, &refused, None, &foreign).await.unwrap_err();
         assert!(refused.exists() && !refused.join(storage::FILE).exists());
 
-        restore(&file, &new, None, &newest).await.unwrap();
-        let dir = DataDir::open(&new).unwrap();
+        restore(&file, &new_dir, None, &newest).await.unwrap();
+        let dir = DataDir::open(&new_dir).unwrap();
         let now = status(&dir).await;
         assert_eq!((now.spent, now.committed), (before.spent, before.committed));
         let storage = dir.storage().await.unwrap();
@@ -419,10 +425,10 @@ mod tests {
         let consent = storage.consent().await.unwrap();
         assert!(matches!(consent.decisions.get("j"), Some(Decision::Denied { .. })));
 
-        let given_up = root.path().join("given-up");
+        let written_off_dir = root.path().join("given-up");
         let write_off = LaterCharges { book: None, write_off: true };
-        restore(&file, &given_up, None, &write_off).await.unwrap();
-        assert!(status(&DataDir::open(&given_up).unwrap()).await.written_off);
+        restore(&file, &written_off_dir, None, &write_off).await.unwrap();
+        assert!(status(&DataDir::open(&written_off_dir).unwrap()).await.written_off);
     }
 
     #[tokio::test]
@@ -432,8 +438,8 @@ mod tests {
         let lines: Vec<String> = export.lines().map(str::to_owned).collect();
         let last: Entry = serde_json::from_str(&lines[lines.len() - 1]).unwrap();
         let warning = export_end_warning(&lines).unwrap();
-        let ends = format!("ends with entry {}, of {}.", lines.len(), last.at);
-        assert!(warning.contains(&ends) && warning.contains("--write-off"), "{warning}");
+        let end_warning = format!("ends with entry {}, of {}.", lines.len(), last.at);
+        assert!(warning.contains(&end_warning) && warning.contains("--write-off"), "{warning}");
         assert!(export_end_warning(&["{}".to_owned()]).is_err());
     }
 
@@ -459,7 +465,7 @@ mod tests {
     #[tokio::test]
     async fn latest_database_stays_usable_after_an_unreconciled_restore() {
         let (root, dir, file, _) = backup_and_later_export().await;
-        let (aside, old) = (root.path().join("aside"), root.path().join("old.jsonl"));
+        let (holding_dir, old_export) = (root.path().join("aside"), root.path().join("old.jsonl"));
         let move_state = |from: &Path, to: &Path| {
             std::fs::create_dir_all(to).unwrap();
             for file in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
@@ -469,19 +475,20 @@ mod tests {
             }
         };
         let storage = dir.storage().await.unwrap();
-        std::fs::write(&old, storage.ledger_lines().await.unwrap()[..2].join("\n")).unwrap();
+        std::fs::write(&old_export, storage.ledger_lines().await.unwrap()[..2].join("\n")).unwrap();
         storage.close().await;
-        for ledger in [None, Some(old)] {
-            move_state(dir.path(), &aside);
+        for ledger in [None, Some(old_export)] {
+            move_state(dir.path(), &holding_dir);
             let is_refused = ledger.is_some();
             let later = LaterCharges { book: ledger, write_off: false };
             let restored = restore(&file, dir.path(), None, &later).await;
             assert_eq!(restored.is_err(), is_refused);
-            let left = |end: &str| dir.path().join(format!("{}{end}", storage::FILE)).exists();
-            assert_eq!(["", "-wal", "-shm"].map(left), [true, false, false]);
+            let file_exists =
+                |suffix: &str| dir.path().join(format!("{}{suffix}", storage::FILE)).exists();
+            assert_eq!(["", "-wal", "-shm"].map(file_exists), [true, false, false]);
             assert!(dir.storage().await.is_err());
             move_state(dir.path(), &root.path().join("restored"));
-            move_state(&aside, dir.path());
+            move_state(&holding_dir, dir.path());
             let storage = dir.storage().await.unwrap();
             storage.check_audit().await.unwrap();
             storage.close().await;
@@ -496,12 +503,15 @@ mod tests {
         let accepted =
             StateChange::Accepted { entry: None, job: job.clone(), manifest: "{}".into() };
         storage.persist(&accepted).await.unwrap();
-        let secret_ = crate::engine::Secret(secret.clone().into());
-        storage.persist(&StateChange::Epoch { job, secret: secret_ }).await.unwrap();
+        let epoch_secret = crate::engine::Secret(secret.clone().into());
+        storage.persist(&StateChange::Epoch { job, secret: epoch_secret }).await.unwrap();
         let file = root.path().join("b.tar");
         create(&dir, &file, true).await.unwrap();
         let bytes = std::fs::read(&file).unwrap();
         assert!(!bytes.windows(secret.len()).any(|window| window == secret));
-        assert!(bytes.windows(5).any(|window| window == b"audit"), "the rest is there");
+        assert!(
+            bytes.windows(5).any(|window| window == b"audit"),
+            "the backup contains the rest of the database"
+        );
     }
 }

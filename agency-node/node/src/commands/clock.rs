@@ -1,4 +1,5 @@
-//! `agency-node clock`: the time that the node uses.
+//! The `agency-node clock` commands. The node's time never runs backwards: it is the later of the system time and the
+//! latest time that the node has recorded, so that expired approvals stay expired.
 
 use clap::Subcommand;
 
@@ -30,14 +31,14 @@ impl Clock {
                 let dir = dir.open()?;
                 let _lock = dir.lock("clock accept")?;
                 let storage = dir.storage_unchecked().await?;
-                let before = storage.highest_time().await?.unwrap_or_default();
+                let before = storage.latest_observed_time().await?.unwrap_or_default();
                 let at = timestamp();
                 // Write the audit event first, so that the log's timestamps never go back without an explanation.
                 let outcome = format!("the latest recorded time was {before} and is now {at}");
                 let event = command_event("clock accept", outcome);
                 storage.record(&at, &event, Change::None).await?;
                 storage.set_time(&at).await?;
-                println!("this node's time is now {at} (it had seen {before})");
+                println!("this node's time is now {at} (the latest recorded time was {before})");
                 Ok(())
             }
         }

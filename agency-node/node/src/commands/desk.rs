@@ -73,7 +73,7 @@ async fn serve(dir: DataDir) -> anyhow::Result<()> {
     tributary_daemon::fips::check_requirement(config.require_fips)?;
     let mut stopping = stop::on_signals(std::time::Duration::ZERO)?;
     let desk = DeskServer::bind_service(dir, &settings).await?;
-    tracing::info!(listen = %settings.listen, address = %settings.address, "the desk serves");
+    tracing::info!(listen = %settings.listen, address = %settings.address, "the desk is listening");
     tokio::spawn(desk.serve());
     stop::stop_requested(&mut stopping).await;
     Ok(())

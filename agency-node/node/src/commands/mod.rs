@@ -90,11 +90,12 @@ impl DataDirArg {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Go from an invitation to a serving node: enrolment, dataset, policy, steward, card, and the other agencies'
+    /// Set up a node from an invitation: enrolment, dataset, policy, data steward, dataset card and the other agencies'
     /// keys.
     ///
-    /// On a terminal it asks for what the options leave out. It never replaces what exists, so after an interruption
-    /// the same command resumes. At the end it runs the daemon until Ctrl-C, unless that runs already.
+    /// On a terminal, the command prompts for any missing options. It never replaces existing files or settings, so
+    /// after an interruption the same command resumes. At the end it runs the daemon until Ctrl-C, unless the daemon is
+    /// already running.
     Setup(Box<setup::Setup>),
     /// List the problems that prevent this node from working, each with the command that fixes it. Exits with code 1 if
     /// there are any.
@@ -113,12 +114,14 @@ enum Command {
     /// Inspect the jobs in progress, or end one at this node. Jobs that await approval are listed under `study`.
     #[command(subcommand)]
     Job(job::Job),
-    /// Show which dataset, file, mapping, card and approval were behind a job here, and how many rounds were charged.
+    /// Show which dataset, file, mapping, dataset card and approval a job used at this node, and how many rounds were
+    /// charged to the privacy budget.
     Lineage(lineage::Lineage),
-    /// See which of this agency's records widen a gap between groups of people. Nothing is sent.
+    /// Show which of this agency's records widen a model's fairness gap between groups of people. Nothing leaves the
+    /// node.
     #[command(subcommand)]
     Fairness(fairness::Fairness),
-    /// Export this agency's model of a job, with the tensors that never left it.
+    /// Export this agency's model of a job, including the personalised layers that never left the node.
     #[command(subcommand)]
     Model(model::Model),
     /// Review, approve or deny studies, and the single jobs and projects that need an approval of their own.
@@ -198,7 +201,7 @@ impl Cli {
     /// Runs the command.
     ///
     /// # Errors
-    /// With a message for the operator.
+    /// Returns the command's failure, with a message for the operator.
     pub async fn run(self) -> anyhow::Result<()> {
         match self.command {
             Command::Setup(setup) => setup.run().await,

@@ -1,4 +1,5 @@
-//! `agency-node renew` and `fingerprint`.
+//! The `agency-node renew` command, which renews the node's certificate, and `fingerprint`, which prints signing key
+//! fingerprints.
 
 use std::path::PathBuf;
 
@@ -36,8 +37,8 @@ impl Renew {
             Some(file) => renew_with_token(&dir, &config, &read_secret(&file, "token")?).await?,
             None => renew_with_certificate(&dir, &config).await?,
         }
-        let end = dir.credentials(&config)?.not_after()?;
-        println!("{} is a member until {}", config.agency, certificate::utc(end));
+        let expiry = dir.credentials(&config)?.not_after()?;
+        println!("{} is a member until {}", config.agency, certificate::utc(expiry));
         Ok(())
     }
 }
@@ -57,7 +58,7 @@ async fn renew_with_certificate(dir: &DataDir, config: &Config) -> anyhow::Resul
 }
 
 async fn renew_with_token(dir: &DataDir, config: &Config, token: &str) -> anyhow::Result<()> {
-    let token = Invitation::token_in(token)?;
+    let token = Invitation::extract_token(token)?;
     let expected = config.agency.parse()?;
     ensure!(
         *token.member() == expected,
@@ -66,14 +67,14 @@ async fn renew_with_token(dir: &DataDir, config: &Config, token: &str) -> anyhow
         config.agency
     );
     let identity = dir.identity()?;
-    let own = config.tls.as_ref().map(|own| crate::config::OwnTls {
-        certificate: dir.path().join(&own.certificate),
-        key: dir.path().join(&own.key),
+    let own_tls = config.tls.as_ref().map(|own_tls| crate::config::OwnTls {
+        certificate: dir.path().join(&own_tls.certificate),
+        key: dir.path().join(&own_tls.key),
     });
     let enrolment = redeem_token(
         (&config.aggregator, config.proxy.as_deref()),
         &token,
-        own.as_ref(),
+        own_tls.as_ref(),
         &identity,
         CertificateRequest::generate()?,
     )
@@ -91,9 +92,9 @@ async fn renew_with_token(dir: &DataDir, config: &Config, token: &str) -> anyhow
 /// `agency-node fingerprint`: the same strings that `aggregator node list` and `status` show.
 pub(super) fn print_fingerprints(dir: &DataDir) -> anyhow::Result<()> {
     let config = dir.config()?;
-    let own = dir.identity()?.verifying_key().fingerprint();
-    let pinned = VerifyingKey::from_hex(&config.aggregator_key)?.fingerprint();
-    println!("{:<24} {own}", config.agency);
-    println!("{:<24} {pinned}", "the aggregator");
+    let node_fingerprint = dir.identity()?.verifying_key().fingerprint();
+    let aggregator_fingerprint = VerifyingKey::from_hex(&config.aggregator_key)?.fingerprint();
+    println!("{:<24} {node_fingerprint}", config.agency);
+    println!("{:<24} {aggregator_fingerprint}", "the aggregator");
     Ok(())
 }

@@ -11,7 +11,7 @@ use super::{DataDirArg, ListingArgs};
 use crate::approval::steward_key::StewardKey;
 use crate::commands::support::context::{CommandContext, Passphrase, store_refusal};
 use crate::commands::support::io::print_json;
-use crate::consent::{Decision, SignedApproval, StewardRow, check_name};
+use crate::consent::{Decision, SignedApproval, StewardRow, check_steward_name};
 use crate::state::audit::{self, Event};
 use crate::state::storage::{Change, PasskeyRow};
 
@@ -43,8 +43,9 @@ pub enum Steward {
         /// Register a key that was made elsewhere (`steward key`): the public key in hex.
         #[arg(long, value_name = "HEX", conflicts_with = "passphrase_file")]
         public: Option<String>,
-        /// Register the passkey that the steward has created at the desk. Take its fingerprint from the steward, in person or
-        /// by telephone: the agency's sign-in alone does not show whose passkey it is.
+        /// Register the passkey that the steward has created at the desk (the stewards' web interface). Take its
+        /// fingerprint from the steward, in person or by telephone: the agency's sign-in alone does not show whose
+        /// passkey it is.
         #[arg(long, value_name = "FINGERPRINT", conflicts_with_all = ["key", "public", "passphrase_file", "no_passphrase"])]
         passkey: Option<String>,
     },
@@ -80,7 +81,7 @@ impl Steward {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self {
             Self::Add { dir, name, key, passphrase, no_passphrase, public, passkey } => {
-                check_name(&name).map_err(anyhow::Error::msg)?;
+                check_steward_name(&name).map_err(anyhow::Error::msg)?;
                 let context = CommandContext::open(&dir).await?;
                 if let Some(fingerprint) = passkey {
                     return add_passkey(&context, &name, &fingerprint).await;
@@ -101,7 +102,10 @@ impl Steward {
                         // An unregistered key file is useless and would block the next attempt.
                         register_steward(&context, name, public).await.inspect_err(|_| {
                             if std::fs::remove_file(&path).is_ok() {
-                                eprintln!("{}: removed again", path.display());
+                                eprintln!(
+                                    "{}: removed, because the registration failed",
+                                    path.display()
+                                );
                             }
                         })
                     }
@@ -109,7 +113,7 @@ impl Steward {
                 }
             }
             Self::Key { name, key, passphrase, no_passphrase } => {
-                check_name(&name).map_err(anyhow::Error::msg)?;
+                check_steward_name(&name).map_err(anyhow::Error::msg)?;
                 let public = create_key_file(&name, &key, &passphrase, no_passphrase)?;
                 println!("{public}");
                 Ok(())
@@ -143,9 +147,9 @@ fn create_key_file(
     ensure!(!path.exists(), "{} already exists; nothing was changed", path.display());
     let key = StewardKey { name: name.to_owned(), identity: Identity::generate()? };
     key.save(path, passphrase.as_deref().map(String::as_str))?;
-    let sealed =
+    let encryption_note =
         if passphrase.is_some() { "encrypted with the passphrase" } else { "NOT encrypted" };
-    eprintln!("{}: the key of {name}, {sealed}, mode 0600", path.display());
+    eprintln!("{}: the key of {name}, {encryption_note}, mode 0600", path.display());
     Ok(key.identity.verifying_key())
 }
 
@@ -170,8 +174,8 @@ pub(super) async fn register_steward(
     Ok(())
 }
 
-/// Registers the steward's waiting passkey with this fingerprint. The waiting ones are never listed, so that the operator
-/// cannot take the fingerprint from anywhere but the steward.
+/// Registers the steward's pending passkey with this fingerprint. Pending passkeys are never listed, so that the
+/// operator must obtain the fingerprint from the steward.
 pub(crate) async fn add_passkey(
     context: &CommandContext,
     name: &str,
@@ -182,13 +186,14 @@ pub(crate) async fn add_passkey(
         "{name} already has a passkey; run `agency-node steward remove {name} --passkey` first, which voids its \
          approvals, and then {name} creates the new one"
     );
-    let digits = |text: &str| text.replace(['-', ' '], "").to_ascii_lowercase();
+    let normalise = |text: &str| text.replace(['-', ' '], "").to_ascii_lowercase();
     let mut pending = context.storage.pending_passkeys(name).await?.into_iter();
-    let passkey = pending.find(|passkey| digits(&passkey.fingerprint()) == digits(fingerprint));
+    let passkey =
+        pending.find(|passkey| normalise(&passkey.fingerprint()) == normalise(fingerprint));
     let passkey = passkey.with_context(|| {
         format!(
-            "{name} has created no passkey with this fingerprint at the desk; nothing was changed. Compare all eight groups \
-             with {name}, who can also create another one on the desk's page Passkey"
+            "{name} has created no passkey with this fingerprint at the desk; nothing was changed. Compare all eight \
+             groups of digits with {name}, who can also create another one on the desk's page Passkey"
         )
     })?;
     let mut known = context.consent.passkeys.iter();
@@ -237,8 +242,11 @@ async fn void_approvals(
     let mut withdrawn = 0;
     let is_of_kind =
         |signed: &SignedApproval| signed.passkey.is_some() == (kind == KeyKind::Passkey);
-    for (hash, _) in
-        context.consent.approvals.iter().filter(|(_, all)| all.get(name).is_some_and(is_of_kind))
+    for (hash, _) in context
+        .consent
+        .approvals
+        .iter()
+        .filter(|(_, by_steward)| by_steward.get(name).is_some_and(is_of_kind))
     {
         let is_study = context.consent.studies.contains_key(hash);
         if !is_study && !is_open(hash) {
@@ -264,7 +272,7 @@ fn describe_entitlement(name: &str, datasets: Option<&Vec<String>>) -> String {
     }
 }
 
-/// One line or object for each key: a steward with a key file and a passkey has two.
+/// Prints one line or JSON object for each key. A steward with a key file and a passkey has two.
 async fn list(context: &CommandContext, json: bool) -> anyhow::Result<()> {
     let (files, passkeys) = (context.storage.stewards().await?, context.storage.passkeys().await?);
     let approvable_datasets =
@@ -318,9 +326,9 @@ async fn remove(context: &CommandContext, name: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn steward_event(what: &str, name: &str, steward_key: String) -> Event {
-    let (what, steward, by) = (what.to_owned(), name.to_owned(), audit::describe_account());
-    Event::Steward { what, steward, steward_key, by }
+fn steward_event(action: &str, name: &str, steward_key: String) -> Event {
+    let (action, steward, by) = (action.to_owned(), name.to_owned(), audit::describe_account());
+    Event::Steward { what: action, steward, steward_key, by }
 }
 
 #[cfg(test)]
@@ -334,7 +342,7 @@ mod tests {
     async fn failed_registration_removes_the_new_key_file() {
         let (root, dir) = crate::fixtures::enrolled_data_dir();
         std::fs::write(dir.path().join("policy.toml"), crate::policy::EXAMPLE).unwrap();
-        let (key, node_key, aside) =
+        let (key, node_key, moved_key) =
             (root.path().join("jane.key"), dir.signing_key_file(), root.path().join("aside"));
         let add = || {
             let passphrase = Passphrase::default();
@@ -352,14 +360,14 @@ mod tests {
             .run()
         };
         // Without the node's signing key no audit event can be written, so the registration fails.
-        std::fs::rename(&node_key, &aside).unwrap();
+        std::fs::rename(&node_key, &moved_key).unwrap();
         add().await.unwrap_err();
         assert!(!key.exists());
-        std::fs::rename(&aside, &node_key).unwrap();
+        std::fs::rename(&moved_key, &node_key).unwrap();
         add().await.unwrap();
         assert!(key.exists());
         add().await.unwrap_err();
-        assert!(key.exists(), "that of a steward who is registered stays");
+        assert!(key.exists(), "a registered steward's key file must be kept");
     }
 
     /// This also holds if an earlier version removed the steward without withdrawing the approvals.
@@ -376,17 +384,17 @@ mod tests {
             if by_command {
                 remove(&context().await, "jane").await.unwrap()
             } else {
-                let gone = Change::RemoveSteward("jane");
+                let removal = Change::RemoveSteward("jane");
                 context()
                     .await
-                    .record(&steward_event("removed", "jane", public.fingerprint()), gone)
+                    .record(&steward_event("removed", "jane", public.fingerprint()), removal)
                     .await
                     .unwrap();
             }
             register_steward(&context().await, "jane".to_owned(), public).await.unwrap();
             let after = context().await;
-            let read = after.parse_job(&after.request(&job).await.unwrap()).unwrap();
-            let verdict = after.verdict(&read, &after.consent);
+            let parsed_job = after.parse_job(&after.request(&job).await.unwrap()).unwrap();
+            let verdict = after.verdict(&parsed_job, &after.consent);
             assert!(matches!(verdict, Verdict::Pending(_)), "{by_command}: {verdict:?}");
         }
     }

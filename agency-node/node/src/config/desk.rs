@@ -1,4 +1,5 @@
-//! `[desk]`: the data stewards' web pages as a service, with the agency's own sign-in.
+//! The `[desk]` section of `node.toml`, which runs the desk (the data stewards' web interface) as a service with the
+//! agency's single sign-on.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,14 +11,14 @@ use tributary_daemon::https::parse_secure_url;
 use tributary_daemon::sign_in::{ProviderSettings, is_email_key, names_person};
 use tributary_daemon::web::check_site;
 
-use crate::consent::check_name;
+use crate::consent::check_steward_name;
 
 /// The desk as a service, for `agency-node desk --service`. Paths are relative to the data directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeskConfig {
-    /// Where browsers connect, or a proxy in front of the pages. An address that other machines can reach needs `certificate`
-    /// and `key`.
+    /// The socket address on which the desk accepts connections from browsers or a reverse proxy. An address that other
+    /// machines can reach needs `certificate` and `key`.
     pub listen: SocketAddr,
     /// The address that stewards open, as in `https://desk.example.gov`: a host name, not an IP address. Passkeys are bound to
     /// it, so after a change every steward needs a new one.
@@ -28,29 +29,29 @@ pub struct DeskConfig {
     /// The certificate's private key, in PEM format.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<PathBuf>,
-    /// Who may sign in: each steward's name as in the policy, with their verified email address or their subject at the
-    /// provider. A subject that contains `@` needs the prefix `sub:`. A change counts at once.
+    /// The stewards who may sign in: each steward's name as in the policy, with their verified email address or their
+    /// OpenID Connect subject. A subject that contains `@` needs the prefix `sub:`. A change takes effect immediately.
     pub stewards: BTreeMap<String, String>,
     /// The agency's OpenID Connect provider.
     pub sign_in: ProviderSettings,
 }
 
 impl DeskConfig {
-    /// The settings for the client of the provider.
+    /// Returns the settings of the OpenID Connect client.
     pub fn provider(&self) -> ProviderSettings {
         let needs_email = self.stewards.values().any(|person| is_email_key(person));
         ProviderSettings { needs_email, ..self.sign_in.clone() }
     }
 
-    /// The steward whom a subject or a verified email address names. A person whom two entries name is no steward: they would
-    /// count as two people.
+    /// Returns the steward with this subject or verified email address. Returns `None` if two entries match, because
+    /// one person could then give two approvals.
     pub fn steward_of(&self, subject: &str, email: &str) -> Option<&str> {
-        let mut named =
+        let mut matching =
             self.stewards.iter().filter(|(_, person)| names_person(person, subject, email));
-        named.next().filter(|_| named.next().is_none()).map(|(name, _)| name.as_str())
+        matching.next().filter(|_| matching.next().is_none()).map(|(name, _)| name.as_str())
     }
 
-    /// Checks the values; a mistake begins with the name of its key in the section.
+    /// Validates the settings. An error message begins with the name of the invalid key.
     pub(super) fn check(&self) -> Result<(), String> {
         let tls_files = (self.certificate.is_some(), self.key.is_some());
         check_site(self.listen, tls_files, Some(&self.address))?;
@@ -71,7 +72,7 @@ impl DeskConfig {
         }
         let mut people = BTreeMap::new();
         for (name, person) in &self.stewards {
-            check_name(name).map_err(|problem| format!("stewards: {problem}"))?;
+            check_steward_name(name).map_err(|problem| format!("stewards: {problem}"))?;
             if person.trim().is_empty() {
                 return Err(format!("stewards: {name}: expected an email address or a subject"));
             }
@@ -89,7 +90,7 @@ impl DeskConfig {
 mod tests {
     use super::*;
 
-    const GOOD: &str = r#"
+    const VALID_CONFIG: &str = r#"
         listen = "127.0.0.1:8445"
         address = "https://desk.example.gov"
         stewards = { jane = "Jane@example.gov", joe = "17" }
@@ -116,17 +117,21 @@ mod tests {
             ("\"17\"", "\"\"", "joe: expected an email address"),
             ("https://login", "http://login", "sign_in.issuer"),
         ] {
-            let error = parse(&GOOD.replace(from, to)).unwrap_err();
+            let error = parse(&VALID_CONFIG.replace(from, to)).unwrap_err();
             assert!(error.contains(expected_text), "{to}: {error}");
         }
     }
 
     #[test]
     fn sign_in_identity_maps_to_at_most_one_steward() {
-        let config = parse(GOOD).unwrap();
+        let config = parse(VALID_CONFIG).unwrap();
         assert_eq!(config.steward_of("1", "jane@example.gov"), Some("jane"));
         assert_eq!(config.steward_of("17", ""), Some("joe"));
-        assert_eq!(config.steward_of("Jane@example.gov", ""), None, "a subject is no address");
+        assert_eq!(
+            config.steward_of("Jane@example.gov", ""),
+            None,
+            "a subject must not match an email entry"
+        );
         assert_eq!(config.steward_of("17", "jane@example.gov"), None);
     }
 }

@@ -21,7 +21,7 @@ use crate::state::audit::notification_kinds::KINDS;
 
 /// File name inside the data directory.
 pub const FILE: &str = "node.toml";
-/// The keys that an enrolment decides.
+/// The settings whose values enrolment determines.
 pub(crate) const ENROLMENT_KEYS: [&str; 3] = ["aggregator", "agency", "aggregator_key"];
 
 /// `node.toml`.
@@ -75,7 +75,7 @@ pub struct Config {
     /// Seconds between heartbeats on an idle session.
     #[serde(default = "default_heartbeat")]
     pub heartbeat_seconds: u64,
-    /// Seconds between checks whether the certificate is due for renewal or the authorities have changed.
+    /// Seconds between checks whether the certificate is due for renewal or the certificate authorities have changed.
     #[serde(default = "default_check")]
     pub renewal_check_seconds: u64,
     /// Address of the listener for metrics and health; there is none if it is left out.
@@ -112,11 +112,11 @@ pub struct Config {
     /// Targets that receive notifications about events, or a copy of the audit log.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub follow: Vec<FollowConfig>,
-    /// A certificate of the agency's own authority; without it the aggregator's authority issues
-    /// one, and the node renews it.
+    /// A certificate from the agency's own certificate authority. Without it the aggregator issues one, and the node
+    /// renews it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<OwnTls>,
-    /// Settings for running the desk as a service, with the agency's own sign-in.
+    /// Settings for running the desk (the data stewards' web interface) as a service, with the agency's single sign-on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub desk: Option<DeskConfig>,
 }
@@ -168,7 +168,7 @@ fn default_heartbeat() -> u64 {
 }
 
 impl Config {
-    /// The settings that an enrolment decides: all others have defaults.
+    /// Returns a table with these values of [`ENROLMENT_KEYS`]. All other settings have defaults.
     pub(crate) fn enrolled(values: [&str; 3]) -> toml::Table {
         ENROLMENT_KEYS
             .into_iter()
@@ -186,13 +186,14 @@ impl Config {
     /// Returns the compute resources that training may use under a policy.
     pub fn compute(&self, policy: &Policy) -> Compute {
         let Self { device, precision, microbatch, .. } = *self;
-        let (threads, sums) = (policy.threads(self.threads()), policy.extra_thread_bytes());
+        let (threads, extra_thread_bytes) =
+            (policy.threads(self.threads()), policy.extra_thread_bytes());
         Compute {
             threads,
             device,
             precision,
             microbatch,
-            sums,
+            sums: extra_thread_bytes,
             checkpointing: self.gradient_checkpointing,
         }
     }
@@ -205,7 +206,7 @@ impl Config {
     /// Reads and checks `node.toml` in the data directory.
     ///
     /// # Errors
-    /// If it is missing, has unknown fields or impossible values.
+    /// If it is missing, has unknown fields or invalid values.
     pub fn load(data_dir: &Path) -> Result<Self, ConfigError> {
         settings::load(data_dir.join(FILE), "agency-node enrol", Self::parse)
     }
@@ -254,8 +255,8 @@ mod tests {
     fn sample_config_parses_and_errors_name_the_setting() {
         let sample = include_str!("../../../../deploy/config/node.toml");
         Config::parse(sample).unwrap();
-        let older = sample.replace("trainer = \"auto\"", "trainer = \"torch\"");
-        assert!(older != sample && Config::parse(&older).unwrap().trainer == TrainerKind::Auto);
+        let legacy = sample.replace("trainer = \"auto\"", "trainer = \"torch\"");
+        assert!(legacy != sample && Config::parse(&legacy).unwrap().trainer == TrainerKind::Auto);
         let extra = format!("{sample}\nagregator = \"x\"\n");
         assert!(Config::parse(&extra).unwrap_err().contains("agregator"));
         let typos =

@@ -12,9 +12,9 @@ use crate::state::storage::DatasetRow;
 /// The smallest default declared count.
 const MIN_DEFAULT_RECORDS: u64 = 100;
 
-/// The default declared counts, in tenths of a power of ten. Each is at most 1.5 times the previous one, because a
-/// count far above the table's makes all sums coarser and training slower.
-const STEPS: [u64; 7] = [10, 15, 20, 30, 40, 60, 80];
+/// The two leading digits of the default declared counts: 100, 150, 200, 300 and so on. Each count is at most 1.5 times
+/// the previous one, because a count far above the table's reduces the precision of all sums and slows training.
+const LEADING_DIGITS: [u64; 7] = [10, 15, 20, 30, 40, 60, 80];
 
 /// Returns the default declared count for a table: the next round number that leaves 10 % of room.
 ///
@@ -22,10 +22,13 @@ const STEPS: [u64; 7] = [10, 15, 20, 30, 40, 60, 80];
 /// single row matters only at the boundaries 136, 181, 272, 363, 545, 727, 909 and so on. No boundary is a round
 /// number, as the sizes of extracts often are.
 pub fn default_for(rows: u64) -> u64 {
-    let wanted = rows.saturating_add(rows.div_ceil(10));
-    let powers = std::iter::successors(Some(MIN_DEFAULT_RECORDS / 10), |unit| unit.checked_mul(10));
-    let mut numbers = powers.flat_map(|unit| STEPS.map(|step| unit.saturating_mul(step)));
-    numbers.find(|number| *number >= wanted).unwrap_or(wanted)
+    let with_headroom = rows.saturating_add(rows.div_ceil(10));
+    let powers = std::iter::successors(Some(MIN_DEFAULT_RECORDS / 10), |power_of_ten| {
+        power_of_ten.checked_mul(10)
+    });
+    let mut numbers = powers
+        .flat_map(|power_of_ten| LEADING_DIGITS.map(|step| power_of_ten.saturating_mul(step)));
+    numbers.find(|number| *number >= with_headroom).unwrap_or(with_headroom)
 }
 
 /// File in the data directory with the daemon's latest row count of each dataset.
@@ -37,7 +40,7 @@ pub fn excess_warning(dataset: &str, declared: u64, rows: u64) -> Option<String>
         format!(
             "the table has {rows} rows, and {declared} are declared. Jobs are sized for the declared number: counts \
              of more rows may be cut off, which makes sums and means wrong, too, and training may leave rows out or \
-             take steps that are too long. Declare more, with room for growth: `agency-node dataset declare \
+             take steps that are too large. Declare more, with room for growth: `agency-node dataset declare \
              {dataset} --declared-records N`"
         )
     })
@@ -45,15 +48,15 @@ pub fn excess_warning(dataset: &str, declared: u64, rows: u64) -> Option<String>
 
 /// Returns a warning if a table has more, or far fewer, rows than declared.
 pub fn size_warning(dataset: &str, declared: u64, rows: u64) -> Option<String> {
-    let few = || {
+    let shortfall_warning = || {
         format!(
             "the table has {rows} rows, less than half of the {declared} that are declared: was the file copied \
              completely?"
         )
     };
     // The smallest default count is expected to exceed a small table.
-    let is_few = declared != MIN_DEFAULT_RECORDS && rows < declared / 2;
-    excess_warning(dataset, declared, rows).or_else(|| is_few.then(few))
+    let is_far_below = declared != MIN_DEFAULT_RECORDS && rows < declared / 2;
+    excess_warning(dataset, declared, rows).or_else(|| is_far_below.then(shortfall_warning))
 }
 
 /// Returns the daemon's latest row count of each dataset.
@@ -82,9 +85,9 @@ impl RowCountWatch {
         if let Some(remark) = size_warning(&self.dataset, self.declared, rows) {
             tracing::warn!("dataset {}: {remark}", self.dataset);
         }
-        let mut all = recorded_counts(&self.data_dir);
-        all.insert(self.dataset.clone(), rows);
-        let text = serde_json::to_vec(&all).unwrap_or_default();
+        let mut counts = recorded_counts(&self.data_dir);
+        counts.insert(self.dataset.clone(), rows);
+        let text = serde_json::to_vec(&counts).unwrap_or_default();
         // Always write the file, so that a query's duration does not reveal whether the count changed. On a full disk,
         // only `status` is affected.
         let _ = tributary_files::save(&self.data_dir.join(ROW_COUNTS_FILE), &text, true);
@@ -98,20 +101,20 @@ mod tests {
     #[test]
     fn row_count_mismatch_warning_gives_the_remedy() {
         assert_eq!([500, 999, 1000].map(|rows| size_warning("d", 1000, rows)), [None, None, None]);
-        let more = excess_warning("d", 1000, 1001).unwrap();
-        assert!(more.contains("1001 rows, and 1000 are declared"), "{more}");
-        assert!(more.contains("dataset declare d "), "{more}");
-        assert_eq!(size_warning("d", 1000, 1001), Some(more));
+        let warning = excess_warning("d", 1000, 1001).unwrap();
+        assert!(warning.contains("1001 rows, and 1000 are declared"), "{warning}");
+        assert!(warning.contains("dataset declare d "), "{warning}");
+        assert_eq!(size_warning("d", 1000, 1001), Some(warning));
         assert!(size_warning("d", 1000, 499).unwrap().contains("copied completely?"));
         assert_eq!(excess_warning("d", 1000, 499), None);
     }
 
     #[test]
     fn default_count_has_headroom_and_few_step_boundaries() {
-        let all =
+        let counts =
             [1, 57, 58, 90, 91, 100, 101, 200, 4000, 4001, 46_849, 52_428_800].map(default_for);
         let numbers = [100, 100, 100, 100, 150, 150, 150, 300, 6000, 6000, 60_000, 60_000_000];
-        assert_eq!(all, numbers);
+        assert_eq!(counts, numbers);
         let boundaries = (1..100_000).filter(|rows| default_for(*rows) != default_for(rows + 1));
         let boundaries: Vec<u64> = boundaries.collect();
         assert_eq!(boundaries[..9], [90, 136, 181, 272, 363, 545, 727, 909, 1363]);

@@ -17,7 +17,7 @@ use tributary_data::source::Row;
 use crate::datasets::records::Records;
 use crate::state::storage::DatasetRow;
 
-/// Share of the rows of the smaller table from which two tables count as overlapping.
+/// Minimum fraction of the smaller table's rows that two tables must share to count as overlapping.
 pub const OVERLAP_THRESHOLD: f64 = 0.1;
 
 /// The way in which a file duplicates a registered one.
@@ -27,7 +27,7 @@ pub enum DuplicateKind {
     Path,
     /// Another path to the same file (a hard link).
     Link,
-    /// A copy, byte by byte, of what is there now or was there at registration.
+    /// A byte-for-byte copy of the registered file's current content, or of its content at registration.
     Copy,
 }
 
@@ -41,10 +41,11 @@ impl std::fmt::Display for DuplicateKind {
     }
 }
 
-/// SHA-256 of a file's bytes, hex; of a folder, of the names and hashes of all that it holds.
+/// Returns the SHA-256 of a file's bytes, in hex. For a folder, it hashes the names and hashes of all entries,
+/// recursively.
 ///
 /// # Errors
-/// From the file system.
+/// Fails if a file or folder cannot be read.
 pub fn content_hash(path: &Path) -> io::Result<String> {
     content_hash_by(path, &mut |file, _| file_hash(file))
 }
@@ -53,7 +54,7 @@ pub fn content_hash(path: &Path) -> io::Result<String> {
 /// from before the file is read.
 ///
 /// # Errors
-/// From the file system.
+/// Fails if a file or folder cannot be read.
 pub fn content_hash_by(
     path: &Path,
     hash_file: &mut dyn FnMut(&Path, &Metadata) -> io::Result<String>,
@@ -64,7 +65,7 @@ pub fn content_hash_by(
         let mut entries = entries?;
         entries.sort_by_key(std::fs::DirEntry::file_name);
         let mut context = digest::Context::new(&digest::SHA256);
-        // Links are not followed: they may lead back here, and no reader follows them either.
+        // Skip symbolic links: they may form a cycle, and dataset readers do not follow them either.
         for entry in entries.iter().filter(|e| e.file_type().is_ok_and(|kind| !kind.is_symlink())) {
             let name = entry.file_name();
             let hash = content_hash_by(&entry.path(), hash_file)?;
@@ -78,7 +79,7 @@ pub fn content_hash_by(
 /// SHA-256 of a file's bytes, hex.
 ///
 /// # Errors
-/// From the file system.
+/// Fails if the file cannot be read.
 pub fn file_hash(path: &Path) -> io::Result<String> {
     let mut file = File::open(path)?;
     let mut context = digest::Context::new(&digest::SHA256);
@@ -96,55 +97,59 @@ pub fn file_hash(path: &Path) -> io::Result<String> {
 pub fn duplicates_of<'a>(
     path: &Path,
     content: &str,
-    known: &'a [DatasetRow],
+    registered: &'a [DatasetRow],
 ) -> Vec<(&'a DatasetRow, DuplicateKind)> {
-    duplicates_by(path, content, known, &mut |registered_path| content_hash(registered_path).ok())
+    duplicates_by(path, content, registered, &mut |registered_path| {
+        content_hash(registered_path).ok()
+    })
 }
 
 /// Like `duplicates_of`, with a callback that supplies the registered datasets' hashes.
 fn duplicates_by<'a>(
     path: &Path,
     content: &str,
-    known: &'a [DatasetRow],
+    registered: &'a [DatasetRow],
     hash: &mut dyn FnMut(&Path) -> Option<String>,
 ) -> Vec<(&'a DatasetRow, DuplicateKind)> {
     let metadata = std::fs::metadata(path).ok();
-    let mut same = |row: &DatasetRow| {
+    let mut duplicate_kind_of = |row: &DatasetRow| {
         let registered_path = Path::new(&row.path);
         if registered_path == path {
             return Some(DuplicateKind::Path);
         }
-        let both = metadata.as_ref().zip(std::fs::metadata(registered_path).ok());
-        if both.as_ref().is_some_and(|(a, b)| (a.dev(), a.ino()) == (b.dev(), b.ino())) {
+        let both_metadata = metadata.as_ref().zip(std::fs::metadata(registered_path).ok());
+        if both_metadata.as_ref().is_some_and(|(a, b)| (a.dev(), a.ino()) == (b.dev(), b.ino())) {
             return Some(DuplicateKind::Link);
         }
-        let differs = both.is_some_and(|(a, b)| a.is_file() && b.is_file() && a.len() != b.len());
+        let sizes_differ =
+            both_metadata.is_some_and(|(a, b)| a.is_file() && b.is_file() && a.len() != b.len());
         let copy = row.content.as_deref() == Some(content)
-            || (!differs && hash(registered_path).is_some_and(|now| now == content));
+            || (!sizes_differ
+                && hash(registered_path).is_some_and(|current_hash| current_hash == content));
         copy.then_some(DuplicateKind::Copy)
     };
-    known.iter().filter_map(|row| Some((row, same(row)?))).collect()
+    registered.iter().filter_map(|row| Some((row, duplicate_kind_of(row)?))).collect()
 }
 
 /// Returns the pairs of registered datasets that are now duplicates, except those that `allowed` permits.
 pub fn conflicts(
-    known: &[DatasetRow],
+    registered: &[DatasetRow],
     allowed: impl Fn(&str, &str) -> bool,
 ) -> Vec<(&str, &str, DuplicateKind)> {
-    conflicts_by(known, allowed, |path| content_hash(path).ok())
+    conflicts_by(registered, allowed, |path| content_hash(path).ok())
 }
 
 /// Like `conflicts`, calling `read` at most once per path.
 fn conflicts_by(
-    known: &[DatasetRow],
+    registered: &[DatasetRow],
     allowed: impl Fn(&str, &str) -> bool,
     mut read: impl FnMut(&Path) -> Option<String>,
 ) -> Vec<(&str, &str, DuplicateKind)> {
     let (mut found, mut hashes) = (Vec::new(), HashMap::new());
     let mut hash =
         |path: &Path| hashes.entry(path.to_owned()).or_insert_with(|| read(path)).clone();
-    for (i, row) in known.iter().enumerate() {
-        let (path, others) = (Path::new(&row.path), known.get(i + 1..).unwrap_or_default());
+    for (i, row) in registered.iter().enumerate() {
+        let (path, others) = (Path::new(&row.path), registered.get(i + 1..).unwrap_or_default());
         let Some(content) = (!others.is_empty()).then(|| hash(path)).flatten() else { continue };
         for (other, duplicate_kind) in duplicates_by(path, &content, others, &mut hash) {
             if !allowed(&row.name, &other.name) {
@@ -155,13 +160,13 @@ fn conflicts_by(
     found
 }
 
-/// Share of the distinct rows of the smaller table that are in the other one too, cell by cell, in
-/// whatever order of rows and columns and whatever the format; JSON lines are compared letter by letter
-/// and only among themselves. Tables of few columns share rows by chance.
+/// Returns the fraction of the smaller table's distinct rows that the other table also contains. Rows are compared by
+/// their cells, regardless of file format and of row and column order. JSON lines are compared as text, and only with
+/// other JSON lines. Tables with few columns share rows by chance.
 ///
 /// # Errors
-/// If one cannot be read.
-pub fn common_rows(a: &Records, b: &Records) -> Result<f64, DataError> {
+/// Fails if a table cannot be read.
+pub fn overlap_fraction_of_rows(a: &Records, b: &Records) -> Result<f64, DataError> {
     let (a, b) = (row_hashes(a)?, row_hashes(b)?);
     let smaller = a.len().min(b.len());
     let common = a.intersection(&b).count();
@@ -223,10 +228,10 @@ mod tests {
             content: Some(content_hash(&path("a.csv")).unwrap()),
             source: Default::default(),
         };
-        let known = [row];
+        let registered = [row];
         let kind_of = |name: &str| {
             let content = content_hash(&path(name)).unwrap();
-            duplicates_of(&path(name), &content, &known)
+            duplicates_of(&path(name), &content, &registered)
                 .first()
                 .map(|(_, duplicate_kind)| *duplicate_kind)
         };
@@ -257,18 +262,18 @@ mod tests {
             let source = Default::default();
             DatasetRow { name: name.into(), path, declared_records: 1, content, source }
         };
-        let known = [row("a", "x\n1\n"), row("b", "x\n2\n"), row("c", "x\n3\n")];
-        assert_eq!(conflicts(&known, |_, _| false), []);
-        std::fs::copy(&known[2].path, &known[0].path).unwrap();
-        assert_eq!(conflicts(&known, |_, _| false), [("a", "c", DuplicateKind::Copy)]);
-        assert_eq!(conflicts(&known, |a, b| (a, b) == ("a", "c")), []);
+        let registered = [row("a", "x\n1\n"), row("b", "x\n2\n"), row("c", "x\n3\n")];
+        assert_eq!(conflicts(&registered, |_, _| false), []);
+        std::fs::copy(&registered[2].path, &registered[0].path).unwrap();
+        assert_eq!(conflicts(&registered, |_, _| false), [("a", "c", DuplicateKind::Copy)]);
+        assert_eq!(conflicts(&registered, |a, b| (a, b) == ("a", "c")), []);
         // Each file is hashed at most once. The last is not hashed, because its size differs from all others.
-        let (more, mut read) = ([&known[..], &[row("d", "x\n44\n")]].concat(), 0);
-        let counted = |path: &Path| {
+        let (more, mut read) = ([&registered[..], &[row("d", "x\n44\n")]].concat(), 0);
+        let counting_hash = |path: &Path| {
             read += 1;
             content_hash(path).ok()
         };
-        assert_eq!(conflicts_by(&more, |_, _| false, counted).len(), 1);
+        assert_eq!(conflicts_by(&more, |_, _| false, counting_hash).len(), 1);
         assert_eq!(read, 3);
     }
 
@@ -301,10 +306,10 @@ mod tests {
         let c = table("c", "y,x\n9,9\n4,3\n");
         let d = table("d.jsonl", "{\"x\":1}\n{\"x\":2}\n");
         let e = table("e.jsonl", "{\"x\":2}\n");
-        assert_eq!(common_rows(&a, &b).unwrap(), 1.0);
-        assert_eq!(common_rows(&a, &c).unwrap(), 0.5, "columns in another order");
-        assert_eq!(common_rows(&d, &e).unwrap(), 1.0);
-        assert_eq!(common_rows(&d, &a).unwrap(), 0.0);
-        assert_eq!(common_rows(&a, &table("empty", "x,y\n")).unwrap(), 0.0);
+        assert_eq!(overlap_fraction_of_rows(&a, &b).unwrap(), 1.0);
+        assert_eq!(overlap_fraction_of_rows(&a, &c).unwrap(), 0.5, "columns in another order");
+        assert_eq!(overlap_fraction_of_rows(&d, &e).unwrap(), 1.0);
+        assert_eq!(overlap_fraction_of_rows(&d, &a).unwrap(), 0.0);
+        assert_eq!(overlap_fraction_of_rows(&a, &table("empty", "x,y\n")).unwrap(), 0.0);
     }
 }

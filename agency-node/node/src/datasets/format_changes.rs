@@ -1,7 +1,8 @@
-//! Tells the operator, in the log and in commands, when an export no longer matches its stored format.
+//! Warns the operator, in the log and in commands, when a dataset's file (typically a regular export from another
+//! system) no longer matches the format that was stored at registration.
 //!
-//! Nothing that leaves the node may depend on this, including the time of an answer: the daemon compares in the background,
-//! and starts that by the file's modification time alone.
+//! Nothing that leaves the node may depend on this comparison, including response times. The daemon therefore compares
+//! in the background, triggered only by the file's modification time.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
@@ -32,19 +33,19 @@ pub fn warnings(dataset: &str, records: &Records, extent: Extent) -> Vec<String>
 pub struct FormatWatch {
     dataset: String,
     /// Modification time of the version that was compared last.
-    compared: Mutex<Option<SystemTime>>,
+    last_compared: Mutex<Option<SystemTime>>,
 }
 
 impl FormatWatch {
     /// A watch that has compared nothing yet.
     pub fn new(dataset: &str) -> Self {
-        Self { dataset: dataset.to_owned(), compared: Mutex::new(None) }
+        Self { dataset: dataset.to_owned(), last_compared: Mutex::new(None) }
     }
 
     /// Starts a comparison in the background if the file has been modified since the last one.
     pub fn check(&self, records: &Records) {
         let modified = std::fs::metadata(records.path()).and_then(|file| file.modified()).ok();
-        let mut compared = self.compared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut compared = self.last_compared.lock().unwrap_or_else(PoisonError::into_inner);
         if std::mem::replace(&mut *compared, modified) == modified {
             return;
         }
@@ -54,7 +55,7 @@ impl FormatWatch {
                 tracing::warn!("dataset {dataset}: {warning}");
             }
         };
-        // Without a thread only the log misses it; `status` compares by itself.
+        // If the thread cannot start, only the log warning is lost, because `status` makes its own comparison.
         _ = std::thread::Builder::new().name("format-check".into()).spawn(compare);
     }
 }

@@ -12,7 +12,7 @@ use tributary_job::catalogue::DatasetCard;
 use crate::datasets::records::Kind;
 use crate::state::storage::DatasetRow;
 
-/// Rows that are read of a table without a header.
+/// Number of rows that are examined in a table without a header.
 const FIRST_ROWS: usize = 1000;
 
 /// Why a registered file or folder cannot be read, with its path.
@@ -25,8 +25,8 @@ pub fn unreadable(row: &DatasetRow) -> Option<String> {
 pub fn column_problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
     let kind = Kind::parse(&row.source.kind).ok()?;
     let is_file = !Path::new(&row.path).is_dir();
-    let is_folder = matches!(kind, Kind::File | Kind::Format(Format::Parquet));
-    if kind == Kind::Postgres || !(is_file || is_folder) {
+    let may_be_table_folder = matches!(kind, Kind::File | Kind::Format(Format::Parquet));
+    if kind == Kind::Postgres || !(is_file || may_be_table_folder) {
         return None;
     }
     let records = row.records().ok()?;
@@ -67,7 +67,7 @@ pub fn column_problem(row: &DatasetRow, card: Option<&str>) -> Option<String> {
         String::new()
     } else {
         format!(
-            ". The card hides {}: if that has another name now, the card has to hide the new one, too",
+            ". The card hides {}: if such a column was renamed, the card must also hide its new name",
             missing_hidden.join(", ")
         )
     };
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn renamed_column_is_detected_from_the_header() {
         let (dir, card) = (tempfile::tempdir().unwrap(), card());
-        let found = |file: &str, text: &str, mapping: Option<&str>| {
+        let problem_for = |file: &str, text: &str, mapping: Option<&str>| {
             let path = dir.path().join(file);
             std::fs::write(&path, text).unwrap();
             let source = Source { mapping: mapping.map(str::to_owned), ..Source::default() };
@@ -129,21 +129,24 @@ mod tests {
                 DatasetRow { name: "d".into(), path, declared_records: 100, content: None, source };
             column_problem(&row, Some(&card))
         };
-        assert_eq!(found("t.csv", "ward,Readmit 30d\na,1\n", Some(MAPPING)), None);
+        assert_eq!(problem_for("t.csv", "ward,Readmit 30d\na,1\n", Some(MAPPING)), None);
         // The rows below the header do not matter.
-        assert_eq!(found("t.csv", "ward,Readmit 30d\n\"a,1,,,,\n", Some(MAPPING)), None);
-        let mapped = found("t.csv", "ward,Readmitted 30d\na,1\n", Some(MAPPING)).unwrap();
+        assert_eq!(problem_for("t.csv", "ward,Readmit 30d\n\"a,1,,,,\n", Some(MAPPING)), None);
+        let mapped = problem_for("t.csv", "ward,Readmitted 30d\na,1\n", Some(MAPPING)).unwrap();
         assert!(mapped.contains("columns.back") && mapped.contains("Readmitted 30d"), "{mapped}");
         assert!(mapped.contains("dataset map d"), "{mapped}");
-        let shown = found("t.csv", "wards,x\na,1\n", None).unwrap();
-        assert!(shown.contains("card") && shown.contains("\"wards\""), "{shown}");
+        let card_problem = problem_for("t.csv", "wards,x\na,1\n", None).unwrap();
+        assert!(
+            card_problem.contains("card") && card_problem.contains("\"wards\""),
+            "{card_problem}"
+        );
         // Each JSON line may have different columns, so the first lines are examined.
         let lines = "{\"x\": 1}\n{\"ward\": \"a\"}\n";
-        assert_eq!(found("t.jsonl", lines, None), None);
-        let renamed = found("t.jsonl", "{\"wards\": \"a\"}\n", None).unwrap();
+        assert_eq!(problem_for("t.jsonl", lines, None), None);
+        let renamed = problem_for("t.jsonl", "{\"wards\": \"a\"}\n", None).unwrap();
         assert!(renamed.contains("none of the first 1 rows has a value for \"ward\""), "{renamed}");
-        assert_eq!(found("t.csv", "", None), None);
-        let broken = found("t.zip", "PK\x03\x04", None).unwrap();
+        assert_eq!(problem_for("t.csv", "", None), None);
+        let broken = problem_for("t.zip", "PK\x03\x04", None).unwrap();
         assert!(broken.contains("truncated") && broken.contains("dataset map"), "{broken}");
     }
 

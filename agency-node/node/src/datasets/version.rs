@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use crate::datasets::duplicates;
 use crate::state::storage::{DatasetRow, Source};
 
-/// Bytes of a version: enough that no two files share one by chance or on purpose.
+/// Length of a version in bytes, which is enough to rule out accidental and deliberate collisions.
 const VERSION_BYTES: usize = 16;
 
 /// The coarsest timestamp resolution of file systems. Two changes within it may have the same timestamp.
@@ -30,13 +30,13 @@ pub struct VersionTracker {
 /// Cached hashes by path, for files that existed at the last check and had not just been written.
 type HashCache = Arc<Mutex<BTreeMap<PathBuf, (FileStamp, String)>>>;
 
-/// The metadata that changes when a file is written, replaced or redated.
+/// The metadata that changes when a file is written or replaced, or its modification time is set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct FileStamp {
     length: u64,
     modified: Option<SystemTime>,
     /// Device, inode, and the ctime in seconds and nanoseconds. The file's owner cannot set the ctime back.
-    system: (u64, u64, i64, i64),
+    inode_and_ctime: (u64, u64, i64, i64),
 }
 
 impl VersionTracker {
@@ -45,11 +45,12 @@ impl VersionTracker {
         Self::shared(Path::new(&row.path), &source_salt(&row.source, salt))
     }
 
-    /// Creates a tracker that uses the process-wide cache, because every desk page asks again.
+    /// Creates a tracker that uses the process-wide hash cache, because the stewards' web interface requests the
+    /// version for every page.
     fn shared(path: &Path, salt: &[u8]) -> Self {
         static ALL: Mutex<BTreeMap<PathBuf, HashCache>> = Mutex::new(BTreeMap::new());
-        let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
-        Self { cache: all.entry(path.to_owned()).or_default().clone(), ..Self::new(path, salt) }
+        let mut caches = ALL.lock().unwrap_or_else(PoisonError::into_inner);
+        Self { cache: caches.entry(path.to_owned()).or_default().clone(), ..Self::new(path, salt) }
     }
 
     /// Creates a tracker for a file or folder.
@@ -117,16 +118,16 @@ pub fn from_content_hash(content: &str, salt: &[u8]) -> String {
 
 impl FileStamp {
     fn from_metadata(meta: &Metadata) -> Self {
-        let system = (meta.dev(), meta.ino(), meta.ctime(), meta.ctime_nsec());
-        Self { length: meta.len(), modified: meta.modified().ok(), system }
+        let inode_and_ctime = (meta.dev(), meta.ino(), meta.ctime(), meta.ctime_nsec());
+        Self { length: meta.len(), modified: meta.modified().ok(), inode_and_ctime }
     }
 
     /// Returns whether any further change would get a different timestamp. The last change may be dated in the future
     /// by a wrong clock.
     fn is_settled(&self, now: SystemTime) -> bool {
-        let (_, _, seconds, nanoseconds) = self.system;
-        let since = Duration::new(seconds.unsigned_abs(), nanoseconds.unsigned_abs() as u32);
-        let changed = UNIX_EPOCH.checked_add(since);
+        let (_, _, seconds, nanoseconds) = self.inode_and_ctime;
+        let since_epoch = Duration::new(seconds.unsigned_abs(), nanoseconds.unsigned_abs() as u32);
+        let changed = UNIX_EPOCH.checked_add(since_epoch);
         let distance =
             |changed| now.duration_since(changed).unwrap_or_else(|early| early.duration());
         changed.is_some_and(|changed| distance(changed) >= TIMESTAMP_RESOLUTION)
@@ -148,7 +149,7 @@ mod tests {
         std::fs::write(&path, "x\n2\n").unwrap();
         let second = tracker.current().unwrap();
         assert_ne!(second, first);
-        // Replaced by a file of the same length, and put back.
+        // Restore the first content by renaming a file of the same length over this one.
         let other = dir.path().join("other.csv");
         std::fs::write(&other, "x\n1\n").unwrap();
         std::fs::rename(&other, &path).unwrap();
@@ -174,10 +175,10 @@ mod tests {
         let first = cached_version();
         assert_eq!((&cached_version(), &fresh_version()), (&first, &first));
         // The cached hash of an unmodified file is used.
-        let remember = |name: &str, hash: &str| {
+        let set_cached_hash = |name: &str, hash: &str| {
             tracker.cache.lock().unwrap().get_mut(&file(name)).unwrap().1 = hash.to_owned();
         };
-        remember("1.txt", "another");
+        set_cached_hash("1.txt", "another");
         assert_ne!(cached_version(), first);
         std::fs::write(file("1.txt"), "a longer one").unwrap();
         let second = cached_version();
@@ -185,7 +186,11 @@ mod tests {
         std::fs::rename(file("2.txt"), file("3.txt")).unwrap();
         let third = cached_version();
         assert!(third != second && third == fresh_version());
-        assert_eq!(tracker.cache.lock().unwrap().len(), 2, "what is gone is forgotten");
+        assert_eq!(
+            tracker.cache.lock().unwrap().len(),
+            2,
+            "the cache must drop files that no longer exist"
+        );
     }
 
     /// Otherwise a file that is replaced within one clock tick by another of the same length would keep its version.

@@ -15,10 +15,10 @@ const BATCH_LINES: u32 = if cfg!(test) { 3 } else { 1000 };
 /// The result of the last verification.
 #[derive(Debug, Default)]
 pub struct AuditVerifier {
-    checked: VerifiedAuditLog,
+    verified: VerifiedAuditLog,
     /// SHA-256 of the key and the verified lines.
     digest: Vec<u8>,
-    /// Signatures that were verified so far.
+    /// The number of signatures verified so far.
     pub signatures: u64,
 }
 
@@ -33,9 +33,9 @@ impl AuditVerifier {
         key: &VerifyingKey,
     ) -> anyhow::Result<VerifiedAuditLog> {
         while !self.verify_new_lines(storage, key).await? {
-            self.checked = VerifiedAuditLog::default();
+            self.verified = VerifiedAuditLog::default();
         }
-        Ok(self.checked.clone())
+        Ok(self.verified.clone())
     }
 
     /// Verifies the new lines. Returns `false` if the log no longer starts with the verified ones, which cannot happen
@@ -45,27 +45,27 @@ impl AuditVerifier {
         storage: &Storage,
         key: &VerifyingKey,
     ) -> anyhow::Result<bool> {
-        let (mut checked, mut hash) = (self.checked.clone(), Context::new(&SHA256));
+        let (mut verified, mut hash) = (self.verified.clone(), Context::new(&SHA256));
         hash.update(&key.0);
-        let (mut verified_lines_left, mut next) = (checked.head.length, Some(i64::MIN));
-        while let Some(first) = next {
+        let (mut verified_lines_left, mut next_sequence) = (verified.head.length, Some(i64::MIN));
+        while let Some(first) = next_sequence {
             let batch = storage.audit_range(first, BATCH_LINES).await?;
-            next = batch.last().and_then(|(number, _)| number.checked_add(1));
-            let mut new = Vec::new();
+            next_sequence = batch.last().and_then(|(number, _)| number.checked_add(1));
+            let mut new_lines = Vec::new();
             for (_, line) in batch {
                 hash.update(&(line.len() as u64).to_le_bytes());
                 hash.update(line.as_bytes());
                 match verified_lines_left {
-                    0 => new.push(line),
+                    0 => new_lines.push(line),
                     1 if hash.clone().finish().as_ref() != self.digest => return Ok(false),
                     _ => verified_lines_left -= 1,
                 }
             }
-            self.signatures += new.len() as u64;
-            checked = audit::verify_log_after(checked, &new, key, None)?;
+            self.signatures += new_lines.len() as u64;
+            verified = audit::verify_log_after(verified, &new_lines, key, None)?;
         }
         if verified_lines_left == 0 {
-            (self.checked, self.digest) = (checked, hash.finish().as_ref().to_vec());
+            (self.verified, self.digest) = (verified, hash.finish().as_ref().to_vec());
         }
         Ok(verified_lines_left == 0)
     }

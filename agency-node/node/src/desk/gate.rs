@@ -1,5 +1,6 @@
-//! Middleware for all pages. It requires the desk's own host name, a session for viewing, and the session's form token
-//! for changes. It also wraps page content in the site layout.
+//! Authentication middleware for all pages of the desk, the data stewards' web interface. It requires the desk's own
+//! host name, a session for viewing, and the session's form token for changes. It also wraps page content in the site
+//! layout.
 
 use std::sync::Arc;
 
@@ -11,10 +12,10 @@ use axum::response::{IntoResponse as _, Response};
 use maud::html;
 use tributary_daemon::sign_in::{BACK_CHANNEL_LOGOUT, CALLBACK_PATH, SIGN_IN_PATH};
 use tributary_daemon::web::{self, AllowScripts, Session};
-use tributary_render::{Page, STYLE_PATH, Visitor};
+use tributary_render::{Page, PageUser, STYLE_PATH};
 
 use super::service::{SCRIPT_PATH, Steward, passkey, sign_in};
-use super::{Desk, ENTER, LEAVE, MAX_FORM_BYTES, PageContent, SessionOwner};
+use super::{Desk, ENTER_PATH, LEAVE_PATH, MAX_FORM_BYTES, PageContent, SessionOwner};
 use crate::commands::support::context::CommandContext;
 use crate::state::audit;
 use crate::state::storage::Storage;
@@ -22,19 +23,19 @@ use crate::state::storage::Storage;
 /// The site's title.
 const SITE: &str = "Tributary desk";
 
-/// The navigation links.
+/// The navigation links. `Record` is the audit log.
 const SECTIONS: [(&str, &str); 6] = [
     ("Overview", "/"),
     ("Requests", "/requests"),
     ("Cards", "/cards"),
     ("Budget", "/budget"),
-    ("Record", "/record"),
+    ("Audit log", "/record"),
     ("Datasets", "/datasets"),
 ];
 
 /// The context of an authenticated request.
 #[derive(Clone)]
-pub struct Visit {
+pub struct DeskRequest {
     /// The desk's shared state.
     pub desk: Arc<Desk>,
     /// The steward, if the desk is a service.
@@ -43,13 +44,14 @@ pub struct Visit {
     pub token: String,
 }
 
-impl Visit {
+impl DeskRequest {
     /// Returns the signed-in steward, or a "not found" page if the desk runs locally.
     pub fn signed_in(&self) -> Result<&Steward, PageContent> {
         self.steward.as_deref().ok_or_else(no_such_page)
     }
 
-    /// Refuses a signed-in steward whom the policy does not name for a dataset. The user of the link runs the node.
+    /// Refuses a signed-in steward whom the policy does not name for a dataset. The user of a local desk's one-time
+    /// link operates the node, and is not restricted.
     pub fn check_dataset(
         &self,
         context: &CommandContext,
@@ -62,32 +64,32 @@ impl Visit {
                      approval.stewards.",
                     steward.name
                 );
-                Err(problem(StatusCode::FORBIDDEN, "Nothing was changed", &text))
+                Err(error_page(StatusCode::FORBIDDEN, "Nothing was changed", &text))
             }
             _ => Ok(()),
         }
     }
 
-    /// The node's state, as a command about requests sees it.
+    /// Loads the node's state and policy, as the `study` commands do.
     pub async fn context(&self) -> Result<CommandContext, PageContent> {
-        CommandContext::load_quietly(&self.desk.dir).await.map_err(refused)
+        CommandContext::load_quietly(&self.desk.dir).await.map_err(failure_page)
     }
 
-    /// The node's state, which needs no policy.
+    /// Opens the state database, which works without a valid policy.
     pub async fn storage(&self) -> Result<Storage, PageContent> {
-        // Skip the head check, because a running daemon may be writing the ledger.
-        self.desk.dir.storage_unchecked().await.map_err(refused)
+        // Skip the budget ledger's rollback check, because a running daemon may be writing the ledger.
+        self.desk.dir.storage_unchecked().await.map_err(failure_page)
     }
 }
 
 /// Builds an error page with a reason and remedy.
-pub fn problem(status: StatusCode, title: &str, text: &str) -> PageContent {
+pub fn error_page(status: StatusCode, title: &str, text: &str) -> PageContent {
     PageContent { status, ..PageContent::new(title, html! { p.problem { (text) } }) }
 }
 
 /// The page for an address that this desk does not have.
 pub fn no_such_page() -> PageContent {
-    problem(
+    error_page(
         StatusCode::NOT_FOUND,
         "There is no such page",
         "The available pages are listed at the top.",
@@ -95,9 +97,9 @@ pub fn no_such_page() -> PageContent {
 }
 
 /// Builds an error page with the message that a command would print.
-pub fn refused(error: impl Into<anyhow::Error>) -> PageContent {
+pub fn failure_page(error: impl Into<anyhow::Error>) -> PageContent {
     let error: anyhow::Error = error.into();
-    problem(StatusCode::CONFLICT, "This is not possible now", &format!("{error:#}"))
+    error_page(StatusCode::CONFLICT, "This is not possible now", &format!("{error:#}"))
 }
 
 /// Admits a request to its page, or responds with an error.
@@ -134,7 +136,14 @@ async fn admit(
     let is_page = path.is_some();
     if matches!(
         path,
-        Some(STYLE_PATH | SCRIPT_PATH | ENTER | SIGN_IN_PATH | CALLBACK_PATH | BACK_CHANNEL_LOGOUT)
+        Some(
+            STYLE_PATH
+                | SCRIPT_PATH
+                | ENTER_PATH
+                | SIGN_IN_PATH
+                | CALLBACK_PATH
+                | BACK_CHANNEL_LOGOUT
+        )
     ) {
         return Ok(request);
     }
@@ -148,7 +157,7 @@ async fn admit(
             });
         }
         let text = "`agency-node desk` prints a link that opens these pages, once. Start it again for another one.";
-        return Err(problem(StatusCode::UNAUTHORIZED, "The desk is closed", text));
+        return Err(error_page(StatusCode::UNAUTHORIZED, "The desk is closed", text));
     };
     if !is_page {
         return Err(no_such_page());
@@ -156,10 +165,10 @@ async fn admit(
     let mut request = request;
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
         let text = "The form was not sent from a page of this session, or is too long. Open its page again.";
-        let invalid_form = |status| problem(status, "Nothing was changed", text);
+        let invalid_form = |status| error_page(status, "Nothing was changed", text);
         request = session.check_up_to(MAX_FORM_BYTES, request).await.map_err(invalid_form)?;
     }
-    request.extensions_mut().insert(Visit {
+    request.extensions_mut().insert(DeskRequest {
         desk,
         steward: session.user.clone(),
         token: session.form_token.clone(),
@@ -177,30 +186,30 @@ fn apply_layout(
     // The name under which the audit log records this user's actions.
     let steward = session.and_then(|session| session.user.as_deref());
     let name = steward.map_or_else(audit::describe_account, |steward| steward.name.clone());
-    let own_page = steward.map(|_| ("Passkey", passkey::PAGE));
-    let sections: Vec<_> = SECTIONS.into_iter().chain(own_page).collect();
+    let passkey_link = steward.map(|_| ("Passkey", passkey::PAGE));
+    let sections: Vec<_> = SECTIONS.into_iter().chain(passkey_link).collect();
     let page = Page {
         title: &content.title,
         site: SITE,
         sections: if session.is_some() { &sections } else { &[] },
         section: Page::section_of(&sections, address),
-        visitor: session.map(|session| Visitor {
+        visitor: session.map(|session| PageUser {
             name: &name,
-            sign_out_url: LEAVE,
+            sign_out_url: LEAVE_PATH,
             token: &session.form_token,
         }),
         reload: None,
         main: &content.main,
     };
-    let mut framed = web::html_response(content.status, page.render(), content.reload);
+    let mut full_page = web::html_response(content.status, page.render(), content.reload);
     // A sign-in sets cookies and redirects with a header.
     for name in [SET_COOKIE, REFRESH] {
         for value in response.headers().get_all(&name) {
-            framed.headers_mut().append(&name, value.clone());
+            full_page.headers_mut().append(&name, value.clone());
         }
     }
     if steward.is_some() {
-        framed.extensions_mut().insert(AllowScripts);
+        full_page.extensions_mut().insert(AllowScripts);
     }
-    framed
+    full_page
 }

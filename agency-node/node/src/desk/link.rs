@@ -1,4 +1,4 @@
-//! The one-time link that opens the desk, printed to the terminal.
+//! The one-time link that opens the desk (the data stewards' web interface). It is printed to the terminal.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -13,7 +13,7 @@ impl Link {
     /// Generates a link and returns it with its secret.
     ///
     /// # Errors
-    /// If there is no randomness.
+    /// Fails if the system's random number generator fails.
     pub fn generate() -> anyhow::Result<(Self, Zeroizing<String>)> {
         let mut bytes = Zeroizing::new([0_u8; 32]);
         rand::fill(bytes.as_mut_slice())
@@ -25,8 +25,8 @@ impl Link {
     /// Consumes the link if `secret` matches.
     pub fn redeem(&self, secret: &str) -> bool {
         let mut stored = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let matches = stored.as_ref().is_some_and(|own| {
-            constant_time::verify_slices_are_equal(own.as_bytes(), secret.as_bytes()).is_ok()
+        let matches = stored.as_ref().is_some_and(|expected| {
+            constant_time::verify_slices_are_equal(expected.as_bytes(), secret.as_bytes()).is_ok()
         });
         if matches {
             *stored = None;

@@ -1,8 +1,8 @@
 //! The desk: the data steward's web interface, which runs beside the daemon.
 //!
 //! It runs either locally, opened by a one-time link and approving with a key file, or as a service (`service/`) with
-//! the agency's sign-in and passkeys. `gate.rs` admits requests. `pages/` has one file per page, which calls the same
-//! functions as the commands. The desk must not itself decide whether an approval or a card is valid.
+//! the agency's sign-in and passkeys. `gate.rs` authenticates HTTP requests. `pages/` has one file per page, which
+//! calls the same functions as the commands. The desk must not itself decide whether an approval or a card is valid.
 
 pub(crate) mod audit_verifier;
 mod gate;
@@ -34,11 +34,11 @@ use self::service::{Service, Steward};
 use crate::config::DeskConfig;
 use crate::data_dir::DataDir;
 
-/// The page to which the link leads.
-const ENTER: &str = "/enter/{secret}";
+/// The route of the one-time link that opens a local desk.
+const ENTER_PATH: &str = "/enter/{secret}";
 
 /// The target of the sign-out form.
-const LEAVE: &str = "/leave";
+const LEAVE_PATH: &str = "/leave";
 
 /// Maximum size of a form in bytes, which fits the largest card after URL encoding.
 const MAX_FORM_BYTES: usize = 4 * MAX_CARD_BYTES;
@@ -51,7 +51,7 @@ struct Desk {
     dir: DataDir,
     /// The steward's key file.
     key: Option<PathBuf>,
-    /// The only name by which the desk answers, with its port.
+    /// The only accepted value of the `Host` header, including the port.
     host: String,
     sessions: Sessions<SessionOwner>,
     authentication: Authentication,
@@ -89,7 +89,7 @@ impl DeskServer {
     /// Binds a loopback port, or any free one for 0. Also returns the link that opens the desk.
     ///
     /// # Errors
-    /// If another program has the port, or there is no randomness.
+    /// Fails if the port is in use or the system's random number generator fails.
     pub async fn bind_local(
         dir: DataDir,
         key: Option<PathBuf>,
@@ -101,8 +101,9 @@ impl DeskServer {
         let address = listener.local_addr()?;
         let host = address.to_string();
         let (link, secret) = Link::generate()?;
-        let entrance = Zeroizing::new(format!("http://{host}/enter/{}", *secret));
-        // A steward of several agencies has several desks open.
+        let link_url = Zeroizing::new(format!("http://{host}/enter/{}", *secret));
+        // Include the port in the cookie name: a steward of several agencies may have several desks open, and browsers
+        // share cookies across ports.
         let sessions = Sessions::new(&format!("tributary-desk-{}", address.port()), false);
         let desk = Desk {
             dir,
@@ -112,13 +113,13 @@ impl DeskServer {
             authentication: Authentication::Link(link),
             audit_verifier: Default::default(),
         };
-        Ok((Self { listener, tls: None, desk: Arc::new(desk) }, entrance))
+        Ok((Self { listener, tls: None, desk: Arc::new(desk) }, link_url))
     }
 
     /// Binds the port of the service.
     ///
     /// # Errors
-    /// If another program has the port, or a file that the settings name cannot be used.
+    /// Fails if the port is in use, or a file that the settings name cannot be used.
     pub async fn bind_service(dir: DataDir, config: &DeskConfig) -> anyhow::Result<Self> {
         let (service, tls) = Service::new(&dir, config)?;
         let listener = TcpListener::bind(config.listen).await.with_context(|| {
@@ -127,13 +128,13 @@ impl DeskServer {
         let (scheme, host) = config.address.split_once("://").unwrap_or_default();
         let (host, sessions) =
             (host.to_owned(), Sessions::new("tributary-desk", scheme == "https"));
-        let entrance = Authentication::SignIn(Box::new(service));
+        let authentication = Authentication::SignIn(Box::new(service));
         let desk = Desk {
             dir,
             key: None,
             host,
             sessions,
-            authentication: entrance,
+            authentication: authentication,
             audit_verifier: Default::default(),
         };
         Ok(Self { listener, tls, desk: Arc::new(desk) })
@@ -147,9 +148,9 @@ impl DeskServer {
 
 /// Builds the router for all pages.
 fn router(desk: Arc<Desk>) -> Router {
-    let entrance = match desk.authentication {
+    let auth_routes = match desk.authentication {
         Authentication::Link(_) => {
-            Router::new().route(ENTER, get(pages::enter::ask).post(pages::enter::enter))
+            Router::new().route(ENTER_PATH, get(pages::enter::link_page).post(pages::enter::enter))
         }
         Authentication::SignIn(_) => service::routes()
             .route(service::passkey::PAGE, get(service::passkey::page))
@@ -159,9 +160,9 @@ fn router(desk: Arc<Desk>) -> Router {
                 post(pages::confirm::confirm).get(web::ignore_sign_out_get),
             ),
     };
-    entrance
+    auth_routes
         .route(STYLE_PATH, get(|| async { web::stylesheet_response(SITE_STYLE) }))
-        .route(LEAVE, post(pages::enter::leave).get(web::ignore_sign_out_get))
+        .route(LEAVE_PATH, post(pages::enter::leave).get(web::ignore_sign_out_get))
         .route("/", get(pages::home::page))
         .route("/requests", get(pages::requests::page))
         .route("/requests/{hash}", get(pages::request::page).post(pages::decision::decide))

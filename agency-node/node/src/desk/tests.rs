@@ -1,4 +1,5 @@
-//! HTTP tests of the desk: access control, page contents, and decisions that match those of the commands.
+//! HTTP tests of the desk (the data stewards' web interface): access control, page contents, and decisions that match
+//! those of the commands.
 
 use time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -22,16 +23,16 @@ const PASSPHRASE: &str = "correct horse battery";
 
 const PAGES: [&str; 6] = ["/", "/requests", "/cards", "/budget", "/record", "/datasets"];
 
-pub(super) struct Site {
+pub(super) struct DeskClient {
     pub(super) host: String,
     /// Where the desk listens.
     pub(super) socket: std::net::SocketAddr,
-    /// The link without its host.
+    /// The path of the one-time link.
     pub(super) link: String,
     pub(super) cookie: String,
 }
 
-impl Site {
+impl DeskClient {
     /// Starts the desk of a directory, without a session.
     async fn open(dir: &DataDir, key: Option<PathBuf>) -> Self {
         let (desk, link) = DeskServer::bind_local(dir.clone(), key, 0).await.unwrap();
@@ -44,9 +45,9 @@ impl Site {
     /// Starts the desk and opens a session.
     async fn enter(dir: &DataDir, key: Option<PathBuf>) -> Self {
         let site = Self::open(dir, key).await;
-        let answer = site.send("POST", &site.host, &site.link, "").await;
-        assert_eq!((status(&answer), header(&answer, "location")), (303, "/"), "{answer}");
-        let cookie = header(&answer, "set-cookie").split(';').next().unwrap().to_owned();
+        let response = site.send("POST", &site.host, &site.link, "").await;
+        assert_eq!((status(&response), header(&response, "location")), (303, "/"), "{response}");
+        let cookie = header(&response, "set-cookie").split(';').next().unwrap().to_owned();
         Self { cookie, ..site }
     }
 
@@ -59,16 +60,16 @@ impl Site {
         );
         let mut stream = TcpStream::connect(self.socket).await.unwrap();
         stream.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).await.unwrap();
-        String::from_utf8_lossy(&answer).into_owned()
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).await.unwrap();
+        String::from_utf8_lossy(&response).into_owned()
     }
 
     pub(super) async fn get(&self, path: &str) -> String {
         self.send("GET", &self.host, path, "").await
     }
 
-    /// Sends a form of this session.
+    /// Posts a form with this session's CSRF token.
     pub(super) async fn form(&self, path: &str, fields: &[(&str, &str)]) -> String {
         let page = self.get("/").await;
         let token = page.split("name=\"token\" value=\"").nth(1).unwrap().split('"').next();
@@ -81,12 +82,12 @@ impl Site {
     }
 }
 
-pub(super) fn status(answer: &str) -> u16 {
-    answer.split(' ').nth(1).unwrap().parse().unwrap()
+pub(super) fn status(response: &str) -> u16 {
+    response.split(' ').nth(1).unwrap().parse().unwrap()
 }
 
-pub(super) fn header<'a>(answer: &'a str, name: &str) -> &'a str {
-    let mut lines = answer.lines().take_while(|line| !line.is_empty());
+pub(super) fn header<'a>(response: &'a str, name: &str) -> &'a str {
+    let mut lines = response.lines().take_while(|line| !line.is_empty());
     lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(": ")).unwrap_or_default()
 }
 
@@ -99,13 +100,13 @@ pub(super) fn check_accessibility(page: &str, path: &str) {
     // A checkbox is nested in its label.
     let boxes = page.matches("type=\"checkbox\"").count();
     assert_eq!(page.matches("<label class=\"box\"><input ").count(), boxes, "{path}: {page}");
-    let needs_none = |control: &str| {
+    let needs_no_label = |control: &str| {
         ["hidden", "checkbox"].iter().any(|kind| control.contains(&format!("type=\"{kind}\"")))
     };
     for start in ["<input ", "<select ", "<textarea "] {
         for control in page.split(start).skip(1) {
             let control = control.split('>').next().unwrap();
-            if !needs_none(control) {
+            if !needs_no_label(control) {
                 let id = control.split("id=\"").nth(1).unwrap().split('"').next().unwrap();
                 assert_eq!(
                     page.matches(&format!("<label for=\"{id}\">")).count(),
@@ -124,13 +125,16 @@ pub(super) async fn load_context(dir: &DataDir) -> CommandContext {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_link_opens_the_desk_once_and_nothing_is_shown_without_it() {
     let (_root, dir) = enrolled_data_dir();
-    let site = Site::open(&dir, None).await;
+    let site = DeskClient::open(&dir, None).await;
     for path in PAGES.into_iter().chain(["/requests/abcdef", "/anything"]) {
-        let answer = site.get(path).await;
-        assert!(status(&answer) == 401 && !answer.contains("<nav"), "{path}: {answer}");
+        let response = site.get(path).await;
+        assert!(status(&response) == 401 && !response.contains("<nav"), "{path}: {response}");
     }
     for _ in 0..2 {
-        assert!(site.get(&site.link).await.contains("Open the desk</button>"), "a look is free");
+        assert!(
+            site.get(&site.link).await.contains("Open the desk</button>"),
+            "a GET request must not consume the link"
+        );
     }
     assert_eq!(status(&site.send("POST", &site.host, "/enter/00", "").await), 403);
     let first = site.send("POST", &site.host, &site.link, "").await;
@@ -143,22 +147,25 @@ async fn the_link_opens_the_desk_once_and_nothing_is_shown_without_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_desks_stay_open_in_one_browser() {
     let (_root, dir) = enrolled_data_dir();
-    let (one, two) = (Site::enter(&dir, None).await, Site::enter(&dir, None).await);
+    let (one, two) = (DeskClient::enter(&dir, None).await, DeskClient::enter(&dir, None).await);
     // Browsers share cookies across ports, so each desk needs its own cookie name.
-    let name = |site: &Site| site.cookie.split('=').next().map(str::to_owned);
+    let name = |site: &DeskClient| site.cookie.split('=').next().map(str::to_owned);
     assert_ne!(name(&one), name(&two));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn foreign_host_header_is_refused_even_with_a_session() {
     let (_root, dir) = enrolled_data_dir();
-    let site = Site::enter(&dir, None).await;
+    let site = DeskClient::enter(&dir, None).await;
     let port = site.host.split(':').nth(1).unwrap();
     assert_eq!(status(&site.get("/").await), 200);
     for host in [format!("eve.example:{port}"), format!("localhost:{port}"), "127.0.0.1".into()] {
         for path in ["/", STYLE_PATH, site.link.as_str()] {
-            let answer = site.send("GET", &host, path, "").await;
-            assert!(status(&answer) == 421 && !answer.contains('<'), "{host}{path}: {answer}");
+            let response = site.send("GET", &host, path, "").await;
+            assert!(
+                status(&response) == 421 && !response.contains('<'),
+                "{host}{path}: {response}"
+            );
         }
     }
 }
@@ -166,7 +173,7 @@ async fn foreign_host_header_is_refused_even_with_a_session() {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_page_answers_on_a_fresh_directory() {
     let (_root, dir) = enrolled_data_dir();
-    let site = Site::enter(&dir, None).await;
+    let site = DeskClient::enter(&dir, None).await;
     for path in PAGES {
         let page = site.get(path).await;
         assert_eq!(status(&page), 200, "{path}: {page}");
@@ -177,7 +184,11 @@ async fn every_page_answers_on_a_fresh_directory() {
     assert!(header(&site.get(STYLE_PATH).await, "content-type").starts_with("text/css"));
     assert_eq!(status(&site.get("/anything").await), 404);
     assert_eq!(status(&site.get("/cards/none").await), 404);
-    assert_eq!(header(&site.get(LEAVE).await, "location"), "/", "a look signs nobody out");
+    assert_eq!(
+        header(&site.get(LEAVE_PATH).await, "location"),
+        "/",
+        "a GET request must not sign the user out"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -194,13 +205,14 @@ async fn every_page_answers_with_a_job_a_study_a_card_and_charges() {
     let (at, curve) = ("2026-01-03T00:00:00Z", tributary_dp::subsampled_gaussian(1.0, 20.0));
     let cost = cost(&[(Operation::Training, 20.0, 3)]);
     let reserved = ledger.reserve("d", &job, &cost, at, &identity).unwrap().unwrap();
-    let paid = ledger.charge("d", charge(&job, 0), Some(&curve.unwrap()), at, &identity).unwrap();
-    storage.append_all(&[reserved, paid]).await.unwrap();
+    let charged =
+        ledger.charge("d", charge(&job, 0), Some(&curve.unwrap()), at, &identity).unwrap();
+    storage.append_all(&[reserved, charged]).await.unwrap();
 
-    let site = Site::enter(&dir, Some(key)).await;
+    let site = DeskClient::enter(&dir, Some(key)).await;
     let (job_path, study_path) = (format!("/requests/{job}"), format!("/requests/{study}"));
     let (job_path, study_path) = (job_path.as_str(), study_path.as_str());
-    for (path, words) in [
+    for (path, expected_text) in [
         ("/", "study: Delays by hour of day"),
         ("/requests", "toy"),
         (job_path, "one round of statistics, then 3 rounds of training"),
@@ -215,7 +227,10 @@ async fn every_page_answers_with_a_job_a_study_a_card_and_charges() {
         ("/datasets", "t.csv"),
     ] {
         let page = site.get(path).await;
-        assert!(status(&page) == 200 && page.contains(words), "{path}: {words}: {page}");
+        assert!(
+            status(&page) == 200 && page.contains(expected_text),
+            "{path}: {expected_text}: {page}"
+        );
         check_accessibility(&page, path);
         assert!(!page.contains("type=\"password\""), "the key has no passphrase");
     }
@@ -228,11 +243,11 @@ async fn form_and_command_produce_the_same_study_approval() {
     let key = root.path().join("steward.key");
     jane.save(&key, Some(PASSPHRASE)).unwrap();
     let hash = offer(&dir, |_| {}).await;
-    let site = Site::enter(&dir, Some(key)).await;
+    let site = DeskClient::enter(&dir, Some(key)).await;
     let address = format!("/requests/{hash}");
     let page = site.get(&address).await;
     assert!(page.contains("type=\"password\"") && page.contains("sign as <strong>jane"), "{page}");
-    assert!(!page.contains("own_networks"), "the policy allows no networks that jobs bring");
+    assert!(!page.contains("own_networks"), "the policy allows no custom networks");
     let policy = POLICY.replace("[\"mlp\"]", "[\"mlp\", \"graph\"]");
     std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
     let page = site.get(&address).await;
@@ -244,15 +259,15 @@ async fn form_and_command_produce_the_same_study_approval() {
         let fields: Vec<_> = terms.into_iter().chain([("passphrase", passphrase)]).collect();
         site.form(&address, &fields).await
     };
-    for (wrong, words) in
+    for (wrong, expected_text) in
         [("", "Type the passphrase"), ("correct horse batterz", "not the passphrase")]
     {
-        let answer = approve(wrong).await;
-        assert!(status(&answer) == 403 && answer.contains(words), "{answer}");
+        let response = approve(wrong).await;
+        assert!(status(&response) == 403 && response.contains(expected_text), "{response}");
         assert!(load_context(&dir).await.consent.decisions.is_empty(), "{wrong:?}");
     }
-    let answer = approve(PASSPHRASE).await;
-    assert!(status(&answer) == 200 && answer.contains("jane approved the study"), "{answer}");
+    let response = approve(PASSPHRASE).await;
+    assert!(status(&response) == 200 && response.contains("jane approved the study"), "{response}");
 
     // The signed statement, ignoring its timestamps.
     let signed = |context: &CommandContext| match &context.consent.decisions[&hash] {
@@ -274,15 +289,17 @@ async fn form_and_command_produce_the_same_study_approval() {
     studies::approve(&by_form, &study, &jane, terms).await.unwrap();
     let by_command = load_context(&dir).await;
     assert_eq!(signed(&by_form), signed(&by_command));
-    let record = by_command.storage.audit_lines().await.unwrap();
-    let decided = record.iter().filter(|line| line.contains("\"event\":\"study-approved\""));
+    let audit_log = by_command.storage.audit_lines().await.unwrap();
+    let decided = audit_log.iter().filter(|line| line.contains("\"event\":\"study-approved\""));
     let operator = serde_json::json!(audit::describe_account()).to_string();
-    assert_eq!(decided.filter(|line| line.contains(&operator)).count(), 2, "{record:?}");
+    assert_eq!(decided.filter(|line| line.contains(&operator)).count(), 2, "{audit_log:?}");
 
     let revoke = [("what", "revoke"), ("reason", "another purpose")];
-    assert!(site.form(&address, &revoke).await.contains("before their next charge"));
-    let record = site.get("/record").await;
-    assert!(record.contains("jane at the desk of ") && record.contains("revoked the approval"));
+    assert!(site.form(&address, &revoke).await.contains("before they spend more budget"));
+    let audit_log = site.get("/record").await;
+    assert!(
+        audit_log.contains("jane at the desk of ") && audit_log.contains("revoked the approval")
+    );
     assert_eq!(study.state(&load_context(&dir).await).state, "denied");
 }
 
@@ -292,22 +309,25 @@ async fn a_job_is_approved_for_the_version_that_was_shown() {
     let jane = register(&load_context(&dir).await, "jane").await;
     let key = root.path().join("steward.key");
     jane.save(&key, None).unwrap();
-    let site = Site::enter(&dir, Some(key)).await;
+    let site = DeskClient::enter(&dir, Some(key)).await;
     let address = format!("/requests/{job}");
     let approve = async |version: &str| {
         let terms = [("what", "approve"), ("valid", "7d"), ("version", version)];
         site.form(&address, &terms).await
     };
-    let answer = approve("another").await;
-    assert!(status(&answer) == 409 && answer.contains("review the request again"), "{answer}");
+    let response = approve("another").await;
+    assert!(
+        status(&response) == 409 && response.contains("review the request again"),
+        "{response}"
+    );
     let version = load_context(&dir).await.version("d").unwrap();
     assert!(site.get(&address).await.contains(&format!("name=\"version\" value=\"{version}\"")));
-    let answer = approve(&version).await;
-    assert!(status(&answer) == 200 && answer.contains("jane approved toy"), "{answer}");
+    let response = approve(&version).await;
+    assert!(status(&response) == 200 && response.contains("jane approved toy"), "{response}");
     assert!(site.get(&address).await.contains("Revoke the approval"));
-    let back = [("what", "take-back"), ("reason", "I have read it again")];
-    let answer = site.form(&address, &back).await;
-    assert!(answer.contains("the approval by jane is revoked; its work stops"), "{answer}");
+    let withdrawal = [("what", "take-back"), ("reason", "I have read it again")];
+    let response = site.form(&address, &withdrawal).await;
+    assert!(response.contains("the approval by jane is revoked; its work stops"), "{response}");
     assert!(!site.get(&address).await.contains("Revoke the approval"));
 }
 
@@ -329,14 +349,19 @@ async fn the_desk_says_who_has_approved_and_how_many_are_missing() {
     ] {
         let key = root.path().join(&steward.name);
         steward.save(&key, None).unwrap();
-        let site = Site::enter(&dir, Some(key)).await;
+        let site = DeskClient::enter(&dir, Some(key)).await;
         let terms = [("what", "approve"), ("valid", "7d"), ("version", version.as_str())];
-        let answer = site.form(&address, &terms).await;
-        assert!(status(&answer) == 200 && answer.contains(expected_reply), "{answer}");
+        let response = site.form(&address, &terms).await;
+        assert!(status(&response) == 200 && response.contains(expected_reply), "{response}");
         let page = site.get(&address).await;
         assert!(page.contains(expected_page_text), "{expected_page_text}: {page}");
-        let asked = load_context(&dir).await.storage.waiting_for_steward().await.unwrap();
-        assert_eq!(asked.is_empty(), steward.name == "joe", "somebody else is asked");
+        let awaiting_steward =
+            load_context(&dir).await.storage.waiting_for_steward().await.unwrap();
+        assert_eq!(
+            awaiting_steward.is_empty(),
+            steward.name == "joe",
+            "a second steward is notified until both have approved"
+        );
     }
 }
 
@@ -346,7 +371,7 @@ async fn a_page_that_is_older_than_a_refusal_approves_nothing() {
     let jane = register(&load_context(&dir).await, "jane").await;
     let key = root.path().join("steward.key");
     jane.save(&key, None).unwrap();
-    let site = Site::enter(&dir, Some(key)).await;
+    let site = DeskClient::enter(&dir, Some(key)).await;
     let address = format!("/requests/{job}");
     let approve = async |page: &str| {
         let hidden = |name: &str| {
@@ -358,38 +383,42 @@ async fn a_page_that_is_older_than_a_refusal_approves_nothing() {
             [("what", "approve"), ("valid", "7d"), ("version", version), ("before", before)];
         site.form(&address, &terms).await
     };
-    let old = site.get(&address).await;
+    let stale_page = site.get(&address).await;
     record_refusal(&load_context(&dir).await, &job, "another purpose", false).await.unwrap();
-    let answer = approve(&old).await;
-    assert!(status(&answer) == 409 && answer.contains("another purpose"), "{answer}");
+    let response = approve(&stale_page).await;
+    assert!(status(&response) == 409 && response.contains("another purpose"), "{response}");
     assert!(load_context(&dir).await.consent.decisions[&job].refusal().is_some());
     // A refusal ends the job, so the next page has no approval form.
-    let new = site.get(&address).await;
+    let fresh_page = site.get(&address).await;
     assert!(
-        new.contains("ended the job here permanently") && !new.contains("name=\"version\""),
-        "{new}"
+        fresh_page.contains("ended the job here permanently")
+            && !fresh_page.contains("name=\"version\""),
+        "{fresh_page}"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_key_requests_are_read_and_denied_and_a_form_needs_its_token() {
     let (_root, dir, job) = waiting().await;
-    let site = Site::enter(&dir, None).await;
+    let site = DeskClient::enter(&dir, None).await;
     let address = format!("/requests/{job}");
     assert!(site.get(&address).await.contains("agency-node desk --key FILE"));
-    let answer = site.form(&address, &[("what", "approve"), ("valid", "7d")]).await;
-    assert!(status(&answer) == 403 && answer.contains("--key FILE"), "{answer}");
+    let response = site.form(&address, &[("what", "approve"), ("valid", "7d")]).await;
+    assert!(status(&response) == 403 && response.contains("--key FILE"), "{response}");
     for wrong in ["what=deny&reason=no", "what=deny&reason=no&token=00"] {
-        let answer = site.send("POST", &site.host, &address, wrong).await;
-        assert!(status(&answer) == 403 && answer.contains("Nothing was changed"), "{answer}");
+        let response = site.send("POST", &site.host, &address, wrong).await;
+        assert!(status(&response) == 403 && response.contains("Nothing was changed"), "{response}");
     }
     for reason in [" ", &"a".repeat(301)] {
-        let answer = site.form(&address, &[("what", "deny"), ("reason", reason)]).await;
-        assert!(status(&answer) == 403 && answer.contains("Say why, in at most 300"), "{answer}");
+        let response = site.form(&address, &[("what", "deny"), ("reason", reason)]).await;
+        assert!(
+            status(&response) == 403 && response.contains("Say why, in at most 300"),
+            "{response}"
+        );
     }
     assert!(load_context(&dir).await.consent.decisions.is_empty());
-    let answer = site.form(&address, &[("what", "deny"), ("reason", SCRIPT)]).await;
-    assert!(status(&answer) == 200 && answer.contains("Denied"), "{answer}");
+    let response = site.form(&address, &[("what", "deny"), ("reason", SCRIPT)]).await;
+    assert!(status(&response) == 200 && response.contains("Denied"), "{response}");
     for path in [address.as_str(), "/requests", "/record"] {
         let page = site.get(path).await;
         assert!(page.contains(ESCAPED_SCRIPT) && !page.contains("<script"), "{path}: {page}");
@@ -399,12 +428,12 @@ async fn without_a_key_requests_are_read_and_denied_and_a_form_needs_its_token()
 #[tokio::test(flavor = "multi_thread")]
 async fn study_text_is_html_escaped() {
     let (_root, dir, _) = waiting().await;
-    let written = |study: &mut tributary_job::catalogue::Study| {
+    let inject_script = |study: &mut tributary_job::catalogue::Study| {
         study.title = SCRIPT.into();
         study.purpose = format!("To learn {SCRIPT}");
     };
-    let address = format!("/requests/{}", offer(&dir, written).await);
-    let site = Site::enter(&dir, None).await;
+    let address = format!("/requests/{}", offer(&dir, inject_script).await);
+    let site = DeskClient::enter(&dir, None).await;
     for path in ["/", "/requests", address.as_str()] {
         let page = site.get(path).await;
         assert!(page.contains(ESCAPED_SCRIPT) && !page.contains("<script"), "{path}: {page}");
@@ -415,7 +444,7 @@ async fn study_text_is_html_escaped() {
 async fn query_summary_is_listed_and_html_escaped() {
     let question = questions::QUESTION.replace("\"1\"", &format!("\"{SCRIPT}\""));
     let (_root, dir, _) = waiting_for(&question).await;
-    let page = Site::enter(&dir, None).await.get("/requests").await;
+    let page = DeskClient::enter(&dir, None).await.get("/requests").await;
     assert!(
         page.contains("Of all rows, for each y (0, ") && page.contains(ESCAPED_SCRIPT),
         "{page}"
@@ -426,7 +455,7 @@ async fn query_summary_is_listed_and_html_escaped() {
 #[tokio::test(flavor = "multi_thread")]
 async fn card_is_previewed_published_and_withdrawn() {
     let (_root, dir, _) = waiting().await;
-    let site = Site::enter(&dir, None).await;
+    let site = DeskClient::enter(&dir, None).await;
     let send = async |what: &str, text: &str| {
         site.form("/cards/d", &[("what", what), ("text", text)]).await
     };
@@ -435,19 +464,25 @@ async fn card_is_previewed_published_and_withdrawn() {
          contact = {{ name = \"Office\", email = \"data@nih.example\" }}\r\n\
          terms = {{ permission = \"GRU\" }}\r\n[columns.x]\r\nnumber = {{ min = 1, max = 10 }}\r\n"
     );
-    for (right, wrong, words) in
+    for (right, wrong, expected_text) in
         [("title", "titel", "did you mean `title`?"), ("columns.x", "columns.z", "no such column")]
     {
-        let mistaken = send("publish", &card.replace(right, wrong)).await;
-        assert!(status(&mistaken) == 422 && mistaken.contains(words), "{mistaken}");
-        check_accessibility(&mistaken, wrong);
+        let error_response = send("publish", &card.replace(right, wrong)).await;
+        assert!(
+            status(&error_response) == 422 && error_response.contains(expected_text),
+            "{error_response}"
+        );
+        check_accessibility(&error_response, wrong);
     }
     let preview = send("look", &card).await;
-    assert!(preview.contains("min = 1 is also an extreme of your records"), "{preview}");
+    assert!(
+        preview.contains("min = 1 equals the smallest or largest value in your records"),
+        "{preview}"
+    );
     assert!(preview.contains(ESCAPED_SCRIPT) && !preview.contains("<script"), "{preview}");
     check_accessibility(&preview, "preview");
     let cards = async || dir.storage().await.unwrap().cards().await.unwrap();
-    assert!(cards().await.is_empty(), "nothing is published by a look");
+    assert!(cards().await.is_empty(), "a preview must not publish the card");
 
     assert!(send("publish", &card).await.contains("card 1 is published"));
     assert!(cards().await.contains_key("d"));
@@ -468,7 +503,7 @@ async fn a_project_is_joined_for_every_version_and_left() {
     jane.save(&key, None).unwrap();
     let hash =
         offer(&dir, |study| (study.project, study.charter) = (Some("cardio".into()), true)).await;
-    let (site, address) = (Site::enter(&dir, Some(key)).await, format!("/requests/{hash}"));
+    let (site, address) = (DeskClient::enter(&dir, Some(key)).await, format!("/requests/{hash}"));
     assert!(site.get("/requests").await.contains("project: cardio ("));
     let page = site.get(&address).await;
     assert!(page.contains("What it means to join") && !page.contains("name=\"version\""), "{page}");
@@ -477,8 +512,8 @@ async fn a_project_is_joined_for_every_version_and_left() {
         let context = load_context(&dir).await;
         studies::find(&context, &hash).await.unwrap().unwrap().state(&context).state
     };
-    let answer = site.form(&address, &[("what", "approve"), ("valid", "30d")]).await;
-    assert!(answer.contains("jane approved the project cardio"), "{answer}");
+    let response = site.form(&address, &[("what", "approve"), ("valid", "30d")]).await;
+    assert!(response.contains("jane approved the project cardio"), "{response}");
     std::fs::write(root.path().join("t.csv"), "x,y\n5,1\n").unwrap();
     assert_eq!(state().await, "approved");
     site.form(&address, &[("what", "revoke"), ("reason", "other plans")]).await;

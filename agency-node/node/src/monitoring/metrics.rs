@@ -24,7 +24,7 @@ use crate::engine::{Engine, Output, StateChange};
 use crate::monitoring::status_file::StatusFile;
 
 /// The certificate chain in a node's data directory.
-pub(crate) const CHAIN: &str = "chain.pem";
+pub(crate) const CHAIN_FILE: &str = "chain.pem";
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Dataset {
@@ -39,7 +39,7 @@ struct Job {
     job_name: String,
 }
 
-type Real = Gauge<f64, std::sync::atomic::AtomicU64>;
+type FloatGauge = Gauge<f64, std::sync::atomic::AtomicU64>;
 
 /// A node's metrics.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ pub struct Metrics {
     connected: Gauge,
     sessions: Counter,
     job: Family<Job, Gauge>,
-    progress: Family<Job, Real>,
+    progress: Family<Job, FloatGauge>,
     round: Gauge,
     rounds: Gauge,
     certified: Counter,
@@ -63,8 +63,8 @@ pub struct Metrics {
     work_seconds: Histogram,
     received: Counter,
     sent: Counter,
-    epsilon_left: Family<Dataset, Real>,
-    epsilon_spent: Family<Dataset, Real>,
+    epsilon_left: Family<Dataset, FloatGauge>,
+    epsilon_spent: Family<Dataset, FloatGauge>,
     not_after: Gauge,
     skew: Gauge,
     resident: Gauge,
@@ -100,7 +100,7 @@ impl Metrics {
     pub fn new(data_dir: &Path) -> Self {
         let mut set = MetricSet::new("tributary_node");
         Self {
-            chain: data_dir.join(CHAIN),
+            chain: data_dir.join(CHAIN_FILE),
             last_observed: Mutex::default(),
             status_file: StatusFile::new(data_dir),
             ready: set
@@ -164,22 +164,22 @@ impl Metrics {
     pub fn session(&self) -> OpenSession<'_> {
         self.connected.set(1);
         self.sessions.inc();
-        self.seen().offline = None;
+        self.lock_observed().offline = None;
         self.status_file.connected();
         OpenSession(self)
     }
 
     /// Records the reason why there is no session.
     pub fn set_offline(&self, reason: &str) {
-        self.seen().offline = Some(reason.to_owned());
+        self.lock_observed().offline = Some(reason.to_owned());
         self.status_file.offline(reason);
     }
 
     /// Records the policy's problem, if any.
     pub fn set_policy_problem(&self, problem: Option<&str>) {
-        let mut seen = self.seen();
-        if seen.no_policy.as_deref() != problem {
-            seen.no_policy = problem.map(str::to_owned);
+        let mut observed = self.lock_observed();
+        if observed.no_policy.as_deref() != problem {
+            observed.no_policy = problem.map(str::to_owned);
             self.status_file.policy(problem);
         }
     }
@@ -190,9 +190,9 @@ impl Metrics {
     }
 
     /// Records the skew between this machine's clock and the aggregator's, both in Unix seconds.
-    pub fn clock_skew(&self, own: u64, remote: u64) {
+    pub fn clock_skew(&self, local: u64, remote: u64) {
         let seconds = |time| i64::try_from(time).unwrap_or(i64::MAX);
-        self.skew.set(seconds(own).saturating_sub(seconds(remote)));
+        self.skew.set(seconds(local).saturating_sub(seconds(remote)));
     }
 
     /// Records a frame from the aggregator.
@@ -213,9 +213,9 @@ impl Metrics {
     }
 
     /// Records the duration and outputs of handling a frame.
-    pub fn record_frame(&self, took: Duration, outputs: &[Output]) {
+    pub fn record_frame(&self, duration: Duration, outputs: &[Output]) {
         self.record_outputs(outputs);
-        self.work_seconds.observe(took.as_secs_f64());
+        self.work_seconds.observe(duration.as_secs_f64());
         for output in outputs {
             match output {
                 Output::Send(FromNode::Report(_)) => drop(self.given_up.inc()),
@@ -236,7 +236,7 @@ impl Metrics {
         }
     }
 
-    /// A message of an upload was handed to the connection.
+    /// Counts the bytes of an upload message that was passed to the connection.
     pub fn uploaded(&self, bytes: usize) {
         self.sent.inc_by(bytes as u64);
     }
@@ -244,10 +244,10 @@ impl Metrics {
     /// Updates the job and budget metrics from the engine.
     pub fn observe_engine(&self, engine: &Engine) {
         self.status_file.observe_engine(engine);
-        let mut seen = self.seen();
+        let mut observed = self.lock_observed();
         let jobs = engine.training_jobs();
         let names: Vec<_> = jobs.iter().map(|job| job.manifest().spec.name.clone()).collect();
-        if names != seen.jobs {
+        if names != observed.jobs {
             self.job.clear();
             self.progress.clear();
         }
@@ -257,17 +257,17 @@ impl Metrics {
             let share = f64::from(job.state().completed) / f64::from(job.plan().rounds.max(1));
             self.progress.get_or_create(&label).set(share);
         }
-        seen.jobs = names;
+        observed.jobs = names;
         let (round, rounds) =
             engine.job().map_or((0, 0), |job| (job.state().completed, job.plan().rounds));
         self.round.set(round.into());
         self.rounds.set(rounds.into());
         // Converting to epsilon is slow, so do it only when the ledger has grown.
         let entries = engine.ledger().head().length + 1;
-        if entries == seen.entries {
+        if entries == observed.entries {
             return;
         }
-        seen.entries = entries;
+        observed.entries = entries;
         let statuses: BTreeMap<&str, _> = engine
             .datasets()
             .filter_map(|name| Some((name, engine.ledger().status(name)?)))
@@ -279,12 +279,13 @@ impl Metrics {
         }
     }
 
-    fn seen(&self) -> std::sync::MutexGuard<'_, LastObserved> {
+    fn lock_observed(&self) -> std::sync::MutexGuard<'_, LastObserved> {
         self.last_observed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// End of the certificate on disk, which may have been renewed meanwhile.
-    fn certificate_end(&self) -> Option<i64> {
+    /// Returns the expiry time of the certificate on disk, in Unix seconds. The file is reread because it may have been
+    /// renewed.
+    fn certificate_expiry(&self) -> Option<i64> {
         let pem = std::fs::read_to_string(&self.chain).ok()?;
         let end = validity(&leaf_from_pem(&pem).ok()?).ok()?.not_after;
         i64::try_from(end.duration_since(UNIX_EPOCH).ok()?.as_secs()).ok()
@@ -294,14 +295,14 @@ impl Metrics {
 impl MonitoringSource for Metrics {
     fn metrics(&self) -> String {
         self.ready.set(MonitoringSource::ready(self).is_ok().into());
-        self.not_after.set(self.certificate_end().unwrap_or(0));
+        self.not_after.set(self.certificate_expiry().unwrap_or(0));
         self.resident.set(bytes_gauge_value(tributary_process::resident_bytes()));
         self.set.encode_text()
     }
 
     fn ready(&self) -> Result<(), String> {
-        let seen = self.seen();
-        match (self.connected.get() == 1, &seen.offline, &seen.no_policy) {
+        let observed = self.lock_observed();
+        match (self.connected.get() == 1, &observed.offline, &observed.no_policy) {
             (true, _, None) => Ok(()),
             (true, _, Some(problem)) => Err(problem.clone()),
             (false, Some(reason), _) => Err(format!("no session with the aggregator: {reason}")),
@@ -362,8 +363,8 @@ mod tests {
         ] {
             assert!(text.lines().any(|l| l == line), "{line} is not in:\n{text}");
         }
-        let left = "tributary_node_budget_epsilon_left{dataset=\"d\"} ";
-        assert!(text.lines().any(|l| l.starts_with(left)), "{text}");
+        let epsilon_left_prefix = "tributary_node_budget_epsilon_left{dataset=\"d\"} ";
+        assert!(text.lines().any(|l| l.starts_with(epsilon_left_prefix)), "{text}");
         drop(session);
         assert!(metrics.ready().is_err());
     }

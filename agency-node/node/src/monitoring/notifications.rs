@@ -10,7 +10,7 @@ use tributary_transport::pki::certificate::{leaf_from_pem, utc, validity};
 
 use crate::config::Config;
 use crate::data_dir::DataDir;
-use crate::monitoring::metrics::CHAIN;
+use crate::monitoring::metrics::CHAIN_FILE;
 use crate::state::audit::{Event, notification_kinds};
 use crate::state::clock::Clock;
 use crate::state::storage::{Change, Storage};
@@ -68,18 +68,19 @@ async fn watch_certificate(dir: DataDir, config: Config, storage: Storage) {
 
 /// Returns the certificate's expiry time if it is near. The connection code reports an unreadable certificate.
 pub(crate) fn upcoming_expiry(dir: &DataDir, config: &Config, now: SystemTime) -> Option<String> {
-    let chain = config.tls.as_ref().map_or(Path::new(CHAIN), |own| own.certificate.as_path());
+    let chain =
+        config.tls.as_ref().map_or(Path::new(CHAIN_FILE), |own_tls| own_tls.certificate.as_path());
     let leaf = leaf_from_pem(&std::fs::read_to_string(dir.path().join(chain)).ok()?).ok()?;
-    let valid = validity(&leaf).ok()?;
-    notifications::expires_soon(valid.not_before, valid.not_after, now)
-        .then(|| utc(valid.not_after))
+    let validity_period = validity(&leaf).ok()?;
+    notifications::expires_soon(validity_period.not_before, validity_period.not_after, now)
+        .then(|| utc(validity_period.not_after))
 }
 
 /// Writes the expiry event once per certificate, even across restarts.
 async fn audit_expiry(storage: &Storage, ends: &str) -> anyhow::Result<()> {
     let marker = format!("\"ends\":\"{ends}\"");
     if storage.audit_lines_with(&[marker.as_str()]).await?.is_empty() {
-        let now = Clock::new(storage.highest_time().await?.as_deref()).now();
+        let now = Clock::new(storage.latest_observed_time().await?.as_deref()).now();
         let event = Event::CertificateEnds { ends: ends.to_owned() };
         storage.record(&now.0, &event, Change::None).await?;
     }

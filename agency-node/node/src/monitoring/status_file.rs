@@ -37,7 +37,7 @@ pub struct DaemonStatus {
     pub problem: Option<String>,
     /// Why no round runs although there is a session.
     pub waits: Option<String>,
-    /// Why no policy can be used, with what to do.
+    /// The problem with the policy file and its remedy, if any.
     pub policy: Option<String>,
 }
 
@@ -142,9 +142,10 @@ impl StatusFile {
     /// Updates the reason for waiting from the engine's state.
     pub fn observe_engine(&self, engine: &Engine) {
         self.change(|state| {
-            let known = state.paused.last().map(|(_, why)| why).or(state.idle.as_ref());
-            let furthest = engine.training_jobs().iter().max_by_key(|job| job.state().completed);
-            let (words, should_log) = match (known, furthest) {
+            let known_reason = state.paused.last().map(|(_, why)| why).or(state.idle.as_ref());
+            let most_advanced_job =
+                engine.training_jobs().iter().max_by_key(|job| job.state().completed);
+            let (words, should_log) = match (known_reason, most_advanced_job) {
                 _ if !state.status.connected => (None, false),
                 // This reason is already logged.
                 (Some(why), _) => (Some(why.clone()), false),
@@ -182,17 +183,18 @@ impl StatusFile {
 
 impl State {
     fn record_reply(&mut self, reply: &JobReply, why: Option<String>) {
-        let known = take_reason(&mut self.paused, reply.job);
-        let known = known.or_else(|| take_reason(&mut self.previously_paused, reply.job));
+        let previous_reason = take_reason(&mut self.paused, reply.job);
+        let previous_reason =
+            previous_reason.or_else(|| take_reason(&mut self.previously_paused, reply.job));
         let JobDecision::Refused { code, detail, .. } = &reply.answer else { return };
         if !matches!(code, RefusalCode::NotApproved | RefusalCode::OutsideHours) {
             return;
         }
-        let why = match (why, known) {
-            // The code would name a data steward, who cannot help.
+        let why = match (why, previous_reason) {
+            // Omit the code `not-approved`, which would suggest that a data steward could resolve the problem.
             (Some(why), _) if detail.is_some_and(RefusalDetail::replaces_code) => why,
             (Some(why), _) => format!("{code}: {why}"),
-            (None, Some(known)) => known,
+            (None, Some(previous_reason)) => previous_reason,
             (None, None) => code.to_string(),
         };
         self.paused.push((reply.job, why));
@@ -239,7 +241,7 @@ mod tests {
         let federation = Federation::new(JOB);
         let engine = &federation.engines[0];
         status_file.observe_engine(engine);
-        assert_eq!(status().waits, None, "without a session that is the reason");
+        assert_eq!(status().waits, None, "a disconnected node has no separate idle reason");
         status_file.connected();
         status_file.observe_engine(engine);
         assert!(status().connected && status().problem.is_none());
@@ -250,7 +252,7 @@ mod tests {
         status_file.record_outputs(&[opened, reply(Some(RefusalCode::NotApproved))]);
         status_file.observe_engine(engine);
         assert_eq!(status().waits.as_deref(), Some("not-approved: waits for jane"));
-        // The detailed reason is not repeated in the next session.
+        // The engine does not repeat the detailed reason in the next session, so the status file keeps it.
         status_file.connected();
         status_file.record_outputs(&[reply(Some(RefusalCode::NotApproved))]);
         status_file.observe_engine(engine);
@@ -261,10 +263,10 @@ mod tests {
 
         // A deferred query is also listed for as long as it waits.
         status_file.record_outputs(&[reply(Some(RefusalCode::OutsideHours))]);
-        let question = reply_of([8; 32], Some(RefusalCode::NotApproved));
+        let query_reply = reply_of([8; 32], Some(RefusalCode::NotApproved));
         let ended =
             Output::Audit(Event::JobEnded { job: hex::encode([8; 32]), outcome: String::new() });
-        for (output, expected) in [(question, "not-approved"), (ended, "outside-hours")] {
+        for (output, expected) in [(query_reply, "not-approved"), (ended, "outside-hours")] {
             status_file.record_outputs(&[output]);
             status_file.observe_engine(engine);
             assert_eq!(status().waits.as_deref(), Some(expected));

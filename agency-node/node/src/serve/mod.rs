@@ -44,7 +44,7 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
     tributary_daemon::fips::check_requirement(config.require_fips)?;
     let metrics = Metrics::new(dir.path());
     let metrics = Arc::new(match &config.tls {
-        Some(own) => metrics.with_certificate(dir.path().join(&own.certificate)),
+        Some(own_tls) => metrics.with_certificate(dir.path().join(&own_tls.certificate)),
         None => metrics,
     });
     let metrics_listener = match config.metrics {
@@ -68,7 +68,7 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
         let Node { engine, storage, operator } = &mut node;
         let node_state = (&*storage, operator);
         let ended =
-            keep_session((dir, &mut lock), &config, engine, node_state, (&metrics, &mut stop))
+            maintain_session((dir, &mut lock), &config, engine, node_state, (&metrics, &mut stop))
                 .await;
         let reopened = match ended {
             Ok(LoopExit::Shutdown) => break,
@@ -114,18 +114,18 @@ pub async fn serve(dir: &DataDir, trainer: Option<TrainerKind>) -> anyhow::Resul
 enum LoopExit {
     /// The node is shutting down.
     Shutdown,
-    /// A command waits for the data directory.
+    /// A command is waiting to lock the data directory, so the daemon must release it.
     Handover,
 }
 
-async fn keep_session(
+async fn maintain_session(
     (dir, lock): (&DataDir, &mut DirLock),
     config: &Config,
     engine: &mut Engine,
     (storage, operator): (&Storage, &mut OperatorState),
     (metrics, stop): (&Metrics, &mut Stopping),
 ) -> anyhow::Result<LoopExit> {
-    let _notices = NotificationTasks::start(dir, config, storage, &metrics.follow).await?;
+    let _notifications = NotificationTasks::start(dir, config, storage, &metrics.follow).await?;
     let heartbeat = Duration::from_secs(config.heartbeat_seconds);
     let longest = Duration::from_secs(config.max_backoff_seconds);
     let mut backoff = Backoff::new(Duration::from_millis(200), longest);
@@ -147,8 +147,9 @@ async fn keep_session(
             Ok(credentials) => credentials,
             // An external renewal may be writing the files right now.
             Err(error) if config.tls.is_some() => {
-                tracing::error!(retry_in = ?longest, "the agency's own certificate: {error:#}");
-                metrics.set_offline(&format!("the agency's own certificate: {error:#}"));
+                tracing::error!(retry_in = ?longest, "cannot load the agency's own certificate: {error:#}");
+                metrics
+                    .set_offline(&format!("cannot load the agency's own certificate: {error:#}"));
                 tokio::select! {
                     () = stop_requested(stop) => return Ok(LoopExit::Shutdown),
                     () = ledger_handover::requested(dir.path()) => return Ok(LoopExit::Handover),
@@ -171,8 +172,8 @@ async fn keep_session(
                 };
                 match renewal {
                     Some(renewal) => {
-                        let (engine, operator, fresh) =
-                            (&mut *engine, &mut *operator, renewal.fresh());
+                        let (engine, operator, certificate_renewed) =
+                            (&mut *engine, &mut *operator, renewal.renewed());
                         let resources = SessionResources {
                             engine,
                             storage,
@@ -181,7 +182,14 @@ async fn keep_session(
                             metrics,
                             directory: (dir, &mut *lock),
                         };
-                        session::run((channel, &options), resources, heartbeat, fresh, stop).await?
+                        session::run(
+                            (channel, &options),
+                            resources,
+                            heartbeat,
+                            certificate_renewed,
+                            stop,
+                        )
+                        .await?
                     }
                     None => SessionEnd::Renewed,
                 }
@@ -189,7 +197,7 @@ async fn keep_session(
             Err(error) if error.is_transient() => SessionEnd::Lost(error.to_string()),
             // Retrying cannot fix this. Exit, so that the operator notices.
             Err(error) if is_local_fault(&error) && config.tls.is_none() => bail!("{error}"),
-            // The other side must fix this, and may do so at any time.
+            // The aggregator's operator must fix this error and may do so at any time, so keep retrying.
             Err(error) => SessionEnd::Refused(error.to_string()),
         };
         // A long-lived session shows that the connection works.
@@ -244,7 +252,8 @@ async fn keep_session(
     }
 }
 
-/// Refuses to connect until a command needs the directory or the node stops.
+/// Stays disconnected while the node is halted, which means that another copy of its state may have spent privacy
+/// budget. Returns when a command requests the data directory or the node stops.
 async fn wait_while_halted(
     why: &str,
     dir: &DataDir,

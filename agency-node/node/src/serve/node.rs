@@ -42,7 +42,7 @@ impl Node {
     /// Loads the node from its data directory.
     ///
     /// # Errors
-    /// What is wrong with key, policy, configuration or state.
+    /// Fails if the signing key, policy, configuration or stored state is unusable.
     pub(super) async fn open(settings: &NodeSettings<'_>) -> anyhow::Result<Self> {
         let NodeSettings { dir, config, trainer } = *settings;
         let storage = dir.storage().await?;
@@ -52,7 +52,7 @@ impl Node {
         let mut operator = OperatorState::open(&storage, policy).await?;
         let mut engine = engine(dir, config, trainer, (&storage, &operator.clock().now())).await?;
         audit_startup(dir, config, &storage, (&mut operator, &mut engine)).await?;
-        // Start the hook last, so that a failed start sends no notification.
+        // Start the `on_request` hook last, so that a failed start notifies no steward.
         let operator = operator.with_hook(&config.on_request, &storage);
         Ok(Self { engine, storage, operator })
     }
@@ -104,7 +104,7 @@ impl Node {
 
     async fn wait_and_reopen(
         settings: &NodeSettings<'_>,
-        (mut open, mut error): (Option<Storage>, anyhow::Error),
+        (mut open_storage, mut error): (Option<Storage>, anyhow::Error),
         outage: &mut Outage,
         (metrics, stop): (&Metrics, &mut Stopping),
     ) -> anyhow::Result<Option<Self>> {
@@ -123,10 +123,10 @@ impl Node {
                 tracing::error!("{problem}");
                 wait_for_policy(settings, stop).await
             } else {
-                close(&mut open).await;
+                close(&mut open_storage).await;
                 return Err(error);
             };
-            close(&mut open).await;
+            close(&mut open_storage).await;
             if !is_resolved {
                 return Ok(None);
             }
@@ -135,13 +135,13 @@ impl Node {
                     tracing::info!("the problem is solved; the node resumes");
                     return Ok(Some(node));
                 }
-                Err(again) => error = again,
+                Err(reopen_error) => error = reopen_error,
             }
         }
     }
 }
 
-/// Returns when there is a policy that can be used; `false` if this node is to stop before that.
+/// Waits until the policy is usable. Returns `false` if the node is asked to stop first.
 async fn wait_for_policy(settings: &NodeSettings<'_>, stop: &mut Stopping) -> bool {
     while settings.dir.policy(settings.config).is_err() {
         tokio::select! {
@@ -174,18 +174,21 @@ async fn engine(
     let setup = dir.setup(config, trainer, &datasets, &salt)?;
     let trainers = dir.trainers(config, trainer, &setup.policy);
     match trainers.probe_devices_at_start(&setup.policy) {
-        Ok(used) => tracing::info!("trains on {used}"),
+        Ok(devices) => tracing::info!("trains on {devices}"),
         Err(problem) if trainers.required_at_start() => bail!(problem),
         Err(problem) => tracing::warn!("larger models cannot be trained here: {problem}"),
     }
     setup.policy.warnings().into_iter().for_each(|remark| tracing::warn!("{remark}"));
     let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
     let mut engine = Engine::new(setup, ledger);
-    let mut process = [0; 16];
-    SecretRng::from_os()?.fill_bytes(&mut process);
-    let since = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
-    process.iter_mut().zip(since.to_be_bytes()).for_each(|(byte, time_byte)| *byte = time_byte);
-    engine.set_process_id(process);
+    let mut process_id = [0; 16];
+    SecretRng::from_os()?.fill_bytes(&mut process_id);
+    let start_millis = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+    process_id
+        .iter_mut()
+        .zip(start_millis.to_be_bytes())
+        .for_each(|(byte, time_byte)| *byte = time_byte);
+    engine.set_process_id(process_id);
     for stored in storage.open_jobs().await? {
         if stored.dataset().is_some_and(|dataset| withdrawn.contains_key(&dataset)) {
             persist_outputs(engine.end_withdrawn(now, &stored), storage, now).await?;
@@ -197,10 +200,12 @@ async fn engine(
         }
         let hash = hex::encode(stored.hash());
         if let Err(error) = engine.resume(&stored) {
-            // Exiting would silently remove the agency from the federation.
+            // Keep running if a job cannot be resumed, because exiting would silently remove the agency from the
+            // federation.
             tracing::error!(
-                "{error}. The node runs without it and refuses jobs until then: fix the problem above and restart \
-                 the node, or end the job here permanently with `agency-node job abandon --data-dir {} {hash}`",
+                "{error}. The node runs without this job and refuses others until it is resolved: fix the problem \
+                 above and restart the node, or end the job here permanently with `agency-node job abandon \
+                 --data-dir {} {hash}`",
                 quoted(dir.path())
             );
         }
@@ -234,28 +239,35 @@ async fn audit_startup(
     storage: &Storage,
     (operator, engine): (&mut OperatorState, &mut Engine),
 ) -> anyhow::Result<()> {
-    if let Some(complaint) = operator.clock().warning() {
-        tracing::error!("{complaint}");
+    if let Some(clock_warning) = operator.clock().warning() {
+        tracing::error!("{clock_warning}");
     }
     let at = operator.clock().now().0;
     let policy = duplicates::content_hash(&dir.path().join(&config.policy))?;
     let version = env!("CARGO_PKG_VERSION").to_owned();
     storage.record(&at, &Event::PolicyLoaded { version, policy }, Change::None).await?;
-    let known =
+    let audited_versions =
         audit::dataset_versions(&storage.audit_lines_with(&[audit::DATASET_EVENT_MARKER]).await?)?;
     for row in storage.datasets().await? {
-        let is = match engine.dataset_version(&row.name) {
+        let current_version = match engine.dataset_version(&row.name) {
             None => continue,
-            Some(Ok(is)) => is,
+            Some(Ok(current_version)) => current_version,
             Some(Err(problem)) => {
                 tracing::warn!(dataset = %row.name, "its file cannot be read now: {problem}");
                 continue;
             }
         };
-        let was = known.get(&row.name).map_or(audit::NOT_RECORDED, String::as_str);
-        if was != is {
-            let (dataset, was) = (row.name.clone(), was.to_owned());
-            storage.record(&at, &Event::DatasetChanged { dataset, was, is }, Change::None).await?;
+        let audited_version =
+            audited_versions.get(&row.name).map_or(audit::NOT_RECORDED, String::as_str);
+        if audited_version != current_version {
+            let (dataset, audited_version) = (row.name.clone(), audited_version.to_owned());
+            storage
+                .record(
+                    &at,
+                    &Event::DatasetChanged { dataset, was: audited_version, is: current_version },
+                    Change::None,
+                )
+                .await?;
         }
     }
     Ok(())
@@ -307,7 +319,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_job_is_over_whose_dataset_was_withdrawn_while_the_node_was_down() {
+    async fn job_ends_if_its_dataset_was_withdrawn_while_the_node_was_down() {
         let (_root, dir) = crate::fixtures::enrolled_data_dir();
         std::fs::write(dir.path().join("policy.toml"), EXAMPLE).unwrap();
         let (storage, job) = (dir.storage().await.unwrap(), Federation::new(JOB).job);
@@ -370,13 +382,13 @@ mod tests {
             tokio::time::sleep(POLICY_POLL_INTERVAL / 5).await;
             save(EXAMPLE);
         };
-        let again = node.recover(&settings, error, &mut outage, (&metrics, &mut stop));
-        let (again, ()) = tokio::join!(again, repair_policy);
-        let node = again.unwrap().unwrap();
+        let recovered = node.recover(&settings, error, &mut outage, (&metrics, &mut stop));
+        let (recovered, ()) = tokio::join!(recovered, repair_policy);
+        let node = recovered.unwrap().unwrap();
         save("datasets = ");
         let error = Node::open(&settings).await.err().unwrap();
         stop_sender.send_replace(Stop::Drain);
-        let again = node.recover(&settings, error, &mut outage, (&metrics, &mut stop)).await;
-        assert!(again.unwrap().is_none());
+        let recovered = node.recover(&settings, error, &mut outage, (&metrics, &mut stop)).await;
+        assert!(recovered.unwrap().is_none());
     }
 }

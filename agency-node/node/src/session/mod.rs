@@ -1,7 +1,8 @@
-//! One session with the aggregator: hello, then frames both ways until either side ends it.
+//! One session with the aggregator. The node sends a hello frame, and both sides then exchange frames until either ends
+//! the session.
 //!
-//! The engine runs on its own thread, because training must not hold up the connection; what it
-//! wants persisted is durable before what follows it is sent.
+//! The engine runs on its own thread, because training must not block the connection. Each state change that the engine
+//! emits is made durable before any later frame is sent.
 
 mod changes;
 mod operator;
@@ -62,7 +63,7 @@ pub enum SessionEnd {
     HandoverRequested,
     /// There is a fresh certificate to connect with.
     Renewed,
-    /// The hello frame is outdated, because the datasets, their cards or the number of slots changed.
+    /// The hello frame is outdated, because the datasets, their cards or the limit on concurrent training jobs changed.
     HelloOutdated,
 }
 
@@ -74,7 +75,8 @@ pub struct SessionResources<'a> {
     pub storage: &'a Storage,
     /// The operator's and stewards' decisions, and the clock.
     pub operator: &'a mut OperatorState,
-    /// The final check before an upload, which may resume in the next session.
+    /// The write buffer, which passes an upload only after its privacy budget charge is durable. It outlives the
+    /// session because an upload may resume in the next one.
     pub gate: &'a mut Gate,
     /// The metrics and status file.
     pub metrics: &'a Metrics,
@@ -151,15 +153,17 @@ async fn read_close_reason(
     own_entries: u64,
     storage: &Storage,
 ) -> anyhow::Result<Option<SessionEnd>> {
-    let end = tokio::time::Instant::now() + CLOSE_TIMEOUT;
-    while let Ok(Ok(Some(frame))) = tokio::time::timeout_at(end, incoming.message()).await {
+    let deadline = tokio::time::Instant::now() + CLOSE_TIMEOUT;
+    while let Ok(Ok(Some(frame))) = tokio::time::timeout_at(deadline, incoming.message()).await {
         match ToNode::try_from(frame) {
             Ok(ToNode::Refused(refused)) => {
                 return classify_refusal(&refused, storage).await.map(Some);
             }
-            Ok(ToNode::KnownLedger(known)) => {
+            Ok(ToNode::KnownLedger(reported_ledger)) => {
                 let marks = Marks::load(storage).await?;
-                if let Some(why) = halt::check(storage, &marks, known, own_entries).await? {
+                if let Some(why) =
+                    halt::check(storage, &marks, reported_ledger, own_entries).await?
+                {
                     return Ok(Some(SessionEnd::Halted(why)));
                 }
             }
@@ -169,7 +173,8 @@ async fn read_close_reason(
     Ok(None)
 }
 
-/// Tells the aggregator that the running attempt is given up, and why: it need not wait for a deadline.
+/// Tells the aggregator that this node has abandoned the running attempt, and why, so that the aggregator need not wait
+/// for a deadline.
 async fn report_abandoned_attempt(
     engine: &mut Engine,
     to_server: mpsc::Sender<NodeFrame>,
@@ -184,8 +189,8 @@ async fn report_abandoned_attempt(
     }
     // Queued frames are still sent, after which the aggregator closes the session.
     drop(to_server);
-    let end = async { while let Ok(Some(_)) = incoming.message().await {} };
-    let _ = tokio::time::timeout(CLOSE_TIMEOUT, end).await;
+    let drain_incoming = async { while let Ok(Some(_)) = incoming.message().await {} };
+    let _ = tokio::time::timeout(CLOSE_TIMEOUT, drain_incoming).await;
 }
 
 /// Exchanges frames and applies local decisions until the session ends.
@@ -196,7 +201,7 @@ async fn exchange_frames(
     mut certificate_renewed: watch::Receiver<bool>,
     stop: &mut Stopping,
 ) -> anyhow::Result<SessionEnd> {
-    let mut beat = tokio::time::interval(heartbeat);
+    let mut heartbeat_timer = tokio::time::interval(heartbeat);
     let mut poll = tokio::time::interval(POLL_INTERVAL);
     poll.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let (mut handover_requested, mut last_job_frame) = (false, Instant::now());
@@ -215,15 +220,15 @@ async fn exchange_frames(
         if *stop.borrow() >= Stop::Drain && !engine.in_attempt() {
             return Ok(SessionEnd::Stopped);
         }
-        let mut urgent = stop.clone();
+        let mut immediate_stop = stop.clone();
         let draining = *stop.borrow() >= Stop::Drain;
         let frame = tokio::select! {
-            () = immediate_stop_requested(&mut urgent) => return Ok(SessionEnd::Stopped),
+            () = immediate_stop_requested(&mut immediate_stop) => return Ok(SessionEnd::Stopped),
             () = stop_requested(stop), if !draining => continue,
             Ok(()) = certificate_renewed.changed() => continue,
-            _ = beat.tick() => {
-                let alive = gate.ledger_update(engine, storage).await?.unwrap_or(FromNode::Heartbeat);
-                match send(to_server, alive, stop).await {
+            _ = heartbeat_timer.tick() => {
+                let keepalive_frame = gate.ledger_update(engine, storage).await?.unwrap_or(FromNode::Heartbeat);
+                match send(to_server, keepalive_frame, stop).await {
                     None => continue,
                     Some(ended) => return Ok(ended),
                 }
@@ -273,10 +278,10 @@ async fn exchange_frames(
         };
         let refusal = match &frame {
             ToNode::Refused(refused) => Some(refused.clone()),
-            ToNode::KnownLedger(known) => {
+            ToNode::KnownLedger(reported_ledger) => {
                 gate.write_all(storage).await?;
                 let (marks, own) = (Marks::load(storage).await?, engine.ledger().head().length);
-                if let Some(why) = halt::check(storage, &marks, *known, own).await? {
+                if let Some(why) = halt::check(storage, &marks, *reported_ledger, own).await? {
                     return Ok(SessionEnd::Halted(why));
                 }
                 gate.reported_head.mark_checked();
@@ -305,11 +310,11 @@ async fn exchange_frames(
         };
         let is_job_frame =
             matches!(frame, ToNode::Secagg(_) | ToNode::JobOffer(_) | ToNode::StateChunk(_));
-        let begun = Instant::now();
+        let started = Instant::now();
         let progress = Progress::start(&frame, to_server);
         let outputs = tokio::task::block_in_place(|| engine.handle(&now, frame));
         drop(progress);
-        metrics.record_frame(begun.elapsed(), &outputs);
+        metrics.record_frame(started.elapsed(), &outputs);
         let approval_needs = hook::approval_needs(&outputs);
         let output_sinks = (&mut *gate, to_server, &mut *stop);
         let session_end = process_outputs(engine, (outputs, &now), storage, output_sinks).await?;
@@ -360,10 +365,10 @@ fn classify_status(status: &tonic::Status) -> SessionEnd {
 const MAX_SKEW_SECONDS: u64 = 60;
 
 /// Returns a warning if the clocks differ. Certificates depend on clocks, but rounds do not.
-pub(crate) fn skew_warning(own: u64, remote: u64) -> Option<String> {
-    let (skew, direction) = match own.checked_sub(remote) {
+pub(crate) fn skew_warning(local: u64, remote: u64) -> Option<String> {
+    let (skew, direction) = match local.checked_sub(remote) {
         Some(ahead) => (ahead, "ahead of"),
-        None => (remote - own, "behind"),
+        None => (remote - local, "behind"),
     };
     (skew > MAX_SKEW_SECONDS).then(|| {
         format!(

@@ -1,5 +1,5 @@
-//! Keeps the engine up to date with external changes: approvals, the policy file, retired and withdrawn datasets, cards
-//! and the time. It also drives the request hook.
+//! Keeps the engine up to date with external changes: approvals, the policy file, retired and withdrawn datasets,
+//! dataset cards and the time. It also drives the request hook.
 
 use std::time::{Duration, Instant};
 
@@ -23,7 +23,7 @@ const POLICY_SAVE_DELAY: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub struct OperatorState {
     clock: Clock,
-    /// The database's state when decisions were read last, and when that was.
+    /// SQLite's `data_version` at the last reload of the decisions, and the time of that reload.
     last_load: Option<(i64, Instant)>,
     policy: PolicyWatcher,
     /// Why there is no policy.
@@ -31,7 +31,7 @@ pub struct OperatorState {
     /// The datasets as the engine has them.
     pub(super) datasets: Vec<DatasetRow>,
     pub(super) retired_datasets: RetiredDatasets,
-    /// Jobs and studies that wait for a data steward.
+    /// The number of jobs and studies that await a data steward's decision.
     pub(super) waiting: u64,
     pub(super) requesters: Requesters,
     hook: Hook,
@@ -41,9 +41,9 @@ impl OperatorState {
     /// Loads the state from the database.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails if the database cannot be read.
     pub async fn open(storage: &Storage, policy: PolicyWatcher) -> Result<Self, StorageError> {
-        let clock = Clock::new(storage.highest_time().await?.as_deref());
+        let clock = Clock::new(storage.latest_observed_time().await?.as_deref());
         let (retired_datasets, hook) = (RetiredDatasets::default(), Hook::default());
         let datasets = storage.datasets().await?;
         Ok(Self {
@@ -59,7 +59,7 @@ impl OperatorState {
         })
     }
 
-    /// Starts this program and its arguments when a job or a study waits for a data steward.
+    /// Sets the `on_request` hook: a program with its arguments, which is run when a job or study needs a data steward.
     #[must_use]
     pub fn with_hook(self, command: &[String], storage: &Storage) -> Self {
         Self { hook: Hook::new(command, storage), ..self }
@@ -94,8 +94,8 @@ impl OperatorState {
             let names = retired.into_keys().chain(withdrawn.keys().cloned());
             self.retired_datasets.set_retired(names.collect());
             let withdrawals = withdrawn.into_values().map(|row| row.withdrawal).collect();
-            let is_new = engine.set_withdrawals(withdrawals);
-            if engine.set_cards(storage.cards().await?) || is_new {
+            let has_new_withdrawal = engine.set_withdrawals(withdrawals);
+            if engine.set_cards(storage.cards().await?) || has_new_withdrawal {
                 self.retired_datasets.mark_changed();
             }
             self.waiting =
@@ -206,13 +206,16 @@ mod tests {
         command.record("2026-01-01T00:00:00Z", &event, Change::Withdraw(&row)).await.unwrap();
         assert_eq!(command.withdrawn().await.unwrap()["d"], row);
         let now = operator.refresh(engine, &storage).await.unwrap();
-        assert!(operator.retired_datasets.has_changed(), "the session is opened anew");
+        assert!(
+            operator.retired_datasets.has_changed(),
+            "a withdrawal must trigger a new hello frame"
+        );
         engine.reconsider(&now);
         assert!(engine.job().is_none());
         operator.refresh(engine, &storage).await.unwrap();
         let FromNode::Hello(hello) = engine.hello("test") else { panic!("no hello") };
         assert_eq!((hello.datasets.len(), hello.withdrawals), (0, vec![row.withdrawal]));
-        assert_eq!(engine.datasets().count(), 0, "nobody reads it again");
+        assert_eq!(engine.datasets().count(), 0, "the engine must no longer have the dataset");
     }
 
     #[tokio::test]
@@ -243,10 +246,10 @@ mod tests {
         let now = operator.refresh(engine, &storage).await.unwrap();
         let problem = operator.policy_problem().unwrap();
         assert!(problem.contains("policy example") && problem.contains("No job runs"), "{problem}");
-        let stops = |outputs: &[Output]| {
+        let pauses_job = |outputs: &[Output]| {
             outputs.iter().any(|output| matches!(output, Output::Send(FromNode::JobReply(_))))
         };
-        assert!(stops(&engine.reconsider(&now)));
+        assert!(pauses_job(&engine.reconsider(&now)));
         // The approval may not be needed, so no steward is notified in the meantime.
         let hash = offer(&dir, |_| {}).await;
         operator.update_pending(&storage, vec![(hash.clone(), true)]).await.unwrap();
@@ -259,7 +262,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_study_that_a_newer_policy_lets_pass_waits_for_no_steward() {
+    async fn study_authorised_by_a_new_policy_needs_no_steward() {
         let (_root, dir) = enrolled_data_dir();
         let path = dir.path().join("policy.toml");
         std::fs::write(&path, EXAMPLE).unwrap();

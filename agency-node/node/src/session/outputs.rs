@@ -1,7 +1,8 @@
 //! Processes the engine's outputs in order, persisting before sending.
 //!
 //! All writes that must precede a frame form one transaction, and those that [may wait](Write::is_deferrable) join the
-//! next. A round therefore takes two transactions: the key update together with the previous round, and the charge.
+//! next. A round therefore takes two transactions: one for the key update and the previous round's deferred writes, and
+//! one for the privacy budget charge.
 
 use tokio::sync::mpsc;
 use tributary_wire::session::{FromNode, Secagg};
@@ -76,7 +77,7 @@ fn handle_local_output(gate: &mut Gate, now: &Now, output: Output) {
     }
 }
 
-/// Sends a frame. An aggregator that does not read can hold this up, but not past a stop.
+/// Sends a frame. This blocks while the aggregator is not reading, until an immediate stop is requested.
 pub(super) async fn send(
     to_server: &mpsc::Sender<NodeFrame>,
     frame: FromNode,

@@ -1,6 +1,6 @@
 //! Tells the aggregator at a fixed interval that this node is still computing, which renews the round's deadline.
 //!
-//! The frames follow the clock and not the records, so they reveal nothing beyond the time at which the node answers.
+//! The frames' timing does not depend on the records, so they reveal nothing beyond the time at which the node answers.
 
 use std::time::Duration;
 

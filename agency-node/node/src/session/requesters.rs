@@ -1,7 +1,8 @@
-//! Remembers who asks for the jobs and studies on offer, and stores it with those that become requests.
+//! Remembers which researcher submitted each offered job or study, and stores that requester once the offer needs a
+//! data steward's approval.
 //!
-//! A job may become a request long after its offer, when an approval ends. Writing at every offer would cost each query
-//! that needs no steward one more synced transaction.
+//! A job may need approval long after its offer, when an earlier approval expires. Storing the requester at every offer
+//! would add a synced transaction to each query that needs no steward.
 
 use std::collections::VecDeque;
 
@@ -12,7 +13,7 @@ use tributary_wire::session::ToNode;
 use crate::consent::{MAX_WAITING, Requester};
 use crate::state::storage::{Storage, StorageError};
 
-/// Offers that are remembered. A forgotten one is offered again in the next session.
+/// Maximum number of offers that are remembered. An evicted one is offered again in the next session.
 const MAX_REMEMBERED: usize = 10 * MAX_WAITING;
 
 /// The requesters of the newest offers, by the hash of the job or study in hex; the newest first.

@@ -18,7 +18,7 @@ const WARNING_THRESHOLD: Duration = Duration::minutes(5);
 /// A clock that never goes backwards.
 #[derive(Debug, Clone)]
 pub struct Clock {
-    highest: OffsetDateTime,
+    latest: OffsetDateTime,
     stored: Option<OffsetDateTime>,
 }
 
@@ -26,11 +26,11 @@ impl Clock {
     /// Creates a clock from the latest stored time.
     pub fn new(stored: Option<&str>) -> Self {
         let stored = stored.and_then(|text| OffsetDateTime::parse(text, &Rfc3339).ok());
-        let highest = stored.unwrap_or(OffsetDateTime::UNIX_EPOCH);
-        Self { highest, stored }
+        let latest = stored.unwrap_or(OffsetDateTime::UNIX_EPOCH);
+        Self { latest, stored }
     }
 
-    /// The time, by the system's clock.
+    /// Returns the node's current time.
     pub fn now(&mut self) -> Now {
         self.at(OffsetDateTime::now_utc())
     }
@@ -38,17 +38,17 @@ impl Clock {
     /// Returns the node's time for the system time `system`.
     pub fn at(&mut self, system: OffsetDateTime) -> Now {
         let system = system.replace_nanosecond(0).unwrap_or(system);
-        self.highest = self.highest.max(system);
-        Now(self.highest.format(&Rfc3339).unwrap_or_default())
+        self.latest = self.latest.max(system);
+        Now(self.latest.format(&Rfc3339).unwrap_or_default())
     }
 
-    /// The time to store, if it has moved on far enough.
+    /// Returns the time to persist, if it has advanced by at least `STORE_AFTER` since it was last stored.
     pub fn to_store(&mut self) -> Option<String> {
-        if self.stored.is_some_and(|stored| self.highest - stored < STORE_AFTER) {
+        if self.stored.is_some_and(|stored| self.latest - stored < STORE_AFTER) {
             return None;
         }
-        self.stored = Some(self.highest);
-        self.highest.format(&Rfc3339).ok()
+        self.stored = Some(self.latest);
+        self.latest.format(&Rfc3339).ok()
     }
 
     /// Returns a warning if the system clock is behind the latest observed time.
@@ -57,14 +57,14 @@ impl Clock {
     }
 
     fn warning_at(&self, system: OffsetDateTime) -> Option<String> {
-        (self.highest - system > WARNING_THRESHOLD).then(|| {
+        (self.latest - system > WARNING_THRESHOLD).then(|| {
             let format = |at: OffsetDateTime| at.format(&Rfc3339).unwrap_or_default();
             format!(
                 "the system's clock says {}, but this node has seen {}: approvals, permitted hours and the yearly \
                  limit use the later time. Correct the clock; if it was wrong before, stop the daemon and run \
                  `agency-node clock accept`",
                 format(system),
-                format(self.highest)
+                format(self.latest)
             )
         })
     }
@@ -85,8 +85,8 @@ mod tests {
         assert_eq!(clock.to_store().as_deref(), Some("2026-03-01T12:00:00Z"));
         assert_eq!(clock.at(time("2026-01-01T00:00:00Z")).0, "2026-03-01T12:00:00Z");
         assert_eq!(clock.to_store(), None);
-        let complaint = clock.warning_at(time("2026-01-01T00:00:00Z")).unwrap();
-        assert!(complaint.contains("clock accept"), "{complaint}");
+        let warning = clock.warning_at(time("2026-01-01T00:00:00Z")).unwrap();
+        assert!(warning.contains("clock accept"), "{warning}");
         assert_eq!(clock.warning_at(time("2026-03-01T11:58:00Z")), None);
         // The time also stays monotonic across a restart.
         let mut restarted = Clock::new(Some("2026-03-01T12:00:00Z"));

@@ -57,7 +57,7 @@ impl Outage {
 
     /// Returns the disk's problem if it may have caused `error`. Other problems are reported once the disk works again.
     pub fn diagnose(&self, error: &anyhow::Error) -> Option<String> {
-        // A software defect must not be retried as an outage.
+        // An upload without a budget charge is a software defect, and must not be retried as a disk outage.
         if error.is::<NotCharged>() {
             return None;
         }
@@ -69,9 +69,9 @@ impl Outage {
         problem(&self.folder).or_else(was_full)
     }
 
-    /// Returns when the folder can be written to; `false` if this node is to stop before that.
+    /// Waits until the folder is writable. Returns `false` if the node is asked to stop first.
     pub async fn wait(&mut self, stop: &mut Stopping) -> bool {
-        let recurred = self.last_end.is_some_and(|over| over.elapsed() < MAX_RETRY_DELAY);
+        let recurred = self.last_end.is_some_and(|ended_at| ended_at.elapsed() < MAX_RETRY_DELAY);
         self.pause =
             if recurred { (self.pause * 2).min(MAX_RETRY_DELAY) } else { self.poll_interval };
         let mut pause = self.pause;
@@ -89,10 +89,12 @@ impl Outage {
     }
 }
 
-/// Whether the database found no room, though there may be some again.
+/// Returns whether the error is SQLite's "disk full". Space may have been freed since.
 fn is_full(error: &anyhow::Error) -> bool {
-    let found = error.downcast_ref::<StorageError>();
-    let Some(StorageError::Database(sqlx::Error::Database(error))) = found else { return false };
+    let storage_error = error.downcast_ref::<StorageError>();
+    let Some(StorageError::Database(sqlx::Error::Database(error))) = storage_error else {
+        return false;
+    };
     let code = error.code().and_then(|code| code.parse::<u32>().ok());
     code.is_some_and(|code| code & 0xff == SQLITE_FULL)
 }
@@ -108,7 +110,11 @@ mod tests {
         let error = explain(dir.path(), anyhow::anyhow!("something else"));
         assert_eq!(format!("{error:#}"), "something else");
         assert_eq!(Outage::new(dir.path()).diagnose(&error), None);
-        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0, "nothing is left over");
+        assert_eq!(
+            std::fs::read_dir(dir.path()).unwrap().count(),
+            0,
+            "the write probe must leave no file behind"
+        );
     }
 
     #[tokio::test]

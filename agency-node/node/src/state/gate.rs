@@ -1,7 +1,8 @@
 //! The write buffer between the engine and the network, and the last check before a masked vector is sent.
 //!
-//! The engine emits a charge before its upload, and the driver processes outputs in order. This gate trusts neither: it
-//! passes an upload only if that attempt's charge is already durable. It does no budget accounting.
+//! The engine emits an attempt's privacy budget charge before its upload, and the session loop processes outputs in
+//! order. This gate relies on neither: it passes an upload only if that attempt's charge is already durable. It does no
+//! budget accounting.
 
 use std::collections::BTreeSet;
 
@@ -14,8 +15,8 @@ use crate::state::audit::Event;
 use crate::state::halt::{Marks, ReportedHead};
 use crate::state::storage::{Durable, StorageError, Write};
 
-/// Maximum number of deferred writes. One round defers its sent marker, a checkpoint, its state and an audit event. The
-/// limit keeps an aggregator from exhausting memory.
+/// Maximum number of deferred writes. One round defers the ledger entry that marks its upload as sent, a checkpoint,
+/// its state and an audit event. The limit keeps an aggregator from exhausting memory.
 const MAX_DEFERRED_WRITES: usize = 4;
 
 /// Tracks which writes are durable. After a storage error, both the gate and the engine must be rebuilt from durable
@@ -23,21 +24,21 @@ const MAX_DEFERRED_WRITES: usize = 4;
 #[derive(Debug, Default)]
 pub struct Gate {
     /// The queued writes, in the order in which the engine emitted them.
-    unwritten: Vec<Unwritten>,
-    /// Contexts of the attempts whose charge is durable, hex.
+    unwritten: Vec<QueuedWrite>,
+    /// The context hashes, in hex, that identify the attempts whose charge is durable.
     charged: BTreeSet<String>,
-    /// The ledger head that the aggregator must receive before an upload, because a copy of this node's state would
-    /// lack the charge.
+    /// The budget ledger head that is reported to the aggregator before each upload. It lets a copy of this node's
+    /// state detect later that it lacks the charge.
     pub reported_head: ReportedHead,
 }
 
 #[derive(Debug)]
-enum Unwritten {
+enum QueuedWrite {
     Record(StateChange),
     Audit(Now, Event),
 }
 
-impl Unwritten {
+impl QueuedWrite {
     fn as_write(&self) -> Write<'_> {
         match self {
             Self::Record(record) => Write::Record(record),
@@ -62,19 +63,19 @@ impl Gate {
 
     /// Queues a state change for the next transaction.
     pub fn queue_change(&mut self, record: StateChange) {
-        self.unwritten.push(Unwritten::Record(record));
+        self.unwritten.push(QueuedWrite::Record(record));
     }
 
     /// Queues an audit event for the next transaction.
     pub fn queue_event(&mut self, now: &Now, event: Event) {
-        self.unwritten.push(Unwritten::Audit(now.clone(), event));
+        self.unwritten.push(QueuedWrite::Audit(now.clone(), event));
     }
 
     /// Flushes the queue if any write cannot be deferred. Call this before sending a frame and before receiving the
     /// next.
     ///
     /// # Errors
-    /// From the storage.
+    /// Fails if the writes cannot be stored.
     pub async fn write_due(&mut self, storage: &impl Durable) -> Result<(), StorageError> {
         let is_due = self.unwritten.len() > MAX_DEFERRED_WRITES
             || self.unwritten.iter().any(|unwritten| !unwritten.as_write().is_deferrable());
@@ -84,15 +85,15 @@ impl Gate {
     /// Writes everything, in one transaction.
     ///
     /// # Errors
-    /// From the storage.
+    /// Fails if the writes cannot be stored.
     pub async fn write_all(&mut self, storage: &impl Durable) -> Result<(), StorageError> {
         let unwritten = std::mem::take(&mut self.unwritten);
         if unwritten.is_empty() {
             return Ok(());
         }
-        storage.write(&unwritten.iter().map(Unwritten::as_write).collect::<Vec<_>>()).await?;
+        storage.write(&unwritten.iter().map(QueuedWrite::as_write).collect::<Vec<_>>()).await?;
         for written in &unwritten {
-            if let Unwritten::Record(record) = written {
+            if let QueuedWrite::Record(record) = written {
                 self.mark_durable(record);
             }
         }
@@ -103,7 +104,7 @@ impl Gate {
     /// its ledger is shorter than the reported one.
     ///
     /// # Errors
-    /// From the storage.
+    /// Fails if the writes cannot be stored.
     pub async fn ledger_update(
         &mut self,
         engine: &mut Engine,
@@ -113,7 +114,7 @@ impl Gate {
         Ok(self.reported_head.next_update(engine.ledger()).map(FromNode::Ledger))
     }
 
-    /// Notes what has just become durable.
+    /// Records that a state change is durable. If it is a charge, that attempt's upload is then allowed.
     pub fn mark_durable(&mut self, record: &StateChange) {
         let StateChange::Ledger(entry) = record else { return };
         let context = entry.body.get("charge").and_then(|charge| charge.get("ctx"));

@@ -16,7 +16,7 @@ use crate::stop::{Stopping, immediate_stop_requested, stop_requested};
 /// The request file in the data directory.
 const REQUEST_FILE: &str = "node.wanted";
 
-/// The request file's content if a pause is enough. Earlier daemons step aside regardless of the content.
+/// The request file's content if a pause is enough. Daemons of older releases step aside regardless of the content.
 const PAUSE: &str = "pause";
 
 /// Interval at which each side checks whether the other has finished.
@@ -37,7 +37,8 @@ const STALE_REQUEST_AGE: Duration = Duration::from_secs(3);
 /// Locks the directory for a command, asking a running daemon to step aside.
 ///
 /// # Errors
-/// As [`DirLock::take`]: for another command at once, for the daemon if it does not step aside in time.
+/// As [`DirLock::take`]: immediately if another command holds the lock, or after a timeout if the daemon does not step
+/// aside.
 pub async fn lock_directory(dir: &Path, command: &str) -> Result<DirLock, LockError> {
     let held = match DirLock::take(dir, command) {
         Err(held @ LockError::Held { .. }) => held,
@@ -49,10 +50,10 @@ pub async fn lock_directory(dir: &Path, command: &str) -> Result<DirLock, LockEr
         return Err(held);
     }
     eprintln!("the daemon is running: waiting until it pauses between two rounds");
-    let until = Instant::now() + HANDOVER_TIMEOUT;
+    let deadline = Instant::now() + HANDOVER_TIMEOUT;
     let result = loop {
         match DirLock::take(dir, command) {
-            Err(LockError::Held { .. }) if Instant::now() < until => {
+            Err(LockError::Held { .. }) if Instant::now() < deadline => {
                 tokio::time::sleep(POLL_INTERVAL).await;
                 if !request.exists() {
                     let _ = tributary_files::save(&request, command.as_bytes(), false);
@@ -75,7 +76,7 @@ pub async fn lock_ledger(dir: &Path, command: &str) -> Result<DirLock, LockError
     if !has_daemon || !can_lend(dir).await? {
         return lock_directory(dir, command).await;
     }
-    let (request, begun, mut has_warned) = (dir.join(REQUEST_FILE), Instant::now(), false);
+    let (request, started, mut has_warned) = (dir.join(REQUEST_FILE), Instant::now(), false);
     let result = loop {
         // Another command may have removed the shared request file.
         if !request.exists()
@@ -86,10 +87,10 @@ pub async fn lock_ledger(dir: &Path, command: &str) -> Result<DirLock, LockError
         }
         match DirLock::borrow_ledger(dir).transpose() {
             Some(result) => break result,
-            None if begun.elapsed() > PAUSE_TIMEOUT => break DirLock::take(dir, command),
+            None if started.elapsed() > PAUSE_TIMEOUT => break DirLock::take(dir, command),
             None => tokio::time::sleep(PAUSE_POLL_INTERVAL).await,
         }
-        if begun.elapsed() > STALE_REQUEST_AGE && !std::mem::replace(&mut has_warned, true) {
+        if started.elapsed() > STALE_REQUEST_AGE && !std::mem::replace(&mut has_warned, true) {
             eprintln!("the daemon is busy: waiting until it can pause; see `agency-node status`");
         }
     };
@@ -98,11 +99,11 @@ pub async fn lock_ledger(dir: &Path, command: &str) -> Result<DirLock, LockError
 }
 
 /// Returns whether the daemon supports lending the ledger. Right after another command, the lock is free until the
-/// daemon polls again. An earlier daemon never holds it.
+/// daemon polls again. A daemon of an older release never holds it.
 async fn can_lend(dir: &Path) -> Result<bool, LockError> {
-    let begun = Instant::now();
+    let started = Instant::now();
     while !is_ledger_held(dir)? {
-        if begun.elapsed() > STALE_REQUEST_AGE {
+        if started.elapsed() > STALE_REQUEST_AGE {
             return Ok(false);
         }
         tokio::time::sleep(PAUSE_POLL_INTERVAL).await;
@@ -132,13 +133,13 @@ fn clear_pause_request(dir: &Path) {
 /// stop first.
 pub async fn pause(dir: &Path, lock: &mut DirLock, stop: &mut Stopping) -> bool {
     lock.lend_ledger();
-    let lent = Instant::now();
+    let lent_at = Instant::now();
     loop {
         tokio::select! {
             () = immediate_stop_requested(stop) => return false,
             () = tokio::time::sleep(PAUSE_POLL_INTERVAL) => {}
         }
-        if is_pause_requested(dir) && lent.elapsed() < STALE_REQUEST_AGE {
+        if is_pause_requested(dir) && lent_at.elapsed() < STALE_REQUEST_AGE {
             continue;
         }
         match lock.reclaim_ledger(dir) {
@@ -161,19 +162,20 @@ pub fn is_requested(dir: &Path) -> bool {
     dir.join(REQUEST_FILE).exists()
 }
 
-/// Waits until a command makes such a request.
+/// Waits until a command asks the daemon to pause or step aside.
 pub async fn requested(dir: &Path) {
     while !is_requested(dir) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Waits, without the lock, until the command is done, and takes the lock again; `None` if the daemon is to stop before.
+/// Waits until the command has finished, and takes the directory lock again. Returns `None` if the daemon is asked to
+/// stop first.
 ///
 /// # Errors
-/// From the file system.
+/// Fails if the lock file cannot be accessed.
 pub async fn reacquire(dir: &Path, stop: &mut Stopping) -> Result<Option<DirLock>, LockError> {
-    let mut idle = Instant::now();
+    let mut unlocked_since = Instant::now();
     loop {
         tokio::select! {
             () = stop_requested(stop) => return Ok(None),
@@ -181,8 +183,8 @@ pub async fn reacquire(dir: &Path, stop: &mut Stopping) -> Result<Option<DirLock
         }
         let is_held = crate::state::lock::held_by(dir)?.is_some();
         if is_held {
-            idle = Instant::now();
-        } else if is_requested(dir) && idle.elapsed() < STALE_REQUEST_AGE {
+            unlocked_since = Instant::now();
+        } else if is_requested(dir) && unlocked_since.elapsed() < STALE_REQUEST_AGE {
             continue;
         } else {
             let _ = std::fs::remove_file(dir.join(REQUEST_FILE));
@@ -239,7 +241,7 @@ mod tests {
         let command = async || {
             let _ledger_lock = lock_ledger(dir, "dataset add").await.unwrap();
             assert_eq!(writers.replace(1), 0);
-            assert!(DirLock::take(dir, "serve").is_err(), "a second daemon");
+            assert!(DirLock::take(dir, "serve").is_err(), "a second daemon must not get the lock");
             tokio::time::sleep(5 * PAUSE_POLL_INTERVAL).await;
             writers.set(0);
             done.set(done.get() + 1);

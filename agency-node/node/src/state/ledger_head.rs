@@ -1,4 +1,4 @@
-//! Stores the budget ledger's head in a separate file, to detect a rolled-back database.
+//! Stores the budget ledger's head (its length and last hash) in a separate file, to detect a rolled-back database.
 //!
 //! A hash chain reveals modified, missing and reordered entries, but a truncated chain is still consistent. The head is
 //! therefore also written to `book.head`, after every entry and before anything that depends on it is sent. It only
@@ -49,9 +49,9 @@ pub enum LedgerHeadError {
     /// The ledger has a different history.
     #[error(
         "entry {} of the budget ledger is not the one that {path} names ({}): this is another ledger, or it was \
-         rewritten. Nothing will be released until the right {database} and {path} are restored together. If that \
-         file is lost and the ledger is known to be the newest, move the other one away and accept the ledger with \
-         `agency-node budget recover --accept-head LENGTH:HASH`",
+         rewritten. Nothing will be released until the right {database} and {path} are restored together. If the \
+         right head file is lost and the ledger is known to be the newest, move the present file away and accept the \
+         ledger with `agency-node budget recover --accept-head LENGTH:HASH`",
         head.length.saturating_sub(1),
         head.hash,
         path = path.display(),
@@ -131,7 +131,7 @@ impl LedgerHeadFile {
     /// Sets the head unconditionally, on an operator's decision.
     ///
     /// # Errors
-    /// From the file system.
+    /// Fails if the file cannot be written.
     pub fn set(&self, head: &Head) -> Result<(), LedgerHeadError> {
         self.write(head, Flush::Now)
     }
@@ -158,9 +158,9 @@ impl LedgerHeadFile {
         let (path, found) = (self.path.clone(), ledger.len() as u64);
         let Some(head) = head else {
             // The file may also be missing after a crash between the first such entry and its write.
-            let crashed = |since: u64| found <= since.saturating_add(1);
+            let may_have_crashed = |since: u64| found <= since.saturating_add(1);
             return match since {
-                Some(since) if !crashed(since) => Err(LedgerHeadError::Missing { path }),
+                Some(since) if !may_have_crashed(since) => Err(LedgerHeadError::Missing { path }),
                 _ => Ok(()),
             };
         };
@@ -229,8 +229,8 @@ mod tests {
         let entries = sample_ledger(3, "a");
         head_file.advance(&head_after(&entries[1]), Flush::Now).unwrap();
         head_file.advance(&head_after(&entries[1]), Flush::Now).unwrap();
-        let back = head_file.advance(&head_after(&entries[0]), Flush::Now).unwrap_err();
-        assert!(matches!(back, LedgerHeadError::Behind { found: 1, .. }), "{back}");
+        let error = head_file.advance(&head_after(&entries[0]), Flush::Now).unwrap_err();
+        assert!(matches!(error, LedgerHeadError::Behind { found: 1, .. }), "{error}");
         assert_eq!(head_file.read().unwrap(), Some(head_after(&entries[1])));
     }
 
@@ -239,7 +239,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let head_file = LedgerHeadFile::in_dir(dir.path());
         let entries = sample_ledger(3, "a");
-        // Never written, or a crash before it was written for the first time.
+        // A missing file is accepted if it was never written, or if a crash preceded its first write.
         assert_eq!(head_file.read().unwrap(), None);
         head_file.check(None, &entries, None).unwrap();
         head_file.check(None, &entries, Some(2)).unwrap();

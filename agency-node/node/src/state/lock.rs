@@ -14,8 +14,8 @@ pub const FILE: &str = "node.lock";
 /// Empty file that is locked by the process that may write the budget ledger and the list of datasets.
 const LEDGER_LOCK_FILE: &str = "book.lock";
 
-/// A holder that does not say who it is.
-const UNKNOWN: &str = "another process";
+/// The description of a holder that has not written its name into the lock file.
+const UNKNOWN_HOLDER: &str = "another process";
 
 /// Number of tries to take the lock. Querying the holder also takes it briefly.
 const TRIES: u32 = 11;
@@ -23,7 +23,7 @@ const TRIES: u32 = 11;
 /// The lock, held until it is dropped or the process ends.
 #[derive(Debug)]
 pub struct DirLock {
-    /// `None` for a command beside the daemon.
+    /// The directory lock. `None` for a command that has only borrowed the ledger lock from a running daemon.
     _directory: Option<Lock>,
     /// The ledger lock; `None` while the daemon has lent it to a command.
     ledger: Option<Lock>,
@@ -43,7 +43,7 @@ pub enum LockError {
         /// The holder's description of itself.
         holder: String,
     },
-    /// The file system.
+    /// A file system error.
     #[error("lock file {path}: {source}")]
     Io {
         /// The lock file.
@@ -70,7 +70,7 @@ impl DirLock {
                 }
             },
             Ok(None) => {
-                let holder = held_by(dir)?.unwrap_or_else(|| UNKNOWN.to_owned());
+                let holder = held_by(dir)?.unwrap_or_else(|| UNKNOWN_HOLDER.to_owned());
                 Err(LockError::Held { path: dir.to_owned(), holder })
             }
             Err(source) => Err(LockError::Io { path, source }),
@@ -80,7 +80,7 @@ impl DirLock {
     /// Takes only the ledger lock, if the daemon has lent it.
     ///
     /// # Errors
-    /// From the file system.
+    /// Fails if the lock file cannot be accessed.
     pub fn borrow_ledger(dir: &Path) -> Result<Option<Self>, LockError> {
         Ok(lock_ledger(dir, 1)?.map(|ledger| Self { _directory: None, ledger: Some(ledger) }))
     }
@@ -94,7 +94,7 @@ impl DirLock {
     /// Tries to retake the ledger lock, and returns whether that succeeded.
     ///
     /// # Errors
-    /// From the file system.
+    /// Fails if the lock file cannot be accessed.
     pub fn reclaim_ledger(&mut self, dir: &Path) -> Result<bool, LockError> {
         self.ledger = lock_ledger(dir, 1)?;
         Ok(self.ledger.is_some())
@@ -106,10 +106,11 @@ fn lock_ledger(dir: &Path, tries: u32) -> Result<Option<Lock>, LockError> {
     Lock::acquire(&path, tries, &[]).map_err(|source| LockError::Io { path, source })
 }
 
-/// Returns whether any process holds the ledger lock. An earlier daemon writes without this lock and cannot lend it.
+/// Returns whether any process holds the ledger lock. A daemon of an older release writes without this lock and cannot
+/// lend it.
 ///
 /// # Errors
-/// From the file system.
+/// Fails if the lock file cannot be accessed.
 pub fn is_ledger_held(dir: &Path) -> Result<bool, LockError> {
     let path = dir.join(LEDGER_LOCK_FILE);
     let holder = lock::read_holder(&path).map_err(|source| LockError::Io { path, source })?;
@@ -119,20 +120,20 @@ pub fn is_ledger_held(dir: &Path) -> Result<bool, LockError> {
 /// Returns the description of the process that holds a data directory, if any.
 ///
 /// # Errors
-/// From the file system.
+/// Fails if the lock file cannot be accessed.
 pub fn held_by(dir: &Path) -> Result<Option<String>, LockError> {
     let path = dir.join(FILE);
     let content = lock::read_holder(&path).map_err(|source| LockError::Io { path, source })?;
     Ok(content.map(|content| match String::from_utf8(content) {
-        Ok(words) if !words.is_empty() => words,
-        _ => UNKNOWN.to_owned(),
+        Ok(description) if !description.is_empty() => description,
+        _ => UNKNOWN_HOLDER.to_owned(),
     }))
 }
 
 /// Returns whether a holder is the daemon. An unknown holder is assumed to be, because the daemon holds the lock
 /// longest.
 pub fn is_daemon(holder: &str) -> bool {
-    holder.starts_with(&holder_name("serve")) || holder == UNKNOWN
+    holder.starts_with(&holder_name("serve")) || holder == UNKNOWN_HOLDER
 }
 
 /// How a command names itself in the lock file. Other versions read that file: never reword it.
@@ -163,7 +164,7 @@ mod tests {
     #[test]
     fn probing_reports_the_holder_and_blocks_no_writer() {
         let dir = tempfile::tempdir().unwrap();
-        assert_eq!(held_by(dir.path()).unwrap(), None, "nobody ever did");
+        assert_eq!(held_by(dir.path()).unwrap(), None, "a new directory has no holder");
         let daemon = DirLock::take(dir.path(), "serve").unwrap();
         assert!(is_daemon(&held_by(dir.path()).unwrap().unwrap()));
         drop(daemon);
@@ -174,11 +175,11 @@ mod tests {
         // A probe holds the lock only briefly, so a process that arrives during it waits.
         let probe = File::open(dir.path().join(FILE)).unwrap();
         probe.try_lock_shared().unwrap();
-        let end = std::thread::spawn(move || {
+        let release_thread = std::thread::spawn(move || {
             std::thread::sleep(RETRY_INTERVAL);
             drop(probe);
         });
         DirLock::take(dir.path(), "serve").unwrap();
-        end.join().unwrap();
+        release_thread.join().unwrap();
     }
 }

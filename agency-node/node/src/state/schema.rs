@@ -3,7 +3,8 @@
 /// The database file inside a node's data directory.
 pub const FILE: &str = "node.db";
 
-/// Number, name and statements of each step, as in `migrations/`. A step that was released never changes.
+/// The version, name and SQL of each migration in `migrations/`. Released migrations, including their names, never
+/// change; see each SQL file for what it does.
 pub(crate) const STEPS: &[(i64, &str, &str)] = &[
     (1, "initial", include_str!("../../migrations/0001_initial.sql")),
     (2, "answered epoch", include_str!("../../migrations/0002_answered_epoch.sql")),

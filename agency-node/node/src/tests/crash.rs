@@ -1,5 +1,5 @@
-//! Crashes the machine at every step of writing and drops unsynced data. It must never have sent more than its disk
-//! records as charged.
+//! Crashes a simulated node at every write step and drops its unsynced data. The node must never have sent a vector
+//! whose privacy budget charge is missing from its disk.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use tributary_secagg::{EpochFacts, NodeSet};
 use tributary_wire::Text;
 use tributary_wire::session::{JobEnd, JobOutcome, ToNode};
 
-use super::disk::{Disk, Machine, daemon, send_first_driver};
+use super::disk::{Disk, Machine, daemon_driver, send_first_driver};
 use crate::budget_ledger::BudgetLedger;
 use crate::fixtures::questions::ask;
 use crate::fixtures::wire::{charges, noted_as_sent};
@@ -21,9 +21,9 @@ impl Machine {
         }
     }
 
-    fn attempt(&mut self, attempt: u16, facts: Option<&EpochFacts>) {
-        if let Some(facts) = facts {
-            self.federation.attempt(attempt, facts, NodeSet::full(5));
+    fn attempt(&mut self, attempt: u16, epoch_facts: Option<&EpochFacts>) {
+        if let Some(epoch_facts) = epoch_facts {
+            self.federation.attempt(attempt, epoch_facts, NodeSet::full(5));
         }
     }
 
@@ -37,33 +37,33 @@ impl Machine {
         self.federation.give(0, end);
     }
 
-    /// Three attempts of the statistics round, with new keys for the last; the process is started
-    /// again as soon as it is down.
+    /// Runs three attempts of the statistics round, with a new key epoch for the last, restarting the node after a
+    /// crash. Returns whether the node crashed.
     fn run_scenario(&mut self) -> bool {
-        let mut died = false;
+        let mut crashed = false;
         self.offer();
         if self.revive() {
-            died = true;
+            crashed = true;
             self.offer();
         }
-        let facts = self.federation.try_agree(1);
-        died |= self.revive();
+        let epoch_facts = self.federation.try_agree(1);
+        crashed |= self.revive();
         for attempt in 0..2 {
-            self.attempt(attempt, facts.as_ref());
-            died |= self.revive();
+            self.attempt(attempt, epoch_facts.as_ref());
+            crashed |= self.revive();
         }
-        let facts = self.federation.try_agree(2);
-        died |= self.revive();
-        self.attempt(2, facts.as_ref());
-        died |= self.revive();
+        let epoch_facts = self.federation.try_agree(2);
+        crashed |= self.revive();
+        self.attempt(2, epoch_facts.as_ref());
+        crashed |= self.revive();
         self.end();
-        died | self.revive()
+        crashed | self.revive()
     }
 }
 
 /// Asserts that everything sent is charged, everything marked as sent was sent, and the ledger passes the startup
 /// check.
-fn check(disk: &Disk) {
+fn assert_ledger_invariants(disk: &Disk) {
     assert_eq!(disk.uncharged_frames, Vec::<String>::new());
     let ledger = disk.ledger_entries();
     disk.check(&ledger).unwrap();
@@ -80,43 +80,43 @@ fn check(disk: &Disk) {
         let charge = charges.iter().find(|c| (c.round, c.attempt) == number).unwrap();
         assert!(
             complete_uploads.contains(&charge.payload),
-            "{number:?} is noted as sent and has not left"
+            "{number:?} is marked as sent but was not sent"
         );
     }
 }
 
 #[test]
 fn everything_sent_is_charged_after_a_crash_at_any_step() {
-    let mut uncrashed = Machine::with(None, daemon);
+    let mut uncrashed = Machine::with_driver(None, daemon_driver);
     assert!(!uncrashed.run_scenario());
     let (steps, sent) = {
         let disk = uncrashed.disk.0.lock().unwrap();
-        check(&disk);
+        assert_ledger_invariants(&disk);
         assert_eq!(charges(&disk.ledger_entries()).len(), 3);
         assert_eq!(noted_as_sent(&disk.ledger_entries()), [(0, 0), (0, 1), (0, 2)]);
         (disk.steps, disk.sent_vectors.len())
     };
     assert!(steps > 40 && sent >= 6, "{steps} steps, {sent} messages");
-    let mut lost = 0;
+    let mut unmarked_charges = 0;
     for step in 0..steps {
         let mut machine = Machine::new(Some(step));
         assert!(machine.run_scenario(), "step {step} is never reached");
         let disk = machine.disk.0.lock().unwrap();
-        check(&disk);
+        assert_ledger_invariants(&disk);
         let ledger = disk.ledger_entries();
-        lost += charges(&ledger).len() - noted_as_sent(&ledger).len();
+        unmarked_charges += charges(&ledger).len() - noted_as_sent(&ledger).len();
     }
-    assert!(lost > 0, "no crash came between a charge and its end");
+    assert!(unmarked_charges > 0, "no crash occurred between a charge and its sent marker");
 }
 
 #[test]
 fn attempt_takes_two_transactions_and_defers_its_sent_marker() {
     let mut machine = Machine::new(None);
     machine.offer();
-    let facts = machine.federation.agree(1);
+    let epoch_facts = machine.federation.agree(1);
     let before = machine.disk.0.lock().unwrap().transactions;
     for attempt in 0..3 {
-        machine.attempt(attempt, Some(&facts));
+        machine.attempt(attempt, Some(&epoch_facts));
         let (disk, done) = (machine.disk.0.lock().unwrap(), usize::from(attempt) + 1);
         assert_eq!(disk.transactions - before, 2 * done);
         assert_eq!(
@@ -128,14 +128,14 @@ fn attempt_takes_two_transactions_and_defers_its_sent_marker() {
 
 /// Runs a query beside a training job, crashing at the given step, and returns the number of steps. The query's charges
 /// remain, the rest of its reservation is freed, and the training job is unaffected.
-fn query_with_crash(dies_at: Option<usize>) -> usize {
+fn query_with_crash(crash_step: Option<usize>) -> usize {
     let mut machine = Machine::new(None);
     machine.offer();
-    let facts = machine.federation.agree(1);
+    let epoch_facts = machine.federation.agree(1);
     let training = machine.federation.job.clone();
     let (before, training_commitment) = {
         let mut disk = machine.disk.0.lock().unwrap();
-        disk.dies_at = dies_at.map(|step| disk.steps + step);
+        disk.dies_at = crash_step.map(|step| disk.steps + step);
         (
             disk.steps,
             BudgetLedger::replay(&disk.ledger_entries()).unwrap().status("d").unwrap().committed,
@@ -147,10 +147,10 @@ fn query_with_crash(dies_at: Option<usize>) -> usize {
     machine.attempt(0, query_facts.as_ref());
     machine.end();
     let steps = machine.disk.0.lock().unwrap().steps - before;
-    assert_eq!(machine.revive(), dies_at.is_some());
+    assert_eq!(machine.revive(), crash_step.is_some());
     {
         let disk = machine.disk.0.lock().unwrap();
-        check(&disk);
+        assert_ledger_invariants(&disk);
         let ledger = BudgetLedger::replay(&disk.ledger_entries()).unwrap();
         let open: Vec<&String> = ledger.account("d").unwrap().open.keys().collect();
         assert_eq!(open, [&training.hash().to_string()]);
@@ -158,7 +158,7 @@ fn query_with_crash(dies_at: Option<usize>) -> usize {
         assert_eq!(ledger.status("d").unwrap().committed > training_commitment, has_charged);
     }
     machine.federation.job = training.clone();
-    machine.attempt(0, Some(&facts));
+    machine.attempt(0, Some(&epoch_facts));
     let charged = charges(&machine.disk.0.lock().unwrap().ledger_entries());
     assert_eq!(charged.last().unwrap().job, training.hash().to_string());
     steps
@@ -175,7 +175,7 @@ fn crashed_query_keeps_its_charges_and_frees_its_reservation() {
 
 /// Interleaves two training jobs, crashing at the given step, and returns the number of steps. Both resume, each with
 /// its own charges.
-fn two_jobs_with_crash(dies_at: Option<usize>) -> usize {
+fn two_jobs_with_crash(crash_step: Option<usize>) -> usize {
     let Machine { federation, disk } = Machine::new(None);
     let mut machine = Machine { federation: federation.taking_two(), disk };
     let jobs = ["00", "01"].map(|nonce| {
@@ -183,30 +183,30 @@ fn two_jobs_with_crash(dies_at: Option<usize>) -> usize {
         machine.offer();
         (machine.federation.job.clone(), machine.federation.agree(1))
     });
-    let in_turn = |machine: &mut Machine, attempt| {
-        for (job, facts) in &jobs {
+    let attempt_both_jobs = |machine: &mut Machine, attempt| {
+        for (job, epoch_facts) in &jobs {
             machine.federation.job = job.clone();
-            machine.attempt(attempt, Some(facts));
+            machine.attempt(attempt, Some(epoch_facts));
         }
     };
     let before = {
         let mut disk = machine.disk.0.lock().unwrap();
-        disk.dies_at = dies_at.map(|step| disk.steps + step);
+        disk.dies_at = crash_step.map(|step| disk.steps + step);
         disk.steps
     };
-    in_turn(&mut machine, 0);
+    attempt_both_jobs(&mut machine, 0);
     let steps = machine.disk.0.lock().unwrap().steps - before;
-    assert_eq!(machine.revive(), dies_at.is_some());
-    in_turn(&mut machine, 1);
+    assert_eq!(machine.revive(), crash_step.is_some());
+    attempt_both_jobs(&mut machine, 1);
     let disk = machine.disk.0.lock().unwrap();
     assert_eq!(disk.uncharged_frames, Vec::<String>::new());
     let ledger = disk.ledger_entries();
     disk.check(&ledger).unwrap();
     assert_eq!(BudgetLedger::replay(&ledger).unwrap().account("d").unwrap().open.len(), 2);
     let charged = charges(&ledger);
-    let again =
+    let retried_jobs =
         charged.iter().filter(|charge| charge.attempt == 1).map(|charge| charge.job.clone());
-    assert_eq!(again.collect::<Vec<_>>(), jobs.map(|(job, _)| job.hash().to_string()));
+    assert_eq!(retried_jobs.collect::<Vec<_>>(), jobs.map(|(job, _)| job.hash().to_string()));
     assert!(disk.sent_vectors.iter().all(|(context, _)| charged.iter().any(|c| c.ctx == *context)));
     steps
 }
@@ -222,7 +222,7 @@ fn two_jobs_go_on_after_a_crash_at_any_step_of_either() {
 
 #[test]
 fn a_daemon_that_sends_before_it_writes_would_be_noticed() {
-    let mut machine = Machine::with(None, send_first_driver);
+    let mut machine = Machine::with_driver(None, send_first_driver);
     machine.run_scenario();
     assert!(!machine.disk.0.lock().unwrap().uncharged_frames.is_empty());
 }
@@ -231,9 +231,9 @@ fn a_daemon_that_sends_before_it_writes_would_be_noticed() {
 fn interrupted_upload_is_charged_but_not_marked_as_sent() {
     let mut machine = Machine::new(None);
     machine.offer();
-    let facts = machine.federation.agree(1);
+    let epoch_facts = machine.federation.agree(1);
     machine.disk.0.lock().unwrap().drops_next_upload = true;
-    machine.attempt(0, Some(&facts));
+    machine.attempt(0, Some(&epoch_facts));
     {
         let disk = machine.disk.0.lock().unwrap();
         assert_eq!(
@@ -242,23 +242,23 @@ fn interrupted_upload_is_charged_but_not_marked_as_sent() {
         );
         assert!(disk.sent_vectors.is_empty());
     }
-    // The next attempt is a new vector and a new charge; the lost one is not given back.
+    // The next attempt has a new vector and a new charge. The interrupted attempt's charge is not refunded.
     machine.federation.engines[0].hello("again");
-    machine.attempt(1, Some(&facts));
+    machine.attempt(1, Some(&epoch_facts));
     machine.end();
     let disk = machine.disk.0.lock().unwrap();
     assert_eq!(charges(&disk.ledger_entries()).len(), 2);
     assert_eq!(noted_as_sent(&disk.ledger_entries()), [(0, 1)]);
-    check(&disk);
+    assert_ledger_invariants(&disk);
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(12))]
 
-    /// Offers, keys, attempts, cuts, crashes at random steps, older databases restored, job ends, in
-    /// any order.
+    /// Applies a random sequence of job offers, key agreements, attempts, disconnections, crashes, restores of older
+    /// databases and job ends.
     #[test]
-    fn what_left_the_machine_is_never_more_than_what_was_charged(
+    fn everything_sent_is_charged_after_any_event_sequence(
         events in proptest::collection::vec((0u8..12, 0usize..40), 4..14),
     ) {
         let mut machine = Machine::new(None);
@@ -297,8 +297,8 @@ proptest! {
             }
             machine.revive();
             let disk = machine.disk.0.lock().unwrap();
-            check(&disk);
-            // Nothing that was charged is ever given back, over any number of crashes.
+            assert_ledger_invariants(&disk);
+            // No charge is ever refunded, after any number of crashes.
             let spent = BudgetLedger::replay(&disk.ledger_entries()).unwrap().status("d").unwrap().spent;
             prop_assert!(spent >= most);
             most = spent;

@@ -1,5 +1,7 @@
 //! A simulated machine that can crash at any moment, with a disk that loses unsynced data and the daemon's real output
 //! processing.
+//!
+//! A driver is the closure that passes a frame to the engine and executes the engine's outputs: writes and sends.
 
 use std::sync::{Arc, Mutex};
 
@@ -19,25 +21,25 @@ use crate::state::storage::{Durable, StorageError, Write};
 /// The durable state and the crash schedule.
 #[derive(Default)]
 pub(super) struct Disk {
-    /// Written and synced, in order.
+    /// The state changes that were written and synced, in order.
     pub(super) durable: Vec<StateChange>,
     /// The content of the ledger's head file.
     pub(super) head: Option<Head>,
-    /// Transactions that became durable.
+    /// Number of committed transactions.
     pub(super) transactions: usize,
-    /// Steps that were taken.
+    /// Number of write steps so far. Each step is a possible crash point.
     pub(super) steps: usize,
-    /// The step at which the machine dies.
+    /// The write step at which the machine crashes.
     pub(super) dies_at: Option<usize>,
     /// Whether the machine is down.
     pub(super) dead: bool,
-    /// Whether the process is a new one, which has lost what was not written.
+    /// Whether the process has just restarted, so that the driver must discard its in-memory state.
     is_revived: bool,
     /// Frames that were sent without a durable charge.
     pub(super) uncharged_frames: Vec<String>,
     /// Contexts of the vectors that were at least partly sent, with the hash if the upload completed.
     pub(super) sent_vectors: Vec<(String, Option<String>)>,
-    /// Whether the next upload finds the connection gone.
+    /// Whether the connection is closed before the next upload.
     pub(super) drops_next_upload: bool,
 }
 
@@ -71,7 +73,7 @@ impl Disk {
     fn write(&mut self, writes: &[Write<'_>]) -> Result<(), StorageError> {
         self.step()?;
         let cached = writes.iter().filter_map(|write| match write {
-            Write::Record(record) => Some(copy(record)),
+            Write::Record(record) => Some(clone_change(record)),
             Write::Audit(..) => None,
         });
         let cached: Vec<_> = cached.collect();
@@ -103,7 +105,7 @@ impl Durable for SharedDisk {
     }
 }
 
-/// A federation whose first agency runs on a machine of its own.
+/// A federation whose first agency runs on the simulated disk.
 pub(super) struct Machine {
     pub(super) federation: Federation,
     pub(super) disk: SharedDisk,
@@ -112,11 +114,11 @@ pub(super) struct Machine {
 impl Machine {
     /// Creates a machine with the daemon's driver.
     pub(super) fn new(dies_at: Option<usize>) -> Self {
-        Self::with(dies_at, daemon)
+        Self::with_driver(dies_at, daemon_driver)
     }
 
     /// Creates a machine with a custom driver.
-    pub(super) fn with(
+    pub(super) fn with_driver(
         dies_at: Option<usize>,
         driver: fn(SharedDisk, Limits) -> BoxedDriver,
     ) -> Self {
@@ -124,7 +126,7 @@ impl Machine {
         let disk = SharedDisk::default();
         {
             let mut state = disk.0.lock().unwrap();
-            state.durable = federation.persisted[0].iter().map(copy).collect();
+            state.durable = federation.persisted[0].iter().map(clone_change).collect();
             state.head = state.ledger_entries().last().map(head_after);
             state.dies_at = dies_at;
         }
@@ -141,8 +143,8 @@ impl Machine {
         (disk.dead, disk.dies_at, disk.is_revived) = (false, None, true);
         disk.check(&disk.ledger_entries()).unwrap();
         let mut engine = self.federation.revived(0, &disk.durable);
-        for question in stored_jobs(&disk.durable).iter().filter(|job| job.is_query()) {
-            for output in engine.end_interrupted(&now(), question) {
+        for query in stored_jobs(&disk.durable).iter().filter(|job| job.is_query()) {
+            for output in engine.end_interrupted(&now(), query) {
                 if let Output::Persist(record) = output {
                     disk.write(&[Write::Record(&record)]).unwrap();
                 }
@@ -154,11 +156,11 @@ impl Machine {
     }
 }
 
-/// A driver as the fixtures take it.
+/// The driver type that the test federation accepts.
 pub(super) type BoxedDriver = crate::fixtures::Driver;
 
 /// Returns the daemon's driver.
-pub(super) fn daemon(disk: SharedDisk, limits: Limits) -> BoxedDriver {
+pub(super) fn daemon_driver(disk: SharedDisk, limits: Limits) -> BoxedDriver {
     let mut gate = Gate::default();
     let (stop_sender, stop) = watch::channel(crate::stop::Stop::No);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
@@ -172,8 +174,8 @@ pub(super) fn daemon(disk: SharedDisk, limits: Limits) -> BoxedDriver {
         }
         let outputs = engine.handle(&now(), frame);
         let (to_server, mut outgoing) = mpsc::channel::<NodeFrame>(4096);
-        let uploads = outputs.iter().any(|o| matches!(o, Output::Upload { .. }));
-        if uploads && std::mem::take(&mut disk.0.lock().unwrap().drops_next_upload) {
+        let has_upload = outputs.iter().any(|o| matches!(o, Output::Upload { .. }));
+        if has_upload && std::mem::take(&mut disk.0.lock().unwrap().drops_next_upload) {
             outgoing.close();
         }
         let mut stop = stop.clone();
@@ -198,16 +200,16 @@ pub(super) fn daemon(disk: SharedDisk, limits: Limits) -> BoxedDriver {
     })
 }
 
-/// A driver that sends first and writes later, to see that these tests would notice.
+/// Returns a faulty driver that sends before it writes, to show that these tests detect that fault.
 pub(super) fn send_first_driver(disk: SharedDisk, limits: Limits) -> BoxedDriver {
     Box::new(move |engine: &mut Engine, frame: ToNode| {
         if disk.0.lock().unwrap().dead {
             return Vec::new();
         }
-        let (mut sent, mut later) = (Vec::new(), Vec::new());
+        let (mut sent, mut pending_writes) = (Vec::new(), Vec::new());
         for output in engine.handle(&now(), frame) {
             match output {
-                Output::Persist(record) => later.push(record),
+                Output::Persist(record) => pending_writes.push(record),
                 Output::Send(frame) => sent.push(frame),
                 Output::Upload { job, upload } => sent.extend(upload.map(|message| {
                     let frame = message.encode().into();
@@ -218,12 +220,12 @@ pub(super) fn send_first_driver(disk: SharedDisk, limits: Limits) -> BoxedDriver
         }
         let mut disk = disk.0.lock().unwrap();
         sent.iter().for_each(|frame| disk.record_sent(frame, &limits));
-        let _ = later.iter().try_for_each(|record| disk.write(&[Write::Record(record)]));
+        let _ = pending_writes.iter().try_for_each(|record| disk.write(&[Write::Record(record)]));
         sent
     })
 }
 
-fn copy(record: &StateChange) -> StateChange {
+fn clone_change(record: &StateChange) -> StateChange {
     match record {
         StateChange::Ledger(entry) => StateChange::Ledger(entry.clone()),
         StateChange::Accepted { entry, job, manifest } => StateChange::Accepted {
@@ -265,12 +267,14 @@ fn copy(record: &StateChange) -> StateChange {
                 conflict: conflict.clone(),
             }
         }
-        StateChange::Ended { entry, job, outcome, keeps_tensors: keeps } => StateChange::Ended {
-            entry: entry.clone(),
-            job: job.clone(),
-            outcome: outcome.clone(),
-            keeps_tensors: *keeps,
-        },
+        StateChange::Ended { entry, job, outcome, keeps_tensors: keeps_tensors } => {
+            StateChange::Ended {
+                entry: entry.clone(),
+                job: job.clone(),
+                outcome: outcome.clone(),
+                keeps_tensors: *keeps_tensors,
+            }
+        }
         StateChange::RequestClosed { job, outcome } => {
             StateChange::RequestClosed { job: job.clone(), outcome: outcome.clone() }
         }
@@ -278,9 +282,9 @@ fn copy(record: &StateChange) -> StateChange {
         StateChange::Requested { job, manifest, at } => {
             StateChange::Requested { job: job.clone(), manifest: manifest.clone(), at: at.clone() }
         }
-        StateChange::Pinned(_) => panic!("everybody is believed in this federation"),
+        StateChange::Pinned(_) => panic!("this test federation does not pin keys"),
         StateChange::StudyOffered { .. } | StateChange::StudyEnded { .. } => {
-            panic!("nobody asks for access")
+            panic!("this test federation has no studies")
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Tests that the only code path from records to the network passes through a budget charge.
+//! Tests that the only code path from records to the network passes through a privacy budget charge. The gate is the
+//! daemon's last check, which blocks any upload whose charge is not yet durable.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fs;
@@ -48,7 +49,7 @@ fn occurrences(text: &str) -> Vec<(String, usize)> {
     found
 }
 
-fn once(file: &str) -> Vec<(String, usize)> {
+fn once_in(file: &str) -> Vec<(String, usize)> {
     vec![(file.to_owned(), 1)]
 }
 
@@ -58,26 +59,26 @@ fn records_reach_the_wire_in_one_place_and_only_after_a_charge() {
     // vectors of synthetic records, and the node never calls it.
     let vector_producers = [("audit.rs".to_owned(), 1), ("round.rs".to_owned(), 1)];
     assert_eq!(occurrences("contribution::compute_lanes("), vector_producers);
-    // Simulations without secure aggregation add the numbers themselves, and nothing of the node calls that.
-    assert_eq!(occurrences("contribution::compute_vector("), once("unmasked.rs"));
+    // Only simulations without secure aggregation compute unmasked vectors, and the node never calls that module.
+    assert_eq!(occurrences("contribution::compute_vector("), once_in("unmasked.rs"));
     assert_eq!(occurrences("unmasked::"), []);
     assert_eq!(occurrences("contribution::query_vector("), vector_producers);
     assert_eq!(occurrences("contribution::analysis_vector("), vector_producers);
     assert_eq!(occurrences("audit::analysis_vector"), []);
     assert_eq!(occurrences("audit::vector"), []);
     assert_eq!(occurrences("audit::answer"), []);
-    assert_eq!(occurrences(".provide_vector("), once("round.rs"));
-    assert_eq!(occurrences(".release_upload("), once("round.rs"));
-    assert_eq!(occurrences("NodeOutput::Upload("), once("round.rs"));
+    assert_eq!(occurrences(".provide_vector("), once_in("round.rs"));
+    assert_eq!(occurrences(".release_upload("), once_in("round.rs"));
+    assert_eq!(occurrences("NodeOutput::Upload("), once_in("round.rs"));
     let round = sources().into_iter().find(|(path, _)| path.ends_with("job/round.rs")).unwrap().1;
     let charge = round.find("ledger.charge(").unwrap();
     let persist = charge + round[charge..].find("Persist(StateChange::Ledger(entry))").unwrap();
     let release = round.find(".release_upload(").unwrap();
     assert!(charge < persist && persist < release, "charge, persist, release: in this order");
-    // Only the driver carries uploads out, behind the gate.
-    let carried: Vec<_> = occurrences("Output::Upload { job, upload } =>");
-    assert_eq!(carried, once("outputs.rs"));
-    assert_eq!(occurrences("gate.check(&upload)"), once("outputs.rs"));
+    // Only the daemon's output processing sends uploads, and only after the gate's check.
+    let upload_sites: Vec<_> = occurrences("Output::Upload { job, upload } =>");
+    assert_eq!(upload_sites, once_in("outputs.rs"));
+    assert_eq!(occurrences("gate.check(&upload)"), once_in("outputs.rs"));
 }
 
 #[test]
@@ -85,18 +86,21 @@ fn every_upload_comes_after_a_durable_charge_of_its_attempt() {
     for job in [JOB.to_owned(), job_without_noise()] {
         let mut federation = Federation::new(&job).accepted();
         let facts = federation.agree(1);
-        // Watch the effects themselves, in the order in which they come.
-        let seen = std::sync::Arc::new(std::sync::Mutex::new((Gate::default(), 0)));
-        let watched = seen.clone();
+        // Observe the engine's outputs in the order in which it emits them.
+        let observations = std::sync::Arc::new(std::sync::Mutex::new((Gate::default(), 0)));
+        let shared_observations = observations.clone();
         federation.driver = Some(Box::new(move |engine, frame| {
-            let (gate, uploads) = &mut *watched.lock().unwrap();
+            let (gate, uploads) = &mut *shared_observations.lock().unwrap();
             let mut sent = Vec::new();
             for output in engine.handle(&now(), frame) {
                 match output {
                     Output::Persist(record) => gate.mark_durable(&record),
                     Output::Upload { job, upload } => {
                         gate.check(&upload).unwrap();
-                        assert!(Gate::default().check(&upload).is_err(), "a gate without memory");
+                        assert!(
+                            Gate::default().check(&upload).is_err(),
+                            "a gate that has seen no charge must block the upload"
+                        );
                         *uploads += 1;
                         sent.extend(upload.map(|message| {
                             FromNode::Secagg(Secagg { job, frame: message.encode().into() })
@@ -109,7 +113,7 @@ fn every_upload_comes_after_a_durable_charge_of_its_attempt() {
             sent
         }));
         federation.attempt(0, &facts, NodeSet::full(5));
-        assert_eq!(seen.lock().unwrap().1, 1);
+        assert_eq!(observations.lock().unwrap().1, 1);
     }
 }
 
@@ -117,10 +121,10 @@ fn every_upload_comes_after_a_durable_charge_of_its_attempt() {
 fn repeated_upload_is_identical_and_charged_once() {
     let mut federation = Federation::new(JOB).accepted();
     let facts = federation.agree(1);
-    let seen = std::sync::Arc::new(std::sync::Mutex::new((Vec::new(), Vec::new())));
-    let watched = seen.clone();
+    let observations = std::sync::Arc::new(std::sync::Mutex::new((Vec::new(), Vec::new())));
+    let shared_observations = observations.clone();
     federation.driver = Some(Box::new(move |engine, frame| {
-        let (records, uploads) = &mut *watched.lock().unwrap();
+        let (records, uploads) = &mut *shared_observations.lock().unwrap();
         let mut sent = Vec::new();
         let mut outputs: VecDeque<_> = engine.handle(&now(), frame).into();
         while let Some(output) = outputs.pop_front() {
@@ -131,7 +135,7 @@ fn repeated_upload_is_identical_and_charged_once() {
                     uploads.push(messages.clone());
                     outputs.extend(engine.confirm_upload(&now(), job));
                     if uploads.len() < 3 {
-                        // The aggregator lost what it had and asks once more from the beginning.
+                        // Simulate an aggregator that lost the upload and requests it again from the first chunk.
                         let turn = UploadTurn { context: upload.context(), first_chunk: 0 };
                         let frame = ServerMessage::from(turn).encode().into();
                         outputs
@@ -147,15 +151,18 @@ fn repeated_upload_is_identical_and_charged_once() {
                 Output::Audit(_) | Output::Note(_) => {}
             }
         }
-        // The aggregator of this test takes a vector once.
+        // Remove duplicate frames, because the test aggregator accepts each vector only once.
         let mut known = BTreeSet::new();
         sent.retain(|frame| known.insert(format!("{frame:?}")));
         sent
     }));
     federation.attempt(0, &facts, NodeSet::full(5));
-    let (records, uploads) = &*seen.lock().unwrap();
+    let (records, uploads) = &*observations.lock().unwrap();
     assert_eq!(uploads.len(), 3);
-    assert!(uploads[0] == uploads[1] && uploads[0] == uploads[2], "other bytes in one context");
+    assert!(
+        uploads[0] == uploads[1] && uploads[0] == uploads[2],
+        "uploads for the same context differ"
+    );
     let ledger = book_of(records);
     let kinds: Vec<_> = ledger.iter().map(|entry| entry.kind.as_str()).collect();
     assert_eq!(kinds, ["budget-charged", "budget-sent"]);
@@ -170,7 +177,7 @@ fn an_upload_whose_charge_got_lost_on_its_way_is_stopped_at_the_gate() {
     let mut federation = Federation::new(JOB).accepted();
     let facts = federation.agree(1);
     let (disk, stopped) = (SharedDisk::default(), std::sync::Arc::new(std::sync::Mutex::new(0)));
-    let (seen, limits) = (stopped.clone(), federation.limits);
+    let (observations, limits) = (stopped.clone(), federation.limits);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     federation.driver = Some(Box::new(move |engine, frame| {
         let mut outputs = engine.handle(&now(), frame);
@@ -181,10 +188,10 @@ fn an_upload_whose_charge_got_lost_on_its_way_is_stopped_at_the_gate() {
         let mut gate = Gate::default();
         let output_sinks = (&mut gate, &to_server, &mut stop);
         let time = now();
-        let carried = process_outputs(engine, (outputs, &time), &disk, output_sinks);
-        if let Err(error) = runtime.block_on(carried) {
+        let processing = process_outputs(engine, (outputs, &time), &disk, output_sinks);
+        if let Err(error) = runtime.block_on(processing) {
             assert!(error.to_string().contains("not in the budget ledger"), "{error}");
-            *seen.lock().unwrap() += 1;
+            *observations.lock().unwrap() += 1;
         }
         let mut sent = Vec::new();
         while let Ok(frame) = outgoing.try_recv() {

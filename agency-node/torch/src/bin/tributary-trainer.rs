@@ -1,5 +1,5 @@
-//! `tributary-trainer`: the only program that links libtorch. `agency-node` and `simulate` start it when a model
-//! needs it, over a socket that is its standard input.
+//! `tributary-trainer`, the only program that links libtorch. `agency-node` and `simulate` start it when a model needs
+//! libtorch, and communicate with it over a socket that is its standard input.
 
 use std::io;
 use std::io::Read;
@@ -24,13 +24,15 @@ impl Backend for Torch {
         version::check()?;
         // A GPU's libraries start threads when the device is opened, and these must be restricted too.
         let gpu = has_cuda(compute.device).then(|| Confinement::new(true));
-        let early = gpu.map(|gpu| sandbox::lock_files(assets.folder(), Some(&gpu))).transpose()?;
+        let gpu_file_lock =
+            gpu.map(|gpu| sandbox::lock_files(assets.folder(), Some(&gpu))).transpose()?;
         let device = configure(compute).map_err(|e| e.to_string())?;
         self.assets = assets.clone();
         // On the CPU, libtorch reads its system information in this pass and needs no files afterwards.
         warm_up().map_err(|e| e.to_string())?;
-        let files = early.map_or_else(|| sandbox::lock_files(assets.folder(), None), Ok)?;
-        let sandbox = sandbox::filter_calls(&files)?;
+        let file_lock =
+            gpu_file_lock.map_or_else(|| sandbox::lock_files(assets.folder(), None), Ok)?;
+        let sandbox = sandbox::filter_calls(&file_lock)?;
         exit_with_parent().map_err(|e| e.to_string())?;
         Ok((device, sandbox))
     }
@@ -50,7 +52,7 @@ fn main() -> ExitCode {
     }
     // Make this process the OOM killer's first choice.
     let _ = std::fs::write("/proc/self/oom_score_adj", "500");
-    match socket(io::stdin()).and_then(|stream| serve(stream, &mut Torch::default())) {
+    match unix_stream_from_fd(io::stdin()).and_then(|stream| serve(stream, &mut Torch::default())) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!(
@@ -80,8 +82,8 @@ fn handle_argument(argument: &str) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn socket(end: impl AsFd) -> io::Result<UnixStream> {
-    let stream = UnixStream::from(end.as_fd().try_clone_to_owned()?);
+fn unix_stream_from_fd(descriptor: impl AsFd) -> io::Result<UnixStream> {
+    let stream = UnixStream::from(descriptor.as_fd().try_clone_to_owned()?);
     // This call fails for anything but a socket.
     stream.peer_addr()?;
     Ok(stream)
@@ -89,7 +91,7 @@ fn socket(end: impl AsFd) -> io::Result<UnixStream> {
 
 /// Exits this process as soon as its parent exits, even during a call.
 fn exit_with_parent() -> io::Result<()> {
-    let mut parent = socket(io::stdout())?;
+    let mut parent = unix_stream_from_fd(io::stdout())?;
     std::thread::spawn(move || {
         let _ = parent.read(&mut [0]);
         std::process::exit(0);

@@ -23,10 +23,10 @@ pub(super) fn load(
     let Some(base) = &graph.base else { return Ok(()) };
     let frozen = base.frozen.iter().map(|spec| (&spec.name, spec.source(), &spec.shape));
     let is_pretrained = |spec: &GraphTensor| spec.base.is_some();
-    let trained = graph.tensors.iter().filter(|spec| is_pretrained(spec));
-    let trained =
-        trained.map(|spec| (&spec.name, spec.base.as_deref().unwrap_or_default(), &spec.shape));
-    let wanted: Vec<_> = frozen.chain(trained).collect();
+    let trainable = graph.tensors.iter().filter(|spec| is_pretrained(spec));
+    let trainable =
+        trainable.map(|spec| (&spec.name, spec.base.as_deref().unwrap_or_default(), &spec.shape));
+    let required_tensors: Vec<_> = frozen.chain(trainable).collect();
     let sha256 = &base.file.sha256;
     let read = || -> Result<Vec<Tensor>, PerSampleError> {
         let path = assets.find("base model", sha256);
@@ -39,12 +39,12 @@ pub(super) fn load(
             let sizes: Vec<i64> = shape.iter().map(|size| i64::from(*size)).collect();
             Ok(Tensor::f_from_slice(&values)?.f_view(&sizes[..])?.f_to(parameters.device())?)
         };
-        wanted.iter().map(tensor).collect()
+        required_tensors.iter().map(tensor).collect()
     };
-    let names: Vec<_> = wanted.iter().map(|(_, name, shape)| (name, shape)).collect();
+    let names: Vec<_> = required_tensors.iter().map(|(_, name, shape)| (name, shape)).collect();
     let tensors =
         shared_base::tensors(format!("{sha256} {names:?} {:?}", parameters.device()), read)?;
-    for ((name, ..), tensor) in wanted.iter().zip(&tensors) {
+    for ((name, ..), tensor) in required_tensors.iter().zip(&tensors) {
         let id = network.tensor(name)?;
         if parameters.is_trainable(id) {
             parameters.set_origin(id, tensor)?

@@ -8,9 +8,9 @@ use tributary_job::family::graph::{Function, Map, Operator};
 use crate::private::PerSampleError;
 use crate::private::nn::SIMD_BLOCK;
 
-/// A function of each number, by PyTorch's definition and with its defaults.
+/// Applies a unary function elementwise, with PyTorch's definition and default arguments.
 pub(super) fn map(x: &Tensor, step: &Map) -> Result<Tensor, PerSampleError> {
-    let f = |x: &Tensor| function(x, step.f, &step.with);
+    let f = |x: &Tensor| apply_function(x, step.f, &step.with);
     if is_exact(step.f) { Ok(f(x)?) } else { apply_padded(x, f) }
 }
 
@@ -20,8 +20,8 @@ fn is_exact(f: Function) -> bool {
     matches!(f, Abs | Clamp | Hardtanh | LeakyRelu | Neg | Not | Relu)
 }
 
-fn function(x: &Tensor, f: Function, arguments: &[f64]) -> Result<Tensor, TchError> {
-    let first = arguments.first().copied();
+fn apply_function(x: &Tensor, f: Function, arguments: &[f64]) -> Result<Tensor, TchError> {
+    let first_argument = arguments.first().copied();
     match f {
         Function::Relu => x.f_relu(),
         Function::Gelu => x.f_gelu("none"),
@@ -32,11 +32,12 @@ fn function(x: &Tensor, f: Function, arguments: &[f64]) -> Result<Tensor, TchErr
         Function::Selu => x.f_selu(),
         Function::Elu => {
             // Clamp first: the exponential of a positive value may overflow and give a NaN gradient.
-            let below = x.f_clamp_max(0.0)?.f_expm1()?.f_mul_scalar(first.unwrap_or(1.0))?;
-            x.f_where_self(&x.f_gt(0.0)?, &below)
+            let negative_branch =
+                x.f_clamp_max(0.0)?.f_expm1()?.f_mul_scalar(first_argument.unwrap_or(1.0))?;
+            x.f_where_self(&x.f_gt(0.0)?, &negative_branch)
         }
         Function::LeakyRelu => {
-            x.f_where_self(&x.f_gt(0.0)?, &x.f_mul_scalar(first.unwrap_or(0.01))?)
+            x.f_where_self(&x.f_gt(0.0)?, &x.f_mul_scalar(first_argument.unwrap_or(0.01))?)
         }
         Function::Hardswish => x.f_hardswish(),
         Function::Hardsigmoid => x.f_hardsigmoid(),
@@ -54,10 +55,10 @@ fn function(x: &Tensor, f: Function, arguments: &[f64]) -> Result<Tensor, TchErr
         Function::Cos => x.f_cos(),
         Function::Clamp => match arguments {
             [low, high, ..] => x.f_clamp(*low, *high),
-            _ => x.f_clamp_min(first.unwrap_or(f64::NEG_INFINITY)),
+            _ => x.f_clamp_min(first_argument.unwrap_or(f64::NEG_INFINITY)),
         },
         Function::Not => x.f_eq(0.0)?.f_to_kind(x.kind()),
-        Function::Pow => x.f_pow_tensor_scalar(first.unwrap_or(1.0)),
+        Function::Pow => x.f_pow_tensor_scalar(first_argument.unwrap_or(1.0)),
     }
 }
 
@@ -73,17 +74,17 @@ pub(super) fn apply_padded(
     let size = x.size();
     let rows = size.first().copied().unwrap_or(1).max(1);
     let count = x.numel() as i64 / rows;
-    let missing = (SIMD_BLOCK - count % SIMD_BLOCK) % SIMD_BLOCK;
-    if missing == 0 {
+    let padding = (SIMD_BLOCK - count % SIMD_BLOCK) % SIMD_BLOCK;
+    if padding == 0 {
         return Ok(f(x)?);
     }
-    let filled = x.f_reshape([rows, count])?.f_constant_pad_nd([0, missing])?;
-    Ok(f(&filled)?.f_narrow(1, 0, count)?.f_reshape(size)?)
+    let padded = x.f_reshape([rows, count])?.f_constant_pad_nd([0, padding])?;
+    Ok(f(&padded)?.f_narrow(1, 0, count)?.f_reshape(size)?)
 }
 
 /// Applies a binary operator elementwise, with broadcasting.
 pub(super) fn combine(x: &Tensor, f: Operator, y: &Tensor) -> Result<Tensor, PerSampleError> {
-    let truth = match f {
+    let comparison = match f {
         Operator::Add => return Ok(x.f_add(y)?),
         Operator::Sub => return Ok(x.f_sub(y)?),
         Operator::Mul => return Ok(x.f_mul(y)?),
@@ -98,10 +99,10 @@ pub(super) fn combine(x: &Tensor, f: Operator, y: &Tensor) -> Result<Tensor, Per
         Operator::Eq => x.f_eq_tensor(y)?,
         Operator::Ne => x.f_ne_tensor(y)?,
     };
-    Ok(truth.f_to_kind(x.kind())?)
+    Ok(comparison.f_to_kind(x.kind())?)
 }
 
-/// `x`, but `other` where the mask is not 0.
+/// Returns `x` with the elements where `mask` is nonzero replaced by those of `other`.
 pub(super) fn fill(x: &Tensor, mask: &Tensor, other: &Tensor) -> Result<Tensor, PerSampleError> {
     Ok(other.f_where_self(&mask.f_ne(0.0)?, x)?)
 }
@@ -111,7 +112,7 @@ mod tests {
     use super::*;
 
     /// Mimics a library whose result depends on the largest value in a register.
-    fn by_register(x: &Tensor) -> Result<Tensor, TchError> {
+    fn register_dependent_function(x: &Tensor) -> Result<Tensor, TchError> {
         let registers = x.f_reshape([-1, SIMD_BLOCK])?;
         registers.f_add(&registers.f_amax([1], true)?)?.f_reshape(x.size())
     }
@@ -122,7 +123,7 @@ mod tests {
             let with_neighbour = |other: f32| {
                 let records = Tensor::from_slice(&[1.0, other, 1.0]).view([3, 1, 1]);
                 let records = records.expand([3, 1, width], false).contiguous();
-                let found = apply_padded(&records, by_register).unwrap();
+                let found = apply_padded(&records, register_dependent_function).unwrap();
                 assert_eq!(found.size(), [3, 1, width]);
                 [0, 2].map(|record| found.narrow(0, record, 1))
             };

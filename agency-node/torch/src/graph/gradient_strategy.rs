@@ -2,33 +2,33 @@
 //! hardware or data.
 //!
 //! Either one backward pass yields the separate gradients of a whole microbatch, or each record gets an ordinary pass
-//! of its own, as a person's records do.
+//! of its own, as is done for privacy units with several records.
 
 use std::collections::BTreeMap;
 
 use tributary_job::family::graph::{Graph, Step};
 
-/// Parameters per microbatch row from which each record gets its own pass. A large network gains less from batching
-/// than it loses by separating the gradients. With 32 rows, the shared pass took a third of the time at 158,000
-/// parameters, and nearly twice as long at 11 million.
+/// Each record gets its own backward pass if the parameter count divided by the microbatch size reaches this threshold.
+/// A large network gains less from batching than it loses by separating the gradients. With 32 rows, the shared pass
+/// took a third of the time at 158,000 parameters, and nearly twice as long at 11 million.
 const PARAMETERS_PER_ROW: u64 = 1 << 16;
 
-/// Whether each record has a pass of its own.
+/// Returns whether each record needs its own backward pass.
 pub(super) fn needs_separate_passes(graph: &Graph) -> bool {
-    let sizes = |shape: &[u32]| shape.iter().map(|size| u64::from(*size)).product::<u64>();
-    let parameters: u64 = graph.tensors.iter().map(|tensor| sizes(&tensor.shape)).sum();
+    let element_count = |shape: &[u32]| shape.iter().map(|size| u64::from(*size)).product::<u64>();
+    let parameters: u64 = graph.tensors.iter().map(|tensor| element_count(&tensor.shape)).sum();
     parameters >= PARAMETERS_PER_ROW * u64::from(graph.microbatch) || has_mixed_uses(graph)
 }
 
 /// Whether a tensor is used both as a weight matrix or embedding table and elementwise. The two gradient
 /// representations cannot be added before the norm is taken.
 fn has_mixed_uses(graph: &Graph) -> bool {
-    let mut known = BTreeMap::new();
+    let mut is_matrix_by_tensor = BTreeMap::new();
     graph.steps.iter().any(|step| {
         let matrices = weight_matrices(step);
         step.tensors().into_iter().any(|name| {
             let is_matrix = matrices.contains(&name);
-            *known.entry(name).or_insert(is_matrix) != is_matrix
+            *is_matrix_by_tensor.entry(name).or_insert(is_matrix) != is_matrix
         })
     })
 }

@@ -1,6 +1,6 @@
-//! Steps that are whole layers: normalisations, attention, products of values and recurrences.
+//! Layer operations of custom networks: normalisation, attention, matrix products and recurrent layers.
 //!
-//! Operations with parameters go through the tape, which computes their per-record gradients.
+//! Operations with parameters go through the tape, which records the forward pass to compute per-record gradients.
 
 use tch::Tensor;
 use tributary_job::family::graph::{Attention, Cell, Norm, NormOver};
@@ -9,7 +9,7 @@ use super::elementwise::apply_padded;
 use super::shape_ops::{align_rank, expand};
 use crate::private::{ParameterId, PerSampleError, Tape};
 
-/// Tensors of a recurrent layer.
+/// The weight and optional bias of a recurrent layer's input-to-hidden and hidden-to-hidden projections.
 pub(super) struct Gates {
     pub(super) input: (ParameterId, Option<ParameterId>),
     pub(super) state: (ParameterId, Option<ParameterId>),
@@ -52,39 +52,43 @@ pub(super) fn attention(
     step: &Attention,
     size: &[i64],
 ) -> Result<Tensor, PerSampleError> {
-    let [front @ .., _, _] = size else {
-        return Err(PerSampleError::Network(format!("attention that gives the shape {size:?}")));
+    let [leading_dims @ .., _, _] = size else {
+        return Err(PerSampleError::Network(format!(
+            "attention has an invalid output shape {size:?}"
+        )));
     };
     let (rows, heads) =
-        (front.first().copied().unwrap_or(1), front.iter().skip(1).product::<i64>());
+        (leading_dims.first().copied().unwrap_or(1), leading_dims.iter().skip(1).product::<i64>());
     // libtorch's fused kernels need a single head dimension.
-    let heads_of = |value: &Tensor, heads: i64, front: &[i64]| -> Result<Tensor, PerSampleError> {
-        let last = |from_end: usize| {
-            let size = value.size();
-            size.len().checked_sub(from_end).and_then(|at| size.get(at)).copied().unwrap_or(1)
+    let flatten_heads =
+        |value: &Tensor, heads: i64, leading_dims: &[i64]| -> Result<Tensor, PerSampleError> {
+            let size_from_end = |from_end: usize| {
+                let size = value.size();
+                size.len().checked_sub(from_end).and_then(|at| size.get(at)).copied().unwrap_or(1)
+            };
+            let (length, width) = (size_from_end(2), size_from_end(1));
+            let broadcast = expand(value, &[leading_dims, &[length, width]].concat())?;
+            Ok(broadcast.f_reshape([rows, heads, length, width])?)
         };
-        let (length, width) = (last(2), last(1));
-        let whole = expand(value, &[front, &[length, width]].concat())?;
-        Ok(whole.f_reshape([rows, heads, length, width])?)
-    };
     let mask = match mask {
         None => None,
         Some(mask) => {
             let mask = align_rank(mask, size.len())?;
             // Most masks are the same for all heads.
-            let shared = mask.size().iter().take(front.len()).skip(1).all(|size| *size == 1);
-            let mask = if shared {
-                heads_of(&mask, 1, &mask.size()[..front.len()])?
+            let is_shared_by_heads =
+                mask.size().iter().take(leading_dims.len()).skip(1).all(|size| *size == 1);
+            let mask = if is_shared_by_heads {
+                flatten_heads(&mask, 1, &mask.size()[..leading_dims.len()])?
             } else {
-                heads_of(&mask, heads, front)?
+                flatten_heads(&mask, heads, leading_dims)?
             };
             Some(if step.adds_mask { mask } else { mask.f_ne(0.0)? })
         }
     };
     let attended = Tensor::f_scaled_dot_product_attention(
-        &heads_of(q, heads, front)?,
-        &heads_of(k, heads, front)?,
-        &heads_of(v, heads, front)?,
+        &flatten_heads(q, heads, leading_dims)?,
+        &flatten_heads(k, heads, leading_dims)?,
+        &flatten_heads(v, heads, leading_dims)?,
         mask.as_ref(),
         0.0,
         step.causal,
@@ -106,12 +110,12 @@ pub(super) fn recurrent(
     let inputs = tape.linear(x, gates.input.0, gates.input.1)?.f_unbind(2)?;
     let width = tape.parameters().value(gates.state.0)?.size().last().copied().unwrap_or(1);
     let size: Vec<i64> = x.size().into_iter().take(2).chain([width]).collect();
-    let start = Tensor::f_zeros(size, (x.kind(), x.device()))?;
-    let (mut state, mut cell_state) = (start.shallow_clone(), start);
+    let zero_state = Tensor::f_zeros(size, (x.kind(), x.device()))?;
+    let (mut state, mut cell_state) = (zero_state.shallow_clone(), zero_state);
     let mut states = Vec::with_capacity(inputs.len());
-    let times: Vec<&Tensor> =
+    let time_steps: Vec<&Tensor> =
         if backwards { inputs.iter().rev().collect() } else { inputs.iter().collect() };
-    for input in times {
+    for input in time_steps {
         let hidden = tape.linear(&state, gates.state.0, gates.state.1)?;
         (state, cell_state) = match cell {
             Cell::Lstm => lstm(&input.f_add(&hidden)?, &cell_state)?,
@@ -130,13 +134,13 @@ pub(super) fn recurrent(
 /// forget, cell, output.
 fn lstm(gates: &Tensor, cell_state: &Tensor) -> Result<(Tensor, Tensor), PerSampleError> {
     let [input, forget, cell, output] = split_gates(gates)?;
-    let kept = sigmoid(&forget)?.f_mul(cell_state)?;
-    let cell_state = kept.f_add(&sigmoid(&input)?.f_mul(&tanh(&cell)?)?)?;
+    let retained_memory = sigmoid(&forget)?.f_mul(cell_state)?;
+    let cell_state = retained_memory.f_add(&sigmoid(&input)?.f_mul(&tanh(&cell)?)?)?;
     Ok((sigmoid(&output)?.f_mul(&tanh(&cell_state)?)?, cell_state))
 }
 
-/// The state (Cho et al. 2014), with the reset gate applied after the linear map, as in PyTorch; gates in the order
-/// reset, update, new.
+/// Returns a GRU's next hidden state (Cho et al. 2014), with the reset gate applied after the linear map, as in
+/// PyTorch; gates in the order reset, update, new.
 fn gru(input: &Tensor, hidden: &Tensor, state: &Tensor) -> Result<Tensor, PerSampleError> {
     let ([reset, update, new], [hidden_reset, hidden_update, hidden_new]) =
         (split_gates(input)?, split_gates(hidden)?);
@@ -148,8 +152,9 @@ fn gru(input: &Tensor, hidden: &Tensor, state: &Tensor) -> Result<Tensor, PerSam
 
 fn split_gates<const N: usize>(gates: &Tensor) -> Result<[Tensor; N], PerSampleError> {
     let parts = gates.f_chunk(N as i64, -1)?;
-    <[Tensor; N]>::try_from(parts)
-        .map_err(|parts| PerSampleError::Network(format!("{} gates, not {N}", parts.len())))
+    <[Tensor; N]>::try_from(parts).map_err(|parts| {
+        PerSampleError::Network(format!("found {} gates, expected {N}", parts.len()))
+    })
 }
 
 fn sigmoid(x: &Tensor) -> Result<Tensor, PerSampleError> {

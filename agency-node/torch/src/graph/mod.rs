@@ -1,5 +1,5 @@
-//! [`Trainer`](tributary_training::Trainer) for researchers' custom networks, which a job lists as steps over a table's
-//! rows.
+//! [`Trainer`](tributary_training::Trainer) for researchers' custom networks, which a job defines as a list of
+//! operations (steps) over a table's rows.
 //!
 //! A network is defined for one record, and no step can access another, so per-record gradients are independent.
 
@@ -32,15 +32,15 @@ use network::Interpreter;
 use rows::RowReader;
 
 /// Trains custom networks.
-pub type GraphTrainer = UnitTrainer<Graphs>;
+pub type GraphTrainer = UnitTrainer<GraphFamily>;
 
-/// A network over rows of a table.
+/// The model family of custom networks: converts table rows to network inputs and interprets the outputs.
 #[derive(Debug)]
-pub struct Graphs {
+pub struct GraphFamily {
     reader: RowReader,
-    /// Number of logits; 1 for a survival model; 0 if the network predicts values of the row itself.
+    /// Number of logits: 1 for a survival model, and 0 for a regression network or autoencoder.
     outputs: usize,
-    /// Number of row values that the network predicts, if any.
+    /// Number of target values per row of a regression network or autoencoder.
     target_width: Option<usize>,
     /// The time intervals of a survival network.
     intervals: Option<Intervals>,
@@ -53,8 +53,8 @@ impl GraphTrainer {
     /// output per interval, and a regression network one per target value.
     ///
     /// # Errors
-    /// Steps that do not fit together, to the data or to the job's layout, a base that is not among the assets, or a
-    /// failure of libtorch.
+    /// Fails if the steps' shapes are incompatible with each other, the data or the job's parameter layout, if the base
+    /// model is not in `assets`, or if libtorch fails.
     pub fn new(
         model: &Graph,
         inputs: usize,
@@ -65,12 +65,12 @@ impl GraphTrainer {
         if reader.width() != inputs {
             return Err(TrainerError::FeatureWidth { expected: reader.width(), found: inputs });
         }
-        let refused = |message| TrainerError::Backend { trainer: NAME, message };
+        let model_error = |message| TrainerError::Backend { trainer: NAME, message };
         let intervals = match &model.intervals[..] {
             [] => None,
             ends => Some(
                 Intervals::new(ends)
-                    .ok_or_else(|| refused("interval ends that do not increase".into()))?,
+                    .ok_or_else(|| model_error("the interval ends must be increasing".into()))?,
             ),
         };
         let mut parameters = compute::empty_parameters();
@@ -81,13 +81,13 @@ impl GraphTrainer {
             Target::Features => reader.target_width(),
         });
         let logits = intervals.as_ref().map_or(outputs, Intervals::count);
-        let (found, wanted) = (network.outputs(), target_width.unwrap_or(logits));
-        if found != wanted as i64 {
-            return Err(refused(format!(
-                "the network has {found} outputs, but the data need {wanted}"
+        let (found, expected) = (network.outputs(), target_width.unwrap_or(logits));
+        if found != expected as i64 {
+            return Err(model_error(format!(
+                "the network has {found} outputs, but the data need {expected}"
             )));
         }
-        let family = Graphs {
+        let family = GraphFamily {
             reader,
             outputs,
             target_width,
@@ -95,25 +95,25 @@ impl GraphTrainer {
             has_dropout: network.has_dropout(),
             separate_passes: gradient_strategy::needs_separate_passes(model),
         };
-        let shape = BatchingSpec {
+        let batching = BatchingSpec {
             name: format!("{model:?}"),
             microbatch: model.microbatch,
-            // The interpreter pads each record's values itself.
-            positions: 0,
+            // No microbatch size is excluded, because the interpreter pads each record's values to whole SIMD blocks.
+            row_size_divisor: 0,
         };
-        let core = TrainerCore::new(network, parameters, shape, &model.layout(inputs, outputs))?;
+        let core = TrainerCore::new(network, parameters, batching, &model.layout(inputs, outputs))?;
         Ok(Self { core, family })
     }
 }
 
-impl Graphs {
+impl GraphFamily {
     /// Converts rows and labels to inputs with targets.
     fn inputs_with_targets(&self, rows: Rows<'_>, labels: &[f32], salt: &Salt) -> Inputs {
         let salt = self.has_dropout.then_some(salt);
         if let Some(intervals) = &self.intervals {
             let bad = labels.iter().map(|label| intervals.follow_up(*label).is_none()).collect();
             let inputs = self.reader.read(rows, bad, salt);
-            let [exposures, events] = survival::follow_ups(labels, intervals);
+            let [exposures, events] = survival::exposures_and_events(labels, intervals);
             let count = intervals.count();
             return inputs.with_floats(exposures, count).with_floats(events, count);
         }
@@ -150,7 +150,7 @@ impl Graphs {
     }
 }
 
-impl Family for Graphs {
+impl Family for GraphFamily {
     type Network = Interpreter;
 
     fn width(&self) -> usize {
@@ -180,11 +180,11 @@ impl Family for Graphs {
             None => (i % self.outputs.max(2)) as f32,
             // Alternate between events and censored records.
             Some(intervals) => {
-                let time = (quasi_random(i) * intervals.last()) as f32;
+                let time = (quasi_random(i) * intervals.last_end()) as f32;
                 if i.is_multiple_of(2) { time } else { -time }
             }
         };
-        let (values, labels) = (self.reader.probe(ROWS), (0..ROWS).map(label));
+        let (values, labels) = (self.reader.probe_rows(ROWS), (0..ROWS).map(label));
         let rows = Rows::new(&values, self.reader.width())?;
         Ok(self.inputs_with_targets(rows, &labels.collect::<Vec<f32>>(), &Salt::fixed()))
     }
@@ -219,14 +219,14 @@ impl Family for Graphs {
             return Err(TrainerError::Unsupported { trainer: NAME, what });
         };
         let inputs = self.reader.read(rows, vec![false; rows.len()], None);
-        let squares = core.infer_rows(&inputs, |network, tape, inputs| {
+        let squared_errors = core.infer_rows(&inputs, |network, tape, inputs| {
             let residuals = network.residuals(tape, network.split(inputs), Vec::new())?;
             let residuals = crate::tensors::to_f32(&residuals)?;
             Ok(residuals.into_iter().map(|residuals| f64::from(residuals).powi(2)).sum::<f64>())
         })?;
-        let squares = squares.into_iter().enumerate();
-        let losses = squares.map(|(row, squares)| TokenLosses {
-            nats: if inputs.is_bad(row) { f64::NAN } else { squares },
+        let squared_errors = squared_errors.into_iter().enumerate();
+        let losses = squared_errors.map(|(row, squared_errors)| TokenLosses {
+            nats: if inputs.is_bad(row) { f64::NAN } else { squared_errors },
             tokens: target_width as u64,
             correct: 0,
         });
@@ -249,8 +249,8 @@ impl Family for Graphs {
         let mut total = EventLosses::default();
         for (output, label) in self.row_outputs(core, batch.rows())?.into_iter().zip(batch.labels())
         {
-            let nothing = || vec![f32::NAN; intervals.count()];
-            let hazards = output.unwrap_or_else(nothing).into_iter().map(f64::from);
+            let nan_hazards = || vec![f32::NAN; intervals.count()];
+            let hazards = output.unwrap_or_else(nan_hazards).into_iter().map(f64::from);
             intervals.add_loss(&hazards.collect::<Vec<_>>(), *label, &mut total);
         }
         Ok(total)

@@ -1,7 +1,8 @@
-//! The interpreter, which runs a job's steps on a batch of records as a network for private training.
+//! The interpreter, which executes a custom network on a batch of records for private training.
 //!
-//! Every value has its declared shape with a batch dimension in front. No step can address that dimension, and every
-//! result is checked against its declared shape, so records cannot interact. This module is independent of table
+//! The network is a list of operations (steps). A value is an input or a step's result, and is identified by its index.
+//! Every value has its declared shape with a batch dimension `B` in front. No step can address that dimension, and
+//! every result is checked against its declared shape, so records cannot interact. This module is independent of table
 //! formats and clipping.
 
 use std::collections::BTreeMap;
@@ -18,12 +19,12 @@ use crate::private::{Init, Network, ParameterId, Parameters, PerSampleError, Tap
 /// A researcher's custom network.
 #[derive(Debug)]
 pub struct Interpreter {
-    inputs: usize,
+    input_count: usize,
     steps: Vec<Step>,
-    /// The declared shape of every value, including its leading 1.
+    /// The declared shape of every value for a single record, including the leading dimension of size 1.
     shapes: Vec<Vec<i64>>,
     tensors: BTreeMap<String, ParameterId>,
-    /// The regression target, if the network predicts values of the row itself.
+    /// The source of the targets, if this is a regression network or autoencoder.
     target: Option<Target>,
     frozen: FrozenValues,
 }
@@ -31,14 +32,14 @@ pub struct Interpreter {
 /// The values that depend only on the record and on frozen tensors.
 #[derive(Debug)]
 struct FrozenValues {
-    /// For each value, whether it is frozen in this sense.
-    fixed: Vec<bool>,
+    /// For each value, whether it depends only on the record and on frozen tensors.
+    is_frozen: Vec<bool>,
     /// Indices of the frozen values that the remaining steps read. Only these are cached.
     cached: Vec<usize>,
     cache: FrozenCache,
 }
 
-/// One pass over some records.
+/// The state of one forward pass over a batch.
 struct Pass<'a, 'b, 'p> {
     network: &'a Interpreter,
     tape: &'b mut Tape<'p>,
@@ -49,7 +50,7 @@ struct Pass<'a, 'b, 'p> {
 }
 
 impl Interpreter {
-    /// Adds the network's parameters in their order.
+    /// Builds the interpreter and adds the network's tensors to `parameters`, in their declared order.
     ///
     /// # Errors
     /// Steps that do not fit together, duplicate tensor names, or a failure of libtorch.
@@ -70,16 +71,16 @@ impl Interpreter {
         }
         let fixed = graph.frozen_values();
         let cache_name =
-            format!("{} {:?} {:?}", graph.hash(), parameters.device(), parameters.products());
+            format!("{} {:?} {:?}", graph.hash(), parameters.device(), parameters.matmul_kind());
         Ok(Self {
-            inputs: graph.inputs.len(),
+            input_count: graph.inputs.len(),
             steps: graph.steps.clone(),
             shapes: shapes.into_iter().map(sizes).collect(),
             tensors,
             target: graph.target,
             frozen: FrozenValues {
                 cached: graph.cached_values(&fixed),
-                fixed,
+                is_frozen: fixed,
                 cache: FrozenCache::shared(cache_name),
             },
         })
@@ -106,8 +107,12 @@ impl Interpreter {
         dropout: Vec<Dropout>,
     ) -> Result<Tensor, PerSampleError> {
         let rows = features.first().and_then(|input| input.size().first().copied());
-        let Some(rows) = rows.filter(|_| features.len() == self.inputs) else {
-            let message = format!("{} inputs, the network has {}", features.len(), self.inputs);
+        let Some(rows) = rows.filter(|_| features.len() == self.input_count) else {
+            let message = format!(
+                "found {} inputs, but the network takes {}",
+                features.len(),
+                self.input_count
+            );
             return Err(PerSampleError::Examples(message));
         };
         let kind = tape.parameters().kind();
@@ -119,14 +124,14 @@ impl Interpreter {
             dropout,
         };
         for input in features {
-            let value = input.f_to_kind(kind)?.f_reshape(pass.size()?)?;
+            let value = input.f_to_kind(kind)?.f_reshape(pass.next_value_shape()?)?;
             pass.values.push(value);
         }
         let mut cached = self.frozen_values(pass.tape.parameters(), &pass.values)?.into_iter();
-        for (number, step) in (self.inputs..).zip(&self.steps) {
-            let value = match self.frozen.fixed.get(number) {
+        for (value_index, step) in (self.input_count..).zip(&self.steps) {
+            let value = match self.frozen.is_frozen.get(value_index) {
                 // The remaining steps read only cached values, so a placeholder suffices.
-                Some(true) if !self.frozen.cached.contains(&number) => Tensor::new(),
+                Some(true) if !self.frozen.cached.contains(&value_index) => Tensor::new(),
                 Some(true) => cached
                     .next()
                     .ok_or_else(|| PerSampleError::Network("a cached value is missing".into()))?,
@@ -134,7 +139,10 @@ impl Interpreter {
             };
             pass.values.push(value);
         }
-        let output = pass.values.pop().ok_or_else(|| PerSampleError::Network("no steps".into()))?;
+        let output = pass
+            .values
+            .pop()
+            .ok_or_else(|| PerSampleError::Network("the network has no steps".into()))?;
         Ok(output.f_flatten(1, -1)?)
     }
 
@@ -149,7 +157,8 @@ impl Interpreter {
         if self.frozen.cached.is_empty() {
             return Ok(Vec::new());
         }
-        let mut all: Vec<Vec<Tensor>> = self.frozen.cached.iter().map(|_| Vec::new()).collect();
+        let mut collected_rows: Vec<Vec<Tensor>> =
+            self.frozen.cached.iter().map(|_| Vec::new()).collect();
         for row in 0..rows {
             // Copy the row, because kernels may round differently depending on a view's memory alignment.
             let row_index = Tensor::f_from_slice(&[row])?.f_to(parameters.device())?;
@@ -159,11 +168,14 @@ impl Interpreter {
             for value in &row_inputs {
                 record.extend(crate::tensors::to_f32(value)?);
             }
-            let make = || no_grad(|| self.compute_frozen_values(parameters, row_inputs));
-            let made = self.frozen.cache.fetch_or_compute(&record, make)?;
-            all.iter_mut().zip(made).for_each(|(all, value)| all.push(value));
+            let compute = || no_grad(|| self.compute_frozen_values(parameters, row_inputs));
+            let row_values = self.frozen.cache.fetch_or_compute(&record, compute)?;
+            collected_rows
+                .iter_mut()
+                .zip(row_values)
+                .for_each(|(collected_rows, value)| collected_rows.push(value));
         }
-        all.iter().map(|rows| Ok(Tensor::f_cat(rows, 0)?)).collect()
+        collected_rows.iter().map(|rows| Ok(Tensor::f_cat(rows, 0)?)).collect()
     }
 
     /// Computes the frozen values of one record from its inputs.
@@ -176,8 +188,8 @@ impl Interpreter {
         let mut pass =
             Pass { network: self, tape: &mut tape, rows: 1, values, dropout: Vec::new() };
         let last = self.frozen.cached.last().copied().unwrap_or(0);
-        for (number, step) in (self.inputs..=last).zip(&self.steps) {
-            let is_fixed = self.frozen.fixed.get(number) == Some(&true);
+        for (value_index, step) in (self.input_count..=last).zip(&self.steps) {
+            let is_fixed = self.frozen.is_frozen.get(value_index) == Some(&true);
             let value = if is_fixed { pass.run_checked(step)? } else { Tensor::new() };
             pass.values.push(value);
         }
@@ -195,7 +207,7 @@ impl Interpreter {
 
     /// Splits `inputs` into the network's inputs and the remaining tensors.
     pub(super) fn split<'a>(&self, inputs: &'a [Tensor]) -> (&'a [Tensor], &'a [Tensor]) {
-        inputs.split_at(self.inputs.min(inputs.len()))
+        inputs.split_at(self.input_count.min(inputs.len()))
     }
 
     /// Returns a regression network's residuals `[B, numbers]`. The targets are either the inputs `features` or the
@@ -213,9 +225,9 @@ impl Interpreter {
             return Err(PerSampleError::Network("the network has no regression target".into()));
         };
         let output = self.forward(tape, features, dropout)?;
-        let wanted =
+        let expected =
             regression::target_values(target, features, targets)?.f_to_kind(output.kind())?;
-        Ok(output.f_sub(&wanted)?)
+        Ok(output.f_sub(&expected)?)
     }
 }
 
@@ -244,17 +256,17 @@ impl Network for Interpreter {
         match targets {
             [labels] => label_loss(&output, labels),
             [exposures, events] => survival::losses(&output, exposures, events),
-            _ => Err(PerSampleError::Examples("rows without targets".into())),
+            _ => Err(PerSampleError::Examples("the rows have no targets".into())),
         }
     }
 }
 
 impl Pass<'_, '_, '_> {
-    /// The size of the next value.
-    fn size(&self) -> Result<Vec<i64>, PerSampleError> {
+    /// Returns the declared shape of the next value, including the batch dimension.
+    fn next_value_shape(&self) -> Result<Vec<i64>, PerSampleError> {
         let shape = self.network.shapes.get(self.values.len());
         let shape =
-            shape.ok_or_else(|| PerSampleError::Network("a value without a shape".into()))?;
+            shape.ok_or_else(|| PerSampleError::Network("a value has no declared shape".into()))?;
         Ok([self.rows].into_iter().chain(shape.iter().copied()).collect())
     }
 
@@ -265,10 +277,10 @@ impl Pass<'_, '_, '_> {
 
     /// Runs a step and checks its result against the declared shape.
     fn run_checked(&mut self, step: &Step) -> Result<Tensor, PerSampleError> {
-        let (value, size) = (self.step(step)?, self.size()?);
+        let (value, size) = (self.step(step)?, self.next_value_shape()?);
         if value.size() != size {
             let (name, found) = (step.name(), value.size());
-            let message = format!("a step {name:?} gave the shape {found:?}, not {size:?}");
+            let message = format!("step {name:?} produced the shape {found:?}, expected {size:?}");
             return Err(PerSampleError::Network(message));
         }
         Ok(value)
@@ -290,17 +302,18 @@ impl Pass<'_, '_, '_> {
         &self,
         values: [Value; N],
     ) -> Result<[Tensor; N], PerSampleError> {
-        let mut found = Vec::with_capacity(N);
+        let mut operands = Vec::with_capacity(N);
         for value in values {
-            found.push(self.value(value)?);
+            operands.push(self.value(value)?);
         }
-        let dims = found.iter().map(Tensor::dim).max().unwrap_or(0);
-        let found: Vec<Tensor> = found
+        let dims = operands.iter().map(Tensor::dim).max().unwrap_or(0);
+        let operands: Vec<Tensor> = operands
             .iter()
             .map(|value| shape_ops::align_rank(value, dims))
             .collect::<Result<_, _>>()?;
-        <[Tensor; N]>::try_from(found)
-            .map_err(|_| PerSampleError::Network("values are lost".into()))
+        <[Tensor; N]>::try_from(operands).map_err(|_| {
+            PerSampleError::Network("wrong number of operands after aligning ranks".into())
+        })
     }
 
     /// Returns a scalar operand as a tensor.
@@ -324,7 +337,7 @@ impl Pass<'_, '_, '_> {
                 let x = self.value(step.x)?;
                 layers::norm(self.tape, &x, step, tensors)
             }
-            Step::Reshape(step) => Ok(self.value(step.x)?.f_reshape(self.size()?)?),
+            Step::Reshape(step) => Ok(self.value(step.x)?.f_reshape(self.next_value_shape()?)?),
             Step::Combine(step) => self.combine(step),
             Step::Conv(step) => {
                 let (weight, bias) =
@@ -333,7 +346,9 @@ impl Pass<'_, '_, '_> {
                 let convolution = spatial::convolution(step, x.dim().saturating_sub(3));
                 self.tape.convolution(&x, weight, bias, &convolution)
             }
-            Step::Pool(step) => spatial::pool(&self.value(step.x)?, step, &self.size()?),
+            Step::Pool(step) => {
+                spatial::pool(&self.value(step.x)?, step, &self.next_value_shape()?)
+            }
             Step::Cat(step) => {
                 let values = step.x.iter().map(|value| self.value(*value));
                 shape_ops::cat(&values.collect::<Result<Vec<_>, _>>()?, step.dim)
@@ -347,14 +362,16 @@ impl Pass<'_, '_, '_> {
             Step::Attention(step) => {
                 let [q, k, v] = [self.value(step.q)?, self.value(step.k)?, self.value(step.v)?];
                 let mask = step.mask.map(|mask| self.value(mask)).transpose()?;
-                layers::attention([&q, &k, &v], mask.as_ref(), step, &self.size()?)
+                layers::attention([&q, &k, &v], mask.as_ref(), step, &self.next_value_shape()?)
             }
             Step::Reduce(step) => shape_ops::reduce(&self.value(step.x)?, step),
             Step::Softmax(step) => shape_ops::softmax(&self.value(step.x)?, step),
             Step::Constant(step) => {
-                shape_ops::constant(step, &self.size()?, self.tape.parameters())
+                shape_ops::constant(step, &self.next_value_shape()?, self.tape.parameters())
             }
-            Step::Expand(step) => shape_ops::expand(&self.value(step.x)?, &self.size()?),
+            Step::Expand(step) => {
+                shape_ops::expand(&self.value(step.x)?, &self.next_value_shape()?)
+            }
             Step::Parameter(step) => {
                 let weight = self.tensor(&step.weight)?;
                 self.tape.broadcast_parameter(weight, self.rows)
@@ -363,7 +380,9 @@ impl Pass<'_, '_, '_> {
             Step::Recurrent(step) => self.recurrent(step),
             Step::Matmul(step) => layers::matmul(&self.value(step.x)?, &self.value(step.y)?),
             Step::Fill(step) => self.fill(step),
-            Step::Resize(step) => spatial::resize(&self.value(step.x)?, step, &self.size()?),
+            Step::Resize(step) => {
+                spatial::resize(&self.value(step.x)?, step, &self.next_value_shape()?)
+            }
             Step::Pad(step) => shape_ops::pad(&self.value(step.x)?, step),
         }
     }
@@ -405,9 +424,10 @@ impl Pass<'_, '_, '_> {
         if self.dropout.is_empty() {
             return Ok(x.shallow_clone());
         }
-        let (number, values_per_row) = (self.values.len() as u32, x.numel() / self.dropout.len());
+        let (value_index, values_per_row) =
+            (self.values.len() as u32, x.numel() / self.dropout.len());
         let factors =
-            self.dropout.iter().flat_map(|row| row.factors(number, rate).take(values_per_row));
+            self.dropout.iter().flat_map(|row| row.factors(value_index, rate).take(values_per_row));
         let factors = Tensor::f_from_slice(&factors.collect::<Vec<f32>>())?.f_to_kind(x.kind())?;
         Ok(x.f_mul(&factors.f_reshape(x.size())?.f_to(x.device())?)?)
     }

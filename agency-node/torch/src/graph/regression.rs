@@ -5,8 +5,8 @@ use tributary_job::family::graph::Target;
 
 use crate::private::PerSampleError;
 
-/// Returns each row's targets `[B, numbers]`: the inputs `features` for an autoencoder, or else the extra values
-/// `extra`.
+/// Returns the targets `[B, targets per row]` of `B` rows: the inputs `features` for an autoencoder, or else the target
+/// columns in `extra`.
 pub(super) fn target_values(
     target: Target,
     features: &[Tensor],
@@ -17,12 +17,12 @@ pub(super) fn target_values(
             let rows = features.iter().map(|input| input.f_flatten(1, -1));
             Ok(Tensor::f_cat(&rows.collect::<Result<Vec<_>, _>>()?, 1)?)
         }
-        (Target::Features, [numbers]) => Ok(numbers.shallow_clone()),
-        _ => Err(PerSampleError::Examples("rows without regression targets".into())),
+        (Target::Features, [targets]) => Ok(targets.shallow_clone()),
+        _ => Err(PerSampleError::Examples("the rows have no regression targets".into())),
     }
 }
 
-/// The loss of each row, `[B]`: its mean squared error, from the errors `[B, numbers]`.
+/// Returns each row's mean squared error `[B]` from the residuals `[B, targets per row]`.
 pub(super) fn losses(residuals: &Tensor) -> Result<Tensor, PerSampleError> {
     Ok(residuals.f_mul(residuals)?.f_mean_dim(1, false, None::<Kind>)?)
 }
@@ -36,8 +36,8 @@ mod tests {
         let rows = |values: &[f32], width: i64| Tensor::from_slice(values).view([-1, width]);
         let features = [rows(&[1.0, 2.0], 1), rows(&[3.0, 4.0, 5.0, 6.0], 2)];
         let found = target_values(Target::Inputs, &features, &[]).unwrap();
-        let all = rows(&[1.0, 3.0, 4.0, 2.0, 5.0, 6.0], 3);
-        assert!(found.equal(&all));
+        let expected = rows(&[1.0, 3.0, 4.0, 2.0, 5.0, 6.0], 3);
+        assert!(found.equal(&expected));
         assert!(
             target_values(Target::Features, &features, &features[..1]).unwrap().equal(&features[0])
         );

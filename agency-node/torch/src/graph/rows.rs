@@ -1,7 +1,7 @@
 //! Converts a table's rows to the inputs of a custom network.
 //!
 //! A row is *bad* if it has a non-finite value or an embedding index that is out of range. It is replaced by zeros, so
-//! that libtorch never receives it, and its unit contributes exact zeros.
+//! that libtorch never receives it, and its privacy unit contributes exact zeros.
 
 use tributary_data::PADDING;
 use tributary_data::dropout::Dropout;
@@ -19,7 +19,7 @@ pub(super) struct RowReader {
     /// Number of trailing values that are targets and not inputs.
     target_width: usize,
     /// The type of each value of a row.
-    values: Vec<ValueKind>,
+    value_kinds: Vec<ValueKind>,
 }
 
 /// The type of a value in a row.
@@ -36,13 +36,13 @@ enum ValueKind {
 impl RowReader {
     /// Creates a reader for rows of `width` values.
     pub(super) fn new(graph: &Graph, width: usize) -> Self {
-        let tokens = smallest_table(graph);
+        let vocabulary_size = smallest_embedding_size(graph);
         let numbers = |input: &GraphInput| input.shape.iter().map(|size| *size as usize).product();
         let widths: Vec<usize> = graph.inputs.iter().map(numbers).collect();
         let values = graph.inputs.iter().zip(&widths).flat_map(|(input, width)| {
             let numbers = match input.kind {
                 InputKind::Number => ValueKind::Real,
-                InputKind::Token => ValueKind::Token(tokens),
+                InputKind::Token => ValueKind::Token(vocabulary_size),
                 InputKind::Index => ValueKind::Index(input.count.unwrap_or(0)),
             };
             std::iter::repeat_n(numbers, *width)
@@ -53,7 +53,7 @@ impl RowReader {
             Some(Target::Inputs) | None => 0,
         };
         values.extend(std::iter::repeat_n(ValueKind::Real, target_width));
-        Self { values, widths, target_width }
+        Self { value_kinds: values, widths, target_width }
     }
 
     /// Number of target values per row.
@@ -61,9 +61,9 @@ impl RowReader {
         self.target_width
     }
 
-    /// Values of a row.
+    /// Returns the number of values per row.
     pub(super) fn width(&self) -> usize {
-        self.values.len()
+        self.value_kinds.len()
     }
 
     /// Returns one column per input, then dropout seeds if `salt` is given, then any target values. Invalid rows are
@@ -74,10 +74,10 @@ impl RowReader {
         let mut targets = Vec::with_capacity(rows.len() * self.target_width);
         let (mut seeds, zeros) = (Vec::new(), vec![0.0; self.width()]);
         for (row, bad) in rows.values().chunks_exact(rows.width()).zip(&mut bad) {
-            let read = self.values.iter().zip(row).map(|(numbers, value)| numbers.read(*value));
-            let read = read.collect::<Option<Vec<f32>>>().filter(|_| !*bad);
-            *bad = read.is_none();
-            let mut rest = read.as_deref().unwrap_or(&zeros);
+            let converted = self.value_kinds.iter().zip(row).map(|(kind, value)| kind.read(*value));
+            let converted = converted.collect::<Option<Vec<f32>>>().filter(|_| !*bad);
+            *bad = converted.is_none();
+            let mut rest = converted.as_deref().unwrap_or(&zeros);
             for (column, width) in columns.iter_mut().zip(&self.widths) {
                 let (input_values, after) = rest.split_at(*width);
                 column.extend_from_slice(input_values);
@@ -101,45 +101,48 @@ impl RowReader {
         }
     }
 
-    /// Returns distinct rows for the independence probe.
-    pub(super) fn probe(&self, rows: usize) -> Vec<f32> {
-        let values = self.values.iter().cycle().take(rows * self.width());
-        values.enumerate().map(|(i, numbers)| numbers.synthetic_value(quasi_random(i))).collect()
+    /// Returns distinct rows for the independence probe, which checks that a row's gradient does not depend on other
+    /// rows.
+    pub(super) fn probe_rows(&self, rows: usize) -> Vec<f32> {
+        let values = self.value_kinds.iter().cycle().take(rows * self.width());
+        values.enumerate().map(|(i, kind)| kind.synthetic_value(quasi_random(i))).collect()
     }
 }
 
 impl ValueKind {
     /// Converts a stored value to a network input, or returns `None` if it is invalid.
     fn read(self, value: f32) -> Option<f32> {
-        let (number, rows) = match self {
+        let (index, rows) = match self {
             Self::Real => return value.is_finite().then_some(value),
             // Pad with 0, as PyTorch's `pad_sequence` does.
             Self::Token(rows) => (if value == PADDING { 0.0 } else { value }, rows),
             Self::Index(rows) => {
-                let exact = f64::from(value) * f64::from(rows.saturating_sub(1));
-                let number = exact.round();
+                let unrounded = f64::from(value) * f64::from(rows.saturating_sub(1));
+                let index = unrounded.round();
                 // Tolerate the rounding error from scaling the feature to `[0, 1]`.
-                (if (exact - number).abs() < 0.25 { number as f32 } else { f32::NAN }, rows)
+                (if (unrounded - index).abs() < 0.25 { index as f32 } else { f32::NAN }, rows)
             }
         };
         let is_valid_index =
-            number >= 0.0 && number.fract() == 0.0 && f64::from(number) < f64::from(rows);
-        is_valid_index.then_some(number)
+            index >= 0.0 && index.fract() == 0.0 && f64::from(index) < f64::from(rows);
+        is_valid_index.then_some(index)
     }
 
     /// Maps a number in `[0, 1)` to a valid stored value.
     fn synthetic_value(self, fraction: f64) -> f32 {
-        let row = |rows: u32| (fraction * f64::from(rows)).floor();
+        let row = |table_size: u32| (fraction * f64::from(table_size)).floor();
         match self {
             Self::Real => (fraction * 2.0 - 1.0) as f32,
-            Self::Token(rows) => row(rows) as f32,
-            Self::Index(rows) => (row(rows) / f64::from(rows.saturating_sub(1).max(1))) as f32,
+            Self::Token(table_size) => row(table_size) as f32,
+            Self::Index(table_size) => {
+                (row(table_size) / f64::from(table_size.saturating_sub(1).max(1))) as f32
+            }
         }
     }
 }
 
 /// Returns the size of the smallest embedding table. For text, all tables are indexed by tokens.
-fn smallest_table(graph: &Graph) -> u32 {
+fn smallest_embedding_size(graph: &Graph) -> u32 {
     let tables = graph.steps.iter().filter_map(|step| match step {
         Step::Embedding(step) => Some(&step.weight),
         _ => None,

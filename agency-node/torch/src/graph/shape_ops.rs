@@ -1,6 +1,7 @@
 //! Shape operations and reductions of custom networks.
 //!
-//! A job numbers dimensions without the batch dimension. Here that comes first, so every index is one higher.
+//! A job numbers dimensions without the batch dimension. The tensors here have the batch dimension first, so every
+//! index is one higher.
 
 use tch::{Kind, Tensor};
 use tributary_job::family::graph::{Constant, Pad, Permute, Reduce, Reduction, Slice, Softmax};
@@ -38,8 +39,8 @@ pub(super) fn permute(x: &Tensor, step: &Permute) -> Result<Tensor, PerSampleErr
 }
 
 pub(super) fn slice(x: &Tensor, step: &Slice) -> Result<Tensor, PerSampleError> {
-    let [from, to, every] = [step.from, step.to, step.step].map(i64::from);
-    Ok(x.f_slice(tensor_dim(step.dim), from, to, every)?)
+    let [from, to, stride] = [step.from, step.to, step.step].map(i64::from);
+    Ok(x.f_slice(tensor_dim(step.dim), from, to, stride)?)
 }
 
 pub(super) fn cat(values: &[Tensor], dim: u32) -> Result<Tensor, PerSampleError> {
@@ -47,8 +48,8 @@ pub(super) fn cat(values: &[Tensor], dim: u32) -> Result<Tensor, PerSampleError>
 }
 
 pub(super) fn pad(x: &Tensor, step: &Pad) -> Result<Tensor, PerSampleError> {
-    let by: Vec<i64> = step.by.iter().copied().map(i64::from).collect();
-    Ok(x.f_pad(by, "constant", step.number)?)
+    let padding: Vec<i64> = step.by.iter().copied().map(i64::from).collect();
+    Ok(x.f_pad(padding, "constant", step.number)?)
 }
 
 /// Broadcasts a constant tensor to every record.
@@ -72,7 +73,7 @@ pub(super) fn reduce(x: &Tensor, step: &Reduce) -> Result<Tensor, PerSampleError
     let dims: Vec<i64> = step.dims.iter().map(|dim| tensor_dim(*dim)).collect();
     if dims.is_empty() {
         // libtorch would reduce over all dimensions, including the batch.
-        return Err(PerSampleError::Network("a reduction of no dimension".into()));
+        return Err(PerSampleError::Network("a reduction needs at least one dimension".into()));
     }
     Ok(match step.f {
         Reduction::Mean => x.f_mean_dim(dims, true, None::<Kind>)?,

@@ -1,6 +1,7 @@
-//! Spatial steps over the last one, two or three dimensions: convolution, pooling and resizing.
+//! Spatial operations of custom networks over the last one, two or three dimensions: convolution, pooling and resizing.
 //!
-//! libtorch expects one batch dimension, so the images of all records are concatenated during a step.
+//! Inputs have the shape `[B, n, channels, ..]`, for `B` records with `n` images each. libtorch expects one batch
+//! dimension, so the images of all records are concatenated during an operation.
 
 use tch::Tensor;
 use tributary_job::family::graph::{Conv, Interpolation, Pool, Pooling, Resize};
@@ -20,49 +21,61 @@ pub(super) fn convolution(step: &Conv, dims: usize) -> Convolution {
 
 /// Pools `[B, n, channels, ..]`. The result has shape `size`.
 pub(super) fn pool(x: &Tensor, step: &Pool, size: &[i64]) -> Result<Tensor, PerSampleError> {
-    let images = images(x)?;
+    let images = flatten_to_images(x)?;
     let dims = images.dim().saturating_sub(2);
     let window = pad_dims(&step.size, dims, 1);
     let stride =
         if step.stride.is_empty() { window.clone() } else { pad_dims(&step.stride, dims, 1) };
     let padding = pad_dims(&step.padding, dims, 0);
-    let (to, ceil, with_padding) = (pad_dims(&step.to, dims, 1), step.ceil, !step.without_padding);
+    let (output_size, ceil, count_padding) =
+        (pad_dims(&step.to, dims, 1), step.ceil, !step.without_padding);
     let none = None::<i64>;
     let pooled = match (step.f, step.to.is_empty(), dims) {
         (Pooling::Max, true, 3) => images.f_max_pool3d(window, stride, padding, [1; 3], ceil),
         (Pooling::Max, true, _) => images.f_max_pool2d(window, stride, padding, [1; 2], ceil),
         (Pooling::Mean, true, 3) => {
-            images.f_avg_pool3d(window, stride, padding, ceil, with_padding, none)
+            images.f_avg_pool3d(window, stride, padding, ceil, count_padding, none)
         }
         (Pooling::Mean, true, _) => {
-            images.f_avg_pool2d(window, stride, padding, ceil, with_padding, none)
+            images.f_avg_pool2d(window, stride, padding, ceil, count_padding, none)
         }
-        (Pooling::Max, false, 3) => images.f_adaptive_max_pool3d(to).map(|(pooled, _)| pooled),
-        (Pooling::Max, false, _) => images.f_adaptive_max_pool2d(to).map(|(pooled, _)| pooled),
-        (Pooling::Mean, false, 3) => images.f_adaptive_avg_pool3d(to),
-        (Pooling::Mean, false, _) => images.f_adaptive_avg_pool2d(to),
+        (Pooling::Max, false, 3) => {
+            images.f_adaptive_max_pool3d(output_size).map(|(pooled, _)| pooled)
+        }
+        (Pooling::Max, false, _) => {
+            images.f_adaptive_max_pool2d(output_size).map(|(pooled, _)| pooled)
+        }
+        (Pooling::Mean, false, 3) => images.f_adaptive_avg_pool3d(output_size),
+        (Pooling::Mean, false, _) => images.f_adaptive_avg_pool2d(output_size),
     };
     Ok(pooled?.f_reshape(size)?)
 }
 
 /// Resizes `[B, n, channels, ..]`. The result has shape `size`.
 pub(super) fn resize(x: &Tensor, step: &Resize, size: &[i64]) -> Result<Tensor, PerSampleError> {
-    let images = images(x)?;
+    let images = flatten_to_images(x)?;
     let dims = images.dim().saturating_sub(2);
-    let (to, corners, none) = (pad_dims(&step.to, dims, 1), step.align_corners, None::<f64>);
+    let (output_size, align_corners, none) =
+        (pad_dims(&step.to, dims, 1), step.align_corners, None::<f64>);
     let resized = match (step.f, dims) {
-        (Interpolation::Nearest, 3) => images.f_upsample_nearest3d(to, none, none, none),
-        (Interpolation::Nearest, _) => images.f_upsample_nearest2d(to, none, none),
-        (Interpolation::Cubic, _) => images.f_upsample_bicubic2d(to, corners, none, none),
-        (Interpolation::Linear, 3) => images.f_upsample_trilinear3d(to, corners, none, none, none),
-        (Interpolation::Linear, _) => images.f_upsample_bilinear2d(to, corners, none, none),
+        (Interpolation::Nearest, 3) => images.f_upsample_nearest3d(output_size, none, none, none),
+        (Interpolation::Nearest, _) => images.f_upsample_nearest2d(output_size, none, none),
+        (Interpolation::Cubic, _) => {
+            images.f_upsample_bicubic2d(output_size, align_corners, none, none)
+        }
+        (Interpolation::Linear, 3) => {
+            images.f_upsample_trilinear3d(output_size, align_corners, none, none, none)
+        }
+        (Interpolation::Linear, _) => {
+            images.f_upsample_bilinear2d(output_size, align_corners, none, none)
+        }
     };
     Ok(resized?.f_reshape(size)?)
 }
 
 /// Flattens the batch to `[B * n, channels, ..]`. One-dimensional signals get a height of 1, as in PyTorch's 1D
 /// functions.
-fn images(x: &Tensor) -> Result<Tensor, PerSampleError> {
+fn flatten_to_images(x: &Tensor) -> Result<Tensor, PerSampleError> {
     let images = x.f_flatten(0, 1)?;
     Ok(if images.dim() == 3 { images.f_unsqueeze(2)? } else { images })
 }

@@ -10,19 +10,19 @@ use crate::private::PerSampleError;
 
 /// Returns each record's observed fraction of every interval, and its one-hot event indicator, both
 /// `[rows, intervals]`.
-pub(super) fn follow_ups(labels: &[f32], intervals: &Intervals) -> [Vec<f32>; 2] {
+pub(super) fn exposures_and_events(labels: &[f32], intervals: &Intervals) -> [Vec<f32>; 2] {
     let count = intervals.count();
-    let all = labels.len() * count;
-    let (mut exposures, mut events) = (Vec::with_capacity(all), vec![0.0; all]);
-    for (number, label) in labels.iter().enumerate() {
+    let value_count = labels.len() * count;
+    let (mut exposures, mut events) = (Vec::with_capacity(value_count), vec![0.0; value_count]);
+    for (row, label) in labels.iter().enumerate() {
         if let Some(follow_up) = intervals.follow_up(*label) {
             exposures.extend(follow_up.exposures().take(count).map(|share| share as f32));
-            let event = follow_up.event.map(|event| number * count + event);
+            let event = follow_up.event.map(|event| row * count + event);
             if let Some(event) = event.and_then(|event| events.get_mut(event)) {
                 *event = 1.0;
             }
         }
-        exposures.resize((number + 1) * count, 0.0);
+        exposures.resize((row + 1) * count, 0.0);
     }
     [exposures, events]
 }
@@ -34,9 +34,10 @@ pub(super) fn losses(
     events: &Tensor,
 ) -> Result<Tensor, PerSampleError> {
     // Mask unobserved intervals, so that even an infinite hazard there has no effect.
-    let masked_hazards = |by: &Tensor| hazards.f_where_scalarother(&by.f_gt(0.0)?, 0.0);
-    let expected = apply_padded(&masked_hazards(exposures)?, Tensor::f_exp)?.f_mul(exposures)?;
-    let loss = expected.f_sub(&masked_hazards(events)?.f_mul(events)?)?;
+    let masked_hazards = |mask: &Tensor| hazards.f_where_scalarother(&mask.f_gt(0.0)?, 0.0);
+    let expected_events =
+        apply_padded(&masked_hazards(exposures)?, Tensor::f_exp)?.f_mul(exposures)?;
+    let loss = expected_events.f_sub(&masked_hazards(events)?.f_mul(events)?)?;
     Ok(loss.f_sum_dim_intlist(1, false, None::<Kind>)?)
 }
 
@@ -49,7 +50,7 @@ mod tests {
         let intervals = Intervals::new(&[1.0, 3.0, 4.0]).unwrap();
         let labels = [0.5f32, -0.5, 2.5, -3.0, 9.0, -0.0, f32::NAN];
         let hazards = [0.3f32, -0.7, 1.1];
-        let targets = follow_ups(&labels, &intervals)
+        let targets = exposures_and_events(&labels, &intervals)
             .map(|values| Tensor::from_slice(&values).view([labels.len() as i64, 3]));
         let all = Tensor::from_slice(&hazards).expand([labels.len() as i64, 3], false);
         let found = Vec::<f32>::try_from(losses(&all, &targets[0], &targets[1]).unwrap()).unwrap();

@@ -14,24 +14,25 @@ use crate::unit_trainer::{Family, UnitTrainer};
 use crate::{backend_error, compute};
 
 /// Trains convolutional networks.
-pub type ImageTrainer = UnitTrainer<Images>;
+pub type ImageTrainer = UnitTrainer<ImageFamily>;
 
-/// The family of convolutional networks, for images of `width` values.
+/// The model family of convolutional networks. `width` is the number of values in a flattened image: its height times
+/// its width times its channels.
 #[derive(Debug)]
-pub struct Images {
+pub struct ImageFamily {
     width: usize,
     outputs: usize,
 }
 
 impl ImageTrainer {
-    /// A trainer for a network over images of `inputs` values with `outputs` logits.
+    /// Creates a trainer for a network that maps flattened images of `inputs` values to `outputs` logits.
     ///
     /// # Errors
-    /// Images of another size, or a failure of libtorch.
+    /// Fails if `inputs` differs from the model's image size, or if libtorch fails.
     pub fn new(model: &Cnn, inputs: usize, outputs: usize) -> Result<Self, TrainerError> {
         let image = model.image;
-        if image.values() != inputs as u64 {
-            let expected = usize::try_from(image.values()).unwrap_or(usize::MAX);
+        if image.value_count() != inputs as u64 {
+            let expected = usize::try_from(image.value_count()).unwrap_or(usize::MAX);
             return Err(TrainerError::FeatureWidth { expected, found: inputs });
         }
         let blocks = model.shape().map_err(backend_error)?;
@@ -44,18 +45,18 @@ impl ImageTrainer {
         let mut parameters = compute::empty_parameters();
         let network =
             Convolutional::new(&mut parameters, &blocks, options).map_err(backend_error)?;
-        let shape = BatchingSpec {
+        let batching = BatchingSpec {
             name: format!("{model:?} {inputs} {outputs}"),
             microbatch: model.microbatch,
-            positions: 0,
+            row_size_divisor: 0,
         };
         let layout = model.layout(inputs, outputs);
-        let core = TrainerCore::new(network, parameters, shape, &layout)?;
-        Ok(Self { core, family: Images { width: inputs, outputs } })
+        let core = TrainerCore::new(network, parameters, batching, &layout)?;
+        Ok(Self { core, family: ImageFamily { width: inputs, outputs } })
     }
 }
 
-impl Family for Images {
+impl Family for ImageFamily {
     type Network = Convolutional;
 
     fn width(&self) -> usize {

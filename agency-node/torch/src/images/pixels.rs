@@ -1,7 +1,7 @@
-//! Images with labels, pixel by pixel.
+//! Converts flattened images and their labels to network inputs.
 //!
-//! An image with a pixel that is not finite is *bad*, and so is one whose label is not a class: its unit
-//! contributes exact zeros. This module is independent of the networks.
+//! An image is invalid (*bad*) if it has a non-finite pixel or its label is not a class index. Its privacy unit then
+//! contributes exact zeros. This module is independent of the network architectures.
 
 use tributary_training::Rows;
 use tributary_training::numerics::softmax;
@@ -25,7 +25,8 @@ pub(super) fn make_inputs(rows: Rows<'_>, labels: &[f32], outputs: usize) -> Inp
     Inputs::new(bad).with_floats(values, rows.width()).with_labels(classes)
 }
 
-/// Returns a few distinct images for the independence probe.
+/// Returns a few distinct images for the independence probe, which checks that a row's gradient does not depend on
+/// other rows.
 pub(super) fn probe_inputs(width: usize, outputs: usize) -> Inputs {
     const ROWS: usize = 7;
     let values = (0..ROWS * width).map(|i| (quasi_random(i) * 2.0 - 1.0) as f32).collect();
@@ -51,6 +52,9 @@ mod tests {
         let all = Vec::<f32>::try_from(tensors[0].flatten(0, -1)).unwrap();
         assert_eq!(all, [0.5, 1.0, 0.0, 0.0, 0.0, 0.0]);
         assert_eq!(Vec::<i64>::try_from(&tensors[1]).unwrap(), [2, -100, -100]);
-        assert!(make_inputs(rows, &labels, 1).is_bad(0), "of a binary model 2 is not a class");
+        assert!(
+            make_inputs(rows, &labels, 1).is_bad(0),
+            "2 is not a valid class of a binary model"
+        );
     }
 }

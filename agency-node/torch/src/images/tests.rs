@@ -6,8 +6,8 @@ use tributary_training::{Trainer, conformance};
 
 use super::*;
 
-fn model(height: u32, width: u32, depth: u32, channels: &[u32], kernel: u32) -> Cnn {
-    let image = ImageShape { height, width, channels: depth };
+fn model(height: u32, width: u32, input_channels: u32, channels: &[u32], kernel: u32) -> Cnn {
+    let image = ImageShape { height, width, channels: input_channels };
     Cnn { image, channels: channels.to_vec(), kernel, pool: 2, microbatch: 32 }
 }
 
@@ -35,16 +35,16 @@ fn mismatched_image_or_kernel_size_is_refused() {
     assert!(error.contains("does not fit into the 4 x 4 pixels"), "{error}");
 }
 
-/// Pixels in the order in which a folder of images gives them, row by row and the channels of a pixel
-/// together: a red square on the left or on the right is told apart by clipped gradients alone.
+/// Training with clipped gradients learns whether a red square is on the left or on the right. Pixels are row major
+/// with interleaved channels, as in an image folder dataset.
 #[test]
 fn a_square_on_the_left_or_on_the_right_is_learned() {
     let image = |i: usize| {
-        let (top, side) =
+        let (top, left_edge) =
             (i / 2 % 5, if i.is_multiple_of(2) { i / 10 % 2 } else { 4 + i / 10 % 2 });
         (0..64).flat_map(move |point| {
             let (y, x) = (point / 8, point % 8);
-            let inside = (side..side + 3).contains(&x) && (top..top + 3).contains(&y);
+            let inside = (left_edge..left_edge + 3).contains(&x) && (top..top + 3).contains(&y);
             let colour = if inside { [220, 30, 20] } else { [20, 30 + 5 * (x + y), 90] };
             colour.map(|v| v as f32 / 255.0)
         })
@@ -65,7 +65,7 @@ fn a_square_on_the_left_or_on_the_right_is_learned() {
             parameters.iter_mut().zip(&sum).for_each(|(p, g)| *p -= 0.02 * *g as f32);
         }
         let found = trainer.predict(&parameters, rows).unwrap();
-        let right = found.iter().zip(&labels).filter(|(p, y)| (**p > 0.5) == (**y > 0.5));
-        assert_eq!(right.count(), 48);
+        let correct = found.iter().zip(&labels).filter(|(p, y)| (**p > 0.5) == (**y > 0.5));
+        assert_eq!(correct.count(), 48);
     }
 }

@@ -8,7 +8,7 @@ use tributary_training::checkpoint;
 
 use crate::private::{Parameters, PerSampleError};
 
-/// Sets all of the parameters, which have BERT's names, from the tensors of a file of this kind.
+/// Loads all parameters, which use BERT's tensor names, from a checkpoint of the encoder architecture `kind`.
 ///
 /// # Errors
 /// As [`checkpoint::read`].
@@ -17,13 +17,13 @@ pub(crate) fn load(
     kind: EncoderKind,
     parameters: &mut Parameters,
 ) -> Result<(), PerSampleError> {
-    let (mut ids, mut wanted) = (Vec::new(), Vec::new());
+    let (mut ids, mut expected) = (Vec::new(), Vec::new());
     for (id, name, value) in parameters.all() {
         let shape = value.size();
-        wanted.push((name.to_owned(), shape.iter().map(|n| *n as usize).collect()));
+        expected.push((name.to_owned(), shape.iter().map(|n| *n as usize).collect()));
         ids.push((id, shape));
     }
-    let tensors = checkpoint::read(path, kind, &wanted).map_err(PerSampleError::Network)?;
+    let tensors = checkpoint::read(path, kind, &expected).map_err(PerSampleError::Network)?;
     for ((id, shape), values) in ids.into_iter().zip(tensors) {
         parameters.set(id, &Tensor::f_from_slice(&values)?.f_view(&shape[..])?)?;
     }
@@ -81,35 +81,45 @@ mod tests {
 
     #[test]
     fn current_and_legacy_tensor_names_load_with_or_without_prefix() {
-        let wanted = encoder().flat().unwrap();
+        let expected = encoder().flat().unwrap();
         for prefix in ["", "bert."] {
             let loaded = save_and_reload(|name| Some(format!("{prefix}{name}"))).unwrap();
-            assert_eq!(loaded.flat().unwrap(), wanted, "{prefix}");
+            assert_eq!(loaded.flat().unwrap(), expected, "{prefix}");
             let legacy_name = |name: &str| Some(format!("{prefix}{}", tensorflow_name(name)));
             assert_eq!(
                 save_and_reload(legacy_name).unwrap().flat().unwrap(),
-                wanted,
-                "{prefix}, older"
+                expected,
+                "{prefix}, legacy names"
             );
         }
         let other = save_and_reload(|name| Some(format!("roberta.{name}")));
-        assert!(other.is_err(), "it counts positions from two");
+        assert!(
+            other.is_err(),
+            "a RoBERTa checkpoint must not load as BERT, because its positions start at 2"
+        );
     }
 
     #[test]
     fn missing_tensor_error_suggests_the_nearest_name() {
-        let refused = |rename: &dyn Fn(&str) -> Option<String>| {
+        let error_message = |rename: &dyn Fn(&str) -> Option<String>| {
             save_and_reload(rename).unwrap_err().to_string()
         };
-        let short = refused(&|name| {
+        let missing_layer_error = error_message(&|name| {
             (!name.contains("layer.1")).then(|| format!("bert.{}", tensorflow_name(name)))
         });
-        let wanted = "has no tensor encoder.layer.1.attention.self.query.weight; \
+        let expected = "has no tensor encoder.layer.1.attention.self.query.weight; \
                       the nearest name in it is bert.encoder.layer.0.attention.self.query.weight";
-        assert!(short.contains(wanted), "{short}");
-        let norm = refused(&|name| Some(name.replace("LayerNorm", "layer_norm")));
-        assert!(norm.ends_with("the nearest name in it is embeddings.layer_norm.weight"), "{norm}");
-        let empty = refused(&|_| None);
-        assert!(empty.contains("embeddings.word_embeddings.weight, nor any other"), "{empty}");
+        assert!(missing_layer_error.contains(expected), "{missing_layer_error}");
+        let renamed_norm_error =
+            error_message(&|name| Some(name.replace("LayerNorm", "layer_norm")));
+        assert!(
+            renamed_norm_error.ends_with("the nearest name in it is embeddings.layer_norm.weight"),
+            "{renamed_norm_error}"
+        );
+        let empty_file_error = error_message(&|_| None);
+        assert!(
+            empty_file_error.contains("embeddings.word_embeddings.weight, nor any other"),
+            "{empty_file_error}"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! [`Trainer`] for texts with labels: an encoder with a head, or adapters and a head on a frozen one.
+//! [`Trainer`] for text classification: an encoder with a classification head, or adapters and a head on a frozen base
+//! model.
 //!
 //! A base is a file that the job names by its hash; it is read once, checked, and shared by all trainers of
 //! the process. The job's layout lists the parameters that are trained and aggregated: all of them, or the
@@ -27,24 +28,24 @@ use crate::{NAME, backend_error, shared_base};
 const PREFIX: &str = "base_model.model";
 
 /// Trains a classification head together with an encoder or its adapters.
-pub type ClassifierTrainer = UnitTrainer<Classifiers>;
+pub type ClassifierTrainer = UnitTrainer<ClassifierFamily>;
 
-/// Encoders with a head, over texts of `context` tokens.
+/// The model family of encoders with a classification head, for texts of `context` tokens.
 #[derive(Debug)]
-pub struct Classifiers {
+pub struct ClassifierFamily {
     context: usize,
-    tokens: usize,
+    vocabulary_size: usize,
     outputs: usize,
-    /// Whether two texts of each row are compared.
+    /// Whether each row holds a pair of texts, which is classified by their similarity.
     pairs: bool,
 }
 
 impl ClassifierTrainer {
-    /// A trainer for an encoder over texts of `inputs` tokens with `outputs` logits.
+    /// Creates a trainer for an encoder that maps texts of `inputs` tokens to `outputs` logits.
     ///
     /// # Errors
-    /// A masked language model, a base that is not among the assets or does not fit, or a
-    /// failure of libtorch.
+    /// Fails if `model` is a masked language model, if the base model is missing from `assets` or has different shapes,
+    /// or if libtorch fails.
     pub fn new(
         model: &family::Encoder,
         inputs: usize,
@@ -74,20 +75,25 @@ impl ClassifierTrainer {
         let head_inputs = if model.pairs { 1 } else { options.width };
         let head = Linear::new(&mut parameters, &head, head_inputs, outputs as i64, true);
         let head = head.map_err(backend_error)?;
-        let ComputeSettings { device, products, .. } = compute::settings();
+        let ComputeSettings { device, matmul_kind: products, .. } = compute::settings();
         let cache_name = format!("{base:?} {options:?} {device:?} {products:?}");
         let network = EncoderClassifier::new(encoder, head, &cache_name, frozen_blocks);
-        let shape = BatchingSpec {
+        let batching = BatchingSpec {
             name: format!("{model:?} {inputs} {outputs}"),
             microbatch: model.microbatch,
-            positions: inputs,
+            row_size_divisor: inputs,
         };
         let layout = model.layout(inputs, outputs);
-        let core = TrainerCore::new(network, parameters, shape, &layout)?;
-        let tokens = options.tokens as usize;
+        let core = TrainerCore::new(network, parameters, batching, &layout)?;
+        let vocabulary_size = options.tokens as usize;
         Ok(Self {
             core,
-            family: Classifiers { context: inputs, tokens, outputs, pairs: model.pairs },
+            family: ClassifierFamily {
+                context: inputs,
+                vocabulary_size,
+                outputs,
+                pairs: model.pairs,
+            },
         })
     }
 
@@ -101,8 +107,9 @@ impl ClassifierTrainer {
         rows: Rows<'_>,
     ) -> Result<Vec<f32>, TrainerError> {
         self.prepare_call(parameters, rows)?;
-        self.family
-            .infer_texts(&self.core, rows, |network, tape, texts| network.mean(tape, &texts[0]))
+        self.family.infer_texts(&self.core, rows, |network, tape, texts| {
+            network.mean_embedding(tape, &texts[0])
+        })
     }
 
     /// Returns the head's logits, `[rows, outputs]`.
@@ -115,12 +122,12 @@ impl ClassifierTrainer {
     }
 }
 
-impl Classifiers {
+impl ClassifierFamily {
     fn texts(&self, rows: Rows<'_>, labels: Option<&[f32]>) -> Inputs {
         if self.pairs {
-            texts::make_pair_inputs(rows, labels, self.tokens)
+            texts::make_pair_inputs(rows, labels, self.vocabulary_size)
         } else {
-            texts::make_inputs(rows, labels, self.tokens, self.outputs)
+            texts::make_inputs(rows, labels, self.vocabulary_size, self.outputs)
         }
     }
 
@@ -140,7 +147,7 @@ impl Classifiers {
     }
 }
 
-impl Family for Classifiers {
+impl Family for ClassifierFamily {
     type Network = EncoderClassifier;
 
     fn width(&self) -> usize {
@@ -156,7 +163,7 @@ impl Family for Classifiers {
     }
 
     fn probe_inputs(&self) -> Result<Inputs, TrainerError> {
-        Ok(texts::probe_inputs(self.context, self.tokens, self.outputs, self.pairs))
+        Ok(texts::probe_inputs(self.context, self.vocabulary_size, self.outputs, self.pairs))
     }
 
     fn predict(
@@ -173,7 +180,7 @@ impl Family for Classifiers {
     }
 }
 
-/// The frozen encoder of this hash and file, with adapters.
+/// Loads the base encoder with hash `base` from `path`, freezes it and adds LoRA adapters.
 fn load_adapted_encoder(
     (base, path): (&str, &Path),
     lora: &LoraSpec,
@@ -186,8 +193,9 @@ fn load_adapted_encoder(
     let frozen_blocks = lora.blocks(options.layers as u32).start as usize;
     for (i, block) in encoder.blocks.iter_mut().enumerate().skip(frozen_blocks) {
         for target in &lora.targets {
-            let (map, ..) = target.linear_layer(0, 0);
-            let name = format!("{PREFIX}.{}", kind.name(&format!("encoder.layer.{i}.{map}")));
+            let (layer_name, ..) = target.linear_layer(0, 0);
+            let name =
+                format!("{PREFIX}.{}", kind.name(&format!("encoder.layer.{i}.{layer_name}")));
             let rank = i64::from(lora.rank);
             target_layer(block, *target).adapt(parameters, &name, rank, lora.alpha)?;
         }
@@ -195,7 +203,7 @@ fn load_adapted_encoder(
     Ok(encoder)
 }
 
-/// The sizes of an encoder.
+/// Converts a job's encoder specification to the network's options.
 pub(super) fn options(model: &family::Encoder) -> EncoderOptions {
     EncoderOptions {
         kind: model.kind,

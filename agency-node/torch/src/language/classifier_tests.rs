@@ -21,18 +21,19 @@ use crate::private::Parameters;
 use crate::private::encoder::{Encoder, EncoderOptions};
 
 const CONTEXT: usize = 6;
-const TOKENS: usize = 13;
+const VOCABULARY_SIZE: usize = 13;
 
-/// Writes a base into the folder, changed by `change`, and returns the model that names it.
-fn base(
+/// Writes a synthetic base model into `folder` and returns a model specification that refers to it. `change` may modify
+/// each tensor's shape and values, and omits the tensor by returning `false`.
+fn write_base(
     folder: &std::path::Path,
     change: impl Fn(&str, &mut Vec<usize>, &mut Vec<f32>) -> bool,
 ) -> family::Encoder {
-    base_of(folder, [8, 2, 12], change)
+    write_base_with_sizes(folder, [8, 2, 12], change)
 }
 
-/// As `base`, with the given width, head count and inner width.
-fn base_of(
+/// Like `write_base`, with the given embedding width, attention head count and feed-forward width.
+fn write_base_with_sizes(
     folder: &std::path::Path,
     [width, heads, hidden]: [u32; 3],
     change: impl Fn(&str, &mut Vec<usize>, &mut Vec<f32>) -> bool,
@@ -91,7 +92,7 @@ fn base_of(
 fn rows(count: usize) -> Vec<f32> {
     let token = |row: usize, i: usize| {
         if i < CONTEXT - row % CONTEXT {
-            ((row * 31 + i * i * 7 + i) % TOKENS) as f32
+            ((row * 31 + i * i * 7 + i) % VOCABULARY_SIZE) as f32
         } else {
             PADDING
         }
@@ -102,7 +103,7 @@ fn rows(count: usize) -> Vec<f32> {
 #[test]
 fn adapters_learn_and_are_clipped_by_text_and_by_person() {
     let folder = tempfile::tempdir().unwrap();
-    let model = base(folder.path(), |_, _, _| true);
+    let model = write_base(folder.path(), |_, _, _| true);
     let assets = Assets::new(folder.path());
     let mut trainer = ClassifierTrainer::new(&model, CONTEXT, 1, &assets).unwrap();
     let layout = model.layout(CONTEXT, 1);
@@ -115,20 +116,20 @@ fn adapters_learn_and_are_clipped_by_text_and_by_person() {
     let batch = Batch::new(view(), &labels).unwrap();
     let mut parameters = layout.initial_parameters(2);
     let before = trainer.predict(&parameters, view()).unwrap();
-    assert!(before.iter().all(|p| *p == 0.5), "the head begins at zero");
-    let mut early = parameters.clone();
+    assert!(before.iter().all(|p| *p == 0.5), "the classification head is initialised to zero");
+    let mut early_parameters = parameters.clone();
     for step in 0..600 {
         let gradient = trainer.gradient_sum(&parameters, &batch).unwrap();
         parameters.iter_mut().zip(&gradient).for_each(|(p, g)| *p -= 0.03 * *g as f32);
         if step == 30 {
-            early.clone_from(&parameters);
+            early_parameters.clone_from(&parameters);
         }
     }
     let after = trainer.predict(&parameters, view()).unwrap();
-    let right = after.iter().zip(&labels).filter(|(p, y)| (**p > 0.5) == (**y > 0.5)).count();
-    assert!(right >= 10, "{after:?}");
+    let correct = after.iter().zip(&labels).filter(|(p, y)| (**p > 0.5) == (**y > 0.5)).count();
+    assert!(correct >= 10, "{after:?}");
     // Compare clipped sums with individual gradients, per text and per person, early in training.
-    let learned = std::mem::replace(&mut parameters, early);
+    let learned = std::mem::replace(&mut parameters, early_parameters);
     let clip = 0.05;
     let norm = |g: &[f64]| g.iter().map(|v| v * v).sum::<f64>().sqrt();
     for units in [vec![1u32; 12], vec![3, 1, 5, 2, 1]] {
@@ -142,9 +143,12 @@ fn adapters_learn_and_are_clipped_by_text_and_by_person() {
             expected.iter_mut().zip(&gradient).for_each(|(w, g)| *w += factor * g);
             start = end;
         }
-        let persons = units.iter().any(|n| *n > 1);
-        let batch =
-            if persons { Batch::with_units(view(), &labels, &units).unwrap() } else { batch };
+        let groups_by_person = units.iter().any(|n| *n > 1);
+        let batch = if groups_by_person {
+            Batch::with_units(view(), &labels, &units).unwrap()
+        } else {
+            batch
+        };
         let found = trainer.clipped_gradient_sum(&parameters, &batch, clip).unwrap();
         let difference: Vec<f64> = found.sum.iter().zip(&expected).map(|(a, b)| a - b).collect();
         assert!(
@@ -153,7 +157,7 @@ fn adapters_learn_and_are_clipped_by_text_and_by_person() {
             norm(&difference) / norm(&expected)
         );
     }
-    // A second trainer shares the base.
+    // A second trainer shares the loaded base model.
     let mut again = ClassifierTrainer::new(&model, CONTEXT, 1, &assets).unwrap();
     assert_eq!(again.predict(&learned, view()).unwrap(), after);
 }
@@ -161,15 +165,17 @@ fn adapters_learn_and_are_clipped_by_text_and_by_person() {
 #[test]
 fn last_block_adapter_gradients_match_the_fully_adapted_model() {
     let folder = tempfile::tempdir().unwrap();
-    let all = base(folder.path(), |_, _, _| true);
-    let mut last = all.clone();
-    last.lora.as_mut().unwrap().layers = Some(1);
+    let all_blocks_model = write_base(folder.path(), |_, _, _| true);
+    let mut last_block_model = all_blocks_model.clone();
+    last_block_model.lora.as_mut().unwrap().layers = Some(1);
     let assets = Assets::new(folder.path());
-    let mut whole = ClassifierTrainer::new(&all, CONTEXT, 1, &assets).unwrap();
-    let mut part = ClassifierTrainer::new(&last, CONTEXT, 1, &assets).unwrap();
+    let mut all_blocks_trainer =
+        ClassifierTrainer::new(&all_blocks_model, CONTEXT, 1, &assets).unwrap();
+    let mut last_block_trainer =
+        ClassifierTrainer::new(&last_block_model, CONTEXT, 1, &assets).unwrap();
     // The first block's adapters are zero, as at initialisation; all others are non-zero.
-    let layout = all.layout(CONTEXT, 1);
-    let first_block_parameters = layout.total() - part.dimension();
+    let layout = all_blocks_model.layout(CONTEXT, 1);
+    let first_block_parameters = layout.total() - last_block_trainer.dimension();
     assert_eq!(first_block_parameters, 2 * (8 + 8) + 2 * (12 + 8));
     let mut parameters = layout.initial_parameters(2);
     for (i, value) in parameters.iter_mut().enumerate().skip(first_block_parameters) {
@@ -177,24 +183,26 @@ fn last_block_adapter_gradients_match_the_fully_adapted_model() {
     }
     let (values, labels) = (rows(9), [0.0, 1.0, 1.0, 0.0, 1.0, 0.0, 0.0, 1.0, 1.0]);
     let batch = || Batch::new(Rows::new(&values, CONTEXT).unwrap(), &labels).unwrap();
-    let expected = whole.gradient_sum(&parameters, &batch()).unwrap();
-    let found = part.gradient_sum(&parameters[first_block_parameters..], &batch()).unwrap();
-    let size = expected.iter().fold(0.0f64, |most, v| most.max(v.abs()));
-    assert!(size > 0.1 && expected[first_block_parameters..].iter().all(|v| *v != 0.0));
+    let expected = all_blocks_trainer.gradient_sum(&parameters, &batch()).unwrap();
+    let found =
+        last_block_trainer.gradient_sum(&parameters[first_block_parameters..], &batch()).unwrap();
+    let max_magnitude = expected.iter().fold(0.0f64, |max, v| max.max(v.abs()));
+    assert!(max_magnitude > 0.1 && expected[first_block_parameters..].iter().all(|v| *v != 0.0));
     for (expected, found) in expected[first_block_parameters..].iter().zip(&found) {
-        assert!((expected - found).abs() < 1e-5 * size, "{expected} {found}");
+        assert!((expected - found).abs() < 1e-5 * max_magnitude, "{expected} {found}");
     }
     // Cached values equal computed ones, also for another trainer.
-    let clipped =
-        part.clipped_gradient_sum(&parameters[first_block_parameters..], &batch(), 0.1).unwrap();
-    let mut other = ClassifierTrainer::new(&last, CONTEXT, 1, &assets).unwrap();
-    drop(part);
+    let clipped = last_block_trainer
+        .clipped_gradient_sum(&parameters[first_block_parameters..], &batch(), 0.1)
+        .unwrap();
+    let mut other = ClassifierTrainer::new(&last_block_model, CONTEXT, 1, &assets).unwrap();
+    drop(last_block_trainer);
     assert_eq!(
         other.clipped_gradient_sum(&parameters[first_block_parameters..], &batch(), 0.1).unwrap(),
         clipped
     );
     drop(other);
-    let mut fresh = ClassifierTrainer::new(&last, CONTEXT, 1, &assets).unwrap();
+    let mut fresh = ClassifierTrainer::new(&last_block_model, CONTEXT, 1, &assets).unwrap();
     assert_eq!(
         fresh.clipped_gradient_sum(&parameters[first_block_parameters..], &batch(), 0.1).unwrap(),
         clipped
@@ -205,7 +213,7 @@ fn last_block_adapter_gradients_match_the_fully_adapted_model() {
 fn the_cache_of_frozen_blocks_grows_only_while_writes_are_allowed() {
     let folder = tempfile::tempdir().unwrap();
     // No other test has a base of these sizes, and so none shares the cache.
-    let mut model = base_of(folder.path(), [4, 2, 6], |_, _, _| true);
+    let mut model = write_base_with_sizes(folder.path(), [4, 2, 6], |_, _, _| true);
     model.lora.as_mut().unwrap().layers = Some(0);
     let assets = Assets::new(folder.path());
     let mut trainer = ClassifierTrainer::new(&model, CONTEXT, 1, &assets).unwrap();
@@ -217,7 +225,7 @@ fn the_cache_of_frozen_blocks_grows_only_while_writes_are_allowed() {
 #[test]
 fn evaluation_sum_gives_the_metrics_of_a_direct_evaluation() {
     let folder = tempfile::tempdir().unwrap();
-    let model = base(folder.path(), |_, _, _| true);
+    let model = write_base(folder.path(), |_, _, _| true);
     let mut trainer =
         ClassifierTrainer::new(&model, CONTEXT, 1, &Assets::new(folder.path())).unwrap();
     let mut parameters = model.layout(CONTEXT, 1).initial_parameters(2);
@@ -241,9 +249,9 @@ fn evaluation_sum_gives_the_metrics_of_a_direct_evaluation() {
     let rows: String =
         (0..90).map(|i| format!("{}{},{}\n", text(i), text(i / 6), i % 5 / 3)).collect();
     let data = Dataset::read_csv(format!("t,y\n{rows}").as_bytes(), &spec).unwrap();
-    let held: Vec<u32> = (0..90).filter(|row| data.is_held_out(*row, 0.5)).collect();
-    assert!((20..70).contains(&held.len()), "{}", held.len());
-    let (norm, units) = (Normalisation::identity(0), held.chunks(1).collect::<Vec<_>>());
+    let held_out: Vec<u32> = (0..90).filter(|row| data.is_held_out(*row, 0.5)).collect();
+    assert!((20..70).contains(&held_out.len()), "{}", held_out.len());
+    let (norm, units) = (Normalisation::identity(0), held_out.chunks(1).collect::<Vec<_>>());
     let sum = quality::contribution(
         &mut trainer,
         &parameters,
@@ -259,8 +267,8 @@ fn evaluation_sum_gives_the_metrics_of_a_direct_evaluation() {
         &SumProperties { bins: Bins::Probability, sigma: 0.0, weight: 1.0 },
     )
     .unwrap();
-    let direct = evaluate(&mut trainer, &parameters, &data, &held, &norm).unwrap();
-    assert!((found.records - held.len() as f64).abs() < 1e-6);
+    let direct = evaluate(&mut trainer, &parameters, &data, &held_out, &norm).unwrap();
+    assert!((found.records - held_out.len() as f64).abs() < 1e-6);
     assert!((found.accuracy.unwrap() - direct.accuracy.unwrap()).abs() < 1e-6);
     assert!((found.log_loss - direct.log_loss.unwrap()).abs() < 1e-5);
     assert!((found.auc.unwrap() - direct.auc.unwrap()).abs() < 0.03);
@@ -269,7 +277,7 @@ fn evaluation_sum_gives_the_metrics_of_a_direct_evaluation() {
 #[test]
 fn multiclass_head_skips_invalid_rows_and_predicts_probabilities() {
     let folder = tempfile::tempdir().unwrap();
-    let model = base(folder.path(), |_, _, _| true);
+    let model = write_base(folder.path(), |_, _, _| true);
     let mut trainer =
         ClassifierTrainer::new(&model, CONTEXT, 3, &Assets::new(folder.path())).unwrap();
     let parameters = model.layout(CONTEXT, 3).initial_parameters(2);
@@ -288,23 +296,26 @@ fn multiclass_head_skips_invalid_rows_and_predicts_probabilities() {
 #[test]
 fn a_base_that_does_not_fit_is_refused_and_named() {
     type Change<'a> = &'a dyn Fn(&str, &mut Vec<usize>, &mut Vec<f32>) -> bool;
-    let refused = |change: Change<'_>| {
+    let error_message = |change: Change<'_>| {
         let folder = tempfile::tempdir().unwrap();
-        let model = base(folder.path(), change);
+        let model = write_base(folder.path(), change);
         let assets = Assets::new(folder.path());
         ClassifierTrainer::new(&model, CONTEXT, 1, &assets).unwrap_err().to_string()
     };
     let dense = "encoder.layer.1.output.dense.weight";
-    let missing = refused(&|name, _, _| name != dense);
+    let missing = error_message(&|name, _, _| name != dense);
     assert!(missing.contains(&format!("has no tensor {dense}")), "{missing}");
-    let shape = refused(&|name, shape, _| {
+    let shape = error_message(&|name, shape, _| {
         if name == dense {
             shape.reverse();
         }
         true
     });
-    assert!(shape.contains(dense) && shape.contains("the job needs numbers of [8, 12]"), "{shape}");
-    let broken = refused(&|name, _, values| {
+    assert!(
+        shape.contains(dense) && shape.contains("the job needs floats of shape [8, 12]"),
+        "{shape}"
+    );
+    let broken = error_message(&|name, _, values| {
         if name == dense {
             values[3] = f32::INFINITY;
         }
@@ -312,12 +323,12 @@ fn a_base_that_does_not_fit_is_refused_and_named() {
     });
     assert!(broken.contains("not finite"), "{broken}");
     let folder = tempfile::tempdir().unwrap();
-    let model = base(folder.path(), |_, _, _| true);
+    let model = write_base(folder.path(), |_, _, _| true);
     let none = ClassifierTrainer::new(&model, CONTEXT, 1, &Assets::none()).unwrap_err();
     assert!(none.to_string().contains("no folder of public files"), "{none}");
     std::fs::write(folder.path().join("base.safetensors"), b"changed").unwrap();
-    let gone = ClassifierTrainer::new(&model, CONTEXT, 1, &Assets::new(folder.path()));
-    assert!(gone.unwrap_err().to_string().contains("put it there"));
+    let hash_mismatch = ClassifierTrainer::new(&model, CONTEXT, 1, &Assets::new(folder.path()));
+    assert!(hash_mismatch.unwrap_err().to_string().contains("put it there"));
 }
 
 #[test]
@@ -360,7 +371,7 @@ fn an_encoder_without_a_base_is_trained_as_a_whole() {
 
 /// Compares with the plain Rust trainer, which is used when there is no CUDA device.
 #[test]
-fn both_trainers_of_adapters_compute_the_same() {
+fn rust_and_libtorch_adapter_trainers_agree() {
     use LoraTarget::{Down, Key, Output, Query, Up, Value};
     let three = NonZeroUsize::new(3).unwrap();
     for (sizes, outputs, layers, targets) in [
@@ -369,11 +380,11 @@ fn both_trainers_of_adapters_compute_the_same() {
         ([24, 3, 20], 2, Some(1), vec![Up, Key]),
         // Attention heads that span several SIMD registers and start in the middle of one.
         ([40, 2, 20], 1, None, vec![Query, Value]),
-        // The head alone.
+        // Train only the classification head.
         ([24, 3, 20], 2, Some(0), vec![Query]),
     ] {
         let folder = tempfile::tempdir().unwrap();
-        let mut model = base_of(folder.path(), sizes, |name, _, values| {
+        let mut model = write_base_with_sizes(folder.path(), sizes, |name, _, values| {
             // Without larger weights, a block hardly changes its input.
             let scale = if name.contains("LayerNorm") { 1.0 } else { 6.0 };
             values.iter_mut().for_each(|value| *value *= scale);
@@ -383,8 +394,8 @@ fn both_trainers_of_adapters_compute_the_same() {
         (lora.layers, lora.targets) = (layers, targets);
         let assets = Assets::new(folder.path());
         let mut plain_rust = text_trainer(&model, CONTEXT, outputs, &assets, three).unwrap();
-        let mut other = ClassifierTrainer::new(&model, CONTEXT, outputs, &assets).unwrap();
-        assert_eq!(plain_rust.dimension(), other.dimension());
+        let mut libtorch = ClassifierTrainer::new(&model, CONTEXT, outputs, &assets).unwrap();
+        assert_eq!(plain_rust.dimension(), libtorch.dimension());
         let mut parameters = model.layout(CONTEXT, outputs).initial_parameters(2);
         for (i, value) in parameters.iter_mut().enumerate() {
             *value += 0.5 * ((i * 37 % 19) as f32 / 9.0 - 1.0);
@@ -393,15 +404,18 @@ fn both_trainers_of_adapters_compute_the_same() {
         let labels: Vec<f32> = (0..count).map(|i| (i * i % outputs.max(2)) as f32).collect();
         let mut values = rows(count);
         let assert_close = |found: &[f64], expected: &[f64]| {
-            let size = expected.iter().fold(0.0f64, |most, v| most.max(v.abs()));
-            assert!(size > 1e-3 && found.len() == expected.len());
+            let max_magnitude = expected.iter().fold(0.0f64, |max, v| max.max(v.abs()));
+            assert!(max_magnitude > 1e-3 && found.len() == expected.len());
             for (found, expected) in found.iter().zip(expected) {
-                assert!((found - expected).abs() < 2e-5 * size, "{sizes:?}: {found} {expected}");
+                assert!(
+                    (found - expected).abs() < 2e-5 * max_magnitude,
+                    "{sizes:?}: {found} {expected}"
+                );
             }
         };
         let view = Rows::new(&values, CONTEXT).unwrap();
         let predictions: [Vec<f64>; 2] =
-            [&mut *plain_rust, &mut other as &mut dyn Trainer].map(|trainer| {
+            [&mut *plain_rust, &mut libtorch as &mut dyn Trainer].map(|trainer| {
                 let predictions = trainer.predict(&parameters, view).unwrap();
                 predictions.into_iter().map(f64::from).collect()
             });
@@ -409,7 +423,7 @@ fn both_trainers_of_adapters_compute_the_same() {
         let batch = Batch::new(view, &labels).unwrap();
         let sums = [
             plain_rust.gradient_sum(&parameters, &batch).unwrap(),
-            other.gradient_sum(&parameters, &batch).unwrap(),
+            libtorch.gradient_sum(&parameters, &batch).unwrap(),
         ];
         assert_close(&sums[0], &sums[1]);
         // Include an invalid text, an invalid class, and grouping by person.
@@ -422,7 +436,7 @@ fn both_trainers_of_adapters_compute_the_same() {
             [Batch::new(view, &labels).unwrap(), Batch::with_units(view, &labels, &units).unwrap()]
         {
             let found = plain_rust.clipped_gradient_sum(&parameters, &batch, 0.05).unwrap();
-            let expected = other.clipped_gradient_sum(&parameters, &batch, 0.05).unwrap();
+            let expected = libtorch.clipped_gradient_sum(&parameters, &batch, 0.05).unwrap();
             assert_eq!(
                 (found.non_finite, found.unclipped),
                 (expected.non_finite, expected.unclipped)
@@ -431,17 +445,21 @@ fn both_trainers_of_adapters_compute_the_same() {
             let mut alone =
                 text_trainer(&model, CONTEXT, outputs, &assets, NonZeroUsize::MIN).unwrap();
             let again = alone.clipped_gradient_sum(&parameters, &batch, 0.05).unwrap();
-            assert_eq!(again, found, "threads change no bit");
+            assert_eq!(again, found, "results must be bit-identical for any thread count");
         }
         // A text's result is bit-identical regardless of its position and of the other rows in the batch.
-        let one = |rows: &[f32], labels: &[f32], units: &[u32], trainer: &mut dyn Trainer| {
-            let rows = Rows::new(rows, CONTEXT).unwrap();
-            let batch = Batch::with_units(rows, labels, units).unwrap();
-            trainer.clipped_gradient_sum(&parameters, &batch, 1e-3).unwrap().sum
-        };
+        let clipped_sum =
+            |rows: &[f32], labels: &[f32], units: &[u32], trainer: &mut dyn Trainer| {
+                let rows = Rows::new(rows, CONTEXT).unwrap();
+                let batch = Batch::with_units(rows, labels, units).unwrap();
+                trainer.clipped_gradient_sum(&parameters, &batch, 1e-3).unwrap().sum
+            };
         let (text, bad) = (&values[..CONTEXT], [f32::NAN; CONTEXT]);
-        let alone = one(text, &[1.0], &[1], &mut *plain_rust);
-        assert_eq!(one(&[&bad, text].concat(), &[0.0, 1.0], &[1, 1], &mut *plain_rust), alone);
+        let alone = clipped_sum(text, &[1.0], &[1], &mut *plain_rust);
+        assert_eq!(
+            clipped_sum(&[&bad, text].concat(), &[0.0, 1.0], &[1, 1], &mut *plain_rust),
+            alone
+        );
     }
 }
 
@@ -449,13 +467,13 @@ fn both_trainers_of_adapters_compute_the_same() {
 #[test]
 fn two_texts_of_a_row_are_compared() {
     let folder = tempfile::tempdir().unwrap();
-    let model = family::Encoder { pairs: true, ..base(folder.path(), |_, _, _| true) };
+    let model = family::Encoder { pairs: true, ..write_base(folder.path(), |_, _, _| true) };
     let assets = Assets::new(folder.path());
     let mut trainer = ClassifierTrainer::new(&model, CONTEXT, 1, &assets).unwrap();
     let layout = model.layout(CONTEXT, 1);
     assert_eq!(model.parameters(CONTEXT as u64, 1), Some(layout.total() as u64));
     let mut parameters = layout.initial_parameters(2);
-    // As a node writes them: the second text's tokens t as -2 - t.
+    // Encode a pair as a node does: each token `t` of the second text is stored as `-2 - t`.
     let row = |first: &[u8], second: &[u8]| -> Vec<f32> {
         let all = first.iter().map(|t| f32::from(*t));
         let mut row: Vec<f32> = all.chain(second.iter().map(|t| -2.0 - f32::from(*t))).collect();
@@ -466,7 +484,7 @@ fn two_texts_of_a_row_are_compared() {
     let rows = [row(&one, &other), row(&other, &one), row(&one, &one)].concat();
     let found = trainer.predict(&parameters, Rows::new(&rows, CONTEXT).unwrap()).unwrap();
     assert!((found[0] - found[1]).abs() < 1e-6 && found[0] < found[2], "{found:?}");
-    // A cosine of 1, times 10 and minus 4.
+    // Identical texts have cosine similarity 1. The head starts with weight 10 and bias -4, so the logit is 6.
     assert!((found[2] - 1.0 / (1.0 + (-6.0f32).exp())).abs() < 1e-5, "{found:?}");
 
     let mut sum = |parameters: &[f32], rows: &[Vec<f32>], labels: &[f32]| {
@@ -480,9 +498,9 @@ fn two_texts_of_a_row_are_compared() {
     for (i, value) in together.sum.iter().enumerate() {
         assert!((value - alone.iter().map(|sum| sum[i]).sum::<f64>()).abs() < 1e-12);
     }
-    let lacking = [row(&one, &[]), row(&[], &other), row(&[12], &[13])];
-    let nothing = sum(&parameters, &lacking, &[1.0; 3]);
-    assert!(nothing.non_finite == 3 && nothing.sum.iter().all(|value| *value == 0.0));
+    let invalid_rows = [row(&one, &[]), row(&[], &other), row(&[12], &[13])];
+    let invalid_sum = sum(&parameters, &invalid_rows, &[1.0; 3]);
+    assert!(invalid_sum.non_finite == 3 && invalid_sum.sum.iter().all(|value| *value == 0.0));
     // Training separates the matching pair from the non-matching one.
     for _ in 0..200 {
         let gradient = sum(&parameters, &good[..2], &[1.0, 0.0]).sum;

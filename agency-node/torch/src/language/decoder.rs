@@ -1,4 +1,5 @@
-//! Decoders that learn the next token.
+//! Trains decoders to predict the next token. In shapes, `B` is the batch size and `T` the number of tokens in a window
+//! of text.
 
 use std::marker::PhantomData;
 
@@ -22,13 +23,13 @@ pub type LanguageTrainer = UnitTrainer<Decoders<Decoder>>;
 
 /// A network that predicts the next token of a text.
 pub trait CausalNetwork: std::fmt::Debug + Send + Sync {
-    /// Tokens `[B, T]` to logits `[B, T, tokens]`.
+    /// Maps tokens `[B, T]` to logits `[B, T, vocabulary]`.
     ///
     /// # Errors
     /// A token outside the vocabulary, or a failure of libtorch.
     fn logits(&self, tape: &mut Tape<'_>, tokens: &Tensor) -> Result<Tensor, PerSampleError>;
 
-    /// Tokens `[B, T]` to next-token logits, `[B, tokens]`.
+    /// Maps tokens `[B, T]` to the logits of the next token, `[B, vocabulary]`.
     ///
     /// # Errors
     /// As [`logits`](Self::logits).
@@ -59,11 +60,11 @@ pub trait CausalNetwork: std::fmt::Debug + Send + Sync {
         targets: &Tensor,
     ) -> Result<Vec<TokenLosses>, PerSampleError> {
         let rows = tokens.f_split(1, 0)?.into_iter().zip(targets.f_split(1, 0)?);
-        let one = |(tokens, targets): (Tensor, Tensor)| {
+        let losses_of_window = |(tokens, targets): (Tensor, Tensor)| {
             let (logits, targets) = self.logits_with_targets(tape, &tokens, &targets)?;
             token_losses(&logits, &targets)
         };
-        rows.map(one).collect()
+        rows.map(losses_of_window).collect()
     }
 
     /// As [`Network::cache`].
@@ -86,13 +87,13 @@ impl CausalNetwork for Decoder {
 #[derive(Debug)]
 pub struct Decoders<N> {
     context: usize,
-    tokens: usize,
+    vocabulary_size: usize,
     network: PhantomData<fn() -> N>,
 }
 
 impl<N> Decoders<N> {
     pub(super) fn new(context: usize, tokens: usize) -> Self {
-        Self { context, tokens, network: PhantomData }
+        Self { context, vocabulary_size: tokens, network: PhantomData }
     }
 }
 
@@ -117,8 +118,8 @@ impl<N: CausalNetwork> Network for LengthNormalised<N> {
 }
 
 impl LanguageTrainer {
-    /// A trainer for a decoder over windows of `inputs` tokens (the last only a label) and a
-    /// vocabulary of `outputs`.
+    /// Creates a trainer for a decoder over windows of `inputs` tokens, the last of which is only a target. `outputs`
+    /// is the vocabulary size.
     ///
     /// # Errors
     /// A network that does not fit the job's layout, or a failure of libtorch.
@@ -149,7 +150,7 @@ impl LanguageTrainer {
         let shape = BatchingSpec {
             name: format!("{model:?} {inputs} {outputs}"),
             microbatch: model.microbatch,
-            positions: context,
+            row_size_divisor: context,
         };
         let layout = model.layout(inputs, outputs);
         let core = TrainerCore::new(network, parameters, shape, &layout)?;
@@ -158,13 +159,13 @@ impl LanguageTrainer {
 }
 
 impl<N: CausalNetwork> UnitTrainer<Decoders<N>> {
-    /// Returns the next-token logits at every position, `[rows, context, tokens]`, row major.
+    /// Returns the next-token logits at every position, `[rows, context, vocabulary]`, row major.
     ///
     /// # Errors
     /// As [`predict`](tributary_training::Trainer::predict).
     pub fn logits(&mut self, parameters: &[f32], rows: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
         self.prepare_call(parameters, rows)?;
-        let windows = windows::make_inputs(rows, self.family.tokens);
+        let windows = windows::make_inputs(rows, self.family.vocabulary_size);
         let logits = self.core.infer_rows(&windows, |network, tape, inputs| {
             Ok(crate::tensors::to_f32(&network.network.logits(tape, &inputs[0])?)?)
         })?;
@@ -180,15 +181,15 @@ impl<N: CausalNetwork> Family for Decoders<N> {
     }
 
     fn outputs(&self) -> usize {
-        self.tokens
+        self.vocabulary_size
     }
 
     fn inputs(&self, batch: &Batch<'_>, _: &[f32]) -> Inputs {
-        windows::make_inputs(batch.rows(), self.tokens).with_units_of(batch)
+        windows::make_inputs(batch.rows(), self.vocabulary_size).with_units_of(batch)
     }
 
     fn probe_inputs(&self) -> Result<Inputs, TrainerError> {
-        Ok(windows::probe_inputs(self.context, self.tokens))
+        Ok(windows::probe_inputs(self.context, self.vocabulary_size))
     }
 
     fn window_losses(
@@ -196,11 +197,15 @@ impl<N: CausalNetwork> Family for Decoders<N> {
         core: &TrainerCore<LengthNormalised<N>>,
         rows: Rows<'_>,
     ) -> Result<Vec<TokenLosses>, TrainerError> {
-        core.infer_rows(&windows::make_inputs(rows, self.tokens), |network, tape, inputs| {
-            let [tokens, targets] = expect_inputs(inputs)?;
-            let (logits, targets) = network.network.logits_with_targets(tape, tokens, targets)?;
-            token_losses(&logits, &targets)
-        })
+        core.infer_rows(
+            &windows::make_inputs(rows, self.vocabulary_size),
+            |network, tape, inputs| {
+                let [tokens, targets] = expect_inputs(inputs)?;
+                let (logits, targets) =
+                    network.network.logits_with_targets(tape, tokens, targets)?;
+                token_losses(&logits, &targets)
+            },
+        )
     }
 
     fn batched_window_losses(
@@ -208,7 +213,7 @@ impl<N: CausalNetwork> Family for Decoders<N> {
         core: &TrainerCore<LengthNormalised<N>>,
         rows: Rows<'_>,
     ) -> Result<Vec<TokenLosses>, TrainerError> {
-        let windows = windows::make_inputs(rows, self.tokens);
+        let windows = windows::make_inputs(rows, self.vocabulary_size);
         let groups = core.infer_groups(&windows, WINDOW_BATCH_SIZE, |network, tape, inputs| {
             let [tokens, targets] = expect_inputs(inputs)?;
             network.network.batched_losses(tape, tokens, targets)
@@ -221,8 +226,9 @@ impl<N: CausalNetwork> Family for Decoders<N> {
         core: &TrainerCore<LengthNormalised<N>>,
         texts: Rows<'_>,
     ) -> Result<Vec<f32>, TrainerError> {
-        let known = |token: &f32| *token >= 0.0 && (*token as usize) < self.tokens;
-        if !texts.values().iter().all(known) || texts.width() > self.context {
+        let is_in_vocabulary =
+            |token: &f32| *token >= 0.0 && (*token as usize) < self.vocabulary_size;
+        if !texts.values().iter().all(is_in_vocabulary) || texts.width() > self.context {
             return Err(backend_error(
                 "a text has tokens outside the vocabulary or is longer than the context",
             ));

@@ -10,34 +10,35 @@ use crate::private::encoder::Encoder;
 use crate::private::nn::{Linear, label_loss};
 use crate::private::{Network, Parameters, PerSampleError, Tape};
 
-/// An encoder whose first `block` blocks have nothing to train, with a head: one logit (binary
-/// cross-entropy) or one for each class.
+/// An encoder whose first `frozen_blocks` blocks are frozen, with a classification head that has one logit (binary
+/// cross-entropy) or one per class.
 #[derive(Debug)]
 pub struct EncoderClassifier {
     encoder: Encoder,
     head: Linear,
-    block: usize,
+    frozen_blocks: usize,
     cache: FrozenCache,
 }
 
 impl EncoderClassifier {
-    /// `base` names everything that the frozen blocks depend on.
-    pub(super) fn new(encoder: Encoder, head: Linear, base: &str, block: usize) -> Self {
-        let cache = FrozenCache::shared(format!("{base} {block}"));
-        Self { encoder, head, block, cache }
+    /// Creates the classifier. `base` is the cache key, and must identify everything besides the text that the frozen
+    /// blocks' output depends on.
+    pub(super) fn new(encoder: Encoder, head: Linear, base: &str, frozen_blocks: usize) -> Self {
+        let cache = FrozenCache::shared(format!("{base} {frozen_blocks}"));
+        Self { encoder, head, frozen_blocks, cache }
     }
 
     /// The mean of the encoder's outputs over each text's tokens, `[B, width]`.
-    pub(super) fn mean(
+    pub(super) fn mean_embedding(
         &self,
         tape: &mut Tape<'_>,
         tokens: &Tensor,
     ) -> Result<Tensor, PerSampleError> {
-        let value = match self.block {
+        let value = match self.frozen_blocks {
             0 => self.encoder.forward_until(tape, tokens, 0)?,
             _ => self.frozen_outputs(tape.parameters(), tokens)?,
         };
-        self.encoder.mean_from(tape, value, tokens, self.block)
+        self.encoder.mean_from(tape, value, tokens, self.frozen_blocks)
     }
 
     /// Returns logits `[B, outputs]`. For a text pair, the head reads the cosine similarity of the embeddings.
@@ -46,15 +47,21 @@ impl EncoderClassifier {
         tape: &mut Tape<'_>,
         texts: &[Tensor],
     ) -> Result<Tensor, PerSampleError> {
-        let read = match texts {
-            [text] => self.mean(tape, text)?,
-            [one, other] => {
-                let (one, other) = (self.mean(tape, one)?, self.mean(tape, other)?);
-                Tensor::f_cosine_similarity(&one, &other, 1, 1e-8)?.f_unsqueeze(1)?
+        let head_input = match texts {
+            [text] => self.mean_embedding(tape, text)?,
+            [first, second] => {
+                let (first, second) =
+                    (self.mean_embedding(tape, first)?, self.mean_embedding(tape, second)?);
+                Tensor::f_cosine_similarity(&first, &second, 1, 1e-8)?.f_unsqueeze(1)?
             }
-            _ => return Err(PerSampleError::Examples(format!("{} texts", texts.len()))),
+            _ => {
+                return Err(PerSampleError::Examples(format!(
+                    "found {} texts per row, expected 1 or 2",
+                    texts.len()
+                )));
+            }
         };
-        self.head.forward(tape, &read)
+        self.head.forward(tape, &head_input)
     }
 
     /// Returns the input of the first block with adapters, `[B, T, width]`, padded with zeros.
@@ -64,13 +71,13 @@ impl EncoderClassifier {
         tokens: &Tensor,
     ) -> Result<Tensor, PerSampleError> {
         let positions = tokens.size().last().copied().unwrap_or(0);
-        let all = Vec::<i64>::try_from(tokens.f_flatten(0, -1)?)?;
+        let token_ids = Vec::<i64>::try_from(tokens.f_flatten(0, -1)?)?;
         let mut texts = Vec::new();
-        for row in all.chunks_exact(positions.max(1) as usize) {
+        for row in token_ids.chunks_exact(positions.max(1) as usize) {
             let length = row.iter().take_while(|token| **token >= 0).count();
             let value = self.frozen_output(parameters, &row[..length])?;
-            let missing = positions - length as i64;
-            texts.push(value.f_constant_pad_nd([0, 0, 0, missing])?);
+            let padding = positions - length as i64;
+            texts.push(value.f_constant_pad_nd([0, 0, 0, padding])?);
         }
         Ok(Tensor::f_stack(&texts, 0)?)
     }
@@ -86,25 +93,27 @@ impl EncoderClassifier {
             return Ok(Tensor::f_zeros([0, self.encoder.width()], options)?);
         }
         let record: Vec<f32> = tokens.iter().map(|token| *token as f32).collect();
-        let made = self.cache.fetch_or_compute(&record, || {
+        let outputs = self.cache.fetch_or_compute(&record, || {
             let row = Tensor::f_from_slice(tokens)?.f_unsqueeze(0)?.f_to(parameters.device())?;
-            let read =
-                || self.encoder.forward_until(&mut Tape::plain(parameters), &row, self.block);
-            Ok(vec![no_grad(read)?.f_squeeze_dim(0)?])
+            let run_frozen_blocks = || {
+                self.encoder.forward_until(&mut Tape::plain(parameters), &row, self.frozen_blocks)
+            };
+            Ok(vec![no_grad(run_frozen_blocks)?.f_squeeze_dim(0)?])
         })?;
-        made.into_iter()
+        outputs
+            .into_iter()
             .next()
-            .ok_or_else(|| PerSampleError::Examples("a text without values".into()))
+            .ok_or_else(|| PerSampleError::Examples("the cache entry of a text is empty".into()))
     }
 }
 
 impl Network for EncoderClassifier {
     fn cache(&self) -> Option<&FrozenCache> {
-        (self.block > 0).then_some(&self.cache)
+        (self.frozen_blocks > 0).then_some(&self.cache)
     }
 
-    /// Inputs are tokens `[B, T]`, those of another text where two are compared, and labels `[B]`
-    /// (i64, -100 for ignored rows).
+    /// The inputs are tokens `[B, T]`, then the second text's tokens for text pairs, then labels `[B]` (i64, -100 for
+    /// ignored rows).
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PerSampleError> {
         let Some((labels, texts)) = inputs.split_last() else {
             return Err(PerSampleError::Examples("no inputs".into()));

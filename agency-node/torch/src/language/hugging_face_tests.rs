@@ -1,4 +1,4 @@
-//! Released adapters load in PEFT, onto a released base, and give the same logits there.
+//! Tests that PEFT loads exported adapters onto an exported base model and computes the same logits.
 //!
 //! Needs a Python with torch, transformers and peft: `cargo xtask check-hf` sets one up and runs this. Otherwise the
 //! test prints a note and passes, unless `TRIBUTARY_REQUIRE_HF=1` is set.
@@ -24,10 +24,10 @@ use super::ClassifierTrainer;
 const CONTEXT: usize = 20;
 const CLASSES: usize = 3;
 
-/// `None` if no Python has the library and none is required.
+/// Returns a Python interpreter that can import `peft`, or `None` if there is none and the test may be skipped.
 fn python() -> Option<PathBuf> {
-    let named = std::env::var_os("TRIBUTARY_HF_PYTHON").map(PathBuf::from);
-    let python = named.unwrap_or_else(|| "python3".into());
+    let configured = std::env::var_os("TRIBUTARY_HF_PYTHON").map(PathBuf::from);
+    let python = configured.unwrap_or_else(|| "python3".into());
     let found = Command::new(&python).args(["-c", "import peft"]).output();
     if found.is_ok_and(|output| output.status.success()) {
         return Some(python);
@@ -56,8 +56,8 @@ fn encoder(base: Option<String>, lora: Option<LoraSpec>) -> Encoder {
     }
 }
 
-/// Writes a model with parameters away from the initial values; returns them.
-fn release(folder: &Path, model: &Encoder) -> Vec<f32> {
+/// Exports a model with perturbed initial parameters to `folder`, and returns the parameters.
+fn export_model(folder: &Path, model: &Encoder) -> Vec<f32> {
     let text = TextSpec {
         column: "t".into(),
         context: CONTEXT as u32,
@@ -117,7 +117,7 @@ fn compare_with_peft(python: &Path, folder: &Path, logits: &[f32]) -> Value {
     comparison
 }
 
-/// Bases that transformers has written, read by both of our trainers.
+/// The `transformers` library writes the base models, and both the libtorch and the plain Rust trainer read them.
 #[test]
 fn adapter_logits_match_peft_for_every_encoder_kind() {
     let Some(python) = python() else { return };
@@ -138,7 +138,7 @@ fn adapter_logits_match_peft_for_every_encoder_kind() {
         let lora =
             LoraSpec { rank: 2, alpha: 5.0, targets: LoraTarget::ALL.to_vec(), layers: None };
         let model = Encoder { kind, ..encoder(Some(hash), Some(lora)) };
-        let parameters = release(&case_dir.join("adapters"), &model);
+        let parameters = export_model(&case_dir.join("adapters"), &model);
         let (texts, assets) = (texts(), Assets::new(&base));
         let rows = Rows::new(&texts, CONTEXT).unwrap();
         let mut trainer = ClassifierTrainer::new(&model, CONTEXT, CLASSES, &assets).unwrap();
@@ -163,11 +163,11 @@ fn released_adapter_logits_match_peft() {
     {
         let folder = tempfile::tempdir().unwrap();
         let base = folder.path().join("base");
-        release(&base, &encoder(None, None));
+        export_model(&base, &encoder(None, None));
         let hash = file_sha256(&base.join("model.safetensors")).unwrap();
         let lora = LoraSpec { rank: 2, alpha: 5.0, targets, layers };
         let model = encoder(Some(hash), Some(lora));
-        let parameters = release(&folder.path().join("adapters"), &model);
+        let parameters = export_model(&folder.path().join("adapters"), &model);
         let mut trainer =
             ClassifierTrainer::new(&model, CONTEXT, CLASSES, &Assets::new(&base)).unwrap();
         let logits = trainer.logits(&parameters, Rows::new(&texts, CONTEXT).unwrap()).unwrap();

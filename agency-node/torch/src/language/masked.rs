@@ -25,32 +25,32 @@ pub type MaskedTrainer = UnitTrainer<MaskedLanguageModels>;
 pub struct MaskedLanguageModels(Masking);
 
 impl MaskedTrainer {
-    /// A trainer for an encoder over rows of `inputs` values: a window's tokens and the mask token.
+    /// Creates a trainer for an encoder over rows of `inputs` values: a window's tokens followed by the mask token.
     ///
     /// # Errors
-    /// An encoder that learns labels, a network that does not fit the job's layout, or a failure of
-    /// libtorch.
+    /// Fails if `model` is a classifier, if the network does not match the job's parameter layout, or if libtorch
+    /// fails.
     pub fn new(model: &Encoder, inputs: usize) -> Result<Self, TrainerError> {
-        let Some(share) = model.masking else {
+        let Some(mask_rate) = model.masking else {
             let what = "learn masked tokens";
             return Err(TrainerError::Unsupported { trainer: NAME, what });
         };
         let options = options(model);
         let context = inputs.saturating_sub(1).max(1);
         let vocabulary = options.tokens as usize;
-        let masking = Masking { vocabulary, share, context };
+        let masking = Masking { vocabulary, mask_rate, context };
         let mut parameters = compute::empty_parameters();
         let network = MaskedEncoder::new(&mut parameters, options).map_err(backend_error)?;
-        let shape = BatchingSpec {
+        let batching = BatchingSpec {
             name: format!("{model:?} {inputs}"),
             microbatch: model.microbatch,
-            positions: common_divisor(
+            row_size_divisor: common_divisor(
                 context * options.hidden as usize,
                 masking.max_masked() * options.width as usize,
             ),
         };
         let layout = model.layout(inputs, vocabulary);
-        let core = TrainerCore::new(network, parameters, shape, &layout)?;
+        let core = TrainerCore::new(network, parameters, batching, &layout)?;
         Ok(Self { core, family: MaskedLanguageModels(masking) })
     }
 
@@ -62,10 +62,10 @@ impl MaskedTrainer {
         self.prepare_call(parameters, rows)?;
         let Masking { vocabulary, context, .. } = self.family.0;
         let mut tokens: Vec<i64> = Vec::with_capacity(rows.len() * context);
-        for (number, row) in (1..).zip(rows.values().chunks_exact(rows.width())) {
-            let read = masking::unmasked_tokens(row, vocabulary).unwrap_or_default();
-            tokens.extend(read.into_iter().map(i64::from));
-            tokens.resize(number * context, -1);
+        for (rows_done, row) in (1..).zip(rows.values().chunks_exact(rows.width())) {
+            let row_tokens = masking::unmasked_tokens(row, vocabulary).unwrap_or_default();
+            tokens.extend(row_tokens.into_iter().map(i64::from));
+            tokens.resize(rows_done * context, -1);
         }
         let positions = (0..rows.len()).flat_map(|_| 0..context as i64).collect();
         let inputs = Inputs::new(vec![false; rows.len()]);

@@ -1,5 +1,5 @@
-//! Tests of masked language models: comparison with a per-unit loop, independence of records, and reuse of a released
-//! model as a base.
+//! Tests of masked language models: comparison with a loop over privacy units, independence of records, and reuse of an
+//! exported model as a base model.
 
 use tributary_data::assets::file_sha256;
 use tributary_data::language::masking::{Salt, mask};
@@ -13,9 +13,9 @@ use tributary_training::{Batch, ClippedSum, Rows, Trainer, TrainerError};
 
 use super::{ClassifierTrainer, MaskedTrainer};
 
-/// Positions of a window, and the mask token.
+/// Number of values per row: a window's tokens, followed by the mask token.
 const INPUTS: usize = 11;
-const TOKENS: usize = 12;
+const VOCABULARY_SIZE: usize = 12;
 const MASK: f32 = 11.0;
 
 fn model(masking: Option<f64>, microbatch: u32) -> Encoder {
@@ -27,7 +27,7 @@ fn model(masking: Option<f64>, microbatch: u32) -> Encoder {
         width: 8,
         heads: 2,
         hidden: 12,
-        vocabulary: TOKENS as u32,
+        vocabulary: VOCABULARY_SIZE as u32,
         positions: 13,
         lora: None,
         masking,
@@ -66,14 +66,14 @@ fn minus(a: &[f64], b: &[f64]) -> Vec<f64> {
     a.iter().zip(b).map(|(a, b)| a - b).collect()
 }
 
-fn initial(model: &Encoder) -> Vec<f32> {
-    model.layout(INPUTS, TOKENS).initial_parameters(5)
+fn initial_parameters(model: &Encoder) -> Vec<f32> {
+    model.layout(INPUTS, VOCABULARY_SIZE).initial_parameters(5)
 }
 
 #[test]
 fn clipped_sums_match_a_per_unit_loop_and_respect_sensitivity() {
     let model = model(Some(0.3), 4);
-    let parameters = initial(&model);
+    let parameters = initial_parameters(&model);
     let mut trainer = MaskedTrainer::new(&model, INPUTS).unwrap();
     let values = rows(12);
     for units in [&[1u32; 12][..], &[3, 1, 5, 2, 1]] {
@@ -88,7 +88,7 @@ fn clipped_sums_match_a_per_unit_loop_and_respect_sensitivity() {
         }
         let mut norms: Vec<f64> = gradients.iter().map(|g| norm(g)).collect();
         norms.sort_by(f64::total_cmp);
-        assert!(norms[0] > 0.0, "every window has something to tell");
+        assert!(norms[0] > 0.0, "every privacy unit must have a nonzero gradient");
         let clip = norms[norms.len() / 2];
         let mut expected = vec![0.0; parameters.len()];
         for gradient in &gradients {
@@ -99,15 +99,18 @@ fn clipped_sums_match_a_per_unit_loop_and_respect_sensitivity() {
             let batch = batch(values, persons.then_some(units));
             trainer.clipped_gradient_sum(&parameters, &batch, clip).unwrap().sum
         };
-        let whole = sum(&values, units);
-        let error = norm(&minus(&whole, &expected)) / norm(&expected);
+        let full_sum = sum(&values, units);
+        let error = norm(&minus(&full_sum, &expected)) / norm(&expected);
         // Per-window clipping leaves a margin for rounding errors, of a few parts in a thousand.
         assert!(error < if persons { 1e-6 } else { 0.02 }, "{units:?}: {error}");
         for (removed_unit, ends) in bounds.windows(2).enumerate() {
             let rest = [part(0, ends[0]), part(ends[1], 12)].concat();
             let lengths = [&units[..removed_unit], &units[removed_unit + 1..]].concat();
-            let moved = norm(&minus(&whole, &sum(&rest, &lengths)));
-            assert!(moved <= clip * (1.0 + 1e-12) && moved > 0.0, "{moved} {clip}");
+            let change_norm = norm(&minus(&full_sum, &sum(&rest, &lengths)));
+            assert!(
+                change_norm <= clip * (1.0 + 1e-12) && change_norm > 0.0,
+                "{change_norm} {clip}"
+            );
         }
     }
 }
@@ -116,9 +119,9 @@ fn clipped_sums_match_a_per_unit_loop_and_respect_sensitivity() {
 #[test]
 fn a_windows_gradient_depends_on_no_other_and_changes_with_the_parameters() {
     let model = model(Some(0.3), 4);
-    let parameters = initial(&model);
+    let parameters = initial_parameters(&model);
     let mut trainer = MaskedTrainer::new(&model, INPUTS).unwrap();
-    let (values, nothing) = (rows(3), [vec![PADDING; INPUTS - 1], vec![MASK]].concat());
+    let (values, empty_window) = (rows(3), [vec![PADDING; INPUTS - 1], vec![MASK]].concat());
     let mut sum = |parameters: &[f32], values: &[f32], units: Option<&[u32]>| {
         let batch = batch(values, units);
         trainer.clipped_gradient_sum(parameters, &batch, 0.1).unwrap()
@@ -129,28 +132,28 @@ fn a_windows_gradient_depends_on_no_other_and_changes_with_the_parameters() {
         let alone = sum(&parameters, window, None);
         assert!(norm(&alone.sum) > 0.0 && norm(&alone.sum) <= 0.1 * (1.0 + 1e-12));
         assert_eq!(alone, sum(&parameters, window, None));
-        for neighbour in [&nothing, &broken] {
+        for neighbour in [&empty_window, &broken] {
             for position in 0..6 {
                 let mut neighbours = [&neighbour[..]; 6];
                 neighbours[position] = window;
                 let found = sum(&parameters, &neighbours.concat(), None);
                 let error = norm(&minus(&found.sum, &alone.sum));
-                assert!(error < 1e-12 * norm(&alone.sum), "place {position}: {error}");
+                assert!(error < 1e-12 * norm(&alone.sum), "position {position}: {error}");
             }
         }
         // In the next round the parameters differ, so the same window gets another mask and a substantially different
         // gradient.
-        let mut moved = parameters.clone();
-        moved[0] = f32::from_bits(moved[0].to_bits() + 1);
-        let (a, b) = (Salt::from_parameters(&parameters), Salt::from_parameters(&moved));
-        let hidden = |salt| mask(window, TOKENS, 0.3, salt).unwrap();
-        if hidden(&a) != hidden(&b) {
+        let mut perturbed = parameters.clone();
+        perturbed[0] = f32::from_bits(perturbed[0].to_bits() + 1);
+        let (a, b) = (Salt::from_parameters(&parameters), Salt::from_parameters(&perturbed));
+        let masked_window = |salt| mask(window, VOCABULARY_SIZE, 0.3, salt).unwrap();
+        if masked_window(&a) != masked_window(&b) {
             changed += 1;
-            let next = sum(&moved, window, None);
+            let next = sum(&perturbed, window, None);
             assert!(norm(&minus(&next.sum, &alone.sum)) > 0.01 * norm(&alone.sum));
         }
     }
-    assert!(changed > 1, "the same tokens are hidden whatever the parameters");
+    assert!(changed > 1, "the masked positions do not depend on the parameters");
     let persons = [&values[..], &values[..]].concat();
     let both = sum(&parameters, &persons, Some(&[3, 3])).sum;
     let one = sum(&parameters, &values, Some(&[3])).sum;
@@ -160,16 +163,17 @@ fn a_windows_gradient_depends_on_no_other_and_changes_with_the_parameters() {
 #[test]
 fn invalid_or_unmaskable_windows_contribute_exact_zeros() {
     let model = model(Some(0.15), 3);
-    let parameters = initial(&model);
+    let parameters = initial_parameters(&model);
     let mut trainer = MaskedTrainer::new(&model, INPUTS).unwrap();
     let mut separators = vec![PADDING; INPUTS];
     (separators[0], separators[1], separators[INPUTS - 1]) = (-2.0, -5.0, MASK);
-    let quiet = trainer.clipped_gradient_sum(&parameters, &batch(&separators, None), 0.1).unwrap();
-    assert!(quiet.sum.iter().all(|v| *v == 0.0) && quiet.non_finite == 0);
-    let plain = trainer.gradient_sum(&parameters, &batch(&separators, None)).unwrap();
-    assert!(plain.iter().all(|v| *v == 0.0));
+    let unmaskable_sum =
+        trainer.clipped_gradient_sum(&parameters, &batch(&separators, None), 0.1).unwrap();
+    assert!(unmaskable_sum.sum.iter().all(|v| *v == 0.0) && unmaskable_sum.non_finite == 0);
+    let unclipped_sum = trainer.gradient_sum(&parameters, &batch(&separators, None)).unwrap();
+    assert!(unclipped_sum.iter().all(|v| *v == 0.0));
     let mut values = rows(6);
-    (values[INPUTS + 1], values[4 * INPUTS]) = (f32::NAN, TOKENS as f32);
+    (values[INPUTS + 1], values[4 * INPUTS]) = (f32::NAN, VOCABULARY_SIZE as f32);
     let good: Vec<f32> = [0, 2, 3, 5]
         .iter()
         .flat_map(|row| rows(6)[row * INPUTS..(row + 1) * INPUTS].to_vec())
@@ -196,15 +200,18 @@ fn invalid_or_unmaskable_windows_contribute_exact_zeros() {
 #[test]
 fn masked_tokens_are_learned_and_the_release_works_as_a_base() {
     let model = model(Some(0.15), 16);
-    let layout = model.layout(INPUTS, TOKENS);
-    let mut parameters = initial(&model);
-    assert_eq!(model.parameters(INPUTS as u64, TOKENS as u64), Some(parameters.len() as u64));
+    let layout = model.layout(INPUTS, VOCABULARY_SIZE);
+    let mut parameters = initial_parameters(&model);
+    assert_eq!(
+        model.parameters(INPUTS as u64, VOCABULARY_SIZE as u64),
+        Some(parameters.len() as u64)
+    );
     let mut trainer = MaskedTrainer::new(&model, INPUTS).unwrap();
     let values = rows(32);
     let view = || Rows::new(&values, INPUTS).unwrap();
     let before = trainer.token_losses(&parameters, view()).unwrap();
     let mean = before.nats / before.tokens as f64;
-    assert!((mean - (TOKENS as f64).ln()).abs() < 0.5, "{mean}");
+    assert!((mean - (VOCABULARY_SIZE as f64).ln()).abs() < 0.5, "{mean}");
     let mut momentum = vec![0.0; parameters.len()];
     for _ in 0..250 {
         let gradient = trainer.gradient_sum(&parameters, &batch(&values, None)).unwrap();
@@ -219,7 +226,10 @@ fn masked_tokens_are_learned_and_the_release_works_as_a_base() {
         after.nats < 0.75 * before.nats && after.correct > before.correct,
         "{before:?} {after:?}"
     );
-    assert_eq!(trainer.logits(&parameters, view()).unwrap().len(), 32 * (INPUTS - 1) * TOKENS);
+    assert_eq!(
+        trainer.logits(&parameters, view()).unwrap().len(),
+        32 * (INPUTS - 1) * VOCABULARY_SIZE
+    );
 
     let text = TextSpec {
         column: "t".into(),
@@ -257,12 +267,14 @@ fn masked_tokens_are_learned_and_the_release_works_as_a_base() {
     let start = adapted.layout(context, 1).initial_parameters(1);
     let found = classifier.mean_embeddings(&start, texts()).unwrap();
     // Compare with the same encoder and head without adapters, which start at zero.
-    let whole = self::model(None, 4);
-    let mut scratch = ClassifierTrainer::new(&whole, context, 1, &Assets::none()).unwrap();
-    let encoder = layout.tensors().iter().find(|t| t.name.starts_with("cls.")).unwrap().offset;
-    let mut same = parameters[..encoder].to_vec();
-    same.resize(whole.layout(context, 1).total(), 0.0);
-    let expected = scratch.mean_embeddings(&same, texts()).unwrap();
+    let model_without_adapters = self::model(None, 4);
+    let mut reference_trainer =
+        ClassifierTrainer::new(&model_without_adapters, context, 1, &Assets::none()).unwrap();
+    let encoder_parameter_count =
+        layout.tensors().iter().find(|t| t.name.starts_with("cls.")).unwrap().offset;
+    let mut encoder_parameters = parameters[..encoder_parameter_count].to_vec();
+    encoder_parameters.resize(model_without_adapters.layout(context, 1).total(), 0.0);
+    let expected = reference_trainer.mean_embeddings(&encoder_parameters, texts()).unwrap();
     assert!(found.iter().zip(&expected).all(|(a, b)| (a - b).abs() < 1e-5));
     assert!(expected.iter().any(|v| v.abs() > 0.1));
 }

@@ -1,7 +1,8 @@
-//! Windows with masked tokens: the encoder's input, the masked positions, and the original tokens.
+//! Masks token windows, which gives the encoder's input, the masked positions, and the original tokens.
 //!
-//! A window that holds anything but tokens and, after them, padding is *bad*: its unit contributes exact
-//! zeros. One in which nothing may be masked has no loss. This module is independent of the networks.
+//! A valid window consists of tokens followed by padding. Any other window is invalid (*bad*), and its privacy unit
+//! contributes exact zeros. A window without maskable tokens has zero loss. This module is independent of the network
+//! architectures.
 
 use tributary_data::PADDING;
 use tributary_data::language::masking::{MaskedWindow, Salt, mask};
@@ -16,7 +17,7 @@ pub(super) struct Masking {
     /// Vocabulary size.
     pub(super) vocabulary: usize,
     /// Fraction of a window's tokens that are masked.
-    pub(super) share: f64,
+    pub(super) mask_rate: f64,
     /// Number of positions per window.
     pub(super) context: usize,
 }
@@ -24,7 +25,7 @@ pub(super) struct Masking {
 impl Masking {
     /// Maximum number of masked tokens per window.
     pub(super) fn max_masked(&self) -> usize {
-        masked_token_count(self.share, self.context)
+        masked_token_count(self.mask_rate, self.context)
     }
 
     /// Masks windows, each of which is followed by the mask token. Returns tokens `[rows, context]` (-1 for padding),
@@ -35,35 +36,36 @@ impl Masking {
         let (mut positions, mut targets) =
             (Vec::with_capacity(count * max_masked), Vec::with_capacity(count * max_masked));
         let mut bad = Vec::with_capacity(count);
-        for (number, row) in (1..).zip(rows.values().chunks_exact(rows.width())) {
-            let found = mask(row, self.vocabulary, self.share, salt);
-            bad.push(found.is_none());
-            let MaskedWindow { tokens, targets: masked } = found.unwrap_or_default();
+        for (rows_done, row) in (1..).zip(rows.values().chunks_exact(rows.width())) {
+            let masked_window = mask(row, self.vocabulary, self.mask_rate, salt);
+            bad.push(masked_window.is_none());
+            let MaskedWindow { tokens, targets: masked } = masked_window.unwrap_or_default();
             token_ids.extend(tokens.into_iter().map(i64::from));
-            token_ids.resize(number * context, -1);
+            token_ids.resize(rows_done * context, -1);
             positions.extend(masked.iter().map(|(position, _)| *position as i64));
-            positions.resize(number * max_masked, 0);
+            positions.resize(rows_done * max_masked, 0);
             targets.extend(masked.iter().map(|(_, token)| i64::from(*token)));
-            targets.resize(number * max_masked, IGNORED);
+            targets.resize(rows_done * max_masked, IGNORED);
         }
         let inputs = Inputs::new(bad).with_integers(token_ids, context, -1);
         inputs.with_integers(positions, max_masked, 0).with_integers(targets, max_masked, IGNORED)
     }
 
-    /// Returns a few distinct windows of different lengths for the independence probe.
+    /// Returns a few distinct windows of different lengths for the independence probe, which checks that a row's
+    /// gradient does not depend on other rows.
     pub(super) fn probe_inputs(&self) -> Result<Inputs, TrainerError> {
         const ROWS: usize = 7;
         let context = self.context;
-        let last = self.vocabulary.saturating_sub(1) as f32;
+        let last_token = self.vocabulary.saturating_sub(1) as f32;
         let value = |i: usize| {
             let (row, position) = (i / (context + 1), i % (context + 1));
             if position == context {
-                return last;
+                return last_token;
             }
             // Tokens span the whole vocabulary, and each row is shorter than the previous one.
             let token = (quasi_random(i) * self.vocabulary as f64).floor() as f32;
             let is_token = position < context - row * context / (2 * ROWS);
-            if is_token { token.min(last) } else { PADDING }
+            if is_token { token.min(last_token) } else { PADDING }
         };
         let values: Vec<f32> = (0..ROWS * (context + 1)).map(value).collect();
         Ok(self.mask_windows(Rows::new(&values, context + 1)?, &Salt::fixed()))
@@ -77,7 +79,7 @@ mod tests {
 
     #[test]
     fn masked_positions_are_padded_and_invalid_windows_are_bad() {
-        let masking = Masking { vocabulary: 12, share: 0.25, context: 8 };
+        let masking = Masking { vocabulary: 12, mask_rate: 0.25, context: 8 };
         let mut values: Vec<f32> = (0..27).map(|i| (i % 9) as f32).collect();
         (values[8], values[17], values[26]) = (11.0, 11.0, 11.0);
         values[12..17].fill(PADDING);
@@ -92,12 +94,12 @@ mod tests {
         let tensors = masked.tensors(1, 3, 4, Device::Cpu).unwrap();
         assert_eq!(tensors[0].size(), [4, 8]);
         assert_eq!((tensors[1].size(), tensors[2].size()), (vec![4, 2], vec![4, 2]));
-        let all = |tensor: &Tensor| Vec::<i64>::try_from(tensor.flatten(0, -1)).unwrap();
-        assert_eq!(all(&tensors[0])[3..], [-1; 29]);
-        let (positions, targets) = (all(&tensors[1]), all(&tensors[2]));
+        let flatten = |tensor: &Tensor| Vec::<i64>::try_from(tensor.flatten(0, -1)).unwrap();
+        assert_eq!(flatten(&tensors[0])[3..], [-1; 29]);
+        let (positions, targets) = (flatten(&tensors[1]), flatten(&tensors[2]));
         assert!(
             positions[0] < 3 && targets[0] == positions[0],
-            "a token told is the one of its place"
+            "the target must be the original token at the masked position"
         );
         assert_eq!(targets[1..], [IGNORED; 7]);
         let probe_inputs = masking.probe_inputs().unwrap();

@@ -1,11 +1,12 @@
-//! [`Trainer`](tributary_training::Trainer) for text on libtorch.
+//! [`Trainer`](tributary_training::Trainer) implementations for text on libtorch.
 //!
-//! [`LanguageTrainer`] learns the next token with a decoder, [`PretrainedTrainer`] with adapters on a pretrained one,
-//! [`MaskedTrainer`] masked tokens with an encoder, [`ClassifierTrainer`] a text's label with an encoder or with
-//! adapters on a frozen one; `unit_trainer.rs` and `unit_sums.rs` have the code shared with images.
+//! [`LanguageTrainer`] trains a decoder to predict the next token, and [`PretrainedTrainer`] trains adapters on a
+//! pretrained decoder. [`MaskedTrainer`] trains an encoder to predict masked tokens. [`ClassifierTrainer`] trains a
+//! text classifier, either a whole encoder or adapters on a frozen one. `unit_trainer.rs` and `unit_sums.rs` have the
+//! code shared with the image trainer.
 //!
-//! No trained state persists between calls. Each cached value (`frozen_cache.rs`) is a function of a text and a
-//! public file. Memory depends on the job's `microbatch` and not on the batch.
+//! No trained state persists between calls. Each cached activation (`frozen_cache.rs`) depends only on one text and the
+//! public base model. Memory use depends on the job's `microbatch` and not on the batch size.
 
 mod checkpoint;
 mod classifier;
@@ -27,11 +28,12 @@ pub use decoder::LanguageTrainer;
 pub use masked::MaskedTrainer;
 pub use pretrained::PretrainedTrainer;
 
-/// Computes a window's losses from logits `[1, T, tokens]` and targets `[1, T]`. Negative targets are ignored.
+/// Computes the losses of one window of `T` tokens from logits `[1, T, vocabulary]` and targets `[1, T]`. Negative
+/// targets are ignored.
 fn token_losses(logits: &Tensor, targets: &Tensor) -> Result<TokenLosses, PerSampleError> {
     let nats = cross_entropy(logits, targets)?.f_sum(Kind::Double)?;
-    let count = |which: Tensor| -> Result<u64, PerSampleError> {
-        Ok(which.f_sum(Kind::Int64)?.f_int64_value(&[])?.unsigned_abs())
+    let count = |mask: Tensor| -> Result<u64, PerSampleError> {
+        Ok(mask.f_sum(Kind::Int64)?.f_int64_value(&[])?.unsigned_abs())
     };
     Ok(TokenLosses {
         nats: nats.f_double_value(&[])?,

@@ -28,10 +28,11 @@ const LENGTH_MULTIPLE: i64 = 16;
 pub type PretrainedTrainer = UnitTrainer<Decoders<PretrainedDecoder>>;
 
 impl PretrainedTrainer {
-    /// A trainer for windows of `inputs` tokens (the last only a label) and a tokenizer of `outputs`.
+    /// Creates a trainer for windows of `inputs` tokens, the last of which is only a target. `outputs` is the
+    /// vocabulary size.
     ///
     /// # Errors
-    /// A base that is not among the assets or does not match the job, or a failure of libtorch.
+    /// Fails if the base model is missing from `assets` or does not match the job, or if libtorch fails.
     pub fn from_pretrained(
         model: &Pretrained,
         inputs: usize,
@@ -40,7 +41,7 @@ impl PretrainedTrainer {
     ) -> Result<Self, TrainerError> {
         let Resolved { network, .. } = &model.resolved;
         check_config(&model.resolved, assets).map_err(backend_error)?;
-        let find = |file: &_| weights(file, assets);
+        let find = |file: &_| find_weights_file(file, assets);
         let paths = model.resolved.weights().map(find).collect::<Result<Vec<_>, _>>();
         let paths = paths.map_err(backend_error)?;
         let mut parameters = compute::empty_parameters();
@@ -53,18 +54,18 @@ impl PretrainedTrainer {
         shared_base::load(&hashes.concat(), &mut parameters, read).map_err(backend_error)?;
         parameters.freeze_all();
         decoder.adapt(&mut parameters, &model.lora).map_err(backend_error)?;
-        let base = format!(
+        let cache_name = format!(
             "{} {network:?} {:?}",
             hashes.concat(),
-            (parameters.device(), parameters.products())
+            (parameters.device(), parameters.matmul_kind())
         );
-        decoder.enable_cache(&model.lora, &base);
+        decoder.enable_cache(&model.lora, &cache_name);
         let context = inputs.saturating_sub(1).max(1);
         let on_cpu = parameters.device() == Device::Cpu;
         let shape = BatchingSpec {
             name: format!("{model:?} {inputs} {outputs}"),
             microbatch: if on_cpu { 1 } else { model.microbatch_size() },
-            positions: context,
+            row_size_divisor: context,
         };
         let layout = model.layout(inputs, outputs);
         let network = LengthNormalised { network: decoder, context: context as f64 };
@@ -73,7 +74,7 @@ impl PretrainedTrainer {
     }
 }
 
-fn weights(
+fn find_weights_file(
     file: &tributary_job::family::pretrained::PublicFile,
     assets: &Assets,
 ) -> Result<PathBuf, String> {
@@ -97,11 +98,11 @@ fn read_base(
     linear_weights: &[ParameterId],
 ) -> Result<(), PerSampleError> {
     let file = Checkpoint::open(paths).map_err(PerSampleError::Network)?;
-    let all: Vec<_> =
+    let tensor_specs: Vec<_> =
         parameters.all().map(|(id, name, value)| (id, name.to_owned(), value.size())).collect();
-    for (id, name, shape) in all {
-        let short = name.split_once('.').map(|(_, name)| name.to_owned());
-        let names: Vec<String> = [name.clone()].into_iter().chain(short).collect();
+    for (id, name, shape) in tensor_specs {
+        let unprefixed_name = name.split_once('.').map(|(_, name)| name.to_owned());
+        let names: Vec<String> = [name.clone()].into_iter().chain(unprefixed_name).collect();
         let is_linear_weight = shape.len() == 2 && name.contains(".h.");
         let transposed = network.kind == DecoderKind::Gpt2 && is_linear_weight;
         let mut stored_shape: Vec<usize> = shape.iter().map(|size| *size as usize).collect();
@@ -158,7 +159,7 @@ impl CausalNetwork for PretrainedDecoder {
         }
         let target_positions = targets.f_select(0, 0)?.f_ge(0)?.f_nonzero()?.f_flatten(0, -1)?;
         // A text without targets has zero loss, but still needs one position.
-        let last = if target_positions.numel() == 0 {
+        let last_target = if target_positions.numel() == 0 {
             0
         } else {
             target_positions.f_select(0, -1)?.f_int64_value(&[])?
@@ -168,7 +169,7 @@ impl CausalNetwork for PretrainedDecoder {
         } else {
             target_positions
         };
-        let length = (last / LENGTH_MULTIPLE + 1) * LENGTH_MULTIPLE;
+        let length = (last_target / LENGTH_MULTIPLE + 1) * LENGTH_MULTIPLE;
         let length = length.min(tokens.size().last().copied().unwrap_or(1));
         let value = self.hidden_states(tape, &tokens.f_narrow(1, 0, length)?)?;
         let value = value.f_index_select(1, &target_positions)?;

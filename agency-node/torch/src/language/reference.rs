@@ -5,7 +5,7 @@
 
 use tributary_job::ParameterLayout;
 
-/// A decoder's sizes.
+/// A reference decoder: its parameters and dimensions.
 pub(super) struct Reference<'a> {
     pub(super) layout: &'a ParameterLayout,
     pub(super) parameters: &'a [f32],
@@ -32,16 +32,18 @@ impl Reference<'_> {
         let n = x.len() as f64;
         let scale = self.tensor(&format!("{name}.weight")).unwrap();
         let shift = self.tensor(&format!("{name}.bias"));
-        // Root mean square unless there is a shift.
+        // Use LayerNorm if there is a bias, and RMSNorm otherwise.
         let mean = if shift.is_some() { x.iter().sum::<f64>() / n } else { 0.0 };
-        let square = x.iter().map(|v| (v - mean).powi(2)).sum::<f64>() / n;
-        let root = (square + 1e-5).sqrt();
+        let mean_square = x.iter().map(|v| (v - mean).powi(2)).sum::<f64>() / n;
+        let divisor = (mean_square + 1e-5).sqrt();
         let shift = shift.unwrap_or_else(|| vec![0.0; x.len()]);
-        let one = |((x, scale), shift): ((&f64, f64), f64)| (x - mean) / root * scale + shift;
-        x.iter().zip(scale).zip(shift).map(one).collect()
+        let normalise =
+            |((x, scale), shift): ((&f64, f64), f64)| (x - mean) / divisor * scale + shift;
+        x.iter().zip(scale).zip(shift).map(normalise).collect()
     }
 
-    /// Coordinates i and i + half of a head, rotated by `position * base^(-2 i / size)`.
+    /// Applies rotary position embedding: rotates each coordinate pair `(i, i + size / 2)` of an attention head by the
+    /// angle `position * base^(-2 i / size)`.
     fn rotate(&self, x: &[f64], position: usize) -> Vec<f64> {
         let half = x.len() / 2;
         let mut out = x.to_vec();
@@ -54,7 +56,7 @@ impl Reference<'_> {
     }
 
     fn attention(&self, name: &str, normed: &[Vec<f64>]) -> Vec<Vec<f64>> {
-        let size = self.width / self.heads;
+        let head_size = self.width / self.heads;
         let project = |part: &str| -> Vec<Vec<f64>> {
             normed.iter().map(|x| self.linear(&format!("{name}.{part}"), x)).collect()
         };
@@ -63,19 +65,21 @@ impl Reference<'_> {
         for (t, query_vector) in q.iter().enumerate() {
             let mut joined = Vec::new();
             for head in 0..self.heads {
-                let part = |x: &[f64]| x[head * size..(head + 1) * size].to_vec();
+                let part = |x: &[f64]| x[head * head_size..(head + 1) * head_size].to_vec();
                 let query = self.rotate(&part(query_vector), t);
                 let score = |s: usize| {
                     let key = self.rotate(&part(&k[s]), s);
                     let dot: f64 = query.iter().zip(&key).map(|(a, b)| a * b).sum();
-                    (dot / (size as f64).sqrt()).exp()
+                    (dot / (head_size as f64).sqrt()).exp()
                 };
                 let scores: Vec<f64> = (0..=t).map(score).collect();
                 let total: f64 = scores.iter().sum();
-                for i in 0..size {
+                for i in 0..head_size {
                     let attention_weights = scores.iter().enumerate();
                     joined.push(
-                        attention_weights.map(|(s, w)| w / total * v[s][head * size + i]).sum(),
+                        attention_weights
+                            .map(|(s, w)| w / total * v[s][head * head_size + i])
+                            .sum(),
                     );
                 }
             }
@@ -88,15 +92,15 @@ impl Reference<'_> {
     pub(super) fn logits(&self, tokens: &[usize]) -> Vec<Vec<f64>> {
         let table = self.tensor("model.embed_tokens.weight").unwrap();
         let row = |token: &usize| table[token * self.width..(token + 1) * self.width].to_vec();
-        let mut stream: Vec<Vec<f64>> = tokens.iter().map(row).collect();
+        let mut residual_stream: Vec<Vec<f64>> = tokens.iter().map(row).collect();
         let add = |x: &mut Vec<f64>, y: &[f64]| x.iter_mut().zip(y).for_each(|(x, y)| *x += y);
         for layer in 0..self.layers {
             let name = |part: &str| format!("model.layers.{layer}.{part}");
             let normed: Vec<_> =
-                stream.iter().map(|x| self.norm(&name("input_layernorm"), x)).collect();
+                residual_stream.iter().map(|x| self.norm(&name("input_layernorm"), x)).collect();
             let attended = self.attention(&name("self_attn"), &normed);
-            stream.iter_mut().zip(&attended).for_each(|(x, y)| add(x, y));
-            for x in &mut stream {
+            residual_stream.iter_mut().zip(&attended).for_each(|(x, y)| add(x, y));
+            for x in &mut residual_stream {
                 let normed = self.norm(&name("post_attention_layernorm"), x);
                 let gate = self.linear(&name("mlp.gate_proj"), &normed);
                 let up = self.linear(&name("mlp.up_proj"), &normed);
@@ -105,7 +109,8 @@ impl Reference<'_> {
                 add(x, &self.linear(&name("mlp.down_proj"), &inner));
             }
         }
-        let last = |x: &Vec<f64>| self.linear("model.embed_tokens", &self.norm("model.norm", x));
-        stream.iter().map(last).collect()
+        let output_logits =
+            |x: &Vec<f64>| self.linear("model.embed_tokens", &self.norm("model.norm", x));
+        residual_stream.iter().map(output_logits).collect()
     }
 }

@@ -1,4 +1,4 @@
-//! Tests of decoders: comparison with a per-unit loop, and independence of records.
+//! Tests of decoders: comparison with a loop over privacy units, and independence of records.
 
 use tributary_data::PADDING;
 use tributary_job::family::{Decoder, Family as _, NormKind};
@@ -7,18 +7,18 @@ use tributary_training::{Batch, ClippedSum, Rows, Trainer, TrainerError};
 use super::{LanguageTrainer, reference};
 
 const INPUTS: usize = 9;
-const TOKENS: usize = 11;
+const VOCABULARY_SIZE: usize = 11;
 
 fn model(norm: NormKind, microbatch: u32) -> Decoder {
     Decoder { layers: 2, width: 8, heads: 2, hidden: 12, norm, rotary_base: 1e4, microbatch }
 }
 
-/// Windows of every length but the shortest.
+/// Returns `count` padded windows, whose lengths cycle from `INPUTS` down to 3 tokens.
 fn rows(count: usize) -> Vec<f32> {
     let mut out = Vec::new();
     for row in 0..count {
         let length = INPUTS - row % (INPUTS - 2);
-        let token = |i: usize| ((row * 31 + i * i * 7 + i) % TOKENS) as f32;
+        let token = |i: usize| ((row * 31 + i * i * 7 + i) % VOCABULARY_SIZE) as f32;
         out.extend((0..INPUTS).map(|i| if i < length { token(i) } else { PADDING }));
     }
     out
@@ -37,8 +37,8 @@ fn norm(values: &[f64]) -> f64 {
     values.iter().map(|v| v * v).sum::<f64>().sqrt()
 }
 
-fn initial(model: &Decoder) -> Vec<f32> {
-    model.layout(INPUTS, TOKENS).initial_parameters(5)
+fn initial_parameters(model: &Decoder) -> Vec<f32> {
+    model.layout(INPUTS, VOCABULARY_SIZE).initial_parameters(5)
 }
 
 #[test]
@@ -46,8 +46,8 @@ fn clipped_sums_equal_a_loop_over_units() {
     let (values, labels) = (rows(12), [0.0; 12]);
     for kind in [NormKind::Rms, NormKind::Layer] {
         let model = model(kind, 4);
-        let parameters = initial(&model);
-        let mut trainer = LanguageTrainer::new(&model, INPUTS, TOKENS).unwrap();
+        let parameters = initial_parameters(&model);
+        let mut trainer = LanguageTrainer::new(&model, INPUTS, VOCABULARY_SIZE).unwrap();
         for units in [&[1u32; 12][..], &[3, 1, 5, 2, 1]] {
             let mut gradients = Vec::new();
             let mut start = 0;
@@ -72,8 +72,8 @@ fn clipped_sums_equal_a_loop_over_units() {
                     found.sum.iter().zip(&expected).map(|(a, b)| a - b).collect();
                 let error = norm(&difference) / norm(&expected);
                 // Per-window clipping leaves a margin for rounding errors, of a few parts in a thousand.
-                let allowed = if persons.is_some() { 1e-6 } else { 0.02 };
-                assert!(error < allowed, "{kind:?} {clip} {persons:?}: {error}");
+                let tolerance = if persons.is_some() { 1e-6 } else { 0.02 };
+                assert!(error < tolerance, "{kind:?} {clip} {persons:?}: {error}");
                 assert_eq!(found.non_finite, 0);
                 let below = norms.iter().filter(|n| **n * 1.02 < clip).count();
                 let above = norms.iter().filter(|n| **n > clip).count();
@@ -86,25 +86,25 @@ fn clipped_sums_equal_a_loop_over_units() {
 #[test]
 fn no_window_moves_a_sum_by_more_than_the_clip_norm() {
     let model = model(NormKind::Rms, 4);
-    let parameters = initial(&model);
-    let mut trainer = LanguageTrainer::new(&model, INPUTS, TOKENS).unwrap();
+    let parameters = initial_parameters(&model);
+    let mut trainer = LanguageTrainer::new(&model, INPUTS, VOCABULARY_SIZE).unwrap();
     let (values, labels) = (rows(14), [0.0; 14]);
     let clip = 0.05;
     for units in [None, Some(2u32)] {
-        let step = units.map_or(1, |n| n as usize);
-        let lengths = vec![step as u32; 14 / step];
+        let rows_per_unit = units.map_or(1, |n| n as usize);
+        let lengths = vec![rows_per_unit as u32; 14 / rows_per_unit];
         let mut sum = |values: &[f32]| {
-            let lengths = &lengths[..values.len() / INPUTS / step];
+            let lengths = &lengths[..values.len() / INPUTS / rows_per_unit];
             let part = batch(values, &labels, units.map(|_| lengths));
             trainer.clipped_gradient_sum(&parameters, &part, clip).unwrap().sum
         };
-        let whole = sum(&values);
-        for left_out in 0..14 / step {
-            let size = step * INPUTS;
+        let full_sum = sum(&values);
+        for left_out in 0..14 / rows_per_unit {
+            let size = rows_per_unit * INPUTS;
             let rest = [&values[..left_out * size], &values[(left_out + 1) * size..]].concat();
-            let moved: Vec<f64> = whole.iter().zip(sum(&rest)).map(|(a, b)| a - b).collect();
-            let moved = norm(&moved);
-            assert!(moved <= clip * (1.0 + 1e-12) && moved > 0.5 * clip, "{moved}");
+            let change: Vec<f64> = full_sum.iter().zip(sum(&rest)).map(|(a, b)| a - b).collect();
+            let change = norm(&change);
+            assert!(change <= clip * (1.0 + 1e-12) && change > 0.5 * clip, "{change}");
         }
     }
 }
@@ -112,10 +112,10 @@ fn no_window_moves_a_sum_by_more_than_the_clip_norm() {
 #[test]
 fn invalid_window_zeroes_its_whole_privacy_unit() {
     let model = model(NormKind::Rms, 3);
-    let parameters = initial(&model);
-    let mut trainer = LanguageTrainer::new(&model, INPUTS, TOKENS).unwrap();
+    let parameters = initial_parameters(&model);
+    let mut trainer = LanguageTrainer::new(&model, INPUTS, VOCABULARY_SIZE).unwrap();
     let (mut values, labels) = (rows(6), [0.0; 6]);
-    for (row, bad) in [(1, f32::NAN), (4, TOKENS as f32)] {
+    for (row, bad) in [(1, f32::NAN), (4, VOCABULARY_SIZE as f32)] {
         values[row * INPUTS + 2] = bad;
     }
     let good: Vec<f32> = [0usize, 2, 3, 5]
@@ -134,7 +134,7 @@ fn invalid_window_zeroes_its_whole_privacy_unit() {
     assert!(norm(&found.sum) <= 0.1);
     let refused = trainer.gradient_sum(&parameters, &batch(&values, &labels, None));
     assert_eq!(refused, Err(TrainerError::NonFinite));
-    // A model that has diverged: nothing but zeros.
+    // A diverged model, with a NaN parameter, contributes only zeros.
     let mut broken = parameters.clone();
     broken[3] = f32::NAN;
     for units in [None, Some(&[2u32, 2][..])] {
@@ -144,15 +144,16 @@ fn invalid_window_zeroes_its_whole_privacy_unit() {
         assert_eq!(found.non_finite, if units.is_some() { 2 } else { 4 });
     }
     // An empty sample gives a full-length zero vector.
-    let none = trainer.clipped_gradient_sum(&parameters, &batch(&[], &labels, None), 0.1).unwrap();
-    assert_eq!(none, ClippedSum::zeros(parameters.len()));
+    let empty_sum =
+        trainer.clipped_gradient_sum(&parameters, &batch(&[], &labels, None), 0.1).unwrap();
+    assert_eq!(empty_sum, ClippedSum::zeros(parameters.len()));
 }
 
 #[test]
 fn person_gradient_is_bitwise_independent_of_other_persons() {
     let model = model(NormKind::Layer, 2);
-    let parameters = initial(&model);
-    let mut trainer = LanguageTrainer::new(&model, INPUTS, TOKENS).unwrap();
+    let parameters = initial_parameters(&model);
+    let mut trainer = LanguageTrainer::new(&model, INPUTS, VOCABULARY_SIZE).unwrap();
     let (values, labels) = (rows(6), [0.0; 6]);
     let mut sum = |values: &[f32], units: &[u32]| {
         trainer
@@ -168,8 +169,8 @@ fn person_gradient_is_bitwise_independent_of_other_persons() {
 #[test]
 fn losses_are_those_of_a_uniform_guess_before_training_and_fall() {
     let model = model(NormKind::Rms, 4);
-    let mut parameters = initial(&model);
-    let mut trainer = LanguageTrainer::new(&model, INPUTS, TOKENS).unwrap();
+    let mut parameters = initial_parameters(&model);
+    let mut trainer = LanguageTrainer::new(&model, INPUTS, VOCABULARY_SIZE).unwrap();
     let (values, labels) = (rows(10), [0.0; 10]);
     let measure = |trainer: &mut LanguageTrainer, parameters: &[f32]| {
         trainer.token_losses(parameters, Rows::new(&values, INPUTS).unwrap()).unwrap()
@@ -178,7 +179,7 @@ fn losses_are_those_of_a_uniform_guess_before_training_and_fall() {
     let before = measure(&mut trainer, &parameters);
     assert_eq!(before.tokens, tokens);
     let mean = before.nats / before.tokens as f64;
-    assert!((mean - (TOKENS as f64).ln()).abs() < 0.3, "{mean}");
+    assert!((mean - (VOCABULARY_SIZE as f64).ln()).abs() < 0.3, "{mean}");
     // The loss is a window's sum divided by the context length.
     for _ in 0..150 {
         let gradient = trainer.gradient_sum(&parameters, &batch(&values, &labels, None)).unwrap();
@@ -192,34 +193,37 @@ fn losses_are_those_of_a_uniform_guess_before_training_and_fall() {
 #[test]
 fn gradient_matches_finite_differences() {
     let model = model(NormKind::Layer, 4);
-    let parameters = initial(&model);
-    let mut trainer = LanguageTrainer::new(&model, INPUTS, TOKENS).unwrap();
+    let parameters = initial_parameters(&model);
+    let mut trainer = LanguageTrainer::new(&model, INPUTS, VOCABULARY_SIZE).unwrap();
     let (values, labels) = (rows(3), [0.0; 3]);
     let gradient = trainer.gradient_sum(&parameters, &batch(&values, &labels, None)).unwrap();
-    let mut loss = |at: usize, by: f32| {
-        let mut moved = parameters.clone();
-        moved[at] += by;
-        trainer.token_losses(&moved, Rows::new(&values, INPUTS).unwrap()).unwrap().nats
+    let mut loss = |index: usize, delta: f32| {
+        let mut perturbed = parameters.clone();
+        perturbed[index] += delta;
+        trainer.token_losses(&perturbed, Rows::new(&values, INPUTS).unwrap()).unwrap().nats
             / (INPUTS - 1) as f64
     };
-    for at in (0..parameters.len()).step_by(parameters.len() / 17) {
-        let difference = (loss(at, 1e-2) - loss(at, -1e-2)) / 2e-2;
-        assert!((difference - gradient[at]).abs() < 2e-3 + 0.02 * gradient[at].abs(), "{at}");
+    for index in (0..parameters.len()).step_by(parameters.len() / 17) {
+        let difference = (loss(index, 1e-2) - loss(index, -1e-2)) / 2e-2;
+        assert!(
+            (difference - gradient[index]).abs() < 2e-3 + 0.02 * gradient[index].abs(),
+            "{index}"
+        );
     }
 }
 
 #[test]
 fn wrong_parameter_length_row_width_or_clip_norm_is_refused() {
     let model = model(NormKind::Rms, 4);
-    let mut trainer = LanguageTrainer::new(&model, INPUTS, TOKENS).unwrap();
+    let mut trainer = LanguageTrainer::new(&model, INPUTS, VOCABULARY_SIZE).unwrap();
     let (values, labels) = (rows(2), [0.0; 2]);
     let part = batch(&values, &labels, None);
     let short = trainer.clipped_gradient_sum(&[0.0; 3], &part, 1.0).unwrap_err();
     assert!(matches!(short, TrainerError::ParameterLength { .. }));
-    let parameters = initial(&model);
-    let wide = Batch::new(Rows::new(&values[..14], 7).unwrap(), &labels).unwrap();
-    let wide = trainer.clipped_gradient_sum(&parameters, &wide, 1.0).unwrap_err();
-    assert!(matches!(wide, TrainerError::FeatureWidth { expected: INPUTS, found: 7 }));
+    let parameters = initial_parameters(&model);
+    let wrong_width = Batch::new(Rows::new(&values[..14], 7).unwrap(), &labels).unwrap();
+    let wrong_width = trainer.clipped_gradient_sum(&parameters, &wrong_width, 1.0).unwrap_err();
+    assert!(matches!(wrong_width, TrainerError::FeatureWidth { expected: INPUTS, found: 7 }));
     let clip = trainer.clipped_gradient_sum(&parameters, &part, f64::NAN).unwrap_err();
     assert!(matches!(clip, TrainerError::ClipNorm { .. }));
 }
@@ -229,8 +233,8 @@ fn logits_match_the_reference_implementation() {
     let labels = [0.0; 3];
     for kind in [NormKind::Rms, NormKind::Layer] {
         let model = model(kind, 2);
-        let layout = model.layout(INPUTS, TOKENS);
-        // Large enough that every part matters, norms included.
+        let layout = model.layout(INPUTS, VOCABULARY_SIZE);
+        // Scale and perturb the parameters so that every layer, including normalisation, affects the logits.
         let parameters: Vec<f32> = layout
             .initial_parameters(9)
             .iter()
@@ -247,7 +251,7 @@ fn logits_match_the_reference_implementation() {
         };
         let values = rows(3);
         let part = batch(&values, &labels, None);
-        let mut trainer = LanguageTrainer::new(&model, INPUTS, TOKENS).unwrap();
+        let mut trainer = LanguageTrainer::new(&model, INPUTS, VOCABULARY_SIZE).unwrap();
         let found = trainer.logits(&parameters, part.rows()).unwrap();
         let context = INPUTS - 1;
         for (row, window) in values.chunks(INPUTS).enumerate() {
@@ -255,8 +259,8 @@ fn logits_match_the_reference_implementation() {
             let tokens: Vec<usize> = text.map(|v| *v as usize).collect();
             let expected = oracle.logits(&tokens);
             for (t, expected) in expected.iter().enumerate() {
-                let start = (row * context + t) * TOKENS;
-                for (a, b) in found[start..start + TOKENS].iter().zip(expected) {
+                let start = (row * context + t) * VOCABULARY_SIZE;
+                for (a, b) in found[start..start + VOCABULARY_SIZE].iter().zip(expected) {
                     assert!((f64::from(*a) - b).abs() < 1e-4, "{kind:?} {row} {t}: {a} {b}");
                 }
             }

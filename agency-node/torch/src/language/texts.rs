@@ -1,7 +1,7 @@
 //! Converts labelled texts to a classifier's inputs and targets.
 //!
-//! A text that holds anything but tokens and, after them, padding is *bad*, and so is one whose label is
-//! no class: its unit contributes exact zeros. This module is independent of the networks.
+//! A valid row consists of tokens followed by padding, and its label is a class index. Any other row is invalid
+//! (*bad*), and its privacy unit contributes exact zeros. This module is independent of the network architectures.
 
 use tributary_data::{PADDING, read_token};
 use tributary_training::Rows;
@@ -18,21 +18,21 @@ pub(super) fn make_inputs(
     outputs: usize,
 ) -> Inputs {
     let context = rows.width();
-    let mut read = Vec::with_capacity(rows.values().len());
+    let mut token_ids = Vec::with_capacity(rows.values().len());
     let mut bad = Vec::with_capacity(rows.len());
     let is_token = |v: &&f32| **v >= 0.0 && v.fract() == 0.0 && (**v as usize) < tokens;
-    for (number, row) in (1..).zip(rows.values().chunks_exact(context)) {
+    for (rows_done, row) in (1..).zip(rows.values().chunks_exact(context)) {
         let length = row.iter().take_while(is_token).count();
         let is_text = length > 0 && row[length..].iter().all(|v| *v == PADDING);
-        read.extend(row.iter().take(if is_text { length } else { 0 }).map(|v| *v as i64));
-        read.resize(number * context, -1);
+        token_ids.extend(row.iter().take(if is_text { length } else { 0 }).map(|v| *v as i64));
+        token_ids.resize(rows_done * context, -1);
         bad.push(!is_text);
     }
     let Some(labels) = labels else {
-        return Inputs::new(bad).with_integers(read, context, -1);
+        return Inputs::new(bad).with_integers(token_ids, context, -1);
     };
     let classes = classes(labels, outputs, &mut bad);
-    Inputs::new(bad).with_integers(read, context, -1).with_labels(classes)
+    Inputs::new(bad).with_integers(token_ids, context, -1).with_labels(classes)
 }
 
 /// Converts labels to class indices. An invalid label marks its row as bad, and bad rows get the ignored label.
@@ -45,24 +45,25 @@ fn classes(labels: &[f32], outputs: usize, bad: &mut [bool]) -> Vec<i64> {
     classes.collect()
 }
 
-/// Splits each row into two texts, `[rows, context / 2]` each. The second text is encoded as input-only tokens.
+/// Splits each row into two texts, `[rows, context / 2]` each. Each token `t` of the second text is stored as `-2 - t`.
 pub(super) fn make_pair_inputs(rows: Rows<'_>, labels: Option<&[f32]>, tokens: usize) -> Inputs {
     let max_length = rows.width() / 2;
     let (mut first, mut second) = (Vec::new(), Vec::new());
     let mut bad = Vec::with_capacity(rows.len());
-    for (number, row) in (1..).zip(rows.values().chunks_exact(rows.width())) {
-        let read: Vec<_> = row.iter().map_while(|value| read_token(*value, tokens)).collect();
-        let half = read.iter().take_while(|(_, is_first)| *is_first).count();
-        let (first_text, other) = read.split_at(half);
-        let is_valid_pair =
-            [first_text.len(), other.len()].iter().all(|length| (1..=max_length).contains(length))
-                && other.iter().all(|(_, is_first)| !is_first)
-                && row[read.len()..].iter().all(|value| *value == PADDING);
+    for (rows_done, row) in (1..).zip(rows.values().chunks_exact(rows.width())) {
+        let row_tokens: Vec<_> = row.iter().map_while(|value| read_token(*value, tokens)).collect();
+        let first_length = row_tokens.iter().take_while(|(_, is_first)| *is_first).count();
+        let (first_text, second_text) = row_tokens.split_at(first_length);
+        let is_valid_pair = [first_text.len(), second_text.len()]
+            .iter()
+            .all(|length| (1..=max_length).contains(length))
+            && second_text.iter().all(|(_, is_first)| !is_first)
+            && row[row_tokens.len()..].iter().all(|value| *value == PADDING);
         bad.push(!is_valid_pair);
-        for (part, all) in [(first_text, &mut first), (other, &mut second)] {
+        for (part, column) in [(first_text, &mut first), (second_text, &mut second)] {
             let part = if is_valid_pair { part } else { &[] };
-            all.extend(part.iter().map(|(token, _)| i64::from(*token)));
-            all.resize(number * max_length, -1);
+            column.extend(part.iter().map(|(token, _)| i64::from(*token)));
+            column.resize(rows_done * max_length, -1);
         }
     }
     let classes = labels.map(|labels| classes(labels, 1, &mut bad));
@@ -74,7 +75,8 @@ pub(super) fn make_pair_inputs(rows: Rows<'_>, labels: Option<&[f32]>, tokens: u
     }
 }
 
-/// Returns a few distinct texts of different lengths for the independence probe.
+/// Returns a few distinct texts of different lengths for the independence probe, which checks that a row's gradient
+/// does not depend on other rows.
 pub(super) fn probe_inputs(context: usize, tokens: usize, outputs: usize, pairs: bool) -> Inputs {
     const ROWS: usize = 7;
     let context = if pairs { context / 2 } else { context };
@@ -92,8 +94,9 @@ pub(super) fn probe_inputs(context: usize, tokens: usize, outputs: usize, pairs:
     let tokens: Vec<i64> = (0..ROWS * context).map(token).collect();
     let mut inputs = Inputs::new(vec![false; ROWS]);
     if pairs {
-        let other = tokens.iter().map(|token| if *token < 0 { -1 } else { token / 2 }).collect();
-        inputs = inputs.with_integers(other, context, -1);
+        let second_text =
+            tokens.iter().map(|token| if *token < 0 { -1 } else { token / 2 }).collect();
+        inputs = inputs.with_integers(second_text, context, -1);
     }
     inputs.with_integers(tokens, context, -1).with_labels(labels)
 }

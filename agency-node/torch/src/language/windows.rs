@@ -1,7 +1,7 @@
 //! Converts token windows to a decoder's inputs and targets.
 //!
-//! A window that holds anything but tokens and, after them, padding is *bad*: its unit contributes
-//! exact zeros. This module is independent of the networks.
+//! A valid window consists of tokens followed by padding. Any other window is invalid (*bad*), and its privacy unit
+//! contributes exact zeros. This module is independent of the network architectures.
 
 use tributary_data::{PADDING, read_token};
 use tributary_training::Rows;
@@ -15,24 +15,25 @@ pub(super) fn make_inputs(rows: Rows<'_>, tokens: usize) -> Inputs {
     let size = rows.len() * context;
     let (mut token_ids, mut targets) = (Vec::with_capacity(size), Vec::with_capacity(size));
     let mut bad = Vec::with_capacity(rows.len());
-    for (number, row) in (1..).zip(rows.values().chunks_exact(rows.width())) {
-        // Token numbers are exact in f32; anything else is not a token.
-        let found: Vec<_> = row.iter().map_while(|value| read_token(*value, tokens)).collect();
-        let padded = row[found.len()..].iter().all(|value| *value == PADDING);
-        bad.push(!padded);
-        let found = if padded { found } else { Vec::new() };
-        token_ids.extend(found.iter().take(context).map(|(token, _)| i64::from(*token)));
-        token_ids.resize(number * context, 0);
-        let target = |(token, is_learned): &(u32, bool)| {
-            if *is_learned { i64::from(*token) } else { IGNORED }
+    for (rows_done, row) in (1..).zip(rows.values().chunks_exact(rows.width())) {
+        // Token indices are exactly representable in f32, so a non-integer value is invalid.
+        let row_tokens: Vec<_> = row.iter().map_while(|value| read_token(*value, tokens)).collect();
+        let is_valid = row[row_tokens.len()..].iter().all(|value| *value == PADDING);
+        bad.push(!is_valid);
+        let row_tokens = if is_valid { row_tokens } else { Vec::new() };
+        token_ids.extend(row_tokens.iter().take(context).map(|(token, _)| i64::from(*token)));
+        token_ids.resize(rows_done * context, 0);
+        let target = |(token, is_target): &(u32, bool)| {
+            if *is_target { i64::from(*token) } else { IGNORED }
         };
-        targets.extend(found.iter().skip(1).map(target));
-        targets.resize(number * context, IGNORED);
+        targets.extend(row_tokens.iter().skip(1).map(target));
+        targets.resize(rows_done * context, IGNORED);
     }
     Inputs::new(bad).with_integers(token_ids, context, 0).with_integers(targets, context, IGNORED)
 }
 
-/// Returns a few distinct windows for the independence probe.
+/// Returns a few distinct windows for the independence probe, which checks that a row's gradient does not depend on
+/// other rows.
 pub(super) fn probe_inputs(context: usize, tokens: usize) -> Inputs {
     const ROWS: usize = 7;
     let values = |offset: usize| {
@@ -65,8 +66,8 @@ mod tests {
         let bad: Vec<_> = (0..8).map(|row| windows.is_bad(row)).collect();
         assert_eq!(bad, [false, false, true, true, true, true, false, true]);
         let tensors = windows.tensors(1, 3, 2, Device::Cpu).unwrap();
-        let all = |tensor: &Tensor| Vec::<i64>::try_from(tensor.flatten(0, -1)).unwrap();
-        assert_eq!(all(&tensors[0]), [2, 0, 0, 0, 0, 0]);
-        assert_eq!(all(&tensors[1]), [0, -100, -100, -100, -100, -100]);
+        let flatten = |tensor: &Tensor| Vec::<i64>::try_from(tensor.flatten(0, -1)).unwrap();
+        assert_eq!(flatten(&tensors[0]), [2, 0, 0, 0, 0, 0]);
+        assert_eq!(flatten(&tensors[1]), [0, -100, -100, -100, -100, -100]);
     }
 }

@@ -1,5 +1,5 @@
-//! The weighted sum of per-unit gradients, using only tensor operations. It serves networks on a GPU, whose memory
-//! `kernels.rs` cannot read, and f64 test oracles.
+//! The weighted sum of the privacy units' gradients, using only tensor operations. It serves networks on a GPU, whose
+//! memory `kernels.rs` cannot read, and f64 test oracles.
 //!
 //! Units are processed one at a time with identical shapes, so they are independent of each other. Only norms and the
 //! final sums leave the device.
@@ -11,7 +11,7 @@ use super::sums::Sums;
 use super::{ParameterId, PerSampleError};
 
 /// One parameter's shape and the factors of its per-unit gradients.
-pub(super) struct Part {
+pub(super) struct ParameterFactors {
     pub(super) id: ParameterId,
     pub(super) shape: Vec<i64>,
     pub(super) forms: Vec<GradientForm>,
@@ -19,7 +19,7 @@ pub(super) struct Part {
 
 /// As [`Gradients::add_to`](super::gradient::Gradients::add_to).
 pub(super) fn add_to(
-    parts: &[Part],
+    parts: &[ParameterFactors],
     units: usize,
     sums: &mut Sums,
     mut weigh: impl FnMut(usize, f64) -> Option<f64>,
@@ -32,8 +32,8 @@ pub(super) fn add_to(
             .iter()
             .map(|gradient| gradient.f_square()?.f_sum(Kind::Double))
             .collect::<Result<_, _>>()?;
-        let squared = Tensor::f_stack(&squares, 0)?.f_sum(Kind::Double)?.f_double_value(&[])?;
-        let Some(weight) = weigh(unit, squared) else { continue };
+        let squared_norm = Tensor::f_stack(&squares, 0)?.f_sum(Kind::Double)?.f_double_value(&[])?;
+        let Some(weight) = weigh(unit, squared_norm) else { continue };
         for (total, gradient) in totals.iter_mut().zip(gradients) {
             let weighted = gradient.f_mul_scalar(weight)?;
             *total = Some(match total.take() {
@@ -51,7 +51,7 @@ pub(super) fn add_to(
     Ok(())
 }
 
-impl Part {
+impl ParameterFactors {
     /// Returns one unit's flattened gradient in f64. Sums within the unit use the network's data type.
     fn gradient(&self, unit: i64) -> Result<Tensor, PerSampleError> {
         let mut total: Option<Tensor> = None;
@@ -78,8 +78,9 @@ impl Part {
                 None => part,
             });
         }
-        let total =
-            total.ok_or_else(|| PerSampleError::Network("a parameter without uses".into()))?;
+        let total = total.ok_or_else(|| {
+            PerSampleError::Network("a parameter has no recorded use in the forward pass".into())
+        })?;
         Ok(total.f_to_kind(Kind::Double)?)
     }
 }

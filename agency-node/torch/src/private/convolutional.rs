@@ -1,7 +1,7 @@
 //! The network of the `cnn` family: blocks of a convolution, ReLU and max-pooling, then one
 //! linear head.
 //!
-//! Inputs are images as rows of a table, pixel by pixel, and, last, their labels. This module is independent of
+//! The inputs are flattened images, followed by their labels. This module is independent of
 //! clipping and files.
 
 use tch::Tensor;
@@ -19,11 +19,11 @@ const GEOMETRY: Geometry = Geometry { stride: 1, padding: 0 };
 pub struct ConvolutionalOptions {
     /// Height, width and channels of an image.
     pub image: [i64; 3],
-    /// Side of the filters.
+    /// Side length of the square convolution kernels.
     pub kernel: i64,
-    /// Side of the pooling window.
+    /// Side length of the square pooling window.
     pub pool: i64,
-    /// Logits.
+    /// Number of logits.
     pub outputs: i64,
 }
 
@@ -61,7 +61,7 @@ impl Convolutional {
         Ok(Self { convolutions, head, options })
     }
 
-    /// Rows `[B, height * width * channels]`, row by row, the channels of a pixel together, to logits
+    /// Maps flattened images `[B, height * width * channels]`, row major with interleaved channels, to logits
     /// `[B, outputs]`.
     ///
     /// # Errors

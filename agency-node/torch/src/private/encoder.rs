@@ -1,4 +1,5 @@
-//! An encoder of post-norm blocks (Devlin et al. 2019, "BERT", and its variants), and its mean over a text's tokens.
+//! An encoder of post-norm blocks (Devlin et al. 2019, "BERT", and its variants), with mean pooling over a text's
+//! tokens.
 //!
 //! Tensors are named and laid out as in Hugging Face's `BertModel` without its pooler. The pooling is
 //! that of sentence-transformers. No dropout.
@@ -20,15 +21,15 @@ pub struct EncoderOptions {
     pub positions: i64,
     /// Number of transformer blocks.
     pub layers: usize,
-    /// Width; a multiple of `heads`.
+    /// Embedding width, a multiple of `heads`.
     pub width: i64,
-    /// Heads of attention.
+    /// Number of attention heads.
     pub heads: i64,
     /// Inner width of the feed-forward part.
     pub hidden: i64,
 }
 
-/// An encoder: token indices `[B, T]`, -1 where a text has ended.
+/// An encoder over token indices `[B, T]`, for `B` texts that are padded with -1 to length `T`.
 #[derive(Debug)]
 pub struct Encoder {
     /// Token and position embeddings.
@@ -80,8 +81,8 @@ impl Encoder {
             let name = format!("{prefix}embeddings.{part}_embeddings.weight");
             parameters.add(&name, &[rows, width], Init::Uniform(0.05))
         };
-        let skipped = i64::from(kind.skipped_positions());
-        let tables = [table("word", tokens)?, table("position", positions + skipped)?];
+        let position_offset = i64::from(kind.skipped_positions());
+        let tables = [table("word", tokens)?, table("position", positions + position_offset)?];
         let types = match i64::from(kind.token_types()) {
             0 => None,
             types => Some(table("token_type", types)?),
@@ -111,19 +112,25 @@ impl Encoder {
         block: usize,
     ) -> Result<Tensor, PerSampleError> {
         let &[_, positions] = &tokens.size()[..] else {
-            return Err(PerSampleError::Examples(format!("tokens of shape {:?}", tokens.size())));
+            return Err(PerSampleError::Examples(format!(
+                "tokens must have two dimensions, but have the shape {:?}",
+                tokens.size()
+            )));
         };
         if positions > self.options.positions {
             let limit = self.options.positions;
-            let message = format!("{positions} tokens, the encoder has {limit} positions");
+            let message = format!(
+                "the text has {positions} tokens, but the encoder has only {limit} positions"
+            );
             return Err(PerSampleError::Examples(message));
         }
         let mask = attention_mask(tokens)?;
         let tokens = tokens.f_clamp_min(0)?;
         let [word, position] = self.tables;
-        let skipped = i64::from(self.options.kind.skipped_positions());
+        let position_offset = i64::from(self.options.kind.skipped_positions());
         let position_ids = (Kind::Int64, tokens.device());
-        let position_ids = Tensor::f_arange_start(skipped, skipped + positions, position_ids)?;
+        let position_ids =
+            Tensor::f_arange_start(position_offset, position_offset + positions, position_ids)?;
         let position_ids = position_ids.f_unsqueeze(0)?.f_expand_as(&tokens)?.f_contiguous()?;
         let mut value =
             tape.embedding(&tokens, word)?.f_add(&tape.embedding(&position_ids, position)?)?;
@@ -212,7 +219,7 @@ impl EncoderBlock {
         let attended = self.attention.forward(tape, input, Some(mask))?;
         let value = first.forward(tape, &input.f_add(&attended)?)?;
         let hidden = self.up.forward(tape, &value)?.f_gelu("none")?;
-        let fed = self.down.forward(tape, &hidden)?;
-        second.forward(tape, &value.f_add(&fed)?)
+        let feed_forward = self.down.forward(tape, &hidden)?;
+        second.forward(tape, &value.f_add(&feed_forward)?)
     }
 }

@@ -1,4 +1,4 @@
-//! One microbatch: forward, one backward pass, and the weighted sum of the units' gradients.
+//! Processes one microbatch: a forward pass, one backward pass, and the weighted sum of the privacy units' gradients.
 //!
 //! The caller divides the examples into microbatches.
 
@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 
 use tch::{Device, Kind, Tensor, no_grad};
 
-use super::by_tensor::{self, Part};
+use super::by_tensor::{self, ParameterFactors};
 use super::contribution::{UnitGradients, merge};
-use super::ops::{GradientForm, forms};
+use super::ops::{GradientForm, gradient_forms};
 use super::sums::Sums;
 use super::tape::{Network, Tape};
 use super::{ParameterId, Parameters, PerSampleError};
 
-/// Maximum number of gradient values held at once, unless that covers too few units.
+/// Maximum number of gradient values held at once. It is exceeded if necessary to hold `MIN_UNITS` units.
 const MAX_HELD_VALUES: usize = 1 << 21;
 /// Minimum number of units whose gradients are computed before they are added. More units mean fewer passes over the
 /// sum.
@@ -30,10 +30,10 @@ enum Parts {
     /// In main memory and in f32, for the loops of `kernels.rs`.
     Kernels(Vec<(ParameterId, Box<dyn UnitGradients>)>),
     /// On another device, or in f64.
-    Tensors(Vec<Part>),
+    Tensors(Vec<ParameterFactors>),
 }
 
-/// Forward and one backward pass over `rows` rows.
+/// Runs the forward pass and one backward pass over `rows` rows, and returns their per-row gradients.
 pub(crate) fn gradients(
     network: &dyn Network,
     parameters: &Parameters,
@@ -51,7 +51,7 @@ pub(crate) fn gradients(
         Parts::Kernels(by_parameter.into_iter().map(merged).collect::<Result<_, _>>()?)
     } else {
         let part = |(id, forms)| -> Result<_, PerSampleError> {
-            Ok(Part { id, shape: parameters.value(id)?.size(), forms })
+            Ok(ParameterFactors { id, shape: parameters.value(id)?.size(), forms })
         };
         Parts::Tensors(by_parameter.into_iter().map(part).collect::<Result<_, _>>()?)
     };
@@ -68,33 +68,36 @@ pub(crate) fn row_forms(
     let mut tape = Tape::recording(parameters, rows as i64);
     let losses = network.losses(&mut tape, inputs)?;
     if losses.size() != [rows as i64] {
-        let message = format!("losses of shape {:?} for {rows} rows", losses.size());
+        let message = format!(
+            "the losses have the shape {:?}, expected one for each of {rows} rows",
+            losses.size()
+        );
         return Err(PerSampleError::Network(message));
     }
     let records = tape.into_records();
     let outputs: Vec<&Tensor> = records.iter().map(|record| &record.output).collect();
     if outputs.is_empty() {
-        return Err(PerSampleError::Network("no trainable parameter takes part".into()));
+        return Err(PerSampleError::Network("the forward pass uses no trainable parameter".into()));
     }
     let loss = losses.f_sum(losses.kind())?;
     let gradients = Tensor::f_run_backward(&[loss], &outputs, false, false)?;
-    let mut all = Vec::new();
+    let mut parameter_forms = Vec::new();
     for (record, gradient) in records.iter().zip(&gradients) {
         // An output that the loss does not depend on has no gradient.
         if !gradient.defined() {
             continue;
         }
-        let (weight, bias) = no_grad(|| forms(record, gradient))?;
-        all.extend(record.weight.zip(weight));
-        all.extend(record.bias.zip(bias));
+        let (weight, bias) = no_grad(|| gradient_forms(record, gradient))?;
+        parameter_forms.extend(record.weight.zip(weight));
+        parameter_forms.extend(record.bias.zip(bias));
     }
-    Ok(all)
+    Ok(parameter_forms)
 }
 
 impl Gradients {
-    /// Adds every unit's gradient times its weight to the sums. `weigh` is called with each unit in
-    /// order and an upper bound of its squared norm, which is not finite where anything in the gradient
-    /// is not; a unit that gets no weight adds nothing.
+    /// Adds each unit's gradient, times its weight, to the sums. `weigh` is called in order with each unit's index and
+    /// an upper bound on its squared norm, which is non-finite if any gradient value is. If `weigh` returns `None`, the
+    /// unit is skipped.
     ///
     /// Gradients are materialised for a few units at a time and added while they are in the CPU cache. This takes as
     /// much memory as a few gradients of the whole network.
@@ -103,25 +106,28 @@ impl Gradients {
         sums: &mut Sums,
         mut weigh: impl FnMut(usize, f64) -> Option<f64>,
     ) -> Result<(), PerSampleError> {
-        // Allow for the rounding error of summing d squares in f64.
-        let rounding = 1.0 + (self.dimension + 64) as f64 * f64::EPSILON;
+        // Allow for the rounding error of summing `dimension` squares in f64.
+        let rounding_margin = 1.0 + (self.dimension + 64) as f64 * f64::EPSILON;
         let by_parameter = match &mut self.by_parameter {
             Parts::Kernels(parts) => parts,
             Parts::Tensors(parts) => {
-                let weigh = |unit, squared: f64| weigh(unit, squared * rounding);
+                let weigh = |unit, squared: f64| weigh(unit, squared * rounding_margin);
                 return no_grad(|| by_tensor::add_to(parts, self.units, sums, weigh));
             }
         };
-        let held: usize = by_parameter.iter().map(|(_, part)| part.values_per_unit()).sum();
-        let step = (MAX_HELD_VALUES / held.max(1)).max(MIN_UNITS);
-        for start in (0..self.units).step_by(step) {
-            let units = start..self.units.min(start + step);
+        let values_per_unit: usize =
+            by_parameter.iter().map(|(_, part)| part.values_per_unit()).sum();
+        let units_per_chunk = (MAX_HELD_VALUES / values_per_unit.max(1)).max(MIN_UNITS);
+        for start in (0..self.units).step_by(units_per_chunk) {
+            let units = start..self.units.min(start + units_per_chunk);
             let mut squared = vec![0.0; units.len()];
             for (_, part) in by_parameter.iter_mut() {
                 part.compute(units.clone(), &mut squared)?;
             }
-            let weights: Vec<Option<f64>> =
-                units.zip(squared).map(|(unit, squared)| weigh(unit, squared * rounding)).collect();
+            let weights: Vec<Option<f64>> = units
+                .zip(squared)
+                .map(|(unit, squared)| weigh(unit, squared * rounding_margin))
+                .collect();
             for (id, part) in by_parameter.iter_mut() {
                 part.add(&weights, sums.slice_mut(*id));
             }

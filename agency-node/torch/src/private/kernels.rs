@@ -14,7 +14,7 @@ pub(crate) const COLUMNS: usize = 16;
 const F64_TILE_ROWS: usize = 3;
 /// Columns of a tile in f64.
 pub(crate) const F64_TILE_COLUMNS: usize = 8;
-/// Panels of the right side that stay in the cache while those of the left side pass.
+/// Number of right-factor panels (see `pack`) that stay in the CPU cache during one loop over the left factor.
 const CACHED_PANELS: usize = 16;
 
 /// A block of a matrix. Matrices are stored as zero-padded tiles in column-major tile order.
@@ -25,8 +25,8 @@ pub(crate) fn tiles(rows: usize, columns: usize) -> usize {
     rows.div_ceil(ROWS) * columns.div_ceil(COLUMNS)
 }
 
-/// Rows of `width` values as panels of N columns: all rows of the first N columns, then of the next N,
-/// with zeros beyond the last. `convert` is given the row and the value.
+/// Repacks rows of `width` values into panels of `N` columns: all rows of the first `N` columns, then of the next `N`.
+/// The last panel is padded with zeros. `convert` receives each value with its row index.
 pub(crate) fn pack<T: Copy + Default, const N: usize>(
     values: &[f32],
     width: usize,
@@ -35,21 +35,21 @@ pub(crate) fn pack<T: Copy + Default, const N: usize>(
 ) {
     let rows = values.len() / width.max(1);
     panels.resize(rows * width.div_ceil(N), [T::default(); N]);
-    for (number, row) in values.chunks_exact(width.max(1)).enumerate() {
-        let (whole, rest) = row.as_chunks::<N>();
-        let mut targets = panels.iter_mut().skip(number).step_by(rows);
-        for (part, target) in whole.iter().zip(&mut targets) {
-            *target = part.map(|value| convert(number, value));
+    for (row_index, row) in values.chunks_exact(width.max(1)).enumerate() {
+        let (full_chunks, rest) = row.as_chunks::<N>();
+        let mut targets = panels.iter_mut().skip(row_index).step_by(rows);
+        for (part, target) in full_chunks.iter().zip(&mut targets) {
+            *target = part.map(|value| convert(row_index, value));
         }
         if let (false, Some(target)) = (rest.is_empty(), targets.next()) {
             *target = array::from_fn(|at| {
-                rest.get(at).map_or(T::default(), |value| convert(number, *value))
+                rest.get(at).map_or(T::default(), |value| convert(row_index, *value))
             });
         }
     }
 }
 
-/// Appends `sum_t left_t right_t^T` over `terms` rows of both sides, in f32 and in their order.
+/// Appends the tiles of `sum_t left_t right_t^T` to `out`. The `terms` outer products are added in order, in f32.
 pub(crate) fn outer_sums(
     left: &[[f32; ROWS]],
     right: &[[f32; COLUMNS]],
@@ -63,7 +63,7 @@ pub(crate) fn outer_sums(
         |multiply_add| {
             for right in right.chunks_exact(terms) {
                 for left in left.chunks_exact(terms) {
-                    out.push(tile(left, right, multiply_add));
+                    out.push(outer_product_tile(left, right, multiply_add));
                 }
             }
         },
@@ -86,9 +86,14 @@ pub(crate) fn add_outer_sums(
             for (chunk, right) in right.chunks(CACHED_PANELS * terms).enumerate() {
                 let rows = sum.chunks_mut(ROWS * columns.max(1));
                 for (left, sum) in left.chunks_exact(terms).zip(rows) {
-                    for (number, right) in right.chunks_exact(terms).enumerate() {
-                        let column = (chunk * CACHED_PANELS + number) * F64_TILE_COLUMNS;
-                        add_tile(&tile(left, right, multiply_add), sum, columns, column);
+                    for (panel, right) in right.chunks_exact(terms).enumerate() {
+                        let column = (chunk * CACHED_PANELS + panel) * F64_TILE_COLUMNS;
+                        add_tile(
+                            &outer_product_tile(left, right, multiply_add),
+                            sum,
+                            columns,
+                            column,
+                        );
                     }
                 }
             }
@@ -107,14 +112,14 @@ pub(crate) fn add_weighted(matrices: &[Tile], weights: &[f64], sum: &mut [f64], 
     dispatch_simd(
         #[inline(always)]
         |multiply_add| {
-            for number in 0..count {
+            for part_index in 0..count {
                 let (row, column) = (
-                    number % parts_per_column * F64_TILE_ROWS,
-                    number / parts_per_column * COLUMNS,
+                    part_index % parts_per_column * F64_TILE_ROWS,
+                    part_index / parts_per_column * COLUMNS,
                 );
                 let Some(sum) = sum.get_mut(row * columns..) else { continue };
                 let mut total = [0.0; F64_TILE_ROWS * COLUMNS];
-                for (values, weight) in parts.iter().skip(number).step_by(count).zip(weights) {
+                for (values, weight) in parts.iter().skip(part_index).step_by(count).zip(weights) {
                     for (total, value) in total.iter_mut().zip(values) {
                         *total = multiply_add.apply(*weight, f64::from(*value), *total);
                     }
@@ -137,7 +142,7 @@ pub(crate) fn add_row(values: &[f32], weight: f64, sum: &mut [f64]) {
     );
 }
 
-/// Adds rows of the length of `sum` to it, in f64.
+/// Splits `values` into rows as long as `sum`, and adds each row to `sum` in f64.
 pub(crate) fn add_rows(values: &[f32], sum: &mut [f64]) {
     dispatch_simd(
         #[inline(always)]
@@ -154,9 +159,9 @@ pub(crate) fn squared_norm(values: &[f32]) -> f64 {
     dispatch_simd(
         #[inline(always)]
         |multiply_add| {
-            let (whole, rest) = values.as_chunks::<32>();
+            let (full_chunks, rest) = values.as_chunks::<32>();
             let mut sums = [0.0; 32];
-            for values in whole {
+            for values in full_chunks {
                 for (sum, value) in sums.iter_mut().zip(values) {
                     *sum = multiply_add.apply(f64::from(*value), f64::from(*value), *sum);
                 }
@@ -214,7 +219,7 @@ fn dispatch_simd<O>(run: impl FnOnce(Fused) -> O) -> O {
 }
 
 #[inline(always)]
-fn tile<T: Real, const R: usize, const C: usize>(
+fn outer_product_tile<T: Real, const R: usize, const C: usize>(
     left: &[[T; R]],
     right: &[[T; C]],
     multiply_add: Fused,
@@ -307,7 +312,7 @@ mod tests {
             for (found, wanted) in sum.iter().zip(&wanted) {
                 prop_assert!((found - wanted).abs() < 1e-4, "{found} {wanted}");
             }
-            // One term a unit, in f64 and without any rounding to f32.
+            // Check the path for units with a single outer product, which works in f64 and never rounds to f32.
             let (mut lefts, mut rights) = (Vec::new(), Vec::new());
             pack(&left, rows, &mut lefts, |_, v| f64::from(v));
             pack(&right, columns, &mut rights, |_, v| f64::from(v));
@@ -319,29 +324,30 @@ mod tests {
         }
     }
 
-    /// The sensitivity bound relies on this: a unit's matrix is bit-identical at any position, and enters the sum
-    /// independently.
+    /// The sensitivity bound relies on this: a privacy unit's gradient matrix is bit-identical at any position, and
+    /// enters the sum independently.
     #[test]
     fn unit_matrix_is_bit_identical_at_any_alignment() {
         let (terms, rows, columns) = (33, 20, 37);
         let (left, right) = (values(terms * rows, 1), values(terms * columns, 2));
-        let alone = tiled_outer_sums(&left, rows, &right, columns, terms);
+        let unshifted = tiled_outer_sums(&left, rows, &right, columns, terms);
         for offset in 1..9 {
             // Shift the inputs in memory to change their alignment.
-            let moved = |values: &[f32]| [&vec![f32::NAN; offset], values].concat();
-            let (left, right) = (moved(&left), moved(&right));
-            let again = tiled_outer_sums(&left[offset..], rows, &right[offset..], columns, terms);
+            let shift = |values: &[f32]| [&vec![f32::NAN; offset], values].concat();
+            let (left, right) = (shift(&left), shift(&right));
+            let shifted = tiled_outer_sums(&left[offset..], rows, &right[offset..], columns, terms);
             let bits = |all: &[Tile]| -> Vec<u32> {
                 all.as_flattened().as_flattened().iter().map(|v| v.to_bits()).collect()
             };
-            assert_eq!(bits(&alone), bits(&again));
-            let norms = [&alone, &again].map(|m| squared_norm(m.as_flattened().as_flattened()));
+            assert_eq!(bits(&unshifted), bits(&shifted));
+            let norms =
+                [&unshifted, &shifted].map(|m| squared_norm(m.as_flattened().as_flattened()));
             assert_eq!(norms[0].to_bits(), norms[1].to_bits());
         }
         let mut sum = vec![0.0; rows * columns];
-        add_weighted(&alone, &[1.0], &mut sum, columns);
+        add_weighted(&unshifted, &[1.0], &mut sum, columns);
         let exact: f64 = sum.iter().map(|v| v * v).sum();
-        let found = squared_norm(alone.as_flattened().as_flattened());
+        let found = squared_norm(unshifted.as_flattened().as_flattened());
         assert!((found / exact - 1.0).abs() < 1e-13);
     }
 }

@@ -16,7 +16,7 @@ pub struct MaskedEncoder {
     encoder: Encoder,
     transform: Linear,
     norm: Norm,
-    /// The output bias, `[tokens]`.
+    /// The output bias, `[vocabulary]`.
     bias: ParameterId,
 }
 
@@ -62,11 +62,12 @@ impl MaskedEncoder {
 
 impl Network for MaskedEncoder {
     /// Inputs are tokens `[B, T]`, masked positions `[B, K]` and their original tokens `[B, K]` (-100 for ignored
-    /// positions). The loss is divided by K, so that neither learning rates nor clip norms depend on the context.
+    /// positions). The loss is divided by K, so that neither learning rates nor clip norms depend on the context
+    /// length.
     fn losses(&self, tape: &mut Tape<'_>, inputs: &[Tensor]) -> Result<Tensor, PerSampleError> {
         let [tokens, positions, targets] = expect_inputs(inputs)?;
         let logits = self.logits(tape, tokens, positions)?;
-        let predicted = targets.size().last().copied().unwrap_or(1).max(1);
-        Ok(cross_entropy(&logits, targets)?.f_div_scalar(predicted as f64)?)
+        let masked_count = targets.size().last().copied().unwrap_or(1).max(1);
+        Ok(cross_entropy(&logits, targets)?.f_div_scalar(masked_count as f64)?)
     }
 }

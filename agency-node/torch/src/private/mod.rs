@@ -1,23 +1,22 @@
-//! Private training of neural networks on libtorch: per-unit gradients from one backward pass.
+//! Private training of neural networks on libtorch: the gradient of each privacy unit from one backward pass.
 //!
-//! A forward pass goes through a [`Tape`], which records for each operation with parameters its
-//! kind, input and pre-activation. The parameters carry no `requires_grad`; the first
-//! pre-activations are the leaves. One backward pass of the summed loss towards the pre-activations
-//! yields all terms of the per-unit norms and the clipped sum (Goodfellow 2015; Bu et al.
-//! 2023, "book-keeping"); there is no second one.
+//! A forward pass goes through a [`Tape`], which records the kind, input and pre-activation of each operation with
+//! parameters. The parameters do not set `requires_grad`; the first pre-activations are the autograd leaves. One
+//! backward pass of the summed loss to the pre-activations yields all terms of the per-unit norms and of the clipped
+//! sum (Goodfellow 2015; Bu et al. 2023, "book-keeping"), so no second backward pass is needed.
 //!
 //! # Guarantees
-//! * A unit is one row of the examples, or several consecutive ones summed before the norm.
-//! * Parameters used several times (tied embeddings) are summed before the norm. Frozen parameters cost nothing; below
-//!   the first trainable one nothing is recorded.
-//! * A norm is an upper bound of the norm of the numbers that are added. A unit with a value that is not finite
-//!   contributes exact zeros.
-//! * Within a unit sums are made in f32 and depend on that unit alone; over units they are made in f64, and
-//!   [`float_error`] bounds what rounding adds to their sensitivity.
+//! * A privacy unit is one row, or consecutive rows whose gradients are summed before the norm is taken.
+//! * The gradients of all uses of a parameter (tied embeddings) are summed before the norm is taken.
+//! * Frozen parameters need no gradient work, and layers below the first trainable one are not recorded.
+//! * A computed norm is an upper bound on the norm of the values that are added to the sum.
+//! * A unit with a non-finite value contributes exact zeros.
+//! * Sums within a unit use f32 and depend on that unit alone.
+//! * Sums over units use f64, and [`float_error`] bounds the sensitivity that rounding adds.
 //! * Memory depends on the microbatch and not on the batch; a few units' gradients are held at a time.
 //!
 //! There is no batch normalisation, because it mixes records. Dropout seeds arrive with the rows, so this module draws
-//! no random numbers. It must not depend on noise, budgets, files or peers.
+//! no random numbers. It must not depend on noise, privacy budgets, files or peers.
 
 mod by_tensor;
 mod contribution;
@@ -65,6 +64,7 @@ pub enum PerSampleError {
 pub(crate) fn expect_inputs<const N: usize>(
     inputs: &[Tensor],
 ) -> Result<&[Tensor; N], PerSampleError> {
-    let other = |_| PerSampleError::Examples(format!("{} inputs, not {N}", inputs.len()));
-    inputs.try_into().map_err(other)
+    let wrong_count =
+        |_| PerSampleError::Examples(format!("found {} inputs, expected {N}", inputs.len()));
+    inputs.try_into().map_err(wrong_count)
 }

@@ -21,8 +21,8 @@ pub struct Cnn {
 #[derive(Debug)]
 pub struct Mlp(Vec<Linear>);
 
-/// An embedding of tokens `[B, T]`, normalisation, a feed-forward part, and the mean over positions,
-/// classified.
+/// A text classifier: token embedding, normalisation, a feed-forward block, mean pooling over positions and a linear
+/// head.
 #[derive(Debug)]
 pub struct EmbeddingClassifier {
     table: ParameterId,
@@ -40,7 +40,7 @@ pub struct Decoder {
     norm: Norm,
 }
 
-/// The network of the benchmark.
+/// Builds the benchmark's convolutional network.
 ///
 /// # Errors
 /// Duplicate parameter names, or a failure of libtorch.
@@ -61,7 +61,8 @@ pub fn cnn(parameters: &mut Parameters) -> Result<Cnn, PerSampleError> {
     Ok(Cnn { convolutions: [first, second], linear })
 }
 
-/// Layers of these widths, inputs first and classes last; the benchmark's are 784, 1024, 1024, 10.
+/// Builds a multilayer perceptron with the given layer widths, from inputs to classes. The benchmark uses 784, 1024,
+/// 1024 and 10.
 ///
 /// # Errors
 /// Duplicate parameter names, or a failure of libtorch.
@@ -70,13 +71,15 @@ pub fn mlp(parameters: &mut Parameters, widths: &[i64]) -> Result<Mlp, PerSample
         [inputs, outputs] => {
             Linear::new(parameters, &format!("fc{}", i + 1), inputs, outputs, true)
         }
-        _ => Err(PerSampleError::Network("a layer has two widths".into())),
+        _ => {
+            Err(PerSampleError::Network("a layer needs an input width and an output width".into()))
+        }
     };
     Ok(Mlp(widths.windows(2).enumerate().map(layer).collect::<Result<_, _>>()?))
 }
 
-/// `tokens` vectors of `width`, `hidden` in the feed-forward part; the benchmark's are 10000, 128,
-/// 512 and ten classes.
+/// Builds an embedding classifier with a vocabulary of `tokens`, embeddings of size `width` and a feed-forward width of
+/// `hidden`. The benchmark uses 10000, 128 and 512, with ten classes.
 ///
 /// # Errors
 /// Duplicate parameter names, or a failure of libtorch.
@@ -163,7 +166,7 @@ impl Network for EmbeddingClassifier {
 }
 
 impl Decoder {
-    /// Tokens `[B, T]` to logits `[B, T, tokens]`.
+    /// Maps tokens `[B, T]` to logits `[B, T, vocabulary]`.
     ///
     /// # Errors
     /// A token that the table does not have, or a failure of libtorch.
@@ -173,7 +176,7 @@ impl Decoder {
         tape.linear(&value, self.table, None)
     }
 
-    /// Tokens `[B, T]` to next-token logits, `[B, tokens]`.
+    /// Maps tokens `[B, T]` to the logits of the next token, `[B, vocabulary]`.
     ///
     /// # Errors
     /// As [`logits`](Self::logits).

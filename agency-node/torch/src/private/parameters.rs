@@ -7,7 +7,7 @@ use tch::{Device, Kind, Tensor};
 
 use super::PerSampleError;
 
-/// One parameter of a [`Parameters`].
+/// Identifies one parameter tensor in a [`Parameters`] store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ParameterId(usize);
 
@@ -27,7 +27,7 @@ struct Entry {
     name: String,
     value: Tensor,
     trainable: bool,
-    /// The base value, if the flat vector stores this parameter as a difference.
+    /// The pretrained value, if the flat vector stores this parameter as a difference from it.
     origin: Option<Tensor>,
 }
 
@@ -38,27 +38,34 @@ pub struct Parameters {
     entries: Vec<Entry>,
     kind: Kind,
     /// The data type of matrix products in linear layers.
-    products: Kind,
+    matmul_kind: Kind,
     device: Device,
     seed: u64,
-    blank: bool,
+    skips_init: bool,
 }
 
 impl Parameters {
     /// Creates an empty store. `kind` is the network's data type ([`Kind::Float`], or [`Kind::Double`] for oracles),
     /// and `seed` seeds [`Init::Uniform`].
     pub fn new(kind: Kind, seed: u64) -> Self {
-        Self { entries: Vec::new(), kind, products: kind, device: Device::Cpu, seed, blank: false }
+        Self {
+            entries: Vec::new(),
+            kind,
+            matmul_kind: kind,
+            device: Device::Cpu,
+            seed,
+            skips_init: false,
+        }
     }
 
     /// Sets the device of parameters that are added later, and the data type of matrix products in linear layers.
-    pub fn with_device(self, device: Device, products: Kind) -> Self {
-        Self { device, products, ..self }
+    pub fn with_device(self, device: Device, matmul_kind: Kind) -> Self {
+        Self { device, matmul_kind, ..self }
     }
 
     /// As [`Parameters::new`], but ignores [`Init`] and starts with zeros, for values that are loaded before use.
     pub fn blank(kind: Kind) -> Self {
-        Self { blank: true, ..Self::new(kind, 0) }
+        Self { skips_init: true, ..Self::new(kind, 0) }
     }
 
     /// Adds a trainable parameter.
@@ -75,10 +82,12 @@ impl Parameters {
             return Err(PerSampleError::Network(format!("two parameters have the name {name}")));
         }
         if shape.iter().any(|&size| size <= 0) {
-            return Err(PerSampleError::Network(format!("{name} has the shape {shape:?}")));
+            return Err(PerSampleError::Network(format!(
+                "{name} has the invalid shape {shape:?}: every size must be positive"
+            )));
         }
         let options = (self.kind, self.device);
-        let value = match if self.blank { Init::Zeros } else { init } {
+        let value = match if self.skips_init { Init::Zeros } else { init } {
             Init::Zeros => Tensor::f_zeros(shape, options)?,
             Init::Ones => Tensor::f_ones(shape, options)?,
             Init::Uniform(bound) => {
@@ -102,12 +111,12 @@ impl Parameters {
         }
     }
 
-    /// Freezes everything added so far: the base under adapters that are added next.
+    /// Freezes all parameters added so far. Call this on a base model before adding adapters.
     pub fn freeze_all(&mut self) {
         self.entries.iter_mut().for_each(|entry| entry.trainable = false);
     }
 
-    /// Replaces a parameter's values; the shape must stay.
+    /// Replaces a parameter's values with a tensor of the same shape.
     ///
     /// # Errors
     /// Another shape, or a failure of libtorch.
@@ -115,8 +124,8 @@ impl Parameters {
         let (kind, device) = (self.kind, self.device);
         let entry = self.entries.get_mut(id.0).ok_or_else(unknown_parameter)?;
         if entry.value.size() != value.size() {
-            let (name, has) = (&entry.name, entry.value.size());
-            let message = format!("{name} has the shape {has:?}, not {:?}", value.size());
+            let (name, shape) = (&entry.name, entry.value.size());
+            let message = format!("{name} has the shape {shape:?}, not {:?}", value.size());
             return Err(PerSampleError::Network(message));
         }
         let value = value.f_detach()?.f_to_dtype(kind, false, true)?;
@@ -129,7 +138,7 @@ impl Parameters {
     /// # Errors
     /// Another shape or kind, or a failure of libtorch.
     pub(crate) fn share(&mut self, id: ParameterId, value: &Tensor) -> Result<(), PerSampleError> {
-        let kinds = [self.kind, self.products];
+        let kinds = [self.kind, self.matmul_kind];
         let entry = self.entries.get_mut(id.0).ok_or_else(unknown_parameter)?;
         if entry.value.size() != value.size() || !kinds.contains(&value.kind()) {
             return Err(PerSampleError::Network(format!(
@@ -164,9 +173,9 @@ impl Parameters {
     /// # Errors
     /// A failure of libtorch.
     pub(crate) fn cast_to_product_kind(&mut self, id: ParameterId) -> Result<(), PerSampleError> {
-        let products = self.products;
+        let matmul_kind = self.matmul_kind;
         let entry = self.entries.get_mut(id.0).ok_or_else(unknown_parameter)?;
-        entry.value = entry.value.f_to_kind(products)?;
+        entry.value = entry.value.f_to_kind(matmul_kind)?;
         Ok(())
     }
 
@@ -198,8 +207,8 @@ impl Parameters {
         Self { entries: self.entries.iter().map(share).collect(), ..*self }
     }
 
-    /// Returns a copy whose trainable values are slightly perturbed, so that none is zero by construction. The
-    /// independence probe uses it.
+    /// Returns a copy whose trainable values are slightly perturbed, so that none is zero by construction. Zero weights
+    /// would hide dependence between rows from `probe_independence`.
     pub(crate) fn perturbed(&self) -> Result<Self, PerSampleError> {
         let mut moved = self.shared();
         let mut flat = moved.flat()?;
@@ -240,7 +249,7 @@ impl Parameters {
         self.trainable().map(|(_, _, value)| value.numel()).sum()
     }
 
-    /// The flat vector, length d.
+    /// Returns the flat vector of trainable parameters.
     ///
     /// # Errors
     /// A failure of libtorch.
@@ -262,7 +271,7 @@ impl Parameters {
     /// Sets all trainable parameters from a flat vector.
     ///
     /// # Errors
-    /// Another length than d, or a failure of libtorch.
+    /// A vector of the wrong length, or a failure of libtorch.
     pub fn set_flat(&mut self, flat: &[f32]) -> Result<(), PerSampleError> {
         if flat.len() != self.dimension() {
             let (found, expected) = (flat.len(), self.dimension());
@@ -290,8 +299,8 @@ impl Parameters {
     }
 
     /// The data type of matrix products in linear layers.
-    pub fn products(&self) -> Kind {
-        self.products
+    pub fn matmul_kind(&self) -> Kind {
+        self.matmul_kind
     }
 
     /// The device that holds the parameters.
@@ -307,7 +316,7 @@ impl ParameterId {
 }
 
 fn unknown_parameter() -> PerSampleError {
-    PerSampleError::Network("a parameter of another network".into())
+    PerSampleError::Network("the parameter ID belongs to another network".into())
 }
 
 /// The finaliser of SplitMix64 (Steele, Lea, Flood 2014).
@@ -361,7 +370,10 @@ mod tests {
         assert!(one != two && one[..1000] != one[1000..]);
         assert!(one.iter().all(|v| (-0.5..=0.5).contains(v)));
         let mean = one.iter().sum::<f32>() / 2000.0;
-        let square = one.iter().map(|v| v * v).sum::<f32>() / 2000.0;
-        assert!(mean.abs() < 0.03 && (square - 1.0 / 12.0).abs() < 0.01, "{mean} {square}");
+        let mean_square = one.iter().map(|v| v * v).sum::<f32>() / 2000.0;
+        assert!(
+            mean.abs() < 0.03 && (mean_square - 1.0 / 12.0).abs() < 0.01,
+            "{mean} {mean_square}"
+        );
     }
 }

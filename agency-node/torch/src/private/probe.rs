@@ -1,9 +1,9 @@
 //! The independence probe, which tests whether this machine computes a microbatch's rows independently for a given
 //! network.
 //!
-//! The sensitivity bound requires a unit's gradient to be bit-identical among any other rows and at any position.
-//! libtorch guarantees neither. Its kernels choose code paths by shape and processor, not by value, so a few rows at
-//! several positions are representative.
+//! The sensitivity bound requires a privacy unit's gradient to be bit-identical among any other rows and at any
+//! position. libtorch guarantees neither. Its kernels choose code paths by shape and processor, not by value, so a few
+//! rows at several positions are representative.
 
 use tch::{Kind, Tensor};
 
@@ -20,8 +20,8 @@ const PROBED_SLOTS: usize = 5;
 pub struct Independence {
     /// Whether a row's result is bit-identical regardless of the other rows. Private training requires this.
     pub of_other_rows: bool,
-    /// Whether a row's result is also independent of its slot. If not, slots must be assigned by unit identity, so that
-    /// adding a unit moves no other.
+    /// Whether a row's result is also independent of its position (slot) in the microbatch. If not, slots must be
+    /// assigned by unit identity, so that adding a unit moves no other.
     pub of_position: bool,
 }
 
@@ -41,53 +41,55 @@ pub fn probe_independence(
     if rows < 2 || microbatch < 2 {
         return Err(PerSampleError::Examples("the probe needs at least two rows".into()));
     }
-    let values = |row_at_slot: &dyn Fn(usize) -> i64| -> Result<Vec<Tensor>, PerSampleError> {
-        let order: Vec<i64> = (0..microbatch).map(row_at_slot).collect();
-        let order = Tensor::f_from_slice(&order)?.f_to(parameters.device())?;
-        let picked: Result<Vec<_>, _> =
-            inputs.iter().map(|input| input.f_index_select(0, &order)).collect();
-        let picked = picked?;
-        let mut all = flattened(row_forms(network, parameters, &picked, microbatch)?)?;
-        // Also compare the norms, which determine the clip factors.
-        let mut norms = Vec::with_capacity(microbatch);
-        let mut gradients = gradients(network, parameters, &picked, microbatch)?;
-        gradients.add_to(&mut Sums::zeros(parameters), |_, squared| {
-            norms.push(squared);
-            None
-        })?;
-        all.push(Tensor::f_from_slice(&norms)?.f_view([-1, 1])?);
-        Ok(all)
-    };
-    let mixed = values(&|slot| slot as i64 % rows)?;
-    let mut found = Independence { of_other_rows: true, of_position: true };
-    for tried in 0..PROBED_SLOTS {
-        let slot = tried * (microbatch - 1) / (PROBED_SLOTS - 1);
+    let gradient_factors =
+        |row_at_slot: &dyn Fn(usize) -> i64| -> Result<Vec<Tensor>, PerSampleError> {
+            let order: Vec<i64> = (0..microbatch).map(row_at_slot).collect();
+            let order = Tensor::f_from_slice(&order)?.f_to(parameters.device())?;
+            let batch: Result<Vec<_>, _> =
+                inputs.iter().map(|input| input.f_index_select(0, &order)).collect();
+            let batch = batch?;
+            let mut factors = flattened(row_forms(network, parameters, &batch, microbatch)?)?;
+            // Also compare the norms, which determine the clip factors.
+            let mut norms = Vec::with_capacity(microbatch);
+            let mut gradients = gradients(network, parameters, &batch, microbatch)?;
+            gradients.add_to(&mut Sums::zeros(parameters), |_, squared| {
+                norms.push(squared);
+                None
+            })?;
+            factors.push(Tensor::f_from_slice(&norms)?.f_view([-1, 1])?);
+            Ok(factors)
+        };
+    let mixed = gradient_factors(&|slot| slot as i64 % rows)?;
+    let mut independence = Independence { of_other_rows: true, of_position: true };
+    for trial in 0..PROBED_SLOTS {
+        let slot = trial * (microbatch - 1) / (PROBED_SLOTS - 1);
         let row = slot as i64 % rows;
-        let copies = values(&|_| row)?;
+        let copies = gradient_factors(&|_| row)?;
         for (mixed, copies) in mixed.iter().zip(&copies) {
             let slot_values = mixed.f_narrow(0, slot as i64, 1)?;
-            found.of_other_rows &= same_bits(&slot_values, &copies.f_narrow(0, slot as i64, 1)?)?;
-            found.of_position &= same_bits(&slot_values.f_expand_as(copies)?, copies)?;
+            independence.of_other_rows &=
+                same_bits(&slot_values, &copies.f_narrow(0, slot as i64, 1)?)?;
+            independence.of_position &= same_bits(&slot_values.f_expand_as(copies)?, copies)?;
         }
     }
-    Ok(found)
+    Ok(independence)
 }
 
 /// Flattens each factor of each gradient to `[rows, n]`.
 fn flattened(
     forms: Vec<(super::ParameterId, GradientForm)>,
 ) -> Result<Vec<Tensor>, PerSampleError> {
-    let mut all = Vec::new();
+    let mut factors = Vec::new();
     for (_, form) in forms {
         let parts = match form {
             GradientForm::Outer { left, right } => vec![left, right],
             GradientForm::Table { values, .. } | GradientForm::Vector { values } => vec![values],
         };
         for part in parts {
-            all.push(part.f_flatten(1, -1)?);
+            factors.push(part.f_flatten(1, -1)?);
         }
     }
-    Ok(all)
+    Ok(factors)
 }
 
 /// Compares bit patterns, so there is no tolerance and NaNs are compared too.

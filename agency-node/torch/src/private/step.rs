@@ -1,13 +1,13 @@
-//! One step: the sum of the units' gradients over any number of rows, clipped or not.
+//! One training step: the sum of the privacy units' gradients over any number of rows, clipped or not.
 //!
-//! Memory depends on the microbatch and not on the number of rows. The privacy unit selects one of two methods:
+//! Memory depends on the microbatch and not on the number of rows. The privacy unit selects one of two methods.
 //!
-//! * **Units are rows**: one backward pass for all units of a microbatch, which has one fixed shape. That neither the
-//!   other rows nor its place among them change a row's bits is a property of the machine's kernels, which
-//!   [`probe_independence`](super::probe_independence) tests.
-//! * **Units are persons**: each person's gradient by itself, in microbatches of that person's rows alone, so that no
-//!   other person is ever in the same tensor. It is one ordinary backward pass and costs what training without privacy
-//!   costs.
+//! If **each row is a unit**, one backward pass serves a whole microbatch of fixed shape. A row's gradient must be
+//! bit-identical whatever its position and the other rows. That is a property of the machine's kernels, which
+//! [`probe_independence`](super::probe_independence) tests.
+//!
+//! If **each person is a unit**, each person's gradient is computed separately, so that no tensor holds two persons'
+//! rows. This uses ordinary backward passes and costs as much as non-private training.
 
 use std::ops::Range;
 
@@ -22,8 +22,9 @@ use super::{Network, Parameters, PerSampleError, Tape};
 use crate::inputs::Inputs;
 use crate::workers::{fold, sum_vectors};
 
-/// The sum over units of their gradients, each clipped in L2 (Abadi et al. 2016, Algorithm 1, before the noise), with
-/// `microbatch` rows computed at a time. Exact zeros for no rows. Persons need a network in f32.
+/// Returns the sum of the units' gradients, each clipped in L2 norm (Abadi et al. 2016, Algorithm 1, before the noise),
+/// computing `microbatch` rows at a time. An empty input gives exact zeros. Per-person clipping requires an f32
+/// network.
 ///
 /// # Errors
 /// An empty microbatch, an invalid network, or a failure of libtorch.
@@ -37,8 +38,8 @@ pub fn clipped_sum(
     if microbatch == 0 {
         return Err(PerSampleError::Examples("the microbatch size is zero".into()));
     }
-    let sums = if inputs.units().is_some() { sum_by_person } else { sum_by_row };
-    let parts = sums(network, parameters, inputs, Weighting::Clip(clip_norm), microbatch)?;
+    let sum_method = if inputs.units().is_some() { sum_by_person } else { sum_by_row };
+    let parts = sum_method(network, parameters, inputs, Weighting::Clip(clip_norm), microbatch)?;
     let non_finite = parts.iter().map(|part| part.non_finite).sum();
     let unclipped = parts.iter().map(|part| part.unclipped).sum();
     let sum = sum_vectors(parts.into_iter().map(|part| part.sum).collect());
@@ -57,18 +58,18 @@ fn sum_by_row(
     let start = || (parameters.shared(), Sums::zeros(parameters), 0, 0);
     let (dimension, count) = (parameters.dimension(), inputs.len().div_ceil(rows));
     let parts =
-        fold(dimension, count, start, |(parameters, sums, non_finite, unclipped), number| {
-            let start = number * rows;
+        fold(dimension, count, start, |(parameters, sums, non_finite, unclipped), index| {
+            let start = index * rows;
             let unpadded_rows = rows.min(inputs.len() - start);
             let tensors =
                 inputs.tensors(start, start + unpadded_rows, rows, parameters.device())?;
-            gradients(network, parameters, &tensors, rows)?.add_to(sums, |row, squared| {
+            gradients(network, parameters, &tensors, rows)?.add_to(sums, |row, norm_squared| {
                 // Skip padding rows. With non-finite parameters their gradients are not zero, and they must not be added.
                 if row >= unpadded_rows {
                     return None;
                 }
                 let bad = inputs.is_bad(start + row);
-                let weight = if bad { None } else { weighting.factor(squared) };
+                let weight = if bad { None } else { weighting.factor(norm_squared) };
                 *non_finite += usize::from(weight.is_none());
                 *unclipped += usize::from(weight == Some(1.0));
                 weight
@@ -84,7 +85,7 @@ fn sum_by_row(
 
 /// Returns each thread's sum with per-person clipping. Each person's gradient is computed separately and summed in f64.
 ///
-/// The sum over units has one term a unit, each rounded once from a gradient that depends on that
+/// The sum over units has one term per unit, each rounded once from a gradient that depends on that
 /// unit alone, so `tributary_training::numerics::float_error` bounds it.
 fn sum_by_person(
     network: &dyn Network,
@@ -95,7 +96,7 @@ fn sum_by_person(
 ) -> Result<Vec<ClippedSum>, PerSampleError> {
     let dimension = parameters.dimension();
     // Allow for the rounding error of summing `dimension` squares in f64.
-    let rounding = 1.0 + (dimension + 64) as f64 * f64::EPSILON;
+    let rounding_margin = 1.0 + (dimension + 64) as f64 * f64::EPSILON;
     let mut end = 0;
     let person = |length: &usize| {
         end += length;
@@ -104,8 +105,8 @@ fn sum_by_person(
     let persons: Vec<_> = inputs.units().unwrap_or_default().iter().map(person).collect();
     let start = || (parameters.shared(), ClippedSum::zeros(dimension), vec![0.0f32; dimension]);
     let parts =
-        fold(dimension, persons.len(), start, |(parameters, out, person_gradient), number| {
-            let rows = persons[number].clone();
+        fold(dimension, persons.len(), start, |(parameters, out, person_gradient), index| {
+            let rows = persons[index].clone();
             let factor = if rows.clone().any(|row| inputs.is_bad(row)) {
                 None
             } else {
@@ -119,7 +120,7 @@ fn sum_by_person(
                             .for_each(|(sum, v)| *sum += v);
                     })?;
                 }
-                weighting.factor(squared_norm(person_gradient) * rounding)
+                weighting.factor(squared_norm(person_gradient) * rounding_margin)
             };
             match factor {
                 Some(factor) => add_row(person_gradient, factor, &mut out.sum),
@@ -151,9 +152,8 @@ pub(crate) fn read_gradient(
     Ok(())
 }
 
-/// The sum over rows of their gradients without clipping, by ordinary backward passes: for
-/// baselines, and for the mode without privacy. One tensor for each trainable parameter, in the
-/// kind of the network.
+/// Returns the unclipped sum of the rows' gradients from an ordinary backward pass, as one tensor per trainable
+/// parameter in the network's data type. Baselines and non-private training use it.
 ///
 /// # Errors
 /// Examples that do not fit, or a failure of libtorch.
@@ -167,21 +167,21 @@ pub fn plain_gradient(
     let leaves = tape.leaves();
     let loss = losses.f_sum(losses.kind())?;
     let gradients = Tensor::f_run_backward(&[loss], &leaves, false, false)?;
-    let filled = |(gradient, leaf): (Tensor, &Tensor)| {
+    let zero_if_undefined = |(gradient, leaf): (Tensor, &Tensor)| {
         if gradient.defined() { Ok(gradient) } else { Ok(leaf.f_detach()?.f_zeros_like()?) }
     };
-    gradients.into_iter().zip(&leaves).map(filled).collect()
+    gradients.into_iter().zip(&leaves).map(zero_if_undefined).collect()
 }
 
-/// Relative increase eta of the sensitivity of a [`clipped_sum`]: for two sets of examples
-/// that differ in one unit the computed sums differ by at most `clip_norm * (1 + eta)` in L2,
-/// provided a unit's bits do not depend on the other units.
+/// Returns the relative increase eta in the sensitivity of [`clipped_sum`] that rounding causes. For two inputs that
+/// differ in one unit, the computed sums differ by at most `clip_norm * (1 + eta)` in L2 norm, provided that a unit's
+/// gradient is bitwise independent of the other units.
 ///
 /// # Derivation
-/// As in `tributary_training::numerics::float_error`. Every unit adds one term to an entry of the sum: its
-/// weight times a number that was made of that unit alone, and the weight comes from the norm of these
-/// very numbers, so the terms are at most C in L2. On its way a term is rounded at most once for every
-/// unit and a few times more, in whatever pieces the sum is made.
+/// As in `tributary_training::numerics::float_error`. Every unit adds one term to each coordinate of the sum: its clip
+/// factor times a gradient value that depends on that unit alone. The clip factor comes from the norm of exactly those
+/// values, so a unit's terms have L2 norm at most `clip_norm`. However the summation is grouped, a term is rounded at
+/// most once per unit, plus a few more times.
 pub fn float_error(max_units: usize) -> f64 {
     const UNIT_ROUNDOFF: f64 = f64::EPSILON / 2.0;
     let units = max_units.max(1) as f64;
@@ -198,7 +198,8 @@ mod tests {
     #[test]
     fn float_error_is_within_the_planned_bound() {
         assert!(float_error(10_000) < 1e-7 && float_error(1) > 0.0);
-        // A node sums one group per call, and its error bound must cover that of the call.
+        // A node passes at most `SUM_GROUP_ROWS` rows per call, and its planned error bound must cover one call's
+        // error.
         assert!(float_error(SUM_GROUP_ROWS) <= table_float_error(SUM_GROUP_ROWS));
     }
 }

@@ -1,11 +1,11 @@
-//! The sum over units in f64: one flat vector, the trainable parameters in their order.
+//! Accumulates gradients over privacy units in one flat f64 vector, with the trainable parameters in order.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::{ParameterId, Parameters};
 
-/// A sum, and where each parameter is in it.
+/// A flat gradient sum, with the index range of each parameter.
 #[derive(Debug)]
 pub(crate) struct Sums {
     values: Vec<f64>,
@@ -15,19 +15,19 @@ pub(crate) struct Sums {
 impl Sums {
     pub(crate) fn zeros(parameters: &Parameters) -> Self {
         let mut end = 0;
-        let mut place = |(id, _, value): (ParameterId, &str, &tch::Tensor)| {
+        let mut next_range = |(id, _, value): (ParameterId, &str, &tch::Tensor)| {
             let start = end;
             end += value.numel();
             (id, start..end)
         };
-        let ranges = parameters.trainable().map(&mut place).collect();
+        let ranges = parameters.trainable().map(&mut next_range).collect();
         Self { values: vec![0.0; end], ranges }
     }
 
     /// Returns a parameter's slice, which is empty if the parameter is frozen.
     pub(crate) fn slice_mut(&mut self, id: ParameterId) -> &mut [f64] {
-        let place = self.ranges.get(&id).cloned().unwrap_or_default();
-        self.values.get_mut(place).unwrap_or_default()
+        let range = self.ranges.get(&id).cloned().unwrap_or_default();
+        self.values.get_mut(range).unwrap_or_default()
     }
 
     pub(crate) fn into_flat(self) -> Vec<f64> {

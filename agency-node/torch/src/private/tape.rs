@@ -26,11 +26,11 @@ pub trait Network: Sync {
 
 /// The purpose of a forward pass.
 enum Mode {
-    /// Values only.
+    /// Inference, without gradients.
     Plain,
-    /// Ordinary gradients: a leaf for each parameter.
+    /// Ordinary gradients, with an autograd leaf for each parameter.
     Differentiable(Vec<Tensor>),
-    /// Private gradients: operations are recorded.
+    /// Per-row gradients, for which operations are recorded.
     Recording,
 }
 
@@ -88,7 +88,7 @@ impl<'a> Tape<'a> {
         bias: Option<ParameterId>,
     ) -> Result<Tensor, PerSampleError> {
         let (w, b) = (self.value(weight)?, self.optional(bias)?);
-        let output = linear::forward(input, &w, b.as_ref(), self.parameters.products())?;
+        let output = linear::forward(input, &w, b.as_ref(), self.parameters.matmul_kind())?;
         self.record(Op::Linear, input, &output, Some(weight), bias)?;
         Ok(output)
     }
@@ -118,7 +118,7 @@ impl<'a> Tape<'a> {
         Ok(output)
     }
 
-    /// Convolution in one to three dimensions of n images a row: x `[B, n, channels, ..]`, weight
+    /// Convolution in one to three dimensions with `n` images per row: x `[B, n, channels, ..]`, weight
     /// `[out, channels / groups, ..]` or, transposed, `[channels, out / groups, ..]`, bias `[out]`.
     ///
     /// # Errors
@@ -137,8 +137,7 @@ impl<'a> Tape<'a> {
         Ok(output)
     }
 
-    /// Rows of a table: indices `[B, ...]` (i64, each below V), weight `[V, width]`; gives
-    /// `[B, ..., width]`.
+    /// Looks up embeddings: indices `[B, ...]` (i64, each below `V`) in a table `[V, width]` give `[B, ..., width]`.
     ///
     /// # Errors
     /// An index that the table does not have, or a failure of libtorch.
@@ -272,11 +271,13 @@ impl<'a> Tape<'a> {
         }
         if output.size().first() != Some(&self.rows) {
             let (rows, size) = (self.rows, output.size());
-            let message = format!("an operation gave the shape {size:?}, not {rows} rows first");
+            let message = format!(
+                "an operation produced the shape {size:?}, but the first dimension must be the batch size {rows}"
+            );
             return Err(PerSampleError::Network(message));
         }
         if !output.requires_grad() {
-            // A leaf: everything after it is part of the graph.
+            // Make the output an autograd leaf, so that all later operations are part of the graph.
             let _ = output.f_set_requires_grad(true)?;
         }
         let (input, output) = (input.f_detach()?, output.shallow_clone());

@@ -17,20 +17,20 @@ pub(super) struct Column {
     pub(super) bins: Range<usize>,
 }
 
-/// Rows of bins.
+/// The bin index of every record in every column, row major.
 #[derive(Debug)]
 pub(super) struct Bins {
     width: usize,
     cells: Vec<u16>,
 }
 
-/// The columns of a job.
+/// Returns a job's feature columns with their bin ranges.
 pub(super) fn columns(data: &DataSpec) -> Vec<Column> {
-    let mut next = 0;
+    let mut next_bin = 0;
     let column = |cardinality: u32| {
-        let start = next;
-        next += bins(cardinality);
-        Column { cardinality, bins: start..next }
+        let start = next_bin;
+        next_bin += bins(cardinality);
+        Column { cardinality, bins: start..next_bin }
     };
     Trees::column_cardinalities(data).into_iter().map(column).collect()
 }
@@ -50,10 +50,11 @@ impl Bins {
             let table = dataset.columns();
             for row in *rows {
                 // Categories beyond the range of `u16` share one bin.
-                let code = |(at, column): (usize, &Column)| {
-                    u16::try_from(bin(column.cardinality, table.cell(*row, at))).unwrap_or(u16::MAX)
+                let bin_index = |(column_index, column): (usize, &Column)| {
+                    u16::try_from(bin(column.cardinality, table.cell(*row, column_index)))
+                        .unwrap_or(u16::MAX)
                 };
-                cells.extend(columns.iter().enumerate().map(code));
+                cells.extend(columns.iter().enumerate().map(bin_index));
             }
         }
         Self { width: columns.len(), cells }

@@ -13,8 +13,8 @@ use rand_core::{RngCore, SeedableRng};
 use tributary_job::spec::DataSpec;
 
 use crate::local::Source;
-use crate::scoring::amounts;
 use crate::scoring::evaluation::Evaluation;
+use crate::scoring::numeric_targets;
 use crate::survival::times::SurvivalTimes;
 use crate::trainer::EventLosses;
 use columns::{Bins, Column, columns};
@@ -26,11 +26,11 @@ use tributary_data::dataset::Dataset;
 const MAX_TREES: usize = 1000;
 /// Hyperparameters for models with one output.
 const SINGLE_OUTPUT: Hyperparameters =
-    Hyperparameters { learning_rate: 0.1, patience: 20, records: 32_768 };
+    Hyperparameters { learning_rate: 0.1, patience: 20, records_per_tree: 32_768 };
 /// Hyperparameters for models with several outputs. Each output has its own trees, so these trade a little quality for
 /// speed.
 const MULTI_OUTPUT: Hyperparameters =
-    Hyperparameters { learning_rate: 0.3, patience: 10, records: 16_384 };
+    Hyperparameters { learning_rate: 0.3, patience: 10, records_per_tree: 16_384 };
 /// Maximum number of features. Wider tables, such as images, train slowly and gain little from trees.
 const MAX_COLUMNS: usize = 256;
 
@@ -41,7 +41,7 @@ struct Hyperparameters {
     /// Number of rounds without a lower validation loss after which training stops.
     patience: usize,
     /// Expected number of records sampled per tree.
-    records: usize,
+    records_per_tree: usize,
 }
 
 /// The source of the training targets.
@@ -60,7 +60,7 @@ pub struct BoostedTrees {
     label_source: Labels,
     columns: Vec<Column>,
     /// Scores before the first tree, one for each output.
-    base: Vec<f32>,
+    base_scores: Vec<f32>,
     /// The trees, cycling through the outputs.
     trees: Vec<Tree>,
     /// Mean validation loss.
@@ -81,7 +81,7 @@ impl BoostedTrees {
         let columns = columns(spec);
         let label_source = match SurvivalTimes::new(intervals) {
             Some(times) => {
-                let baseline = times.baseline(&labels(training));
+                let baseline = times.estimate_baseline(&labels(training));
                 Labels::Times(times, baseline)
             }
             None if spec.label.duration.is_some() => return None,
@@ -99,19 +99,25 @@ impl BoostedTrees {
         let (base, outputs) = (target.base_scores(&labels, exposure), target.outputs());
         let (mut scores, mut validation_scores) =
             (initial_scores(&base, &offsets[0]), initial_scores(&base, &offsets[1]));
-        let mut model =
-            Self { target, label_source, columns, base, trees: Vec::new(), loss: f64::INFINITY };
-        let Hyperparameters { learning_rate, patience, records } =
+        let mut model = Self {
+            target,
+            label_source,
+            columns,
+            base_scores: base,
+            trees: Vec::new(),
+            loss: f64::INFINITY,
+        };
+        let Hyperparameters { learning_rate, patience, records_per_tree: records } =
             if outputs > 1 { MULTI_OUTPUT } else { SINGLE_OUTPUT };
         let sampling_rate = records as f64 / labels.len() as f64;
-        let (mut rng, mut best) = (ChaCha20Rng::seed_from_u64(seed), 0);
+        let (mut rng, mut best_round) = (ChaCha20Rng::seed_from_u64(seed), 0);
         let (mut means, mut gradients) = (Vec::new(), Vec::new());
         for round in 0..=MAX_TREES {
             target.means(&validation_scores, &mut means);
             let loss = target.loss(&means, &validation_labels).filter(|loss| loss.is_finite())?;
             if loss < model.loss {
-                (model.loss, best) = (loss, round);
-            } else if round >= best + patience {
+                (model.loss, best_round) = (loss, round);
+            } else if round >= best_round + patience {
                 break;
             }
             let mut sampled_rows: Vec<u32> = (0..labels.len() as u32).collect();
@@ -132,14 +138,14 @@ impl BoostedTrees {
                 model.trees.push(tree);
             }
         }
-        model.trees.truncate(best * outputs);
+        model.trees.truncate(best_round * outputs);
         if let Labels::Times(..) = model.label_source {
             // Report the same loss as other survival models, not the Poisson deviance.
             let rows = validation
                 .iter()
                 .map(|source| model.evaluate_survival(source.dataset, source.rows));
-            let all: Vec<Evaluation> = rows.collect();
-            let losses = all
+            let evaluations: Vec<Evaluation> = rows.collect();
+            let losses = evaluations
                 .iter()
                 .map(|evaluation| evaluation.log_loss.unwrap_or(0.0) * evaluation.records as f64);
             model.loss = losses.sum::<f64>() / validation_labels.len() as f64;
@@ -167,7 +173,7 @@ impl BoostedTrees {
             }
             Target::Number | Target::Count => {
                 let predictions = means.into_iter().map(f64::from).collect();
-                amounts::evaluate_predictions(dataset, rows, predictions)
+                numeric_targets::evaluate_predictions(dataset, rows, predictions)
             }
         }
     }
@@ -186,11 +192,11 @@ impl BoostedTrees {
     }
 
     fn scores(&self, records: &[Source<'_>], offsets: &[f32]) -> Vec<f32> {
-        let mut scores = initial_scores(&self.base, offsets);
+        let mut scores = initial_scores(&self.base_scores, offsets);
         let bins = Bins::from_sources(&self.columns, records);
         let outputs = self.target.outputs();
-        for (at, tree) in self.trees.iter().enumerate() {
-            tree.add_to_scores(&bins, &mut scores, (at % outputs, outputs));
+        for (tree_index, tree) in self.trees.iter().enumerate() {
+            tree.add_to_scores(&bins, &mut scores, (tree_index % outputs, outputs));
         }
         scores
     }
@@ -226,7 +232,7 @@ impl Labels {
     }
 }
 
-/// The scores of records before the first tree.
+/// Returns each record's scores before the first tree: the base scores plus the record's offset.
 fn initial_scores(base: &[f32], offsets: &[f32]) -> Vec<f32> {
     offsets.iter().flat_map(|offset| base.iter().map(move |score| score + offset)).collect()
 }

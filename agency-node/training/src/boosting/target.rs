@@ -51,7 +51,8 @@ impl Target {
     /// exposure of a count target.
     pub(super) fn base_scores(self, labels: &[f32], exposure: f64) -> Vec<f32> {
         let sum = || labels.iter().copied().map(f64::from).sum::<f64>();
-        let count = |label: f32| labels.iter().filter(|own| **own == label).count() as f64 + 0.5;
+        let count =
+            |label: f32| labels.iter().filter(|value| **value == label).count() as f64 + 0.5;
         match self {
             Self::Binary => vec![(count(1.0) / count(0.0)).ln() as f32],
             Self::Classes(classes) => {
@@ -87,7 +88,7 @@ impl Target {
         out.clear();
         out.extend(means.chunks_exact(self.outputs()).zip(labels).map(|(means, label)| {
             let mean = means[output];
-            let (wanted, curvature) = match self {
+            let (observed, curvature) = match self {
                 Self::Binary => (*label, mean * (1.0 - mean)),
                 Self::Classes(classes) => {
                     let is_true_class = class(*label, classes) == Some(output);
@@ -96,7 +97,7 @@ impl Target {
                 Self::Number => (*label, 1.0),
                 Self::Count => (*label, mean),
             };
-            [mean - wanted, curvature.max(MIN_CURVATURE)]
+            [mean - observed, curvature.max(MIN_CURVATURE)]
         }));
     }
 

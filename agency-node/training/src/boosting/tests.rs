@@ -8,22 +8,22 @@ use super::*;
 
 /// Returns a table with a nullable numeric feature and a categorical one. The label depends on both, and is not
 /// linearly separable in the number.
-fn table(classes: bool) -> (DataSpec, Dataset) {
+fn table(is_multiclass: bool) -> (DataSpec, Dataset) {
     let x = FeatureSpec::numeric("x", 0.0, 10.0, Transform::Identity);
     let values = ["a", "b", "c", "d"].map(str::to_owned).to_vec();
     let kind = FeatureSpec::Category { column: "kind".into(), values };
     let mut label = LabelSpec::binary("y", "1", "0");
-    if classes {
+    if is_multiclass {
         label.values = LabelValues::Classes(["0", "1", "2"].map(str::to_owned).to_vec());
     }
     let spec = DataSpec::new(label, vec![x, kind]);
     let mut text = "x,kind,y\n".to_owned();
     for row in 0..3000u32 {
         let (number, kind) = (row / 5 * 7 % 100, ["a", "b", "c", "d", "else"][row as usize % 5]);
-        let within = (30..60).contains(&number) || number >= 90;
-        let class = match (within, ["a", "c"].contains(&kind)) {
+        let in_positive_range = (30..60).contains(&number) || number >= 90;
+        let class = match (in_positive_range, ["a", "c"].contains(&kind)) {
             (true, true) => 1,
-            (true, false) if classes => 2,
+            (true, false) if is_multiclass => 2,
             _ => 0,
         };
         let cell =
@@ -36,21 +36,21 @@ fn table(classes: bool) -> (DataSpec, Dataset) {
 
 #[test]
 fn category_sets_ranges_and_missing_values_are_learned() {
-    for classes in [false, true] {
-        let (spec, dataset) = table(classes);
+    for is_multiclass in [false, true] {
+        let (spec, dataset) = table(is_multiclass);
         let parts = [0..2400, 2400..2700, 2700..3000].map(|part| part.collect::<Vec<u32>>());
         let [training, validation] =
             [&parts[0], &parts[1]].map(|rows| [Source { dataset: &dataset, rows }]);
         let model = BoostedTrees::fit((&spec, &[]), &training, &validation, 7).unwrap();
         let found = model.evaluate(&dataset, &parts[2]);
-        assert_eq!((found.accuracy, found.auc.is_some()), (Some(1.0), !classes));
+        assert_eq!((found.accuracy, found.auc.is_some()), (Some(1.0), !is_multiclass));
         let validation_loss = model.evaluate(&dataset, &parts[1]).log_loss.unwrap();
         assert!(
             validation_loss < 0.05 && (model.loss() - validation_loss).abs() < 1e-4,
             "{validation_loss}"
         );
-        let again = BoostedTrees::fit((&spec, &[]), &training, &validation, 7).unwrap();
-        assert_eq!(again.evaluate(&dataset, &parts[2]), found);
+        let refitted = BoostedTrees::fit((&spec, &[]), &training, &validation, 7).unwrap();
+        assert_eq!(refitted.evaluate(&dataset, &parts[2]), found);
     }
 }
 
@@ -96,7 +96,7 @@ fn random_labels_are_not_overfitted() {
     let [training, validation] =
         [&parts[0], &parts[1]].map(|rows| [Source { dataset: &dataset, rows }]);
     let model = BoostedTrees::fit((&spec, &[]), &training, &validation, 7).unwrap();
-    // The entropy of 0.3 is 0.611.
+    // The labels are positive with probability 0.3, so the best possible loss is their entropy, 0.611 nats.
     assert!((model.loss() - 0.611).abs() < 0.03, "{}", model.loss());
     assert!(BoostedTrees::fit((&spec, &[]), &training, &[], 7).is_none());
 }
@@ -106,13 +106,13 @@ fn numbers_and_counts_are_learned_in_the_unit_of_the_table() {
     let x = || vec![FeatureSpec::numeric("x", 0.0, 100.0, Transform::Identity)];
     let mut visits = LabelSpec::count("y", 1000.0);
     visits.exposure = Some("days".into());
-    // One record in ten has ten times the days.
-    for (label, counts) in [(LabelSpec::number("y", -500.0, 500.0), false), (visits, true)] {
+    // One record in ten has ten times the exposure (`days`).
+    for (label, is_count) in [(LabelSpec::number("y", -500.0, 500.0), false), (visits, true)] {
         let row = |row: u32| {
             let (x, days) = (row * 37 % 100, if row.is_multiple_of(10) { 100 } else { 10 });
             let rate_per_day = if (20..50).contains(&x) { 3.0 } else { 0.5 };
             let y =
-                if counts { rate_per_day * f64::from(days) } else { 40.0 * rate_per_day - 100.0 };
+                if is_count { rate_per_day * f64::from(days) } else { 40.0 * rate_per_day - 100.0 };
             format!("{x},{days},{y}\n")
         };
         let text = (0..2000).map(row).collect::<String>();

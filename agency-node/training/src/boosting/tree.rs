@@ -3,7 +3,7 @@
 use super::columns::{Bins, Column};
 
 /// Maximum tree depth.
-const DEPTH: usize = 5;
+const MAX_DEPTH: usize = 5;
 /// L2 regularisation, added to a leaf's sum of second derivatives.
 const LAMBDA: f64 = 5.0;
 /// Minimum sum of second derivatives in a leaf.
@@ -42,7 +42,7 @@ pub(super) enum Tree {
 impl Tree {
     /// Grows a tree on `records`, and reorders them.
     pub(super) fn grow(builder: TreeBuilder<'_>, records: &mut [u32]) -> Self {
-        builder.grow_subtree(records, builder.histogram(records), DEPTH)
+        builder.grow_subtree(records, builder.histogram(records), MAX_DEPTH)
     }
 
     /// Adds the tree's prediction to each record's score `output`.
@@ -53,11 +53,11 @@ impl Tree {
         (output, outputs): (usize, usize),
     ) {
         for (row, scores) in scores.chunks_exact_mut(outputs).enumerate() {
-            let (mut part, row) = (self, bins.row(row));
-            while let Self::Split { column, first, children } = part {
-                part = &children[usize::from(!first[usize::from(row[*column])])];
+            let (mut node, row) = (self, bins.row(row));
+            while let Self::Split { column, first, children } = node {
+                node = &children[usize::from(!first[usize::from(row[*column])])];
             }
-            if let Self::Leaf(leaf_value) = part {
+            if let Self::Leaf(leaf_value) = node {
                 scores[output] += leaf_value;
             }
         }
@@ -81,17 +81,18 @@ impl TreeBuilder<'_> {
         }
         let (first_rows, second_rows) = records.split_at_mut(count);
         // The larger child's histogram is the parent's minus the smaller child's.
-        let is_smaller = first_rows.len() < second_rows.len();
-        let smaller = self.histogram(if is_smaller { first_rows } else { second_rows });
-        let less = |(sum, less): (&Sums, &Sums)| match sum[1] - less[1] {
-            curvature @ CURVATURE_TOLERANCE.. => [sum[0] - less[0], curvature],
+        let first_is_smaller = first_rows.len() < second_rows.len();
+        let smaller = self.histogram(if first_is_smaller { first_rows } else { second_rows });
+        let subtracted = |(sum, subtracted): (&Sums, &Sums)| match sum[1] - subtracted[1] {
+            curvature @ CURVATURE_TOLERANCE.. => [sum[0] - subtracted[0], curvature],
             _ => [0.0; 2],
         };
-        let larger: Vec<Sums> = sums.iter().zip(&smaller).map(less).collect();
-        let (one, other) = if is_smaller { (smaller, larger) } else { (larger, smaller) };
+        let larger: Vec<Sums> = sums.iter().zip(&smaller).map(subtracted).collect();
+        let (first_histogram, second_histogram) =
+            if first_is_smaller { (smaller, larger) } else { (larger, smaller) };
         let children = [
-            self.grow_subtree(first_rows, one, depth - 1),
-            self.grow_subtree(second_rows, other, depth - 1),
+            self.grow_subtree(first_rows, first_histogram, depth - 1),
+            self.grow_subtree(second_rows, second_histogram, depth - 1),
         ];
         Tree::Split { column, first, children: Box::new(children) }
     }
@@ -114,10 +115,10 @@ impl TreeBuilder<'_> {
     /// Returns the split that reduces the loss most, if any: its column, and for each bin whether it goes to the first
     /// child.
     fn best_split(self, sums: &[Sums]) -> Option<(usize, Vec<bool>)> {
-        let (mut best, mut found) = (0.0, None);
-        for (at, column) in self.columns.iter().enumerate() {
+        let (mut best_gain, mut found) = (0.0, None);
+        for (column_index, column) in self.columns.iter().enumerate() {
             let (sums, ordered) = (&sums[column.bins.clone()], column.is_ordered());
-            let (all, mean) =
+            let (total_sums, mean) =
                 (total(sums), |bin: &usize| sums[*bin][0] / (sums[*bin][1] + CATEGORY_SMOOTHING));
             // With two categories there is no subset to choose.
             let smooth = if ordered || sums.len() <= 3 { 0.0 } else { CATEGORY_SMOOTHING };
@@ -131,39 +132,53 @@ impl TreeBuilder<'_> {
             let missing = sums.len() - 1;
             let missing_placements = usize::from(ordered && order.last() == Some(&missing));
             for _ in 0..=missing_placements {
-                let mut one = [0.0; 2];
+                let mut first_sums = [0.0; 2];
                 for (count, bin) in order.iter().enumerate().take(order.len().saturating_sub(1)) {
-                    one = [one[0] + sums[*bin][0], one[1] + sums[*bin][1]];
-                    let other = [all[0] - one[0], all[1] - one[1]];
-                    let gained = gain(one, smooth) + gain(other, smooth) - gain(all, 0.0);
-                    if one[1] >= MIN_CHILD_WEIGHT && other[1] >= MIN_CHILD_WEIGHT && gained > best {
-                        (best, found) =
-                            (gained, Some((at, order[..=count].to_vec(), one[1] > other[1])));
+                    first_sums = [first_sums[0] + sums[*bin][0], first_sums[1] + sums[*bin][1]];
+                    let second_sums =
+                        [total_sums[0] - first_sums[0], total_sums[1] - first_sums[1]];
+                    let split_gain = gain(first_sums, smooth) + gain(second_sums, smooth)
+                        - gain(total_sums, 0.0);
+                    if first_sums[1] >= MIN_CHILD_WEIGHT
+                        && second_sums[1] >= MIN_CHILD_WEIGHT
+                        && split_gain > best_gain
+                    {
+                        (best_gain, found) = (
+                            split_gain,
+                            Some((
+                                column_index,
+                                order[..=count].to_vec(),
+                                first_sums[1] > second_sums[1],
+                            )),
+                        );
                     }
                 }
                 order.rotate_right(missing_placements);
             }
         }
-        let (at, chosen, first_is_larger) = found?;
-        let (sums, ordered) = (&sums[self.columns[at].bins.clone()], self.columns[at].is_ordered());
+        let (column_index, first_bins, first_is_larger) = found?;
+        let (sums, ordered) = (
+            &sums[self.columns[column_index].bins.clone()],
+            self.columns[column_index].is_ordered(),
+        );
         let missing = sums.len() - 1;
-        let last = chosen.iter().copied().filter(|bin| *bin != missing).max();
+        let threshold_bin = first_bins.iter().copied().filter(|bin| *bin != missing).max();
         // Empty bins follow the threshold, or else go to the larger child.
         let goes_first = |bin: usize| {
             if sums[bin][1] > 0.0 {
-                chosen.contains(&bin)
+                first_bins.contains(&bin)
             } else {
                 if ordered && bin != missing {
-                    last.is_some_and(|last| bin < last)
+                    threshold_bin.is_some_and(|threshold_bin| bin < threshold_bin)
                 } else {
                     first_is_larger
                 }
             }
         };
-        Some((at, (0..sums.len()).map(goes_first).collect()))
+        Some((column_index, (0..sums.len()).map(goes_first).collect()))
     }
 }
 
 fn total(sums: &[Sums]) -> Sums {
-    sums.iter().fold([0.0; 2], |all, sum| [all[0] + sum[0], all[1] + sum[1]])
+    sums.iter().fold([0.0; 2], |total_sums, sum| [total_sums[0] + sum[0], total_sums[1] + sum[1]])
 }

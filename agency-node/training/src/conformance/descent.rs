@@ -27,7 +27,7 @@ impl Batches for SmallBatches<'_> {
 
 /// Compares four descent steps with steps along the mean of [`Trainer::gradient_sum`](crate::Trainer::gradient_sum).
 pub(super) fn matches_gradient_steps(config: &SuiteConfig<'_>) {
-    const RATE: f32 = 0.05;
+    const LEARNING_RATE: f32 = 0.05;
     for mut case in cases(config) {
         let records = case.random(26, 1.0, 8);
         let small_batches = || SmallBatches {
@@ -36,20 +36,33 @@ pub(super) fn matches_gradient_steps(config: &SuiteConfig<'_>) {
             width: records.width,
         };
         let mut found = case.parameters.clone();
-        if !case.trainer.try_local_sgd(&mut found, RATE, &mut small_batches()).expect("a descent") {
-            assert_eq!(found, case.parameters, "nothing is done where it cannot be");
+        if !case
+            .trainer
+            .try_local_sgd(&mut found, LEARNING_RATE, &mut small_batches())
+            .expect("local SGD should succeed")
+        {
+            assert_eq!(
+                found, case.parameters,
+                "a trainer without local SGD must leave the parameters unchanged"
+            );
             continue;
         }
         let (mut expected, mut batches) = (case.parameters.clone(), small_batches());
-        while let Some(batch) = batches.next().expect("a batch") {
-            let sum = case.trainer.gradient_sum(&expected, &batch).expect("a gradient");
+        while let Some(batch) = batches.next().expect("the batch should be valid") {
+            let sum = case
+                .trainer
+                .gradient_sum(&expected, &batch)
+                .expect("the gradient should be finite");
             for (value, sum) in expected.iter_mut().zip(&sum) {
-                *value -= RATE * (sum / batch.len() as f64) as f32;
+                *value -= LEARNING_RATE * (sum / batch.len() as f64) as f32;
             }
         }
-        assert!(found != case.parameters, "it moves");
+        assert!(found != case.parameters, "local SGD must change the parameters");
         for (found, expected) in found.iter().zip(&expected) {
-            assert!((found - expected).abs() < 2e-5, "{found}, along the gradients {expected}");
+            assert!(
+                (found - expected).abs() < 2e-5,
+                "local SGD gave {found}, but steps along the gradients gave {expected}"
+            );
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Models, parameters and batches for the suite, all from fixed seeds.
+//! Models, parameters and batches for the trainer conformance suite, all from fixed seeds.
 
 use rand_chacha::ChaCha20Rng;
 use rand_core::{RngCore, SeedableRng};
@@ -30,8 +30,8 @@ pub(super) struct Records {
     pub(super) label_width: usize,
 }
 
-/// Logistic regression, one and two hidden layers, odd and even widths (small ones have kernels of
-/// their own in many libraries), the size of a real job, and several classes.
+/// Returns the fully connected test models. They cover logistic regression, one and two hidden layers, odd and even
+/// widths (many libraries have special kernels for small ones), the size of a real job, and multiclass outputs.
 pub(super) fn perceptrons() -> Vec<Model> {
     let models: [(&[u32], usize, usize); 9] = [
         (&[], 7, 1),
@@ -81,8 +81,8 @@ impl Case {
         self.random_with_width(count, self.inputs, scale, seed)
     }
 
-    /// Records of any width: values uniform in `[-scale, scale]`, fair labels; times to an event run
-    /// past the last interval.
+    /// Returns records of the given width, with values uniform in `[-scale, scale]` and uniformly random labels. Some
+    /// survival times exceed the end of the last interval.
     pub(super) fn random_with_width(
         &self,
         count: usize,
@@ -92,18 +92,23 @@ impl Case {
     ) -> Records {
         let mut random = Random::new(seed);
         let values = (0..count * width).map(|_| random.within(scale)).collect();
-        let last = self.horizon();
-        let each = self.label_kind.width();
-        let label = |at: usize| match (self.label_kind, last) {
+        let horizon = self.horizon();
+        let label_width = self.label_kind.width();
+        let label = |at: usize| match (self.label_kind, horizon) {
             (LabelKind::Classes | LabelKind::Weighted(_), None) => {
                 random.below(self.outputs.max(2)) as f32
             }
-            (_, Some(last)) => random.within(last * 1.3),
+            (_, Some(horizon)) => random.within(horizon * 1.3),
             // A count label has two values: the scaled count, then the offset.
             (LabelKind::Count, None) if at.is_multiple_of(2) => random.below(5) as f32 / 4.0,
             (LabelKind::Count | LabelKind::Number, None) => random.within(1.5),
         };
-        Records { width, values, labels: (0..count * each).map(label).collect(), label_width: each }
+        Records {
+            width,
+            values,
+            labels: (0..count * label_width).map(label).collect(),
+            label_width: label_width,
+        }
     }
 
     /// Returns the end of a survival model's last interval.
@@ -111,7 +116,7 @@ impl Case {
         self.model.family().intervals().last().map(|end| *end as f32)
     }
 
-    /// Returns the model's description for the oracle.
+    /// Returns the model's description for the oracle, the suite's independent f64 implementation.
     pub(super) fn subject(&self) -> OracleModel {
         OracleModel::new(&self.model, self.inputs, self.outputs, self.label_kind)
     }
@@ -131,7 +136,7 @@ impl Case {
 
     /// Number of predicted values per row.
     pub(super) fn prediction_width(&self) -> usize {
-        // For learned numeric inputs, the prediction is their error.
+        // A model that predicts values of the row itself has no outputs, and reports one mean squared error per row.
         self.outputs.max(1)
     }
 
@@ -142,60 +147,81 @@ impl Case {
         predicted[row * outputs..(row + 1) * outputs].iter().map(|p| p.to_bits()).collect()
     }
 
-    /// Records with an exactly zero gradient although every value is finite: the model is so sure of
-    /// their labels that the probability of everything else is exactly 0.
+    /// Returns finite records whose gradient is exactly zero. For a classifier, the predicted probability of every
+    /// wrong class is exactly 0.
     pub(super) fn saturated_records(&mut self, count: usize) -> Records {
         if self.predicts_row_values() {
             // A network without biases maps zero inputs to zero outputs.
             let zeros = self.constant(count, 0.0);
-            assert_eq!(norm(&self.clipped_sum(&zeros, 1.0)), 0.0, "no difference, no gradient");
+            assert_eq!(
+                norm(&self.clipped_sum(&zeros, 1.0)),
+                0.0,
+                "a zero residual must give a zero gradient"
+            );
             return zeros;
         }
         if self.horizon().is_some() {
             // Censored at time zero, so there is no follow-up.
-            let mut nothing = self.random(count, 1.0, 9);
-            nothing.labels.fill(-0.0);
-            assert_eq!(norm(&self.clipped_sum(&nothing, 1.0)), 0.0, "no time, no gradient");
-            return nothing;
+            let mut censored = self.random(count, 1.0, 9);
+            censored.labels.fill(-0.0);
+            assert_eq!(
+                norm(&self.clipped_sum(&censored, 1.0)),
+                0.0,
+                "zero follow-up time must give a zero gradient"
+            );
+            return censored;
         }
         if self.label_kind.width() > 1 {
             // A count of zero with an expected count of zero.
-            let mut none = self.random(count, 1.0, 9);
-            none.labels.chunks_mut(2).for_each(|label| label.copy_from_slice(&[0.0, -1e9]));
-            assert_eq!(norm(&self.clipped_sum(&none, 1.0)), 0.0, "no exposure, no gradient");
-            return none;
+            let mut unexposed = self.random(count, 1.0, 9);
+            unexposed.labels.chunks_mut(2).for_each(|label| label.copy_from_slice(&[0.0, -1e9]));
+            assert_eq!(
+                norm(&self.clipped_sum(&unexposed, 1.0)),
+                0.0,
+                "zero exposure must give a zero gradient"
+            );
+            return unexposed;
         }
         if self.label_kind == LabelKind::Number {
-            let mut right = self.random(count, 1.0, 9);
-            right.labels = self.predict(&right);
-            assert_eq!(norm(&self.clipped_sum(&right, 1.0)), 0.0, "no difference, no gradient");
-            return right;
+            let mut exactly_predicted = self.random(count, 1.0, 9);
+            exactly_predicted.labels = self.predict(&exactly_predicted);
+            assert_eq!(
+                norm(&self.clipped_sum(&exactly_predicted, 1.0)),
+                0.0,
+                "a zero residual must give a zero gradient"
+            );
+            return exactly_predicted;
         }
         let outputs = self.outputs;
-        let mut pool = self.random(4 * MICROBATCH, 1e4, 9);
-        let predicted = self.predict(&pool);
-        let mut sure = Vec::new();
+        let mut candidates = self.random(4 * MICROBATCH, 1e4, 9);
+        let predicted = self.predict(&candidates);
+        let mut saturated_indices = Vec::new();
         for (i, row) in predicted.chunks_exact(outputs).enumerate() {
             if row.iter().all(|p| matches!(p, 0.0 | 1.0)) {
                 let class = row.iter().position(|p| *p == 1.0);
-                pool.labels[i] = if outputs == 1 { row[0] } else { class.unwrap_or(0) as f32 };
-                sure.push(i);
+                candidates.labels[i] =
+                    if outputs == 1 { row[0] } else { class.unwrap_or(0) as f32 };
+                saturated_indices.push(i);
             }
         }
-        let certain = pool.select(sure.into_iter().cycle().take(count));
-        assert_eq!(certain.len(), count, "the fixture has certain records");
-        assert_eq!(norm(&self.clipped_sum(&certain, 1.0)), 0.0, "certain records have no gradient");
-        certain
+        let saturated = candidates.select(saturated_indices.into_iter().cycle().take(count));
+        assert_eq!(saturated.len(), count, "the fixture needs records with saturated predictions");
+        assert_eq!(
+            norm(&self.clipped_sum(&saturated, 1.0)),
+            0.0,
+            "records with saturated predictions must have a zero gradient"
+        );
+        saturated
     }
 
     /// Returns `count` rows filled with `value`.
     pub(super) fn constant(&self, count: usize, value: f32) -> Records {
-        let (width, each) = (self.inputs, self.label_kind.width());
+        let (width, label_width) = (self.inputs, self.label_kind.width());
         Records {
             width,
             values: vec![value; count * width],
-            labels: vec![0.0; count * each],
-            label_width: each,
+            labels: vec![0.0; count * label_width],
+            label_width: label_width,
         }
     }
 
@@ -249,10 +275,10 @@ impl Records {
     }
 
     /// The records at these indices, in this order.
-    pub(super) fn select(&self, places: impl IntoIterator<Item = usize>) -> Self {
+    pub(super) fn select(&self, indices: impl IntoIterator<Item = usize>) -> Self {
         let (values, labels) = (Vec::new(), Vec::new());
         let mut out = Self { width: self.width, values, labels, label_width: self.label_width };
-        for i in places {
+        for i in indices {
             out.values.extend_from_slice(self.row(i));
             out.labels.extend_from_slice(self.label(i));
         }

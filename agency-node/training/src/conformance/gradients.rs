@@ -12,13 +12,14 @@ pub(super) fn match_finite_differences(config: &SuiteConfig<'_>) {
         let stride = parameters.len().div_ceil(1000);
         for i in 0..records.len() {
             let found = case.unclipped_sum(&records.select([i]));
-            let places = (0..parameters.len()).step_by(stride);
+            let coordinates = (0..parameters.len()).step_by(stride);
             let (row, label) = (records.row(i), records.label(i));
-            for (at, expected) in oracle::gradient(&case.subject(), &parameters, row, label, places)
+            for (at, expected) in
+                oracle::gradient(&case.subject(), &parameters, row, label, coordinates)
             {
                 assert!(
                     (found[at] - expected).abs() <= 2e-5 * (1.0 + expected.abs()),
-                    "gradient coordinate {at}: {} but finite differences say {expected}",
+                    "gradient coordinate {at}: {} but finite differences give {expected}",
                     found[at]
                 );
             }
@@ -36,26 +37,32 @@ pub(super) fn clipped_sum_is_the_sum_of_clipped_gradients(config: &SuiteConfig<'
         norms.sort_by(f64::total_cmp);
         let clip = norms[norms.len() / 2];
         let mut expected = vec![0.0; case.parameters.len()];
-        let mut plain = expected.clone();
+        let mut expected_unclipped = expected.clone();
         for gradient in &gradients {
             let factor = (clip / norm(gradient)).min(1.0);
-            for ((e, p), g) in expected.iter_mut().zip(&mut plain).zip(gradient) {
+            for ((e, p), g) in expected.iter_mut().zip(&mut expected_unclipped).zip(gradient) {
                 *e += factor * g;
                 *p += g;
             }
         }
         let found = case.clipped_sum(&records, clip);
         assert!(distance(&found, &expected) <= 1e-6 * norm(&expected), "clipped sum");
-        assert!(distance(&found, &plain) > 1e-3 * norm(&plain), "clipping has an effect");
+        assert!(
+            distance(&found, &expected_unclipped) > 1e-3 * norm(&expected_unclipped),
+            "clipping has an effect"
+        );
         let found = case.unclipped_sum(&records);
         // A separate code path for unclipped sums may use an ordinary f32 backward pass.
-        let error = if config.single_path { 1e-9 } else { 1e-6 };
-        assert!(distance(&found, &plain) <= error * norm(&plain), "plain sum");
+        let tolerance = if config.single_path { 1e-9 } else { 1e-6 };
+        assert!(
+            distance(&found, &expected_unclipped) <= tolerance * norm(&expected_unclipped),
+            "unclipped sum"
+        );
     }
 }
 
-/// Probabilities are the sigmoid or the softmax of the oracle's logits, over more than one
-/// microbatch; models that predict row values must match the oracle's errors.
+/// Checks, over more than one microbatch, that predicted probabilities match those of the f64 oracle. A model that
+/// predicts values of the row itself must match the oracle's mean squared errors.
 pub(super) fn prediction_is_the_forward_pass(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let records = case.random(270, 3.0, 3);
@@ -71,7 +78,10 @@ pub(super) fn prediction_is_the_forward_pass(config: &SuiteConfig<'_>) {
             let expected = oracle::probabilities(&case.subject(), &parameters, records.row(i));
             for (p, expected) in row.iter().zip(expected) {
                 let error = (f64::from(*p) - expected).abs();
-                assert!(error < 1e-5 * expected.max(1.0), "row {i}: {p} but {expected}");
+                assert!(
+                    error < 1e-5 * expected.max(1.0),
+                    "row {i}: predicted {p}, expected {expected}"
+                );
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The conformance suite for the [`Trainer`] contract, which each implementation runs in its tests.
 //!
-//! The suite uses only the trait. It compares a trainer with an f64 oracle and checks the guarantees that the
-//! sensitivity bound relies on.
+//! The suite uses only the trait. It compares a trainer with an independent f64 implementation (the oracle) and checks
+//! the guarantees that the sensitivity bound relies on.
 #![allow(clippy::expect_used, clippy::panic, reason = "a test suite fails by panicking")]
 
 mod descent;
@@ -27,7 +27,8 @@ pub type Model = (ModelSpec, usize, usize);
 struct SuiteConfig<'a> {
     make: MakeTrainer<'a>,
     models: &'a [Model],
-    /// Whether a one-record unit gives bit-identical results to a plain record.
+    /// Whether records and multi-record privacy units share one code path, so that a one-record unit gives
+    /// bit-identical results to a plain record.
     single_path: bool,
     /// The type of the labels.
     label_kind: LabelKind,
@@ -72,7 +73,8 @@ pub fn suite_with_separate_unit_path(make: MakeTrainer<'_>, models: &[Model]) {
     });
 }
 
-/// As [`suite_with_separate_unit_path`], but without the oracle comparisons, for models that read files.
+/// As [`suite_with_separate_unit_path`], but without the oracle comparisons, for models that load a base model from a
+/// file.
 ///
 /// # Panics
 /// As [`suite`].

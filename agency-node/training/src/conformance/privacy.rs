@@ -6,29 +6,29 @@ use crate::batch::MICROBATCH;
 use crate::numerics::float_error::float_error;
 use crate::trainer::TrainerError;
 
-/// Slack allowed on one record's norm.
+/// Relative tolerance by which one record's gradient norm may exceed the clip norm.
 const NORM_SLACK: f64 = 1e-9;
 
 /// Checks the norm bound for single records and batches with extreme features and parameters.
 pub(super) fn no_contribution_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
-    const CELLS: [f32; 12] =
+    const EXTREME_VALUES: [f32; 12] =
         [0.0, -0.0, 1e-45, -1e-40, 1.0, -1.0, 6.0, 1e10, -1e19, 3e38, f32::NAN, f32::INFINITY];
-    const MILD: [f32; 4] = [0.0, 1.0, -6.0, 1e4];
+    const MODERATE_VALUES: [f32; 4] = [0.0, 1.0, -6.0, 1e4];
     const SCALES: [f32; 6] = [0.0, 1e-30, 1.0, 1e3, 1e20, 3e38];
     let mut random = Random::new(4);
     for mut case in cases(config) {
         let initial = case.parameters.clone();
         for (round, scale) in SCALES.iter().cycle().take(24).enumerate() {
             case.parameters = initial.iter().map(|v| v * scale).collect();
-            let cells: &[f32] = if round % 2 == 0 { &CELLS } else { &MILD };
+            let cells: &[f32] = if round % 2 == 0 { &EXTREME_VALUES } else { &MODERATE_VALUES };
             let mut records = case.random(12, 1.0, round as u64);
             records.values.iter_mut().for_each(|v| *v = random.pick(cells));
             let clip = random.pick(&[1e-6, 0.3, 1.0, 1e5]);
             for i in 0..records.len() {
-                let length = norm(&case.clipped_sum(&records.select([i]), clip));
+                let gradient_norm = norm(&case.clipped_sum(&records.select([i]), clip));
                 assert!(
-                    length <= clip * (1.0 + NORM_SLACK),
-                    "a record contributed {length} under the clip norm {clip}"
+                    gradient_norm <= clip * (1.0 + NORM_SLACK),
+                    "a record contributed {gradient_norm} under the clip norm {clip}"
                 );
             }
             let bound = records.len() as f64 * clip * (1.0 + float_error(records.len()));
@@ -37,17 +37,18 @@ pub(super) fn no_contribution_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
     }
 }
 
-/// Adding or removing a record at any position changes the sum by at most `C (1 + eta)`.
+/// Adding or removing a record at any position changes the sum by at most `clip_norm * (1 + eta)`, where eta is the
+/// rounding error bound `float_error`.
 pub(super) fn one_record_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         for (clip, scale) in [(1e-3, 2.0), (0.5, 1e3), (1e4, 2.0)] {
             let records = case.random(270, scale, 5);
-            let all = case.clipped_sum(&records, clip);
+            let full_sum = case.clipped_sum(&records, clip);
             for removed in [0, 1, 130, 255, 256, 269] {
                 let rest = records.select((0..records.len()).filter(|i| *i != removed));
-                let moved = distance(&all, &case.clipped_sum(&rest, clip));
+                let change = distance(&full_sum, &case.clipped_sum(&rest, clip));
                 let bound = clip * (1.0 + NORM_SLACK) * (1.0 + float_error(records.len()));
-                assert!(moved <= bound, "record {removed} moved the sum by {moved}, clip {clip}");
+                assert!(change <= bound, "record {removed} moved the sum by {change}, clip {clip}");
             }
         }
     }
@@ -60,28 +61,28 @@ pub(super) fn one_record_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteCo
 pub(super) fn bits_do_not_depend_on_other_records(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let records = case.random(3, 2.0, 6);
-        let broken = case.constant(MICROBATCH + 40, f32::NAN);
+        let nan_records = case.constant(MICROBATCH + 40, f32::NAN);
         let saturated = case.saturated_records(MICROBATCH + 40);
         // `cargo xtask test --all` also checks the remaining records.
         let record_count =
             if std::env::var_os("TRIBUTARY_ALL").is_some() { records.len() } else { 1 };
         for i in 0..record_count {
-            let alone = records.select([i]);
+            let single_record = records.select([i]);
             for clip in [1e-2, 1e3] {
-                let expected = case.clipped_sum(&alone, clip);
+                let expected = case.clipped_sum(&single_record, clip);
                 assert!(norm(&expected) > 0.0, "the record has a gradient");
-                for neighbours in [&broken, &saturated] {
-                    for slot in slots() {
+                for neighbours in [&nan_records, &saturated] {
+                    for slot in batch_positions() {
                         let mut mixed_batch = neighbours.clone();
                         mixed_batch.replace_record(slot, &records, i);
                         assert!(
                             case.clipped_sum(&mixed_batch, clip) == expected,
-                            "slot {slot}: neighbours changed the bits of a record's gradient"
+                            "position {slot}: other records changed the bits of a record's gradient"
                         );
                     }
                 }
             }
-            let expected = case.predicted_bits(&alone, 0);
+            let expected = case.predicted_bits(&single_record, 0);
             let mut mixed_batch = case.random(MICROBATCH, 2.0, 7);
             for slot in 0..MICROBATCH {
                 mixed_batch.replace_record(slot, &records, i);
@@ -90,17 +91,21 @@ pub(super) fn bits_do_not_depend_on_other_records(config: &SuiteConfig<'_>) {
             let bits: Vec<u32> = predicted.iter().map(|p| p.to_bits()).collect();
             assert!(
                 bits.chunks_exact(expected.len()).all(|row| row == expected),
-                "a slot changed a prediction's bits"
+                "the position in the batch changed a prediction's bits"
             );
             let mut mixed_batch = case.random(MICROBATCH + 40, 2.0, 8);
             mixed_batch.replace_record(77, &records, i);
-            assert_eq!(case.predicted_bits(&mixed_batch, 77), expected, "neighbours changed bits");
+            assert_eq!(
+                case.predicted_bits(&mixed_batch, 77),
+                expected,
+                "other records changed a prediction's bits"
+            );
         }
     }
 }
 
-/// Slots on both sides of every likely vector and tile border, and in a second microbatch.
-fn slots() -> impl Iterator<Item = usize> {
+/// Returns batch positions on both sides of every likely SIMD and tile boundary, and some in a second microbatch.
+fn batch_positions() -> impl Iterator<Item = usize> {
     let borders = [0, 1, 2, 3, 4, 5, 7, 8, 11, 12, 15, 16, 23, 24, 31, 32, 47, 48, 63, 64];
     borders
         .into_iter()
@@ -121,15 +126,23 @@ pub(super) fn non_finite_records_contribute_exact_zeros(config: &SuiteConfig<'_>
             let parameters = &case.parameters;
             let total = case.trainer.clipped_gradient_sum(parameters, &records.batch(), 0.5);
             let total = total.expect("a valid call");
-            assert_eq!(total.non_finite, 2, "broken records are counted, padding is not");
-            assert!(total.sum == expected, "broken records contribute exact zeros");
-            let plain = case.trainer.gradient_sum(parameters, &records.batch());
-            assert_eq!(plain, Err(TrainerError::NonFinite), "without clipping it is an error");
+            assert_eq!(total.non_finite, 2, "non-finite records must be counted, but not padding");
+            assert!(total.sum == expected, "non-finite records must contribute exact zeros");
+            let unclipped = case.trainer.gradient_sum(parameters, &records.batch());
+            assert_eq!(
+                unclipped,
+                Err(TrainerError::NonFinite),
+                "without clipping, a non-finite record must be an error"
+            );
         }
         case.parameters[0] = f32::NAN;
         let total = case.trainer.clipped_gradient_sum(&case.parameters, &good.batch(), 0.5);
         let total = total.expect("a valid call");
-        assert_eq!(total.non_finite, good.len(), "a broken model breaks every record");
-        assert!(total.sum.iter().all(|v| *v == 0.0), "a broken model contributes exact zeros");
+        assert_eq!(
+            total.non_finite,
+            good.len(),
+            "a NaN parameter must make every record non-finite"
+        );
+        assert!(total.sum.iter().all(|v| *v == 0.0), "a NaN parameter must give exact zeros");
     }
 }

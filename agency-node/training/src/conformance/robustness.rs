@@ -10,11 +10,11 @@ pub(super) fn padding_and_order_are_harmless(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let records = case.random(MICROBATCH + 1, 2.0, 20);
         let clip = 0.4;
-        let singles: Vec<Vec<f64>> =
+        let record_gradients: Vec<Vec<f64>> =
             (0..records.len()).map(|i| case.clipped_sum(&records.select([i]), clip)).collect();
         for count in [1, 2, MICROBATCH - 1, MICROBATCH, MICROBATCH + 1] {
             let mut expected = vec![0.0; case.parameters.len()];
-            for single in &singles[..count] {
+            for single in &record_gradients[..count] {
                 expected.iter_mut().zip(single).for_each(|(e, s)| *e += s);
             }
             for order in [records.select(0..count), records.select((0..count).rev())] {
@@ -29,15 +29,15 @@ pub(super) fn padding_and_order_are_harmless(config: &SuiteConfig<'_>) {
 /// An empty batch gives a sum of exact zeros and no predictions.
 pub(super) fn an_empty_batch_is_exact_zeros(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
-        let none = case.random(0, 1.0, 0);
-        assert!(case.clipped_sum(&none, 1.0).iter().all(|v| *v == 0.0));
-        assert_eq!(case.clipped_sum(&none, 1.0).len(), case.parameters.len());
-        assert!(case.unclipped_sum(&none).iter().all(|v| *v == 0.0));
-        assert!(case.predict(&none).is_empty());
+        let empty = case.random(0, 1.0, 0);
+        assert!(case.clipped_sum(&empty, 1.0).iter().all(|v| *v == 0.0));
+        assert_eq!(case.clipped_sum(&empty, 1.0).len(), case.parameters.len());
+        assert!(case.unclipped_sum(&empty).iter().all(|v| *v == 0.0));
+        assert!(case.predict(&empty).is_empty());
     }
 }
 
-/// Parameters, features or clip norms that do not fit are errors, not garbage.
+/// Parameters or features of the wrong length, and invalid clip norms, must return errors.
 pub(super) fn wrong_shapes_are_refused(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let records = case.random(5, 1.0, 30);
@@ -46,33 +46,37 @@ pub(super) fn wrong_shapes_are_refused(config: &SuiteConfig<'_>) {
         let longer: Vec<f32> = parameters.iter().copied().chain([0.0]).collect();
         for wrong in [&parameters[1..], &longer[..], &[]] {
             let batch = records.batch();
-            let refused = |e| matches!(e, TrainerError::ParameterLength { .. });
-            assert!(trainer.clipped_gradient_sum(wrong, &batch, 1.0).is_err_and(refused));
-            assert!(trainer.gradient_sum(wrong, &batch).is_err_and(refused));
-            assert!(trainer.predict(wrong, batch.rows()).is_err_and(refused));
+            let is_expected_error = |e| matches!(e, TrainerError::ParameterLength { .. });
+            assert!(trainer.clipped_gradient_sum(wrong, &batch, 1.0).is_err_and(is_expected_error));
+            assert!(trainer.gradient_sum(wrong, &batch).is_err_and(is_expected_error));
+            assert!(trainer.predict(wrong, batch.rows()).is_err_and(is_expected_error));
         }
-        let refused = |e| matches!(e, TrainerError::FeatureWidth { .. });
-        assert!(trainer.clipped_gradient_sum(parameters, &wide.batch(), 1.0).is_err_and(refused));
-        assert!(trainer.gradient_sum(parameters, &wide.batch()).is_err_and(refused));
-        assert!(trainer.predict(parameters, wide.batch().rows()).is_err_and(refused));
+        let is_expected_error = |e| matches!(e, TrainerError::FeatureWidth { .. });
+        assert!(
+            trainer
+                .clipped_gradient_sum(parameters, &wide.batch(), 1.0)
+                .is_err_and(is_expected_error)
+        );
+        assert!(trainer.gradient_sum(parameters, &wide.batch()).is_err_and(is_expected_error));
+        assert!(trainer.predict(parameters, wide.batch().rows()).is_err_and(is_expected_error));
         let empty = Rows::new(&[], case.inputs + 1).expect("no rows");
-        assert!(trainer.predict(parameters, empty).is_err_and(refused));
+        assert!(trainer.predict(parameters, empty).is_err_and(is_expected_error));
         for clip in [0.0, -1.0, f64::NAN, f64::INFINITY] {
-            let refused = |e| matches!(e, TrainerError::ClipNorm { .. });
+            let is_expected_error = |e| matches!(e, TrainerError::ClipNorm { .. });
             let sum = trainer.clipped_gradient_sum(parameters, &records.batch(), clip);
-            assert!(sum.is_err_and(refused), "clip norm {clip}");
+            assert!(sum.is_err_and(is_expected_error), "clip norm {clip}");
         }
     }
 }
 
-/// The same call gives the same bits, whatever was called before, in any instance.
+/// A call's result is bit-identical regardless of earlier calls and of the trainer instance.
 pub(super) fn calls_are_pure(config: &SuiteConfig<'_>) {
     for (mut case, mut other) in cases(config).into_iter().zip(cases(config)) {
         let records = case.random(300, 2.0, 40);
         let first =
             (case.clipped_sum(&records, 0.3), case.unclipped_sum(&records), case.predict(&records));
-        let broken = case.constant(9, f32::NAN);
-        case.clipped_sum(&broken, 2.0);
+        let nan_records = case.constant(9, f32::NAN);
+        case.clipped_sum(&nan_records, 2.0);
         let original = case.parameters.clone();
         case.parameters.iter_mut().for_each(|p| *p *= -2.0);
         assert_ne!(case.predict(&records), first.2, "parameters have an effect");

@@ -5,18 +5,18 @@ use super::fixtures::{Case, Random, Records, cases, distance, norm};
 use crate::batch::MICROBATCH;
 use crate::numerics::float_error::unit_float_error;
 
-/// Slack allowed on one unit's norm.
+/// Relative tolerance by which one unit's gradient norm may exceed the clip norm.
 const NORM_SLACK: f64 = 1e-9;
 
-/// Lengths of units that cover `count` rows.
-fn lengths(count: usize, seed: u64) -> Vec<u32> {
+/// Returns random unit lengths that add up to `count` rows.
+fn random_unit_lengths(count: usize, seed: u64) -> Vec<u32> {
     let mut random = Random::new(seed);
     let mut out = Vec::new();
-    let mut left = count;
-    while left > 0 {
-        let length = random.pick(&[1, 1, 2, 3, 5, 16, 40]).min(left);
+    let mut remaining = count;
+    while remaining > 0 {
+        let length = random.pick(&[1, 1, 2, 3, 5, 16, 40]).min(remaining);
         out.push(length as u32);
-        left -= length;
+        remaining -= length;
     }
     out
 }
@@ -29,8 +29,8 @@ fn unit_gradients(case: &mut Case, records: &Records, lengths: &[u32]) -> Vec<Ve
         .map(|length| {
             let mut sum = vec![0.0; case.parameters.len()];
             for i in next..next + *length as usize {
-                let one = case.unclipped_sum(&records.select([i]));
-                sum.iter_mut().zip(&one).for_each(|(s, g)| *s += g);
+                let record_gradient = case.unclipped_sum(&records.select([i]));
+                sum.iter_mut().zip(&record_gradient).for_each(|(s, g)| *s += g);
             }
             next += *length as usize;
             sum
@@ -42,7 +42,7 @@ fn unit_gradients(case: &mut Case, records: &Records, lengths: &[u32]) -> Vec<Ve
 pub(super) fn a_unit_is_clipped_by_the_norm_of_its_sum(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let records = case.random(600, 2.0, 50);
-        let lengths = lengths(records.len(), 51);
+        let lengths = random_unit_lengths(records.len(), 51);
         let gradients = unit_gradients(&mut case, &records, &lengths);
         let mut norms: Vec<f64> = gradients.iter().map(|g| norm(g)).collect();
         norms.sort_by(f64::total_cmp);
@@ -57,13 +57,16 @@ pub(super) fn a_unit_is_clipped_by_the_norm_of_its_sum(config: &SuiteConfig<'_>)
         let error = distance(&found.sum, &expected);
         assert!(error <= 1e-6 * norm(&expected), "clipped sum of units: off by {error}");
         let as_records = case.clipped_sum(&records, clip);
-        assert!(distance(&found.sum, &as_records) > 1e-3 * norm(&expected), "units matter");
+        assert!(
+            distance(&found.sum, &as_records) > 1e-3 * norm(&expected),
+            "per-unit clipping must differ from per-record clipping"
+        );
     }
 }
 
 /// Checks the norm bound for single units with extreme features, whose gradients add up or cancel.
 pub(super) fn no_unit_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
-    const CELLS: [f32; 9] = [0.0, 1e-45, 1.0, -1.0, 6.0, 1e10, -1e19, 3e38, f32::NAN];
+    const EXTREME_VALUES: [f32; 9] = [0.0, 1e-45, 1.0, -1.0, 6.0, 1e10, -1e19, 3e38, f32::NAN];
     for mut case in cases(config) {
         let classes = case.outputs.max(2);
         let initial = case.parameters.clone();
@@ -75,10 +78,10 @@ pub(super) fn no_unit_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
             let clip = random.pick(&[1e-6, 0.3, 1.0, 1e5]);
             let mut records = case.random(length, random.pick(&[1.0, 1e4]), round);
             if round % 3 == 0 {
-                let cells = if round % 2 == 0 { &CELLS[..] } else { &CELLS[..6] };
+                let cells = if round % 2 == 0 { &EXTREME_VALUES[..] } else { &EXTREME_VALUES[..6] };
                 records.values.iter_mut().for_each(|v| *v = random.pick(cells));
             } else {
-                // The same row under every label: gradients that nearly cancel.
+                // Repeat one row with every label, so that the gradients nearly cancel.
                 for i in 1..length {
                     let first = records.select([0]);
                     records.replace_record(i, &first, 0);
@@ -95,23 +98,23 @@ pub(super) fn no_unit_exceeds_the_clip_norm(config: &SuiteConfig<'_>) {
     }
 }
 
-/// Adding or removing a unit at any position changes the sum by at most `C (1 + eta)`, although all later
-/// ones move to other slots and microbatches.
+/// Adding or removing a unit at any position changes the sum by at most `clip_norm * (1 + eta)`, where eta is the
+/// rounding error bound. This holds although all later units shift to other positions and microbatches.
 pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         for (clip, scale) in [(1e-3, 2.0), (0.5, 1e3)] {
             let records = case.random(400, scale, 53);
-            let lengths = lengths(records.len(), 54);
+            let lengths = random_unit_lengths(records.len(), 54);
             let all = case.clipped_units(&records, &lengths, clip).sum;
             for removed in [0, 1, lengths.len() / 2, lengths.len() - 1] {
                 let start: usize = lengths[..removed].iter().map(|n| *n as usize).sum();
                 let unit = start..start + lengths[removed] as usize;
                 let rest = records.select((0..records.len()).filter(|i| !unit.contains(i)));
                 let others: Vec<u32> = [&lengths[..removed], &lengths[removed + 1..]].concat();
-                let moved = distance(&all, &case.clipped_units(&rest, &others, clip).sum);
+                let change = distance(&all, &case.clipped_units(&rest, &others, clip).sum);
                 let eta = unit_float_error(lengths.len(), records.len());
                 let bound = clip * (1.0 + NORM_SLACK) * (1.0 + eta);
-                assert!(moved <= bound, "unit {removed} moved the sum by {moved}, clip {clip}");
+                assert!(change <= bound, "unit {removed} moved the sum by {change}, clip {clip}");
             }
         }
     }
@@ -122,20 +125,20 @@ pub(super) fn one_unit_moves_the_sum_by_at_most_the_clip_norm(config: &SuiteConf
 /// covers.
 pub(super) fn bits_do_not_depend_on_other_units(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
-        let broken = case.constant(MICROBATCH + 40, f32::NAN);
+        let nan_records = case.constant(MICROBATCH + 40, f32::NAN);
         let saturated = case.saturated_records(MICROBATCH + 40);
         for (length, slots) in
             [(1, &[0, 5, 255][..]), (3, &[0, 1, 2, 7, 129, 253, 256]), (16, &[3, 240])]
         {
-            let all = case.random(length, 2.0, 55);
-            let mut one = saturated.select(0..length);
-            one.replace_record(length / 2, &all, length / 2);
-            for (unit, exact) in [(&one, true), (&all, length == 1)] {
+            let random_unit = case.random(length, 2.0, 55);
+            let mut single_gradient_unit = saturated.select(0..length);
+            single_gradient_unit.replace_record(length / 2, &random_unit, length / 2);
+            for (unit, exact) in [(&single_gradient_unit, true), (&random_unit, length == 1)] {
                 for clip in [1e-2, 1e3] {
                     let expected = case.clipped_units(unit, &[length as u32], clip).sum;
                     assert!(norm(&expected) > 0.0, "the unit has a gradient");
-                    let allowed = if exact { 0.0 } else { 1e-12 * norm(&expected) };
-                    for (others, slot) in [&broken, &saturated]
+                    let tolerance = if exact { 0.0 } else { 1e-12 * norm(&expected) };
+                    for (others, slot) in [&nan_records, &saturated]
                         .into_iter()
                         .flat_map(|o| slots.iter().map(move |s| (o, s)))
                     {
@@ -143,15 +146,15 @@ pub(super) fn bits_do_not_depend_on_other_units(config: &SuiteConfig<'_>) {
                         for i in 0..length {
                             mixed_batch.replace_record(slot + i, unit, i);
                         }
-                        let behind = mixed_batch.len() - slot - length;
-                        let mut units = lengths(*slot, 56);
+                        let rows_after = mixed_batch.len() - slot - length;
+                        let mut units = random_unit_lengths(*slot, 56);
                         units.push(length as u32);
-                        units.extend(lengths(behind, 57));
+                        units.extend(random_unit_lengths(rows_after, 57));
                         let found = case.clipped_units(&mixed_batch, &units, clip).sum;
-                        let moved = distance(&found, &expected);
+                        let change = distance(&found, &expected);
                         assert!(
-                            moved <= allowed,
-                            "slot {slot}: other units moved a unit of {length} by {moved}"
+                            change <= tolerance,
+                            "position {slot}: other units changed the gradient of a {length}-record unit by {change}"
                         );
                     }
                 }
@@ -165,19 +168,25 @@ pub(super) fn a_non_finite_record_zeroes_its_unit(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let good = case.random(20, 2.0, 58);
         let expected = case.clipped_units(&good, &[3, 1, 16], 0.5).sum;
-        for place in 0..4 {
+        for bad_row in 0..4 {
             // Append the unit, so that the others keep their positions and summation order.
             let mut records = good.select((0..20).chain([7, 8, 9, 10]));
-            if place == 3 {
-                records.set_label(20 + place, f32::NAN);
+            if bad_row == 3 {
+                records.set_label(20 + bad_row, f32::NAN);
             } else {
-                records.values[(20 + place) * records.width] = f32::INFINITY;
+                records.values[(20 + bad_row) * records.width] = f32::INFINITY;
             }
             let found = case.clipped_units(&records, &[3, 1, 16, 4], 0.5);
             assert_eq!(found.non_finite, 1, "the unit is counted once");
-            assert!(found.sum == expected, "a broken unit contributes exact zeros");
+            assert!(
+                found.sum == expected,
+                "a unit with a non-finite record must contribute exact zeros"
+            );
             let alone = case.clipped_units(&records.select(20..24), &[4], 0.5).sum;
-            assert!(alone.iter().all(|v| *v == 0.0), "a broken unit alone is exact zeros");
+            assert!(
+                alone.iter().all(|v| *v == 0.0),
+                "a batch with only a non-finite unit must give exact zeros"
+            );
         }
     }
 }
@@ -190,15 +199,15 @@ pub(super) fn one_record_units_match_plain_records(config: &SuiteConfig<'_>) {
         let (by_unit, by_record) =
             (case.clipped_units(&records, &units, 0.3).sum, case.clipped_sum(&records, 0.3));
         let error = distance(&by_unit, &by_record);
-        let allowed = if config.single_path { 0.0 } else { 1e-5 * norm(&by_record) };
-        assert!(error <= allowed, "units of one record are off by {error}");
+        let tolerance = if config.single_path { 0.0 } else { 1e-5 * norm(&by_record) };
+        assert!(error <= tolerance, "units of one record are off by {error}");
         let batch = crate::Batch::with_units(records.batch().rows(), &records.labels, &units);
-        let plain = case.trainer.gradient_sum(&case.parameters, &batch.expect("units"));
-        assert!(plain.expect("a valid call") == case.unclipped_sum(&records));
+        let unclipped = case.trainer.gradient_sum(&case.parameters, &batch.expect("units"));
+        assert!(unclipped.expect("a valid call") == case.unclipped_sum(&records));
     }
 }
 
-/// With classes, a label must be the index of one.
+/// A record of a multiclass model contributes exact zeros unless its label is a valid class index.
 pub(super) fn invalid_class_labels_contribute_exact_zeros(config: &SuiteConfig<'_>) {
     for mut case in cases(config) {
         let classes = case.outputs;

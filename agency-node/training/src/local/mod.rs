@@ -14,7 +14,7 @@ use crate::trainer::{Trainer, TrainerError};
 use steps::{ShuffledBatches, gather};
 use tributary_data::dataset::Dataset;
 
-/// Rows whose features are in memory at a time.
+/// Maximum number of rows whose features are held in memory at once.
 const MAX_ROWS_IN_MEMORY: usize = MICROBATCH;
 
 /// Hyperparameters of local training.
@@ -61,7 +61,7 @@ pub struct Source<'a> {
 /// SCAFFOLD's correction of local training (Karimireddy et al. 2020, "SCAFFOLD", Algorithm 1, line 10).
 #[derive(Debug, Clone, Copy)]
 pub struct Correction<'a> {
-    /// Added to the mean gradient of every step: `c - c_i`, of length d.
+    /// The server's control variate minus the client's (`c - c_i`), which is added to the mean gradient of every step.
     pub shift: &'a [f64],
     /// Exact number of steps, which overrides the number of epochs.
     pub steps: u32,
@@ -160,14 +160,14 @@ struct OptimiserState {
 
 impl OptimiserState {
     fn new(rule: Optimiser, dimension: usize) -> Self {
-        let second = match rule {
+        let second_moment_len = match rule {
             Optimiser::Sgd { .. } => 0,
             Optimiser::Adam { .. } => dimension,
         };
         Self {
             rule,
             first_moment: vec![0.0; dimension],
-            second_moment: vec![0.0; second],
+            second_moment: vec![0.0; second_moment_len],
             steps: 0,
         }
     }
@@ -198,8 +198,8 @@ impl OptimiserState {
     }
 }
 
-/// Fisher-Yates. The product of a 64-bit word and the range picks an index with a bias below
-/// `n / 2^64`: fine for a baseline, not for privacy.
+/// Shuffles with the Fisher-Yates algorithm. Each index is drawn by multiplying a 64-bit word by the range, with a bias
+/// below `n / 2^64`. That suffices for a baseline, but must not be used for privacy.
 fn shuffle<T>(items: &mut [T], rng: &mut ChaCha20Rng) {
     for i in (1..items.len()).rev() {
         let wide = u128::from(rng.next_u64()) * (i as u128 + 1);
@@ -217,16 +217,16 @@ mod tests {
     use tributary_job::model::state::Noise;
     use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, ModelSpec, Transform};
 
-    /// A ring: positive inside a circle, which no linear model separates.
+    /// Returns a dataset whose label is positive inside a circle, which is not linearly separable.
     fn ring(count: u32) -> Dataset {
         let numeric = |column| FeatureSpec::numeric(column, -1.0, 1.0, Transform::Identity);
         let spec =
             DataSpec::new(LabelSpec::binary("y", "in", "out"), vec![numeric("a"), numeric("b")]);
         let mut rng = ChaCha20Rng::seed_from_u64(5);
-        let mut unit = || f64::from(rng.next_u32()) / f64::from(u32::MAX) * 2.0 - 1.0;
+        let mut random_coordinate = || f64::from(rng.next_u32()) / f64::from(u32::MAX) * 2.0 - 1.0;
         let mut text = String::from("a,b,y\n");
         for _ in 0..count {
-            let (a, b) = (unit(), unit());
+            let (a, b) = (random_coordinate(), random_coordinate());
             let label = if a * a + b * b < 0.6 { "in" } else { "out" };
             text += &format!("{a},{b},{label}\n");
         }
@@ -287,8 +287,11 @@ mod tests {
             let square = |(a, b): (&f32, &f32)| f64::from(a - b).powi(2);
             trained.iter().zip(&initial).map(square).sum::<f64>().sqrt()
         };
-        let (free, weak, strong) = (distance(0.0), distance(0.1), distance(5.0));
-        assert!(strong < 0.2 * free && weak < free, "{free} {weak} {strong}");
+        let (unconstrained, weak, strong) = (distance(0.0), distance(0.1), distance(5.0));
+        assert!(
+            strong < 0.2 * unconstrained && weak < unconstrained,
+            "{unconstrained} {weak} {strong}"
+        );
     }
 
     /// The correction is added to the mean gradient for exactly the given number of steps, and shifts each in
@@ -308,22 +311,24 @@ mod tests {
             train_corrected(&mut trainer, &source, &norm, initial.clone(), &settings, correction)
                 .unwrap()
         };
-        let plain = run(1, 100, &rows, None);
+        let uncorrected = run(1, 100, &rows, None);
         let shift = [2.0, -1.0, 0.0];
         let shifted = run(9, 100, &rows, Some(Correction { shift: &shift, steps: 1 }));
-        for ((a, b), expected) in plain.iter().zip(&shifted).zip([1.0, -0.5, 0.0]) {
+        for ((a, b), expected) in uncorrected.iter().zip(&shifted).zip([1.0, -0.5, 0.0]) {
             assert!((a - b - expected).abs() < 1e-6, "{a} {b} {expected}");
         }
         // Each epoch has four batches, the last of them partial, so two epochs equal eight steps and differ from
         // seven.
-        let none = [0.0; 3];
-        let steps = |steps| Some(Correction { shift: &none, steps });
-        let two = run(2, 32, &rows, None);
+        let zero_shift = [0.0; 3];
+        let steps = |steps| Some(Correction { shift: &zero_shift, steps });
+        let two_epochs = run(2, 32, &rows, None);
         // Uncorrected training takes another code path, which rounds differently.
         let near = |a: &[f32], b: &[f32]| a.iter().zip(b).all(|(a, b)| (a - b).abs() < 1e-5);
-        assert!(near(&run(1, 32, &rows, steps(8)), &two));
-        let seven = run(1, 32, &rows, steps(7));
-        assert!(!near(&seven, &two) && !near(&seven, &run(1, 32, &rows, steps(6))));
+        assert!(near(&run(1, 32, &rows, steps(8)), &two_epochs));
+        let seven_steps = run(1, 32, &rows, steps(7));
+        assert!(
+            !near(&seven_steps, &two_epochs) && !near(&seven_steps, &run(1, 32, &rows, steps(6)))
+        );
         // A single record is reused for as many steps as needed. Without records the parameters do not change.
         assert!(near(&run(1, 32, &rows[..1], steps(5)), &run(5, 32, &rows[..1], None)));
         assert_eq!(run(1, 32, &[], steps(5)), initial);

@@ -20,7 +20,7 @@ pub(super) struct ShuffledBatches<'a> {
     rng: &'a mut ChaCha20Rng,
     /// Remaining epochs.
     epochs: u32,
-    batch: usize,
+    batch_size: usize,
     /// Number of records consumed in the current epoch.
     consumed: usize,
     rows: Vec<u32>,
@@ -29,16 +29,16 @@ pub(super) struct ShuffledBatches<'a> {
 }
 
 impl<'a> ShuffledBatches<'a> {
-    /// Creates a source of `epochs` passes in batches of `batch` records.
+    /// Creates a source of `epochs` passes in batches of `batch_size` records.
     pub(super) fn new(
         (sources, norm): (&'a [Source<'a>], &'a Normalisation),
         order: &'a mut [(u32, u32)],
         rng: &'a mut ChaCha20Rng,
-        (epochs, batch): (u32, usize),
+        (epochs, batch_size): (u32, usize),
     ) -> Self {
         let consumed = order.len();
         let (rows, inputs, labels) = (Vec::new(), Vec::new(), Vec::new());
-        Self { sources, norm, order, rng, epochs, batch, consumed, rows, inputs, labels }
+        Self { sources, norm, order, rng, epochs, batch_size, consumed, rows, inputs, labels }
     }
 
     /// Returns the next batch's range in `order`, or `None` after the last batch.
@@ -52,14 +52,14 @@ impl<'a> ShuffledBatches<'a> {
             shuffle(self.order, self.rng);
         }
         let start = self.consumed;
-        self.consumed = self.order.len().min(start + self.batch);
+        self.consumed = self.order.len().min(start + self.batch_size);
         Some(start..self.consumed)
     }
 }
 
 impl Batches for ShuffledBatches<'_> {
     fn max_rows(&self) -> usize {
-        self.batch.min(self.order.len())
+        self.batch_size.min(self.order.len())
     }
 
     fn next(&mut self) -> Result<Option<Batch<'_>>, TrainerError> {

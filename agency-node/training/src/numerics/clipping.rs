@@ -7,8 +7,8 @@ use tributary_data::sums::{check_clip_norm, clip_factor};
 
 use crate::trainer::TrainerError;
 
-/// Rounding allowed for in the squared norm of a sum of gradients, relative to the square of the sum
-/// of their norms; see [`ClipNorm::factor_of_sum`].
+/// Margin for rounding error in the squared norm of a sum of gradients, relative to the square of the sum of their
+/// norms. See [`ClipNorm::factor_of_sum`].
 pub const SUM_SLACK: f64 = 1e-9;
 
 /// Lower bound on the assumed norm of a unit's summed gradient, as a fraction of the sum of its records' norms. It
@@ -16,7 +16,7 @@ pub const SUM_SLACK: f64 = 1e-9;
 /// [`unit_float_error`](crate::unit_float_error()) relies on it.
 pub const MIN_NORM_FRACTION: f64 = 1.0 / 64.0;
 
-/// A clip norm that has been checked.
+/// A validated clip norm, C.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct ClipNorm(f64);
 
@@ -38,29 +38,29 @@ impl ClipNorm {
         clip_factor(self.0, squared_norm)
     }
 
-    /// The factor for a unit of several records: `squared_sum` is the squared norm of the sum of
-    /// their gradients as computed in f64, `squared_norms` are those of each. `None` if any is not
-    /// finite: the unit must then contribute exact zeros as a whole.
+    /// Returns the clip factor of a unit of several records. `squared_sum` is the squared norm of their summed
+    /// gradient, as computed in f64, and `squared_norms` holds each record's squared gradient norm. Returns `None` if
+    /// any is non-finite, in which case the whole unit must contribute exact zeros.
     ///
     /// # Derivation
-    /// With A the sum of the records' norms, the squared norm of the sum, added up over pairs of
-    /// records and layers as `(g_i . g_j)(a_i . a_j + 1)` (or from the sum itself), errs by at most
-    /// `gamma_k A^2`: every product of two records is off by at most `gamma_k` times the product of
-    /// their norms in that layer (Higham, section 3.1, and Cauchy-Schwarz), and those products add
-    /// up to at most A^2. Cancellation can make that the larger part, so [`SUM_SLACK`] `A^2` is
-    /// added: it covers k up to four million roundings and the rounding of A. What remains is an
-    /// upper bound of the norm.
+    /// Let A be the sum of the records' norms, and `gamma_k` the relative error bound of k roundings. The squared norm
+    /// of the sum is computed either directly, or over layers and pairs of records as `(g_i . g_j)(a_i . a_j + 1)`,
+    /// with output gradients g and layer inputs a. Its error is at most `gamma_k A^2`: each pair's term is off by at
+    /// most `gamma_k` times the product of the two records' norms in that layer (Higham, section 3.1, and
+    /// Cauchy-Schwarz), and those products add up to at most `A^2`. When gradients cancel, this error can exceed the
+    /// true value, so [`SUM_SLACK`] times `A^2` is added. That covers up to four million roundings and the rounding of
+    /// A, and gives an upper bound on the norm.
     pub fn factor_of_sum(self, squared_sum: f64, squared_norms: &[f64]) -> Option<f64> {
         if let [one] = squared_norms {
             return self.factor(*one);
         }
-        let total: f64 = squared_norms.iter().map(|s| s.sqrt()).sum();
-        let squares = total * total;
-        if !squares.is_finite() || !squared_sum.is_finite() {
+        let sum_of_norms: f64 = squared_norms.iter().map(|s| s.sqrt()).sum();
+        let sum_of_norms_squared = sum_of_norms * sum_of_norms;
+        if !sum_of_norms_squared.is_finite() || !squared_sum.is_finite() {
             return None;
         }
-        let upper = squared_sum.max(0.0) + SUM_SLACK * squares;
-        self.factor(upper.max(MIN_NORM_FRACTION * MIN_NORM_FRACTION * squares))
+        let upper_bound = squared_sum.max(0.0) + SUM_SLACK * sum_of_norms_squared;
+        self.factor(upper_bound.max(MIN_NORM_FRACTION * MIN_NORM_FRACTION * sum_of_norms_squared))
     }
 }
 
@@ -69,7 +69,7 @@ impl ClipNorm {
 pub enum Weighting {
     /// Clipped to a norm.
     Clip(ClipNorm),
-    /// Added as it is.
+    /// Added without clipping.
     Plain,
 }
 
@@ -120,9 +120,10 @@ mod tests {
     #[test]
     fn cancelling_gradients_are_clipped_by_their_individual_norms() {
         let clip = ClipNorm::new(1.0).unwrap();
-        // One record: no slack for sums.
+        // A one-record unit uses only that record's norm, without `SUM_SLACK`.
         assert_eq!(clip.factor_of_sum(f64::NAN, &[0.5]), Some(1.0));
-        // Two opposite gradients of norm 1000: a sum of 0, computed as anything within the bound.
+        // Two opposite gradients of norm 1000 sum to 0, but the computed squared norm may be anywhere within the error
+        // bound.
         for computed in [0.0, -1e-3, 1e-3] {
             let factor = clip.factor_of_sum(computed, &[1e6, 1e6]).unwrap();
             assert!((factor - 64.0 / 2000.0).abs() < 1e-9, "{factor}");

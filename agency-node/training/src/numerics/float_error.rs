@@ -1,26 +1,25 @@
 //! Public bounds on how much floating-point summation can increase sensitivity, for one trainer call and for a node's
 //! sum over its whole table.
 //!
-//! The bounds depend only on the number of records and on how sums are partitioned, never on the data.
+//! The bounds depend only on the number of records and on how sums are partitioned, never on the data. Throughout, C is
+//! the clip norm and a unit is a privacy unit.
 
 use crate::batch::{MICROBATCH, SUM_GROUP_ROWS};
 use crate::numerics::clipping::MIN_NORM_FRACTION;
 
-/// Relative increase eta of the sensitivity of a sum of at most `max_records` clipped records: for
-/// two batches that differ in one record the computed sums differ by at most `C * (1 + eta)` in L2.
+/// Returns the relative increase eta in the sensitivity of a sum of at most `max_records` clipped records. For two
+/// batches that differ in one record, the computed sums differ by at most `C * (1 + eta)` in L2 norm.
 ///
 /// # Derivation
-/// Let `x_i` be the exact product of a record's rounded factors, `||x_i|| <= C` (the norm is
-/// rounded up by more than the roundings cost, see [`crate::numerics::clipping`]), the same in both batches
-/// because a record's bits do not depend on its neighbours. Each coordinate is a sum of at most
-/// m = `max_records` terms through at most `k = MICROBATCH + ceil(m / MICROBATCH) + 4` roundings,
-/// in any order and with or without fused multiply-add, so (Higham, *Accuracy and Stability of
-/// Numerical Algorithms*, section 4.2) the computed sum errs by at most
-/// `gamma_k * sum_i |x_i|` with `gamma_k = k u / (1 - k u)`, `u = 2^-53`. In L2 that is at most
-/// `gamma_k * m * C`, and it may happen to both sums: `eta = 2 m gamma_k`. The factor m is not
-/// pessimism about one sum: a changed record may change the rounding of every other one
-/// (Casacuberta et al. 2022, "Widespread Underestimation of Sensitivity in Differentially
-/// Private Libraries").
+/// Let `x_i` be the exact product of a record's rounded gradient factors and clip factor. Then `||x_i|| <= C`, because
+/// the norm is rounded up by more than its rounding error (see [`crate::numerics::clipping`]). `x_i` is the same in
+/// both batches, because a record's gradient is bitwise independent of other records. Each coordinate is a sum of at
+/// most m = `max_records` terms through at most `k = MICROBATCH + ceil(m / MICROBATCH) + 4` roundings. In any order,
+/// and with or without fused multiply-add, its error is at most `gamma_k * sum_i |x_i|` with
+/// `gamma_k = k u / (1 - k u)` and `u = 2^-53` (Higham, *Accuracy and Stability of Numerical Algorithms*, section 4.2).
+/// In L2 norm that is at most `gamma_k * m * C`. Both sums may have this error, so `eta = 2 m gamma_k`. The factor m is
+/// necessary, because changing one record may change the rounding of every other (Casacuberta et al. 2022, "Widespread
+/// Underestimation of Sensitivity in Differentially Private Libraries").
 ///
 /// The result is rounded up. It is 6.7e-10 at ten thousand and 2.4e-4 at 2^24 records.
 pub fn float_error(max_records: usize) -> f64 {
@@ -33,16 +32,15 @@ pub fn float_error(max_records: usize) -> f64 {
 /// `max_units` units that have at most `max_records` records together.
 ///
 /// # Derivation
-/// A unit's records are not summed separately: each enters the sum with the unit's factor f, so a term is
-/// `f g_i a_i` and the terms of one unit may cancel. Their sum is within C, because the factor comes
-/// from an upper bound of the norm that exceeds rounding (see
-/// [`ClipNorm::factor_of_sum`](crate::numerics::clipping::ClipNorm::factor_of_sum)); but the summation error
-/// grows with the sum of their norms A, and that is bounded because the factor also keeps
-/// `f A <= C / MIN_NORM_FRACTION`. Hence, with m units, `gamma_k * m * C / MIN_NORM_FRACTION` bounds the error
-/// of one sum, and `eta = 2 m gamma_k / MIN_NORM_FRACTION`. Units are packed into microbatches in order,
-/// as many as fit, so any two neighbouring microbatches hold more than [`MICROBATCH`] records, and
-/// the same goes for groups of microbatches that a caller makes:
-/// `k = MICROBATCH + 2 ceil(records / MICROBATCH) + 64` roundings suffice.
+/// A unit's records are not summed separately: each enters the sum with the unit's factor f, so a term is `f g_i a_i`,
+/// with output gradient `g_i` and layer input `a_i`, and the terms of one unit may cancel. Their sum is within C,
+/// because the factor comes from an upper bound of the norm that exceeds rounding (see
+/// [`ClipNorm::factor_of_sum`](crate::numerics::clipping::ClipNorm::factor_of_sum)); but the summation error grows with
+/// the sum of their norms A, and that is bounded because the factor also keeps `f A <= C / MIN_NORM_FRACTION`. Hence,
+/// with m units, `gamma_k * m * C / MIN_NORM_FRACTION` bounds the error of one sum, and
+/// `eta = 2 m gamma_k / MIN_NORM_FRACTION`. Units are packed into microbatches in order, as many as fit, so any two
+/// neighbouring microbatches hold more than [`MICROBATCH`] records, and the same goes for groups of microbatches that a
+/// caller makes: `k = MICROBATCH + 2 ceil(records / MICROBATCH) + 64` roundings suffice.
 ///
 /// It is 1.3e-4 for a million units of one record each, and 2.7e-6 for ten thousand persons with a
 /// hundred thousand records.
@@ -52,22 +50,24 @@ pub fn unit_float_error(max_units: usize, max_records: usize) -> f64 {
     2.0 * units * gamma(depth) / MIN_NORM_FRACTION * (1.0 + 1e-9)
 }
 
-/// As [`float_error`], of a node's whole sum: at most `max_records` records, whatever the units, the trainer and the
-/// operation, added up in groups of at most [`SUM_GROUP_ROWS`] records whose sums are then added one by one.
+/// As [`float_error`], for a node's sum over its whole table, with any privacy unit, trainer and operation. At most
+/// `max_records` records are summed in groups of at most [`SUM_GROUP_ROWS`] (`GROUP` below), and the group sums are
+/// then added sequentially.
 ///
 /// # Derivation
-/// Every group but the last is full but for a unit that did not fit, which has at most [`MICROBATCH`] records. So there
-/// are at most `ceil(records / (GROUP - MICROBATCH))` groups, and `K`, that number and 64 for the microbatches within a
-/// group, bounds the additions above a microbatch. With [`float_error`]'s argument a record that is a unit of its own
-/// costs the sum at most `gamma_(GROUP + K) C`, in whatever order its group was added up. In a unit of several records
-/// terms may cancel; their norms add up to at most `C / MIN_NORM_FRACTION` (see [`unit_float_error`]). But they cancel
-/// within one microbatch, and later additions involve only sums of whole units, each within C. So such a unit costs at
-/// most `gamma_(MICROBATCH / MIN_NORM_FRACTION + K) C` (`j gamma_k + gamma_l <= gamma_(j k + l)`: Higham, lemma 3.3),
-/// and each of its two or more records at most half of it. Hence `eta = 2 records gamma_k`, k the larger of `GROUP + K`
-/// and `(MICROBATCH / MIN_NORM_FRACTION + K) / 2`.
+/// A group ends when the next unit, of at most [`MICROBATCH`] records, does not fit. So there are at most
+/// `ceil(records / (GROUP - MICROBATCH))` groups. Let `K` be that number plus 64 for the microbatches within a group;
+/// it bounds the additions that follow a microbatch's sum. By [`float_error`]'s argument, a one-record unit adds an
+/// error of at most `gamma_(GROUP + K) C`, in whatever order its group is summed. In a unit of several records, terms
+/// may cancel, and their norms add up to at most `C / MIN_NORM_FRACTION` (see [`unit_float_error`]). They cancel within
+/// one microbatch, however, and later additions involve only sums of whole units, each of norm at most C. Such a unit
+/// therefore adds an error of at most `gamma_(MICROBATCH / MIN_NORM_FRACTION + K) C`
+/// (`j gamma_k + gamma_l <= gamma_(j k + l)`: Higham, lemma 3.3), or at most half of that for each of its two or more
+/// records. Hence `eta = 2 records gamma_k`, where k is the larger of `GROUP + K` and
+/// `(MICROBATCH / MIN_NORM_FRACTION + K) / 2`.
 ///
-/// It grows with the square of the records over [`SUM_GROUP_ROWS`], not over [`MICROBATCH`]: 1.9e-6 at a million, and
-/// 2.1e-4 at 50 * 2^20.
+/// The bound grows as the squared record count divided by [`SUM_GROUP_ROWS`], rather than by [`MICROBATCH`]. It is
+/// 1.9e-6 at a million records, and 2.1e-4 at 50 * 2^20.
 pub fn table_float_error(max_records: usize) -> f64 {
     let records = max_records.max(1);
     let outer_depth = (records.div_ceil(SUM_GROUP_ROWS - MICROBATCH) + 64) as f64;
@@ -95,8 +95,8 @@ mod tests {
         assert!(float_error(10_000) < 1e-9);
         assert!(float_error(1_000_000) < 1e-6);
         assert!(float_error(1 << 24) < 3e-4);
-        let at = [1, 100, 10_000, 1_000_000, 1 << 24].map(float_error);
-        assert!(at.windows(2).all(|w| w[0] < w[1]));
+        let bounds = [1, 100, 10_000, 1_000_000, 1 << 24].map(float_error);
+        assert!(bounds.windows(2).all(|w| w[0] < w[1]));
     }
 
     #[test]
@@ -109,58 +109,58 @@ mod tests {
 
     #[test]
     fn units_whose_records_cancel_stay_within_the_bound() {
-        // Each unit is a pair of opposite terms as large as the factor lets them be, plus one of
-        // norm up to 1; a tiny unit in front shifts the rounding of everything behind it.
+        // Each unit has two large opposite terms, within what the clip factor permits, and one term of norm up to 1. A
+        // tiny first unit changes the rounding of all later additions.
         let clip = 1.0;
-        let large = clip / MIN_NORM_FRACTION / 2.0;
-        let sum = |lead: f64| {
-            let mut total = lead;
+        let cancelling_term = clip / MIN_NORM_FRACTION / 2.0;
+        let sum = |first_term: f64| {
+            let mut total = first_term;
             for block in 0..16 {
-                let mut inner = 0.0;
+                let mut block_sum = 0.0;
                 for i in 0..85 {
                     let contribution = 1.0 - f64::from(block * 85 + i) * 1e-5;
-                    inner += large / 3.0;
-                    inner += contribution / 7.0;
-                    inner -= large / 3.0;
+                    block_sum += cancelling_term / 3.0;
+                    block_sum += contribution / 7.0;
+                    block_sum -= cancelling_term / 3.0;
                 }
-                total += inner;
+                total += block_sum;
             }
             total
         };
-        let mut worst = 0.0f64;
+        let mut max_error = 0.0f64;
         for i in 1..2000 {
-            let lead = f64::from(i) * 1e-13;
-            worst = worst.max(((sum(lead) - sum(0.0)) - lead).abs());
+            let first_term = f64::from(i) * 1e-13;
+            max_error = max_error.max(((sum(first_term) - sum(0.0)) - first_term).abs());
         }
         let bound = unit_float_error(16 * 85 + 1, 3 * 16 * 85 + 1);
-        assert!(worst > 0.0 && worst <= bound, "{worst} {bound}");
+        assert!(max_error > 0.0 && max_error <= bound, "{max_error} {bound}");
     }
 
     #[test]
     fn the_worst_rounding_that_a_search_finds_stays_within_the_bound() {
         // A tiny record in front shifts the rounding of every later term of a running sum.
         let terms: Vec<f64> = (0..4096).map(|i| 1.0 - f64::from(i) * 1e-5).collect();
-        let sum = |lead: f64| {
-            let mut total = lead;
+        let sum = |first_term: f64| {
+            let mut total = first_term;
             for block in terms.chunks(MICROBATCH) {
                 total += block.iter().sum::<f64>();
             }
             total
         };
-        let mut worst = 0.0f64;
+        let mut max_error = 0.0f64;
         for i in 1..2000 {
-            let lead = f64::from(i) * 1e-13;
-            worst = worst.max(((sum(lead) - sum(0.0)) - lead).abs());
+            let first_term = f64::from(i) * 1e-13;
+            max_error = max_error.max(((sum(first_term) - sum(0.0)) - first_term).abs());
         }
-        assert!(worst > 0.0 && worst <= float_error(4097));
+        assert!(max_error > 0.0 && max_error <= float_error(4097));
     }
 
     #[test]
     fn bound_for_fifty_million_records_is_within_the_planned_error() {
         assert!(table_float_error(50 << 20) <= tributary_job::plan::FLOAT_ERROR);
         assert!(table_float_error(1 << 20) < 2e-6);
-        let at = [1, 100, 10_000, 1_000_000, 50_000_000].map(table_float_error);
-        assert!(at.windows(2).all(|w| w[0] < w[1]));
+        let bounds = [1, 100, 10_000, 1_000_000, 50_000_000].map(table_float_error);
+        assert!(bounds.windows(2).all(|w| w[0] < w[1]));
         // One call of a trainer has one group, and its own bound is no larger.
         for records in [1, 256, 257, SUM_GROUP_ROWS] {
             assert!(float_error(records) <= table_float_error(records), "{records}");
@@ -177,17 +177,17 @@ mod tests {
         let text: String = (0..rows).map(|i| format!("{},1\n", cell(i))).collect();
         let data = Dataset::read_csv(format!("a,y\n{text}").as_bytes(), &spec).unwrap();
         let all: Vec<u32> = (0..rows as u32).collect();
-        let with = data.statistics_contribution(&all);
-        let (without, contribution) =
+        let sum_with = data.statistics_contribution(&all);
+        let (sum_without, contribution) =
             (data.statistics_contribution(&all[1..]), data.statistics_contribution(&all[..1]));
-        let moved = with
+        let rounding_error = sum_with
             .iter()
-            .zip(&without)
+            .zip(&sum_without)
             .zip(&contribution)
             .map(|((a, b), contribution)| (a - b - contribution).powi(2));
-        let moved = moved.sum::<f64>().sqrt();
-        assert!(moved <= 3f64.sqrt() * table_float_error(rows), "{moved}");
-        assert_eq!(with[0], rows as f64);
+        let rounding_error = rounding_error.sum::<f64>().sqrt();
+        assert!(rounding_error <= 3f64.sqrt() * table_float_error(rows), "{rounding_error}");
+        assert_eq!(sum_with[0], rows as f64);
     }
 
     /// Returns a multiple of 2^-52 in `[-1, 1]`, which `exact` can sum without rounding.
@@ -202,13 +202,13 @@ mod tests {
         terms.iter().map(|v| (v * (1_u64 << 52) as f64) as i128).sum()
     }
 
-    /// Units of `length` records, as a node adds them up.
+    /// Sums units of `length` records as a node does: by microbatch, then by group.
     fn in_groups(terms: &[f64], length: usize) -> f64 {
         let (group, block) = (SUM_GROUP_ROWS / length * length, MICROBATCH / length * length);
-        let of_group = |terms: &[f64]| -> f64 {
+        let group_sum = |terms: &[f64]| -> f64 {
             terms.chunks(block).map(|block| block.iter().sum::<f64>()).sum()
         };
-        terms.chunks(group).map(of_group).sum()
+        terms.chunks(group).map(group_sum).sum()
     }
 
     proptest! {

@@ -10,9 +10,9 @@ use tributary_job::spec::ModelSpec;
 /// One linear layer: `y = W x + b`, W is `[outputs, inputs]` row major.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LinearShape {
-    /// Inputs.
+    /// Input width.
     pub inputs: usize,
-    /// Outputs.
+    /// Output width.
     pub outputs: usize,
     /// Range of W in the flat vector.
     pub weight: Range<usize>,

@@ -1,7 +1,7 @@
-//! Softmax cross-entropy over the classes, row by row in f32.
+//! Softmax cross-entropy over the classes, row by row in f32, shared by all trainers.
 //!
-//! Shared by the trainers: each row is a loop of its own in a fixed order, so its bits depend on the
-//! row alone, and values beyond the classes (a tensor library's padding) never enter.
+//! Each row is computed separately in a fixed order, so its result is bitwise independent of other rows and of a tensor
+//! library's padding.
 
 /// Replaces a row of logits with probabilities that add up to 1; all NaN if any logit is NaN or
 /// positive infinity.
@@ -28,7 +28,7 @@ pub fn gradient(row: &mut [f32], label: f32) {
     }
 }
 
-/// The class that a label names, if it names one of `classes`.
+/// Returns a label as a class index, or `None` unless it is an integer in `0..classes`.
 pub fn class(label: f32, classes: usize) -> Option<usize> {
     let index = label as usize;
     (index < classes && index as f32 == label).then_some(index)

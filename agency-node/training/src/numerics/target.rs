@@ -39,12 +39,13 @@ enum Kind {
     Binary,
     /// One output for each class: softmax cross-entropy.
     Classes(usize),
-    /// One output, the number: half the squared error over 4.
+    /// Regression with one output. The loss is the squared error divided by 8.
     Number,
-    /// One output, the logarithm of the rate as a multiple of the mean one: Poisson's negative log-likelihood.
+    /// Poisson regression with one output, the log of the rate relative to the mean rate. The loss is the negative
+    /// log-likelihood.
     Count,
-    /// One output, the logarithm of the hazard as a multiple of the baseline's, of an event that comes once: the
-    /// Poisson loss of a count of 0 or 1, divided by 4 (Holford 1980, "The analysis of rates and of survivorship using
+    /// Survival with one output, the log hazard ratio of an event that occurs at most once. The loss is the Poisson
+    /// loss of a count of 0 or 1, divided by 4 (Holford 1980, "The analysis of rates and of survivorship using
     /// log-linear models").
     Event,
 }
@@ -78,9 +79,10 @@ impl Target {
         Self { kind: Kind::Event, weights: Vec::new(), bounded: false }
     }
 
-    /// Bounds each gradient's L2 norm by 1 (`sqrt 2` for multiclass) for any label, for use in unclipped sums. Only
-    /// numbers, counts and events change: their gradients saturate at one standard deviation, 4 means and 2 expected
-    /// events (Huber 1964, "Robust estimation of a location parameter").
+    /// Bounds each gradient's L2 norm by 1 (`sqrt 2` for multiclass) for any label, for use in unclipped sums.
+    /// Classification is unaffected. Other gradients saturate as in the Huber loss (Huber 1964, "Robust estimation of a
+    /// location parameter"): at a residual of one standard deviation for a continuous target, at 4 times the mean for a
+    /// count, and at 2 expected events for survival.
     #[must_use]
     pub fn bounded(self) -> Self {
         Self { bounded: true, ..self }
@@ -118,9 +120,10 @@ impl Target {
         self.apply_class_weight(outputs, *observed);
     }
 
-    /// [`Target::gradient`] of classes divided by the largest norm that any label could give it at these outputs, so that its
-    /// norm is at most 1 and reaches 1 however uncertain the model is. The divisor does not depend on the label, so the
-    /// expected gradient is still 0 at the true probabilities, which is not so after clipping. Other labels are unchanged.
+    /// Computes a classification [`Target::gradient`], divided by the largest norm that any label could give it at
+    /// these outputs. Its norm is at most 1, and can reach 1 however uncertain the model is. The divisor does not
+    /// depend on the label, so, unlike with clipping, the expected gradient is still 0 at the true probabilities. Other
+    /// label types get the ordinary gradient.
     pub fn normalised_gradient(&self, outputs: &mut [f32], label: &[f32]) {
         let Some(observed) = label.first() else { return };
         match (self.kind, &mut *outputs) {
@@ -133,12 +136,12 @@ impl Target {
                 let probability =
                     |(class, g): (usize, &f32)| g + f32::from(class as f32 == *observed);
                 let probabilities = outputs.iter().enumerate().map(probability);
-                let (square, min_probability) = probabilities
-                    .fold((0.0, 1.0), |(square, min_probability), p| {
-                        (square + p * p, p.min(min_probability))
+                let (sum_of_squares, min_probability) =
+                    probabilities.fold((0.0, 1.0), |(sum_of_squares, min_probability), p| {
+                        (sum_of_squares + p * p, p.min(min_probability))
                     });
-                let largest: f32 = 1.0 + square - 2.0 * min_probability;
-                let factor = 1.0 / largest.sqrt();
+                let max_squared_norm: f32 = 1.0 + sum_of_squares - 2.0 * min_probability;
+                let factor = 1.0 / max_squared_norm.sqrt();
                 outputs.iter_mut().for_each(|gradient| *gradient *= factor);
             }
             _ => return self.gradient(outputs, label),
@@ -175,8 +178,8 @@ impl Target {
         self.apply_class_weight(outputs, *observed);
     }
 
-    /// Writes [`Target::gradient`] and then [`Target::curvature`] of a record's outputs into `both`, which is twice as long.
-    /// Probabilities are computed once.
+    /// Writes a record's [`Target::gradient`] and then its [`Target::curvature`] into `derivatives`, which is twice as
+    /// long as `outputs`. Probabilities are computed only once.
     pub fn derivatives(&self, outputs: &[f32], label: &[f32], both: &mut [f32]) {
         let (gradient, curvature) = both.split_at_mut(outputs.len());
         match (self.kind, outputs, label) {
@@ -225,11 +228,12 @@ impl Target {
                     / f64::from(RESIDUAL_SCALE)
             }
             Kind::Classes(classes) => {
-                let largest = outputs.iter().copied().fold(f32::NEG_INFINITY, f32::max);
-                let sum: f64 = outputs.iter().map(|z| f64::from(z - largest).exp()).sum();
+                let max_logit = outputs.iter().copied().fold(f32::NEG_INFINITY, f32::max);
+                let sum: f64 = outputs.iter().map(|z| f64::from(z - max_logit).exp()).sum();
                 let true_logit =
                     softmax::class(*observed, classes).and_then(|class| outputs.get(class));
-                true_logit.map_or(f64::NAN, |true_logit| sum.ln() - f64::from(true_logit - largest))
+                true_logit
+                    .map_or(f64::NAN, |true_logit| sum.ln() - f64::from(true_logit - max_logit))
             }
         }
     }
@@ -251,7 +255,7 @@ impl Target {
     }
 
     fn clamp_gradient(&self, gradient: f32) -> f32 {
-        // `clamp` lets NaN pass.
+        // `clamp` propagates NaN.
         if self.bounded { gradient.clamp(-1.0, 1.0) } else { gradient }
     }
 
@@ -264,9 +268,9 @@ impl Target {
 
 /// Returns the expected count, in label units, for an output and the label's offset.
 pub(crate) fn expected_count(output: f32, label: &[f32]) -> f32 {
-    let rate = output + label.get(1).copied().unwrap_or_default();
-    // `min` would turn NaN into a rate.
-    if rate > MAX_LOG_RATE { MAX_LOG_RATE.exp() } else { rate.exp() }
+    let log_rate = output + label.get(1).copied().unwrap_or_default();
+    // Avoid `min`, which would replace NaN with a finite rate.
+    if log_rate > MAX_LOG_RATE { MAX_LOG_RATE.exp() } else { log_rate.exp() }
 }
 
 pub(crate) fn sigmoid(z: f32) -> f32 {
@@ -339,14 +343,17 @@ mod tests {
                 };
                 let (gradient, curvature) =
                     (evaluate(Target::gradient, outputs), evaluate(Target::curvature, outputs));
-                let mut both = vec![0.0; 2 * width];
-                target.derivatives(&outputs[..width], label, &mut both);
+                let mut derivatives = vec![0.0; 2 * width];
+                target.derivatives(&outputs[..width], label, &mut derivatives);
                 let separate = gradient.iter().chain(&curvature);
-                assert!(both.iter().zip(separate).all(|(a, b)| (a - b).abs() < 1e-6), "{target:?}");
+                assert!(
+                    derivatives.iter().zip(separate).all(|(a, b)| (a - b).abs() < 1e-6),
+                    "{target:?}"
+                );
                 let weight = target.weight(label[0]);
                 for i in 0..width {
                     let step = 1.0 / 64.0;
-                    let moved = [-step, step].map(|step| {
+                    let perturbed = [-step, step].map(|step| {
                         let mut outputs = *outputs;
                         outputs[i] += step;
                         (
@@ -354,13 +361,13 @@ mod tests {
                             evaluate(Target::gradient, &outputs)[i],
                         )
                     });
-                    let slope = (moved[1].0 - moved[0].0) / (2.0 * f64::from(step));
+                    let slope = (perturbed[1].0 - perturbed[0].0) / (2.0 * f64::from(step));
                     let found = f64::from(gradient[i] / weight);
                     assert!(
                         (slope - found).abs() < 2e-3 * (1.0 + found.abs()),
                         "{target:?} {slope} {found}"
                     );
-                    let numeric_curvature = (moved[1].1 - moved[0].1) / (2.0 * step);
+                    let numeric_curvature = (perturbed[1].1 - perturbed[0].1) / (2.0 * step);
                     let is_capped = matches!(target.kind, Kind::Count | Kind::Event);
                     let is_saturated = is_capped && curvature[i] == 1.0;
                     assert!(
@@ -378,8 +385,8 @@ mod tests {
         if matches!(target.kind, Kind::Classes(_)) { std::f64::consts::SQRT_2 } else { 1.0 }
     }
 
-    /// Largest L2 norm of one record's curvature. Of several classes `sum p^2 (1-p)^2` is at most 4/27, since
-    /// `p (1-p)^2` is, and the p add up to 1.
+    /// Returns the maximum L2 norm of one record's curvature. For multiclass targets, `sum p^2 (1-p)^2 <= 4/27`,
+    /// because `p (1-p)^2 <= 4/27` and the probabilities add up to 1.
     fn curvature_norm(target: &Target) -> f64 {
         match target.kind {
             Kind::Binary => 0.25,

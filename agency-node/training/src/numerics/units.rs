@@ -1,4 +1,4 @@
-//! Clip factors for the units of a microbatch.
+//! Clip factors for the privacy units of a microbatch.
 //!
 //! This module is independent of the network and of how norms are computed.
 
@@ -7,22 +7,22 @@ use std::ops::Range;
 use crate::batch::Batch;
 use crate::numerics::clipping::Weighting;
 
-/// Weights of the rows of one microbatch.
+/// The weight (clip factor) of each row of one microbatch.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Weights {
     /// Weight of each row of the padded microbatch; a row without one must contribute exact zeros.
     pub rows: Vec<Option<f64>>,
-    /// Units without a finite gradient.
+    /// Number of units with a non-finite gradient.
     pub non_finite: usize,
-    /// Units that were not clipped.
+    /// Number of units that were not clipped.
     pub unclipped: usize,
 }
 
-/// The weights of a microbatch. `squared_norms` has the squared gradient norm of each row (padding
-/// included), `squared_sum` gives that of the summed gradient of a unit of several rows.
+/// Computes the row weights of a microbatch. `squared_norms` holds each row's squared gradient norm, including padding
+/// rows. `squared_sum` returns the squared norm of a multi-row unit's summed gradient.
 ///
 /// # Errors
-/// Those of `squared_sum`.
+/// Returns any error from `squared_sum`.
 pub fn weights<E>(
     batch: &Batch<'_>,
     weighting: Weighting,
@@ -66,7 +66,7 @@ mod tests {
         assert_eq!(
             requested_units,
             std::slice::from_ref(&(1..3)),
-            "only where a sum is needed and finite"
+            "the summed norm is needed only for finite multi-row units"
         );
         assert_eq!(found.non_finite, 1);
         assert_eq!(found.rows[0], Some(1.0));

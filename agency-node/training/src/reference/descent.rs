@@ -27,7 +27,7 @@ pub(super) struct Descent {
     network: Network,
     pass: Pass,
     /// Holds the first layer's weights if most inputs are zeros.
-    first: SparseLayer,
+    sparse_layer: SparseLayer,
     is_sparse: bool,
 }
 
@@ -36,8 +36,8 @@ impl Descent {
     pub(super) fn new(shape: &MlpShape, target: &Target, parameters: &[f32], rows: usize) -> Self {
         let network = Network::new(shape, target, parameters, true);
         let origin = (parameters.to_vec(), network.clone());
-        let (pass, first) = (Pass::new(shape, rows), SparseLayer::default());
-        Self { origin, has_first_weights: true, network, pass, first, is_sparse: false }
+        let (pass, sparse_layer) = (Pass::new(shape, rows), SparseLayer::default());
+        Self { origin, has_first_weights: true, network, pass, sparse_layer, is_sparse: false }
     }
 
     /// Restarts from `parameters`, reusing the buffers.
@@ -50,7 +50,7 @@ impl Descent {
             origin.copy_from_slice(parameters);
             network.overwrite_except_first_weights(shape, parameters);
             self.has_first_weights = false;
-            self.first.invalidate_origin();
+            self.sparse_layer.invalidate_initial_weights();
         }
         self.network.copy_except_first_weights(network);
     }
@@ -76,21 +76,21 @@ impl Descent {
             (_, true) => Err(TrainerError::LabelCount { rows: capacity, labels: labels.len() }),
             _ => Ok(()),
         };
-        let Some((width, labels)) = batches.next_sparse(&mut self.first.inputs)? else {
+        let Some((width, labels)) = batches.next_sparse(&mut self.sparse_layer.inputs)? else {
             return Ok(());
         };
         check(width, labels)?;
         // The density of the first batch selects the sparse or the dense path for all batches.
-        if self.first.inputs.nonzero_count() <= labels.len() / label_width * width / 2 {
+        if self.sparse_layer.inputs.nonzero_count() <= labels.len() / label_width * width / 2 {
             self.load_first_layer(shape, true);
             self.step(None, labels, learning_rate);
-            while let Some((width, labels)) = batches.next_sparse(&mut self.first.inputs)? {
+            while let Some((width, labels)) = batches.next_sparse(&mut self.sparse_layer.inputs)? {
                 check(width, labels)?;
                 self.step(None, labels, learning_rate);
             }
         } else {
             self.load_first_layer(shape, false);
-            let values = std::mem::take(&mut self.first.inputs).to_dense(width);
+            let values = std::mem::take(&mut self.sparse_layer.inputs).to_dense(width);
             self.step(Some(Rows::new(&values, width)?), labels, learning_rate);
             drop(values);
             while let Some(batch) = batches.next()? {
@@ -104,49 +104,60 @@ impl Descent {
 
     /// Loads the first layer's weights into the sparse or the dense layer.
     fn load_first_layer(&mut self, shape: &MlpShape, is_sparse: bool) {
-        let (Some(own), Some(shape)) = (self.network.layers.first_mut(), shape.layers().first())
+        let (Some(first_layer), Some(shape)) =
+            (self.network.layers.first_mut(), shape.layers().first())
         else {
             return;
         };
         let (parameters, origin) = &mut self.origin;
         let (weights, origin) = (&parameters[shape.weight.clone()], &mut origin.layers[0].forward);
         if is_sparse {
-            self.first.reset_weights(weights, shape.inputs);
+            self.sparse_layer.reset_weights(weights, shape.inputs);
         } else {
             if !std::mem::replace(&mut self.has_first_weights, true) {
                 origin.fill_transposed(weights);
             }
-            own.forward.copy_from(origin);
+            first_layer.forward.copy_from(origin);
         }
         self.is_sparse = is_sparse;
     }
 
-    /// One step along the mean gradient of some records, whose inputs are `rows`, or those that the sparse layer has.
+    /// Takes one step along a batch's mean gradient. The inputs are `rows` or, if that is `None`, those already stored
+    /// in the sparse layer.
     fn step(&mut self, rows: Option<Rows<'_>>, labels: &[f32], learning_rate: f32) {
         if labels.is_empty() {
             return;
         }
-        let Self { network, pass, first, .. } = self;
+        let Self { network, pass, sparse_layer, .. } = self;
         match rows {
             Some(rows) => pass.gradients(network, rows, labels),
-            None => pass.sparse_gradients(first, network, labels),
+            None => pass.sparse_gradients(sparse_layer, network, labels),
         }
-        let mut first = rows.is_none().then_some(first);
+        let mut sparse_layer = rows.is_none().then_some(sparse_layer);
         let rows = labels.len() / network.target.label_width();
         let factor = -learning_rate / rows as f32;
         for (layer, buffers) in network.layers.iter_mut().zip(&mut pass.layers) {
             let (inputs, gradients) = (&buffers.inputs, &mut buffers.gradients);
-            let first = first.take();
-            Arch::new().dispatch(UpdateLayer { layer, first, inputs, gradients, rows, factor });
+            let sparse_layer = sparse_layer.take();
+            Arch::new().dispatch(UpdateLayer {
+                layer,
+                sparse_layer,
+                inputs,
+                gradients,
+                rows,
+                factor,
+            });
         }
     }
 
     /// Writes the current weights to the flat parameter vector.
     fn write(&self, shape: &MlpShape, parameters: &mut [f32]) {
-        for (number, (layer, shape)) in self.network.layers.iter().zip(shape.layers()).enumerate() {
+        for (layer_index, (layer, shape)) in
+            self.network.layers.iter().zip(shape.layers()).enumerate()
+        {
             let weight = &mut parameters[shape.weight.clone()];
-            if number == 0 && self.is_sparse {
-                self.first.write_weights(weight, shape.inputs)
+            if layer_index == 0 && self.is_sparse {
+                self.sparse_layer.write_weights(weight, shape.inputs)
             } else {
                 layer.forward.read_transposed(weight)
             }
@@ -159,7 +170,7 @@ impl Descent {
 struct UpdateLayer<'a> {
     layer: &'a mut Layer,
     /// The first layer's weights and inputs, on the sparse path.
-    first: Option<&'a mut SparseLayer>,
+    sparse_layer: Option<&'a mut SparseLayer>,
     inputs: &'a Panels<f32>,
     gradients: &'a mut Panels<f32>,
     rows: usize,
@@ -171,11 +182,11 @@ impl WithSimd for UpdateLayer<'_> {
 
     #[inline(always)]
     fn with_simd<S: Simd>(self, simd: S) {
-        let Self { layer, first, inputs, gradients, rows, factor } = self;
+        let Self { layer, sparse_layer, inputs, gradients, rows, factor } = self;
         let factor = simd.splat_f32s(factor);
-        for number in 0..gradients.panel_count() {
-            let (bias, _) = S::as_mut_simd_f32s(&mut layer.bias.panel_mut(number)[0].0);
-            for row in &mut gradients.panel_mut(number)[..rows] {
+        for panel in 0..gradients.panel_count() {
+            let (bias, _) = S::as_mut_simd_f32s(&mut layer.bias.panel_mut(panel)[0].0);
+            for row in &mut gradients.panel_mut(panel)[..rows] {
                 let (row, _) = S::as_mut_simd_f32s(&mut row.0);
                 for part in 0..row.len() {
                     row[part] = simd.mul_f32s(row[part], factor);
@@ -183,11 +194,12 @@ impl WithSimd for UpdateLayer<'_> {
                 }
             }
         }
-        if let Some(first) = first {
-            return first.step(gradients);
+        if let Some(sparse_layer) = sparse_layer {
+            return sparse_layer.step(gradients);
         }
         add_products(simd, inputs, gradients, rows, &mut layer.forward);
-        // The same products added in the same order: both copies keep the same bits.
+        // Update the backward pass's copy of the weights with the same products in the same order, so that both copies
+        // stay bit-identical.
         if let Some(backward) = &mut layer.backward {
             add_products(simd, gradients, inputs, rows, backward);
         }
@@ -221,32 +233,34 @@ mod tests {
             let shape = MlpShape::new(&model, inputs, outputs);
             let start = tributary_job::ParameterLayout::from_model(&model, inputs, outputs)
                 .initial_parameters(3);
-            let end = |is_sparse, dense: Option<usize>| {
+            let final_parameters = |is_sparse, dense_step: Option<usize>| {
                 let mut descent = Descent::new(&shape, &Target::classes(outputs), &start, rows);
                 descent.load_first_layer(&shape, is_sparse);
                 for step in 0..5 {
                     let mut values = mostly_zeros(rows * inputs, step);
-                    if dense == Some(step) {
+                    if dense_step == Some(step) {
                         values.fill(0.3);
                     }
                     let labels: Vec<f32> = (0..rows).map(|i| (i % outputs.max(2)) as f32).collect();
-                    descent.first.inputs.clear();
-                    values.chunks(inputs).for_each(|row| descent.first.inputs.push(row));
-                    let all = Rows::new(&values, inputs).unwrap();
-                    descent.step((!is_sparse).then_some(all), &labels, 0.1);
+                    descent.sparse_layer.inputs.clear();
+                    values.chunks(inputs).for_each(|row| descent.sparse_layer.inputs.push(row));
+                    let dense_rows = Rows::new(&values, inputs).unwrap();
+                    descent.step((!is_sparse).then_some(dense_rows), &labels, 0.1);
                 }
                 let mut found = vec![0.0; start.len()];
                 descent.write(&shape, &mut found);
                 found
             };
-            for dense in [None, Some(2)] {
-                let [sparse, expected] = [true, false].map(|is_sparse| end(is_sparse, dense));
-                assert!(sparse != start && sparse == expected, "{inputs} inputs, {dense:?}");
+            for dense_step in [None, Some(2)] {
+                let [sparse, expected] =
+                    [true, false].map(|is_sparse| final_parameters(is_sparse, dense_step));
+                assert!(sparse != start && sparse == expected, "{inputs} inputs, {dense_step:?}");
             }
         }
     }
 
-    /// Compares with steps along the gradients that the trainer gives in f64, at sizes that end within and at a panel.
+    /// Compares with steps along the trainer's f64 gradients. Some layer widths are multiples of the 16-column SIMD
+    /// panel and some are not.
     #[test]
     fn descent_matches_steps_along_the_mean_gradient() {
         for (inputs, hidden, outputs, rows) in [

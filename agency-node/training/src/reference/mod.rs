@@ -1,13 +1,13 @@
 //! The reference trainer: fully connected networks in plain Rust.
 //!
 //! It defines what other trainers must compute, and trains every fully connected network at nodes and in simulations.
-//! Forward and backward run in f32, the sums over records in f64. A row's bits do not depend on its position or on
-//! other rows. Results do not depend on the thread count either: threads split the microbatches to compute gradients,
-//! and split the coordinates to sum them.
+//! Forward and backward run in f32, the sums over records in f64. A row's result is bitwise independent of its position
+//! and of other rows. Results do not depend on the thread count either: threads split the microbatches to compute
+//! gradients, and split the coordinates to sum them.
 
 mod descent;
 mod images;
-mod last;
+mod last_layer;
 mod network;
 mod norms;
 mod outer;
@@ -33,7 +33,7 @@ use crate::numerics::target::Target;
 use crate::trainer::{Batches, ClippedSum, Trainer, TrainerError, check_call, check_parameters};
 use descent::{Descent, MAX_ROWS};
 pub use images::image_trainer;
-pub use last::{LastLayer, last_layer};
+pub use last_layer::{LastLayer, last_layer};
 use network::Network;
 use pass::Pass;
 use scratch::ScratchBuffers;
@@ -53,7 +53,7 @@ pub struct ReferenceTrainer {
     descent: DescentBuffers,
 }
 
-/// The buffers of the last descent, for reuse. A clone is empty, and `Debug` hides the contents.
+/// The buffers of the last local SGD run, for reuse. A clone is empty, and `Debug` hides the contents.
 #[derive(Default)]
 struct DescentBuffers(Option<Descent>);
 
@@ -72,11 +72,14 @@ impl fmt::Debug for DescentBuffers {
 impl ReferenceTrainer {
     /// Creates a single-threaded trainer with the dimensions and objective of `data`.
     pub fn from_spec(model: &ModelSpec, data: &DataSpec) -> Self {
-        let plain = Self::new(model, data.input_width(), data.output_width());
-        Self { target: Target::from_spec(data).unwrap_or_else(|| plain.target.clone()), ..plain }
+        let classifier = Self::new(model, data.input_width(), data.output_width());
+        Self {
+            target: Target::from_spec(data).unwrap_or_else(|| classifier.target.clone()),
+            ..classifier
+        }
     }
 
-    /// A trainer for a model from `inputs` features to `outputs` logits of classes, on one thread.
+    /// Creates a single-threaded trainer for a classifier with `inputs` features and `outputs` logits.
     pub fn new(model: &ModelSpec, inputs: usize, outputs: usize) -> Self {
         let shape = MlpShape::new(model, inputs, outputs);
         Self {
@@ -111,30 +114,30 @@ impl ReferenceTrainer {
             return Err(TrainerError::LabelCount { rows, labels });
         }
         let mut total = ClippedSum::zeros(self.shape.dimension());
-        let parts: Vec<_> = batch.microbatches().collect();
-        if parts.is_empty() {
+        let microbatches: Vec<_> = batch.microbatches().collect();
+        if microbatches.is_empty() {
             return Ok(total);
         }
         let network = Network::new(&self.shape, &self.target, parameters, true);
         let mut sums: Vec<_> = self.shape.layers().iter().map(LayerSum::new).collect();
-        let threads = self.threads.get().min(parts.len());
+        let threads = self.threads.get().min(microbatches.len());
         let mut scratches: Vec<_> = (0..threads).map(|_| sums::scratch()).collect();
-        let rows = parts.iter().map(Batch::len).max().unwrap_or_default();
+        let rows = microbatches.iter().map(Batch::len).max().unwrap_or_default();
         let microbatches_per_thread = if threads == 1 {
             1
         } else {
             ScratchBuffers::microbatches_per_thread(&self.shape, rows)
         };
-        let group = parts.len().min(threads * microbatches_per_thread);
-        let passes = self.scratch.acquire(&self.shape, rows, group);
-        for parts in parts.chunks(group) {
-            let passes = &mut passes[..parts.len()];
-            let per_thread = parts.len().div_ceil(threads);
+        let group_size = microbatches.len().min(threads * microbatches_per_thread);
+        let passes = self.scratch.acquire(&self.shape, rows, group_size);
+        for microbatches in microbatches.chunks(group_size) {
+            let passes = &mut passes[..microbatches.len()];
+            let per_thread = microbatches.len().div_ceil(threads);
             run_in_parallel(
-                passes.chunks_mut(per_thread).zip(parts.chunks(per_thread)),
-                |(passes, parts)| {
-                    for (pass, part) in passes.iter_mut().zip(parts) {
-                        pass.compute_weighted_gradients(&network, part, weighting);
+                passes.chunks_mut(per_thread).zip(microbatches.chunks(per_thread)),
+                |(passes, microbatches)| {
+                    for (pass, microbatch) in passes.iter_mut().zip(microbatches) {
+                        pass.compute_weighted_gradients(&network, microbatch, weighting);
                     }
                 },
             );
@@ -160,13 +163,16 @@ impl ReferenceTrainer {
 /// Adds the weighted gradients of microbatches, in their order, with one thread per scratch buffer.
 fn accumulate_passes(passes: &[Pass], scratches: &mut [Vec<Column>], sums: &mut [LayerSum]) {
     let threads = scratches.len();
-    let mut pieces: Vec<_> = scratches.iter_mut().map(|scratch| (scratch, Vec::new())).collect();
+    let mut thread_inputs: Vec<_> =
+        scratches.iter_mut().map(|scratch| (scratch, Vec::new())).collect();
     for (layer, sum) in sums.iter_mut().enumerate() {
-        for ((_, partitions), partition) in pieces.iter_mut().zip(sum.partitions(layer, threads)) {
+        for ((_, partitions), partition) in
+            thread_inputs.iter_mut().zip(sum.partitions(layer, threads))
+        {
             partitions.push(partition);
         }
     }
-    run_in_parallel(pieces, |(scratch, mut partitions)| {
+    run_in_parallel(thread_inputs, |(scratch, mut partitions)| {
         for pass in passes {
             for partition in &mut partitions {
                 let layer = &pass.layers[partition.layer];
@@ -246,19 +252,20 @@ impl Trainer for ReferenceTrainer {
         check_call(self.shape.dimension(), self.shape.inputs(), parameters, features)?;
         let outputs = self.shape.outputs();
         let mut out = vec![0.0; features.len() * outputs];
-        let parts: Vec<_> = features.microbatches().collect();
-        if parts.is_empty() {
+        let microbatches: Vec<_> = features.microbatches().collect();
+        if microbatches.is_empty() {
             return Ok(out);
         }
         let network = Network::new(&self.shape, &self.target, parameters, false);
-        let per_thread = parts.len().div_ceil(self.threads.get());
-        let rows = parts.first().map_or(0, Rows::len);
-        let passes = self.scratch.acquire(&self.shape, rows, parts.len().div_ceil(per_thread));
-        let pieces =
-            parts.chunks(per_thread).zip(out.chunks_mut(per_thread * MICROBATCH * outputs));
-        run_in_parallel(passes.iter_mut().zip(pieces), |(pass, (parts, out))| {
-            for (part, out) in parts.iter().zip(out.chunks_mut(MICROBATCH * outputs)) {
-                pass.predict(&network, *part, out);
+        let per_thread = microbatches.len().div_ceil(self.threads.get());
+        let rows = microbatches.first().map_or(0, Rows::len);
+        let passes =
+            self.scratch.acquire(&self.shape, rows, microbatches.len().div_ceil(per_thread));
+        let thread_inputs =
+            microbatches.chunks(per_thread).zip(out.chunks_mut(per_thread * MICROBATCH * outputs));
+        run_in_parallel(passes.iter_mut().zip(thread_inputs), |(pass, (microbatches, out))| {
+            for (microbatch, out) in microbatches.iter().zip(out.chunks_mut(MICROBATCH * outputs)) {
+                pass.predict(&network, *microbatch, out);
             }
         });
         self.scratch.free_if_large(&self.shape);
@@ -330,9 +337,9 @@ mod tests {
         let lengths: Vec<u32> = lengths
             .into_iter()
             .map_while(|n| {
-                let left = rows as u32 - covered;
-                covered += n.min(left);
-                (left > 0).then_some(n.min(left))
+                let remaining = rows as u32 - covered;
+                covered += n.min(remaining);
+                (remaining > 0).then_some(n.min(remaining))
             })
             .collect();
         let batches = [
@@ -346,7 +353,7 @@ mod tests {
                 batches.map(|b| trainer.clipped_gradient_sum(&parameters, &b, 0.1).unwrap());
             (clipped, trainer.predict(&parameters, features).unwrap())
         };
-        let one = results(1);
-        assert!([2, 3, 64].iter().all(|threads| results(*threads) == one));
+        let single_threaded = results(1);
+        assert!([2, 3, 64].iter().all(|threads| results(*threads) == single_threaded));
     }
 }

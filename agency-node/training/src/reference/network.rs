@@ -1,4 +1,4 @@
-//! A network's parameters in the order in which the kernels read them.
+//! A fully connected network's parameters in the memory layout of the SIMD kernels.
 
 use super::panels::Panels;
 use crate::numerics::mlp::{LinearShape, MlpShape};
@@ -42,19 +42,20 @@ impl Network {
         parameters: &[f32],
         needs_gradients: bool,
     ) -> Self {
-        let layer = |(number, layer): (usize, &LinearShape)| {
+        let layer = |(index, layer): (usize, &LinearShape)| {
             let (inputs, outputs) = (layer.inputs, layer.outputs);
             let (weight, bias) =
                 (&parameters[layer.weight.clone()], &parameters[layer.bias.clone()]);
-            let filled = |rows, width, values| {
+            let matrix_from = |rows, width, values| {
                 let mut matrix = Panels::new(rows, width);
                 matrix.fill(values);
                 matrix
             };
             let mut forward = Panels::new(inputs, outputs);
             forward.fill_transposed(weight);
-            let backward = (needs_gradients && number > 0).then(|| filled(outputs, inputs, weight));
-            Layer { forward, bias: filled(1, outputs, bias), backward }
+            let backward =
+                (needs_gradients && index > 0).then(|| matrix_from(outputs, inputs, weight));
+            Layer { forward, bias: matrix_from(1, outputs, bias), backward }
         };
         let layers = shape.layers().iter().enumerate().map(layer).collect();
         Self { layers, target: target.clone() }
@@ -62,8 +63,8 @@ impl Network {
 
     /// Copies all parameters except the first layer's weights in place from a network of the same shape.
     pub(super) fn copy_except_first_weights(&mut self, other: &Self) {
-        for (number, (layer, other)) in self.layers.iter_mut().zip(&other.layers).enumerate() {
-            if number > 0 {
+        for (index, (layer, other)) in self.layers.iter_mut().zip(&other.layers).enumerate() {
+            if index > 0 {
                 layer.forward.copy_from(&other.forward);
             }
             layer.bias.copy_from(&other.bias);
@@ -75,8 +76,8 @@ impl Network {
 
     /// Overwrites all parameters except the first layer's weights in place.
     pub(super) fn overwrite_except_first_weights(&mut self, shape: &MlpShape, parameters: &[f32]) {
-        for (number, (layer, shape)) in self.layers.iter_mut().zip(shape.layers()).enumerate() {
-            if number > 0 {
+        for (index, (layer, shape)) in self.layers.iter_mut().zip(shape.layers()).enumerate() {
+            if index > 0 {
                 layer.fill(&parameters[shape.weight.clone()]);
             }
             layer.bias.fill(&parameters[shape.bias.clone()]);

@@ -1,7 +1,8 @@
-//! Squared norms of records' and units' gradients in f64, from the layers' inputs and output gradients.
+//! Squared gradient norms of records and privacy units in f64, computed from each layer's inputs `a` and output
+//! gradients `g`.
 //!
-//! Plain loops over a row or a pair of rows in a fixed order, so that the bits cannot depend on a unit's position. The
-//! product of two f32 is exact in f64, with or without fused addition.
+//! Each row or pair of rows is processed in a fixed order, so results are bitwise independent of a unit's position. The
+//! product of two f32 values is exact in f64, with or without fused multiply-add.
 #![expect(clippy::needless_range_loop, reason = "iterators are not inlined in builds without LTO")]
 
 use std::ops::Range;
@@ -13,7 +14,7 @@ use super::panels::{LANES, Panels};
 /// Number of rows processed together. Matrices need this many padding rows, whose contents are ignored.
 pub(super) const ROW_BLOCK: usize = 8;
 
-/// Sums per row, one register of 512 bits.
+/// Number of f64 partial sums per row, which fill one 512-bit register.
 const PARTS: usize = 8;
 
 /// Adds each record's squared gradient norm for one linear layer with bias, `|g|^2 (|a|^2 + 1)` (Goodfellow
@@ -81,7 +82,8 @@ impl WithSimd for UnitNorm<'_> {
     }
 }
 
-/// Inner products of rows, from `first` on, with another row, or each with itself.
+/// Returns the inner product of each of the `ROW_BLOCK` rows from `first` with row `other`, or with itself if `other`
+/// is `None`.
 #[inline(always)]
 fn dots<S: Simd>(
     simd: S,
@@ -89,10 +91,10 @@ fn dots<S: Simd>(
     first: usize,
     other: Option<usize>,
 ) -> [f64; ROW_BLOCK] {
-    // As many registers as eight sums take with this instruction set; the others are not used.
+    // Each row uses only as many of these registers as this instruction set needs for `PARTS` values.
     let mut sums = [[simd.splat_f64s(0.0); PARTS]; ROW_BLOCK];
-    for number in 0..values.panel_count() {
-        let panel = values.panel(number);
+    for panel_index in 0..values.panel_count() {
+        let panel = values.panel(panel_index);
         let Some(rows) = panel[first..].first_chunk::<ROW_BLOCK>() else { break };
         for row in 0..ROW_BLOCK {
             let (x, y) = (&rows[row].0, &panel[other.unwrap_or(first + row)].0);
@@ -129,7 +131,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
         #[test]
-        fn pairs_give_the_norm_of_the_sum(
+        fn pairwise_products_give_the_norm_of_the_summed_gradient(
             values in proptest::collection::vec(-4.0f32..4.0, 12 * (19 + 3)),
             start in 0usize..12,
         ) {

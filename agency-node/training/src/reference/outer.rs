@@ -35,29 +35,30 @@ pub(super) fn add_products<S: Simd>(
     rows: usize,
     out: &mut Panels<f32>,
 ) {
-    for number in 0..out.panel_count() {
-        let (right, out) = (&right.panel(number)[..rows], out.panel_mut(number));
+    for panel_index in 0..out.panel_count() {
+        let (right, out) = (&right.panel(panel_index)[..rows], out.panel_mut(panel_index));
         let mut row = 0;
         while row < rows {
             let right = &right[row..];
             row += match (S::F32_LANES, right.len()) {
-                (16, 8..) => strip::<S, 8, 1>(simd, (left, row), right, out),
-                (16, 4..) => strip::<S, 4, 1>(simd, (left, row), right, out),
-                (16, _) => strip::<S, 1, 1>(simd, (left, row), right, out),
-                (8, 5..) => strip::<S, 5, 2>(simd, (left, row), right, out),
-                (8, 2..) => strip::<S, 2, 2>(simd, (left, row), right, out),
-                (8, _) => strip::<S, 1, 2>(simd, (left, row), right, out),
-                (4, 2..) => strip::<S, 2, 4>(simd, (left, row), right, out),
-                (4, _) => strip::<S, 1, 4>(simd, (left, row), right, out),
-                _ => strip::<S, 1, LANES>(simd, (left, row), right, out),
+                (16, 8..) => accumulate_rows::<S, 8, 1>(simd, (left, row), right, out),
+                (16, 4..) => accumulate_rows::<S, 4, 1>(simd, (left, row), right, out),
+                (16, _) => accumulate_rows::<S, 1, 1>(simd, (left, row), right, out),
+                (8, 5..) => accumulate_rows::<S, 5, 2>(simd, (left, row), right, out),
+                (8, 2..) => accumulate_rows::<S, 2, 2>(simd, (left, row), right, out),
+                (8, _) => accumulate_rows::<S, 1, 2>(simd, (left, row), right, out),
+                (4, 2..) => accumulate_rows::<S, 2, 4>(simd, (left, row), right, out),
+                (4, _) => accumulate_rows::<S, 1, 4>(simd, (left, row), right, out),
+                _ => accumulate_rows::<S, 1, LANES>(simd, (left, row), right, out),
             };
         }
     }
 }
 
-/// Accumulates `ROWS` records into one panel and returns `ROWS`. Their gradients stay in registers.
+/// Accumulates `ROWS` records into one 16-column panel of the output and returns `ROWS`. Their gradients stay in
+/// registers. `PARTS` is the number of SIMD registers per panel row.
 #[inline(always)]
-fn strip<S: Simd, const ROWS: usize, const PARTS: usize>(
+fn accumulate_rows<S: Simd, const ROWS: usize, const PARTS: usize>(
     simd: S,
     (left, row): (&Panels<f32>, usize),
     right: &[Lanes<f32>],

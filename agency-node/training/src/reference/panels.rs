@@ -1,6 +1,7 @@
-//! Matrices stored in panels of sixteen columns, the layout that the SIMD kernels read.
+//! Matrices stored in panels of sixteen columns, the layout that the SIMD kernels read. A lane is one of the sixteen
+//! values in a panel's row.
 //!
-//! Padding lanes beyond the last column start as zeros. Kernels also write these lanes, with whatever follows from the
+//! Padding lanes beyond the last column start as zeros. Kernels also write these lanes, with values computed from the
 //! padding of their arguments.
 
 /// Columns of a panel: one register of 512 bits, two of 256.
@@ -59,14 +60,14 @@ impl<T: Copy + Default> Panels<T> {
 
     /// The rows of one panel.
     #[inline]
-    pub(super) fn panel(&self, number: usize) -> &[Lanes<T>] {
-        &self.values[number * self.rows..(number + 1) * self.rows]
+    pub(super) fn panel(&self, index: usize) -> &[Lanes<T>] {
+        &self.values[index * self.rows..(index + 1) * self.rows]
     }
 
     /// As [`Panels::panel`], but mutable.
     #[inline]
-    pub(super) fn panel_mut(&mut self, number: usize) -> &mut [Lanes<T>] {
-        &mut self.values[number * self.rows..(number + 1) * self.rows]
+    pub(super) fn panel_mut(&mut self, index: usize) -> &mut [Lanes<T>] {
+        &mut self.values[index * self.rows..(index + 1) * self.rows]
     }
 
     /// The rows of each panel, from left to right.
@@ -87,17 +88,17 @@ impl<T: Copy + Default> Panels<T> {
 
     /// Overwrites the first rows with `values`, row major. Lanes beyond the last column stay as they are.
     pub(super) fn fill(&mut self, values: &[T]) {
-        let (width, whole) = (self.width.max(1), self.width / LANES);
+        let (width, full_panels) = (self.width.max(1), self.width / LANES);
         for row in 0..values.len() / width {
             let values = &values[row * width..(row + 1) * width];
-            for panel in 0..whole {
+            for panel in 0..full_panels {
                 if let Some(values) = values[panel * LANES..].first_chunk::<LANES>() {
                     self.values[panel * self.rows + row].0 = *values;
                 }
             }
-            let rest = &values[whole * LANES..];
+            let rest = &values[full_panels * LANES..];
             if !rest.is_empty() {
-                let lanes = &mut self.values[whole * self.rows + row].0;
+                let lanes = &mut self.values[full_panels * self.rows + row].0;
                 lanes[..rest.len()].copy_from_slice(rest);
             }
         }
@@ -196,12 +197,12 @@ mod tests {
             let values: Vec<f32> = (1..=3 * width).map(|v| v as f32).collect();
             let mut matrix = Panels::new(4, width);
             matrix.fill(&values);
-            for (number, expected) in values.chunks(width).enumerate() {
+            for (index, expected) in values.chunks(width).enumerate() {
                 let mut row = vec![0.0; width];
-                matrix.read_row(number, &mut row);
+                matrix.read_row(index, &mut row);
                 assert_eq!(row, expected);
-                let all: f32 = matrix.panels().flat_map(|p| p[number].0).sum();
-                assert_eq!(all, expected.iter().sum::<f32>(), "zeros beyond the row");
+                let lane_sum: f32 = matrix.panels().flat_map(|p| p[index].0).sum();
+                assert_eq!(lane_sum, expected.iter().sum::<f32>(), "padding lanes must be zero");
             }
             matrix.write_row(3, &values[..width]);
             matrix.clear_row(0);
@@ -220,9 +221,9 @@ mod tests {
             let mut matrix = Panels::new(rows, width);
             matrix.fill(&values);
             copy.copy_from(&matrix);
-            let mut back = vec![0.0; rows * width];
-            back.chunks_mut(width).enumerate().for_each(|(i, row)| copy.read_row(i, row));
-            assert_eq!((copy.rows(), copy.width(), back), (rows, width, values));
+            let mut read_back = vec![0.0; rows * width];
+            read_back.chunks_mut(width).enumerate().for_each(|(i, row)| copy.read_row(i, row));
+            assert_eq!((copy.rows(), copy.width(), read_back), (rows, width, values));
         }
     }
 
@@ -239,9 +240,9 @@ mod tests {
                     values[column..].iter().step_by(columns).copied().collect();
                 assert_eq!(row, expected);
             }
-            let mut back = vec![0.0; rows * columns];
-            matrix.read_transposed(&mut back);
-            assert_eq!(back, values);
+            let mut read_back = vec![0.0; rows * columns];
+            matrix.read_transposed(&mut read_back);
+            assert_eq!(read_back, values);
         }
     }
 }

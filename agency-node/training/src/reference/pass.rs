@@ -2,7 +2,10 @@
 //!
 //! Buffers are reused between microbatches, but stale values are never read. Threading and sums over microbatches are
 //! left to the caller.
-#![expect(clippy::manual_memcpy, reason = "calls between loops take sums out of the registers")]
+#![expect(
+    clippy::manual_memcpy,
+    reason = "a memcpy call between loops would spill the sums from registers"
+)]
 
 use std::convert::Infallible;
 
@@ -24,9 +27,9 @@ pub(super) struct Pass {
     capacity: usize,
     /// Number of records in the current microbatch.
     pub(super) rows: usize,
-    /// Units without a finite gradient.
+    /// Number of privacy units with a non-finite gradient.
     pub(super) non_finite: usize,
-    /// Units that were not clipped.
+    /// Number of privacy units that were not clipped.
     pub(super) unclipped: usize,
     pub(super) layers: Vec<LayerPass>,
     outputs: usize,
@@ -140,8 +143,8 @@ impl Pass {
 
     /// Continues the forward pass from layer `first`, whose inputs are already set.
     fn forward_from(&mut self, first: usize, network: &Network) {
-        for (number, layer) in network.layers.iter().enumerate().skip(first) {
-            let [current, above @ ..] = &mut self.layers[number..] else { break };
+        for (layer_index, layer) in network.layers.iter().enumerate().skip(first) {
+            let [current, above @ ..] = &mut self.layers[layer_index..] else { break };
             let inputs = std::mem::take(&mut current.inputs);
             let (epilogue, out) = outputs(current, above);
             product(&inputs, &layer.forward, Some(&layer.bias), epilogue, self.rows, out);
@@ -149,7 +152,7 @@ impl Pass {
         }
     }
 
-    /// Turns the logits into gradients and those into the gradients of all layers below.
+    /// Replaces the logits with their loss gradients, and backpropagates through all layers.
     fn backward(&mut self, network: &Network, labels: &[f32]) {
         let mut layers = self.layers.as_mut_slice();
         if let Some(LayerPass { gradients: logits, .. }) = layers.last_mut() {
@@ -178,11 +181,11 @@ impl Pass {
     }
 
     fn weights(&self, batch: &Batch<'_>, weighting: Weighting) -> Weights {
-        let mut squared = vec![0.0; self.rows];
+        let mut squared_norms = vec![0.0; self.rows];
         for layer in &self.layers {
-            add_squared_norms(&layer.inputs, &layer.gradients, &mut squared);
+            add_squared_norms(&layer.inputs, &layer.gradients, &mut squared_norms);
         }
-        let Ok(weights) = weights(batch, weighting, &squared, |unit| {
+        let Ok(weights) = weights(batch, weighting, &squared_norms, |unit| {
             let layers = self.layers.iter();
             let squares = layers.map(|l| squared_sum(&l.inputs, &l.gradients, unit.clone()));
             Ok::<_, Infallible>(squares.sum())
@@ -206,7 +209,7 @@ impl LayerPass {
     /// Multiplies each record's gradient by its weight. A record without one leaves exact zeros.
     fn apply_weights(&mut self, weights: &[Option<f64>]) {
         for (row, _) in weights.iter().enumerate().filter(|(_, weight)| weight.is_none()) {
-            // Zero times NaN is NaN: clear both sides before any product.
+            // Clear both the inputs and the gradients, because zero times NaN is NaN.
             self.inputs.clear_row(row);
             self.gradients.clear_row(row);
         }
@@ -225,8 +228,8 @@ impl WithSimd for ApplyWeights<'_> {
     #[inline(always)]
     fn with_simd<S: Simd>(self, simd: S) {
         let LayerPass { gradients, weighted, bias, .. } = self.layer;
-        for number in 0..gradients.panel_count() {
-            let (from, to) = (gradients.panel(number), weighted.panel_mut(number));
+        for panel in 0..gradients.panel_count() {
+            let (from, to) = (gradients.panel(panel), weighted.panel_mut(panel));
             for half in 0..LANES / WIDTH {
                 let mut sums = [simd.splat_f64s(0.0); WIDTH];
                 for row in 0..self.weights.len() {
@@ -239,7 +242,7 @@ impl WithSimd for ApplyWeights<'_> {
                         sums[part] = simd.add_f64s(sums[part], to[part]);
                     }
                 }
-                let bias = &mut bias[number].0[half * WIDTH..(half + 1) * WIDTH];
+                let bias = &mut bias[panel].0[half * WIDTH..(half + 1) * WIDTH];
                 let (bias, _) = S::as_mut_simd_f64s(bias);
                 for part in 0..bias.len() {
                     bias[part] = sums[part];

@@ -9,8 +9,8 @@ use pulp::{Arch, Simd, WithSimd};
 
 use super::panels::{LANES, Lanes, Panels};
 
-/// Rows of the right side that stay in the cache while all rows of the left side pass.
-const DEPTH: usize = 16 * LANES;
+/// Number of rows of the right operand that stay in the CPU cache during one loop over the left operand.
+const INNER_BLOCK: usize = 16 * LANES;
 
 /// An elementwise operation applied to the finished product.
 #[derive(Clone, Copy)]
@@ -22,8 +22,8 @@ pub(super) enum Epilogue<'a> {
     ReluBackward(&'a Panels<f32>),
 }
 
-/// `start + left * right` for the first `rows` rows, or `left * right` without a start. Shapes: `left`
-/// `[rows, inner]`, `right` `[inner, width]`, `start` one row of `width`, `out` `[rows, width]`.
+/// Computes `start + left * right` for the first `rows` rows, where `start` is an optional bias row of `width` values.
+/// The shapes are `[rows, inner]` for `left`, `[inner, width]` for `right` and `[rows, width]` for `out`.
 pub(super) fn product(
     left: &Panels<f32>,
     right: &Panels<f32>,
@@ -57,8 +57,13 @@ pub(super) fn finish_rows(epilogue: Epilogue<'_>, rows: usize, out: &mut Panels<
 
         #[inline(always)]
         fn with_simd<S: Simd>(self, simd: S) {
-            for number in 0..self.2.panel_count() {
-                apply_epilogue(simd, self.0, number, &mut self.2.panel_mut(number)[..self.1]);
+            for panel_index in 0..self.2.panel_count() {
+                apply_epilogue(
+                    simd,
+                    self.0,
+                    panel_index,
+                    &mut self.2.panel_mut(panel_index)[..self.1],
+                );
             }
         }
     }
@@ -69,7 +74,7 @@ struct Product<'a> {
     left: &'a Panels<f32>,
     right: &'a Panels<f32>,
     start: Option<&'a Panels<f32>>,
-    /// Whether sums start from what is in `out`.
+    /// Whether the product is added to `out` instead of overwriting it.
     accumulates: bool,
     epilogue: Epilogue<'a>,
     rows: usize,
@@ -96,12 +101,12 @@ impl Product<'_> {
     fn run<S: Simd, const ROWS: usize, const PARTS: usize>(self, simd: S) {
         let Self { left, right, start, accumulates, epilogue, rows, out } = self;
         let inner = right.rows();
-        for first in (0..inner).step_by(DEPTH) {
-            let end = inner.min(first + DEPTH);
-            for number in 0..out.panel_count() {
-                let right = &right.panel(number)[first..end];
-                let out = &mut out.panel_mut(number)[..rows];
-                let start = start.map_or([0.0; LANES], |start| start.panel(number)[0].0);
+        for first in (0..inner).step_by(INNER_BLOCK) {
+            let end = inner.min(first + INNER_BLOCK);
+            for panel_index in 0..out.panel_count() {
+                let right = &right.panel(panel_index)[first..end];
+                let out = &mut out.panel_mut(panel_index)[..rows];
+                let start = start.map_or([0.0; LANES], |start| start.panel(panel_index)[0].0);
                 let start = (first == 0 && !accumulates).then_some(&start);
                 let mut row = 0;
                 while row < rows {
@@ -122,15 +127,15 @@ impl Product<'_> {
                     };
                 }
                 if end == inner {
-                    apply_epilogue(simd, epilogue, number, out);
+                    apply_epilogue(simd, epilogue, panel_index, out);
                 }
             }
         }
     }
 }
 
-/// Adds the products with rows of the right side to ROWS rows of one panel, or to `start` if it is given,
-/// and returns their number. The left side comes with the panel and the row where it begins.
+/// Computes `ROWS` rows of one 16-column output panel and returns `ROWS`. Sums begin at `start` if it is given, and
+/// otherwise at the values in `out`. `first` and `row` are the first panel and row to read from `left`.
 #[inline(always)]
 fn tile<S: Simd, const ROWS: usize, const PARTS: usize>(
     simd: S,
@@ -141,23 +146,23 @@ fn tile<S: Simd, const ROWS: usize, const PARTS: usize>(
 ) -> usize {
     let mut sums = [[simd.splat_f32s(0.0); PARTS]; ROWS];
     for i in 0..ROWS {
-        sums[i] = parts::<S, PARTS>(simd, start.unwrap_or(&out[i].0));
+        sums[i] = load_registers::<S, PARTS>(simd, start.unwrap_or(&out[i].0));
     }
-    let whole = right.len() / LANES;
-    for number in 0..whole {
-        let left = left.panel(first + number)[row..].first_chunk::<ROWS>();
-        let right = right[number * LANES..].first_chunk::<LANES>();
+    let full_panels = right.len() / LANES;
+    for panel_index in 0..full_panels {
+        let left = left.panel(first + panel_index)[row..].first_chunk::<ROWS>();
+        let right = right[panel_index * LANES..].first_chunk::<LANES>();
         let (Some(left), Some(right)) = (left, right) else { break };
         for lane in 0..LANES {
-            add(simd, &mut sums, left, lane, &right[lane]);
+            add_outer_product(simd, &mut sums, left, lane, &right[lane]);
         }
     }
-    let rest = &right[whole * LANES..];
+    let rest = &right[full_panels * LANES..];
     if !rest.is_empty()
-        && let Some(left) = left.panel(first + whole)[row..].first_chunk::<ROWS>()
+        && let Some(left) = left.panel(first + full_panels)[row..].first_chunk::<ROWS>()
     {
         for lane in 0..rest.len() {
-            add(simd, &mut sums, left, lane % LANES, &rest[lane]);
+            add_outer_product(simd, &mut sums, left, lane % LANES, &rest[lane]);
         }
     }
     for i in 0..ROWS {
@@ -168,16 +173,16 @@ fn tile<S: Simd, const ROWS: usize, const PARTS: usize>(
     ROWS
 }
 
-/// Adds the products of one column of the left side and one row of the right side.
+/// Adds the outer product of one column of `left` and the row `right` to `sums`.
 #[inline(always)]
-fn add<S: Simd, const ROWS: usize, const PARTS: usize>(
+fn add_outer_product<S: Simd, const ROWS: usize, const PARTS: usize>(
     simd: S,
     sums: &mut [[S::f32s; PARTS]; ROWS],
     left: &[Lanes<f32>; ROWS],
     lane: usize,
     right: &Lanes<f32>,
 ) {
-    let right = parts::<S, PARTS>(simd, &right.0);
+    let right = load_registers::<S, PARTS>(simd, &right.0);
     for i in 0..ROWS {
         let left = simd.splat_f32s(left[i].0[lane]);
         for part in 0..PARTS {
@@ -187,7 +192,7 @@ fn add<S: Simd, const ROWS: usize, const PARTS: usize>(
 }
 
 #[inline(always)]
-fn parts<S: Simd, const PARTS: usize>(simd: S, lanes: &[f32; LANES]) -> [S::f32s; PARTS] {
+fn load_registers<S: Simd, const PARTS: usize>(simd: S, lanes: &[f32; LANES]) -> [S::f32s; PARTS] {
     match S::as_simd_f32s(lanes).0.first_chunk::<PARTS>() {
         Some(parts) => *parts,
         None => [simd.splat_f32s(0.0); PARTS],
@@ -196,7 +201,12 @@ fn parts<S: Simd, const PARTS: usize>(simd: S, lanes: &[f32; LANES]) -> [S::f32s
 
 /// Applies the epilogue to one panel.
 #[inline(always)]
-fn apply_epilogue<S: Simd>(simd: S, epilogue: Epilogue<'_>, number: usize, out: &mut [Lanes<f32>]) {
+fn apply_epilogue<S: Simd>(
+    simd: S,
+    epilogue: Epilogue<'_>,
+    panel_index: usize,
+    out: &mut [Lanes<f32>],
+) {
     let zero = simd.splat_f32s(0.0);
     match epilogue {
         Epilogue::Identity => {}
@@ -210,13 +220,13 @@ fn apply_epilogue<S: Simd>(simd: S, epilogue: Epilogue<'_>, number: usize, out: 
             }
         }
         Epilogue::ReluBackward(outputs) => {
-            let outputs = &outputs.panel(number)[..out.len()];
+            let outputs = &outputs.panel(panel_index)[..out.len()];
             for row in 0..out.len() {
                 let (outputs, _) = S::as_simd_f32s(&outputs[row].0);
                 let (out, _) = S::as_mut_simd_f32s(&mut out[row].0);
                 for part in 0..out.len() {
-                    let cut = simd.equal_f32s(outputs[part], zero);
-                    out[part] = simd.select_f32s(cut, zero, out[part]);
+                    let is_inactive = simd.equal_f32s(outputs[part], zero);
+                    out[part] = simd.select_f32s(is_inactive, zero, out[part]);
                 }
             }
         }
@@ -264,7 +274,11 @@ mod tests {
                     let expected = sum + f64::from(start[column]);
                     assert!((f64::from(*found) - expected).abs() < 1e-3, "{found} {expected}");
                 }
-                assert_eq!(found[count * width..], vec![5.0; width], "rows beyond stay");
+                assert_eq!(
+                    found[count * width..],
+                    vec![5.0; width],
+                    "rows beyond `count` must be unchanged"
+                );
             }
         }
     }

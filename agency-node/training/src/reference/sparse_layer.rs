@@ -12,10 +12,10 @@ use tributary_data::sparse::{SparseRow, SparseRows};
 /// A linear layer with sparse inputs.
 #[derive(Default)]
 pub(super) struct SparseLayer {
-    /// `[inputs, outputs]`, row by row.
+    /// The weights, `[inputs, outputs]`, row major.
     weights: Vec<Lanes<f32>>,
     /// Cached initial weights, valid until the initial parameters change.
-    origin: Vec<Lanes<f32>>,
+    initial_weights: Vec<Lanes<f32>>,
     /// Number of panels per row, each of sixteen outputs.
     width: usize,
     /// The inputs of the current batch.
@@ -24,23 +24,23 @@ pub(super) struct SparseLayer {
 
 impl SparseLayer {
     /// Invalidates the cached initial weights.
-    pub(super) fn invalidate_origin(&mut self) {
-        self.origin.clear();
+    pub(super) fn invalidate_initial_weights(&mut self) {
+        self.initial_weights.clear();
     }
 
     /// Resets the layer to its initial weights. `weights`, `[outputs, inputs]`, is read only if none are cached.
     pub(super) fn reset_weights(&mut self, weights: &[f32], inputs: usize) {
-        if self.origin.is_empty() {
+        if self.initial_weights.is_empty() {
             self.width = (weights.len() / inputs).div_ceil(LANES);
-            self.origin.resize(inputs * self.width, Lanes([0.0; LANES]));
+            self.initial_weights.resize(inputs * self.width, Lanes([0.0; LANES]));
             for (output, weights) in weights.chunks_exact(inputs).enumerate() {
-                let rows = self.origin.chunks_exact_mut(self.width);
+                let rows = self.initial_weights.chunks_exact_mut(self.width);
                 for (row, weight) in rows.zip(weights) {
                     row[output / LANES].0[output % LANES] = *weight;
                 }
             }
         }
-        self.weights.clone_from(&self.origin);
+        self.weights.clone_from(&self.initial_weights);
     }
 
     /// Writes the current weights as `[outputs, inputs]`.
@@ -64,19 +64,20 @@ impl SparseLayer {
     /// Computes the layer's output for each record, with the given bias.
     pub(super) fn forward(&self, bias: &Panels<f32>, out: &mut Panels<f32>) {
         let Self { weights, width, inputs, .. } = self;
-        let work = Forward { weights, width: *width, bias, out };
-        Arch::new().dispatch(KernelLoop { inputs, width: *width, work });
+        let kernel = Forward { weights, width: *width, bias, out };
+        Arch::new().dispatch(KernelLoop { inputs, width: *width, kernel });
     }
 
     /// Adds the outer products of the inputs and the scaled output gradients, `[records, outputs]`, to the weights.
     pub(super) fn step(&mut self, deltas: &Panels<f32>) {
         let Self { weights, width, inputs, .. } = self;
-        let work = Step { weights, width: *width, deltas };
-        Arch::new().dispatch(KernelLoop { inputs, width: *width, work });
+        let kernel = Step { weights, width: *width, deltas };
+        Arch::new().dispatch(KernelLoop { inputs, width: *width, kernel });
     }
 }
 
-/// A kernel over one record's inputs and `PLACES` output panels, which stay in registers.
+/// A kernel over one record's inputs and a fixed number of output panels, which stay in registers. The const parameters
+/// are the number of panels and the number of SIMD registers per panel.
 trait SparseKernel {
     fn run<S: Simd, const PLACES: usize, const PARTS: usize>(
         &mut self,
@@ -91,7 +92,7 @@ trait SparseKernel {
 struct KernelLoop<'a, W> {
     inputs: &'a SparseRows,
     width: usize,
-    work: W,
+    kernel: W,
 }
 
 impl<W: SparseKernel> WithSimd for KernelLoop<'_, W> {
@@ -115,17 +116,17 @@ impl<W: SparseKernel> KernelLoop<'_, W> {
         for (row, inputs) in self.inputs.rows().enumerate() {
             let mut first = 0;
             while first + PLACES <= self.width {
-                self.work.run::<S, PLACES, PARTS>(simd, inputs, row, first);
+                self.kernel.run::<S, PLACES, PARTS>(simd, inputs, row, first);
                 first += PLACES;
             }
             for first in first..self.width {
-                self.work.run::<S, 1, PARTS>(simd, inputs, row, first);
+                self.kernel.run::<S, 1, PARTS>(simd, inputs, row, first);
             }
         }
     }
 }
 
-/// The outputs: the bias, and the inputs times their weights.
+/// The forward kernel, which adds the weighted inputs to the bias.
 struct Forward<'a> {
     weights: &'a [Lanes<f32>],
     width: usize,
@@ -143,22 +144,22 @@ impl SparseKernel for Forward<'_> {
         first: usize,
     ) {
         let mut sums = load::<S, PLACES, PARTS>(simd, self.bias, 0, first);
-        for number in 0..inputs.len().min(values.len()) {
-            let value = simd.splat_f32s(values[number]);
-            let weights = &self.weights[inputs[number] as usize * self.width + first..];
+        for entry in 0..inputs.len().min(values.len()) {
+            let value = simd.splat_f32s(values[entry]);
+            let weights = &self.weights[inputs[entry] as usize * self.width + first..];
             let Some(weights) = weights.first_chunk::<PLACES>() else { break };
-            for place in 0..PLACES {
-                let (weights, _) = S::as_simd_f32s(&weights[place].0);
+            for panel in 0..PLACES {
+                let (weights, _) = S::as_simd_f32s(&weights[panel].0);
                 for part in 0..PARTS {
-                    sums[place][part] =
-                        simd.mul_add_e_f32s(value, weights[part], sums[place][part]);
+                    sums[panel][part] =
+                        simd.mul_add_e_f32s(value, weights[part], sums[panel][part]);
                 }
             }
         }
-        for place in 0..PLACES {
-            let (out, _) = S::as_mut_simd_f32s(self.out.lanes_mut(first + place, row));
+        for panel in 0..PLACES {
+            let (out, _) = S::as_mut_simd_f32s(self.out.lanes_mut(first + panel, row));
             if let Some(out) = out.first_chunk_mut::<PARTS>() {
-                *out = sums[place];
+                *out = sums[panel];
             }
         }
     }
@@ -181,14 +182,14 @@ impl SparseKernel for Step<'_> {
         first: usize,
     ) {
         let deltas = load::<S, PLACES, PARTS>(simd, self.deltas, row, first);
-        for number in 0..inputs.len().min(values.len()) {
-            let value = simd.splat_f32s(values[number]);
-            let weights = &mut self.weights[inputs[number] as usize * self.width + first..];
+        for entry in 0..inputs.len().min(values.len()) {
+            let value = simd.splat_f32s(values[entry]);
+            let weights = &mut self.weights[inputs[entry] as usize * self.width + first..];
             let Some(weights) = weights.first_chunk_mut::<PLACES>() else { break };
-            for place in 0..PLACES {
-                let (weights, _) = S::as_mut_simd_f32s(&mut weights[place].0);
+            for panel in 0..PLACES {
+                let (weights, _) = S::as_mut_simd_f32s(&mut weights[panel].0);
                 for part in 0..PARTS {
-                    weights[part] = simd.mul_add_e_f32s(value, deltas[place][part], weights[part]);
+                    weights[part] = simd.mul_add_e_f32s(value, deltas[panel][part], weights[part]);
                 }
             }
         }
@@ -204,10 +205,10 @@ fn load<S: Simd, const PLACES: usize, const PARTS: usize>(
     first: usize,
 ) -> [[S::f32s; PARTS]; PLACES] {
     let mut values = [[simd.splat_f32s(0.0); PARTS]; PLACES];
-    for place in 0..PLACES {
-        let (parts, _) = S::as_simd_f32s(from.lanes(first + place, row));
+    for panel in 0..PLACES {
+        let (parts, _) = S::as_simd_f32s(from.lanes(first + panel, row));
         if let Some(parts) = parts.first_chunk::<PARTS>() {
-            values[place] = *parts;
+            values[panel] = *parts;
         }
     }
     values

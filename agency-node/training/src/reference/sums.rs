@@ -1,8 +1,9 @@
 //! Sums of weighted gradients over records, in f64.
 //!
-//! A layer's sum is `sum_i (f_i g_i) a_i^T`, computed without materialising per-record gradients. Each microbatch is
-//! summed from zero and then added to the total, as [`float_error`](crate::float_error()) assumes. Coordinates are
-//! summed independently, so their assignment to threads does not affect the result.
+//! A layer's sum is `sum_i (f_i g_i) a_i^T`, where record `i` has clip factor `f_i`, output gradient `g_i` and input
+//! `a_i`. Per-record gradients are never materialised. Each microbatch is summed from zero and then added to the total,
+//! as [`float_error`](crate::float_error()) assumes. Coordinates are summed independently, so their assignment to
+//! threads does not affect the result.
 #![expect(clippy::needless_range_loop, reason = "iterators are not inlined in builds without LTO")]
 
 use pulp::{Arch, Simd, WithSimd};
@@ -11,18 +12,18 @@ use super::panels::{LANES, Lanes, Panels};
 use crate::batch::MICROBATCH;
 use crate::numerics::mlp::LinearShape;
 
-/// Inputs of a strip: one register of 512 bits, two of 256.
+/// Number of adjacent inputs in a strip, which fills one 512-bit register or two 256-bit registers.
 pub(super) const WIDTH: usize = 8;
 /// Number of strips (and, below, of rows) processed together, chosen to fit the L1 cache.
 const CHUNK: usize = 4;
 const ROWS: usize = 64;
 
-/// Values of some neighbouring inputs.
+/// The f64 values of `WIDTH` adjacent inputs.
 #[derive(Debug, Clone, Copy)]
 #[repr(align(64))]
 pub(super) struct Strip([f64; WIDTH]);
 
-/// The rows of a strip of a layer's inputs, in f64.
+/// One strip of a layer's inputs for every row of a microbatch.
 pub(super) type Column = [Strip; MICROBATCH];
 
 /// The sum of one layer's weight gradients, ordered by input strip and then by output.
@@ -33,7 +34,7 @@ pub(super) struct LayerSum {
     outputs: usize,
 }
 
-/// Some strips of a layer, for one thread.
+/// The range of a layer's strips that one thread sums.
 pub(super) struct SumPartition<'a> {
     pub(super) layer: usize,
     first: usize,
@@ -72,9 +73,9 @@ impl LayerSum {
 
     /// Writes the sum into a weight matrix, `[outputs, inputs]` row major.
     pub(super) fn write(&self, weight: &mut [f64]) {
-        for (number, strips) in self.strips.chunks_exact(self.outputs.max(1)).enumerate() {
+        for (index, strips) in self.strips.chunks_exact(self.outputs.max(1)).enumerate() {
             for (row, strip) in weight.chunks_exact_mut(self.inputs.max(1)).zip(strips) {
-                row[number * WIDTH..].iter_mut().zip(&strip.0).for_each(|(to, from)| *to = *from);
+                row[index * WIDTH..].iter_mut().zip(&strip.0).for_each(|(to, from)| *to = *from);
             }
         }
     }
@@ -125,27 +126,43 @@ impl Outer<'_, '_> {
         for (chunk, sums) in partition.strips.chunks_mut(CHUNK * outputs).enumerate() {
             let strips = sums.len() / outputs;
             for strip in 0..strips {
-                let number = partition.first + chunk * CHUNK + strip;
-                widen(simd, inputs, number, &mut scratch[strip][..rows]);
+                let index = partition.first + chunk * CHUNK + strip;
+                widen(simd, inputs, index, &mut scratch[strip][..rows]);
             }
-            for number in 0..weighted.panel_count() {
-                let weighted = weighted.panel(number);
-                let first = number * LANES;
+            for index in 0..weighted.panel_count() {
+                let weighted = weighted.panel(index);
+                let first = index * LANES;
                 let count = LANES.min(outputs - first);
-                let mut new = [[Strip([0.0; WIDTH]); LANES]; CHUNK];
+                let mut microbatch_sums = [[Strip([0.0; WIDTH]); LANES]; CHUNK];
                 for start in (0..rows).step_by(ROWS) {
                     let end = rows.min(start + ROWS);
                     for strip in 0..strips {
                         let (left, right) = (&weighted[start..end], &scratch[strip][start..end]);
-                        let mut at = 0;
-                        while at < count {
-                            let new = &mut new[strip][at..count];
-                            at += match new.len() {
-                                n if n >= OUTPUTS => {
-                                    tile::<S, OUTPUTS, PARTS>(simd, left, at, right, new)
-                                }
-                                n if n >= 4 => tile::<S, 4, PARTS>(simd, left, at, right, new),
-                                _ => tile::<S, 1, PARTS>(simd, left, at, right, new),
+                        let mut first_output = 0;
+                        while first_output < count {
+                            let microbatch_sums = &mut microbatch_sums[strip][first_output..count];
+                            first_output += match microbatch_sums.len() {
+                                n if n >= OUTPUTS => tile::<S, OUTPUTS, PARTS>(
+                                    simd,
+                                    left,
+                                    first_output,
+                                    right,
+                                    microbatch_sums,
+                                ),
+                                n if n >= 4 => tile::<S, 4, PARTS>(
+                                    simd,
+                                    left,
+                                    first_output,
+                                    right,
+                                    microbatch_sums,
+                                ),
+                                _ => tile::<S, 1, PARTS>(
+                                    simd,
+                                    left,
+                                    first_output,
+                                    right,
+                                    microbatch_sums,
+                                ),
                             };
                         }
                     }
@@ -154,9 +171,9 @@ impl Outer<'_, '_> {
                     let sums = &mut sums[strip * outputs + first..][..count];
                     for i in 0..count {
                         let (sum, _) = S::as_mut_simd_f64s(&mut sums[i].0);
-                        let (new, _) = S::as_simd_f64s(&new[strip][i].0);
+                        let (microbatch_sums, _) = S::as_simd_f64s(&microbatch_sums[strip][i].0);
                         for part in 0..PARTS {
-                            sum[part] = simd.add_f64s(sum[part], new[part]);
+                            sum[part] = simd.add_f64s(sum[part], microbatch_sums[part]);
                         }
                     }
                 }
@@ -165,7 +182,7 @@ impl Outer<'_, '_> {
     }
 }
 
-/// The rows of one strip in f64.
+/// Converts every row of one input strip to f64.
 #[inline(always)]
 fn widen<S: Simd>(simd: S, inputs: &Panels<f32>, strip: usize, out: &mut [Strip]) {
     let (panel, first) = (inputs.panel(strip * WIDTH / LANES), strip * WIDTH % LANES);
@@ -194,12 +211,12 @@ pub(super) fn store_wide<S: Simd>(
     }
 }
 
-/// Adds one strip's products with OUTPUTS outputs, from lane `at` on, and returns their number.
+/// Accumulates the products of one strip with `OUTPUTS` outputs, starting at `first_output`, and returns `OUTPUTS`.
 #[inline(always)]
 fn tile<S: Simd, const OUTPUTS: usize, const PARTS: usize>(
     simd: S,
     weighted: &[Lanes<f64>],
-    at: usize,
+    first_output: usize,
     strip: &[Strip],
     out: &mut [Strip],
 ) -> usize {
@@ -210,7 +227,9 @@ fn tile<S: Simd, const OUTPUTS: usize, const PARTS: usize>(
         }
     }
     for row in 0..strip.len().min(weighted.len()) {
-        let Some(weighted) = weighted[row].0[at..].first_chunk::<OUTPUTS>() else { break };
+        let Some(weighted) = weighted[row].0[first_output..].first_chunk::<OUTPUTS>() else {
+            break;
+        };
         let (strip, _) = S::as_simd_f64s(&strip[row].0);
         for i in 0..OUTPUTS {
             let weighted = simd.splat_f64s(weighted[i]);
@@ -263,11 +282,11 @@ mod tests {
                     sum.write(&mut out);
                     out
                 };
-                let one = found(1);
-                for (found, expected) in one.iter().zip(&expected) {
+                let single_threaded = found(1);
+                for (found, expected) in single_threaded.iter().zip(&expected) {
                     assert!((found - expected).abs() < 1e-11, "{found} {expected}");
                 }
-                assert!([2, 3, 7, 64].iter().all(|threads| found(*threads) == one));
+                assert!([2, 3, 7, 64].iter().all(|threads| found(*threads) == single_threaded));
             }
         }
     }

@@ -19,7 +19,7 @@ use crate::trainer::TrainerError;
 /// is refused.
 pub(super) const VERSION: u32 = 4;
 
-/// The first frame that a program gets.
+/// The first frame that a trainer process receives.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Start {
     pub(super) version: u32,
@@ -44,7 +44,7 @@ pub(super) enum Started {
         device: String,
         /// A description of the sandbox restrictions in effect.
         sandbox: String,
-        /// The GPUs that the transformers trainer can use.
+        /// Number of GPUs that the transformers trainer can use.
         #[serde(default)]
         gpus: usize,
     },
@@ -55,7 +55,7 @@ pub(super) enum Started {
 /// The description from which a trainer is built.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Network {
-    /// Family and size.
+    /// The model's family and dimensions.
     #[serde(serialize_with = "json::write_model", deserialize_with = "json::read_model")]
     pub model: ModelSpec,
     /// Number of input values per row.
@@ -85,9 +85,9 @@ pub(super) struct Call {
     /// computes each separately.
     #[serde(default)]
     pub(super) batched: bool,
-    /// Whether the call may add records to the trainer's cache. Each call says so, since jobs can share a trainer.
+    /// Whether the call may add records to the trainer's cache. This is set per call, because jobs can share a trainer.
     pub(super) writes_cache: bool,
-    /// Threads of this call in place of [`Compute::threads`].
+    /// Overrides [`Compute::threads`] for this call.
     pub(super) threads: Option<NonZeroUsize>,
     /// Number of parameters, f32.
     pub(super) parameters: usize,
@@ -101,7 +101,7 @@ pub(super) struct Call {
     pub(super) units: Option<usize>,
 }
 
-/// The methods of [`Trainer`](crate::Trainer).
+/// The methods of [`Trainer`](crate::Trainer). `Clipped` is `clipped_gradient_sum`, and `Sum` is `gradient_sum`.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub(super) enum Method {
     /// Builds the network and computes nothing.
@@ -153,7 +153,8 @@ pub(super) enum Answer {
     Refused(Refusal),
 }
 
-/// A [`TrainerError`] that the caller cannot detect before the call.
+/// A [`TrainerError`] that the caller cannot detect before the call. `PlaceDependent` means that a row's result depends
+/// on its position in the batch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Refusal {
     NonFinite,

@@ -1,7 +1,7 @@
 //! A trainer that delegates to another process.
 //!
 //! It validates arguments before sending them and responses before returning them: the norm of a clipped sum cannot
-//! exceed the number of units times the clip norm. Process management is in `program`.
+//! exceed the number of privacy units times the clip norm. Process management is in `program`.
 
 use std::io::{self, ErrorKind, Read};
 use std::num::NonZeroUsize;
@@ -87,14 +87,14 @@ impl RemoteTrainer {
         let (inputs, outputs) = (network.inputs, network.outputs);
         let expected_dimension =
             ParameterLayout::from_model(&network.model, inputs, outputs).total();
-        let mut new =
+        let mut trainer =
             Self { process, network, dimension: 0, outputs, window_tokens: 0, writes_cache: true };
         let rows = Rows::new(&[], inputs.max(1))?;
-        match new.call(Arguments::from_rows(Method::Open, &[], rows))? {
+        match trainer.call(Arguments::from_rows(Method::Open, &[], rows))? {
             Response::Opened { dimension, outputs: logits, window_tokens }
                 if dimension == expected_dimension && logits == outputs =>
             {
-                Ok(Self { dimension, window_tokens, ..new })
+                Ok(Self { dimension, window_tokens, ..trainer })
             }
             _ => Err(unexpected_response()),
         }
@@ -126,14 +126,14 @@ impl RemoteTrainer {
             labels: labels.len(),
             units: units.map(<[u32]>::len),
         };
-        let numbers: [&[u8]; 4] = [
+        let arrays: [&[u8]; 4] = [
             bytemuck::cast_slice(parameters),
             bytemuck::cast_slice(rows.values()),
             bytemuck::cast_slice(labels),
             bytemuck::cast_slice(units.unwrap_or_default()),
         ];
         let response = self.process.call(|stream, threads| {
-            frame::write(stream, &call(threads), &numbers)?;
+            frame::write(stream, &call(threads), &arrays)?;
             self.read_response(stream, rows.len())
         });
         let trainer = self.name();
@@ -148,7 +148,8 @@ impl RemoteTrainer {
         rows: usize,
     ) -> io::Result<Result<Response, Refusal>> {
         let mut answer = Answer::Progress;
-        // One report for each row, and a few for loading the model: a program cannot keep a call alive for ever.
+        // Allow one progress report per row and a few for loading the model, so that a trainer cannot extend a call
+        // indefinitely.
         for _ in 0..rows + MAX_LOADING_REPORTS {
             answer = frame::read::<Answer>(stream)?.ok_or(ErrorKind::UnexpectedEof)?;
             if answer != Answer::Progress {
@@ -159,7 +160,7 @@ impl RemoteTrainer {
             if length <= limit {
                 Ok(length)
             } else {
-                Err(io::Error::new(ErrorKind::InvalidData, "an answer that is too long"))
+                Err(io::Error::new(ErrorKind::InvalidData, "the response is too long"))
             }
         };
         Ok(Ok(match answer {

@@ -1,7 +1,7 @@
 //! The sandbox restrictions that take effect before a trainer program receives a record. Both trainer programs apply
 //! these lists.
 //!
-//! The libtorch trainer links them. The transformers trainer receives them in its first frame.
+//! They are compiled into the libtorch trainer. The transformers trainer receives them in its first frame.
 
 use std::path::PathBuf;
 
@@ -134,7 +134,7 @@ pub struct Confinement {
     pub own_calls: Vec<i64>,
     /// System files and folders that a program may read if it loads libraries while it works.
     pub readable: Vec<PathBuf>,
-    /// Files that it may also write and control: the GPU's device files.
+    /// Files on which the program may also use `write` and `ioctl`, such as the GPU's device files.
     pub devices: Vec<PathBuf>,
 }
 

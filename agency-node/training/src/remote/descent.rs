@@ -11,7 +11,7 @@ const MAX_VALUES: usize = 1 << 24;
 pub(super) struct PackedBatches {
     pub(super) values: Vec<f32>,
     pub(super) labels: Vec<f32>,
-    /// Records of each batch.
+    /// Number of records in each batch.
     pub(super) lengths: Vec<u32>,
     /// Whether packing stopped at the size limit, so that batches may remain.
     pub(super) may_have_more: bool,
@@ -90,7 +90,7 @@ mod tests {
             PackedBatches::pack_next(&mut ReceivedBatches::new(rows, &labels, &lengths), 3)
                 .is_err()
         );
-        let mut cut = ReceivedBatches::new(rows, &labels, &[2, 7]);
-        assert!(cut.next().is_ok() && cut.next().is_err());
+        let mut truncated = ReceivedBatches::new(rows, &labels, &[2, 7]);
+        assert!(truncated.next().is_ok() && truncated.next().is_err());
     }
 }

@@ -14,13 +14,13 @@ pub const TRANSFORMERS_PROGRAM: &str = "tributary-transformers-trainer";
 const TRANSFORMERS_VARIABLE: &str = "TRIBUTARY_TRANSFORMERS_TRAINER";
 
 /// The library that every libtorch has.
-const LIBRARY: &str = "libtorch_cpu.so";
+const CPU_LIBRARY: &str = "libtorch_cpu.so";
 
-/// The part that computes on CUDA devices.
-const CUDA: &str = "libtorch_cuda.so";
+/// The libtorch library for CUDA devices.
+const CUDA_LIBRARY: &str = "libtorch_cuda.so";
 
 /// A device file that exists whenever an NVIDIA driver is loaded.
-const NVIDIA: &str = "/dev/nvidiactl";
+const NVIDIA_DEVICE_FILE: &str = "/dev/nvidiactl";
 
 const INSTALL_ADVICE: &str = "install PyTorch 2.13 beside it (`pip install \"tributary-federated[torch]\"`) or set LIBTORCH \
                       to an unpacked libtorch 2.13";
@@ -34,40 +34,40 @@ pub(super) struct Libtorch {
 }
 
 /// Returns the configured path of the trainer program, or else the one next to the current executable.
-pub(super) fn program(named: Option<&Path>) -> Result<PathBuf, String> {
-    if let Some(path) = named {
+pub(super) fn program(configured: Option<&Path>) -> Result<PathBuf, String> {
+    if let Some(path) = configured {
         let exists = path.is_file();
         let missing = || format!("there is no trainer program {}", path.display());
         return if exists { Ok(path.to_owned()) } else { Err(missing()) };
     }
-    let own = current_executable()?;
-    find_sibling(&own, PROGRAM).ok_or_else(|| {
+    let executable = current_executable()?;
+    find_sibling(&executable, PROGRAM).ok_or_else(|| {
         format!(
             "this model needs {PROGRAM}, which is not beside {}. In a clone, `cargo xtask setup --libtorch-only` \
              downloads libtorch, and then `pip install .` or `cargo build --release -p tributary-torch` builds the \
              program",
-            own.display()
+            executable.display()
         )
     })
 }
 
-/// Locates the transformers trainer: at `named`, at `TRIBUTARY_TRANSFORMERS_TRAINER`, or next to the current
+/// Locates the transformers trainer: at `configured`, at `TRIBUTARY_TRANSFORMERS_TRAINER`, or next to the current
 /// executable.
 ///
 /// # Errors
 /// The program is missing. The message gives the searched location and how to install it.
-pub fn transformers_program(named: Option<&Path>) -> Result<PathBuf, String> {
+pub fn transformers_program(configured: Option<&Path>) -> Result<PathBuf, String> {
     let variable = std::env::var_os(TRANSFORMERS_VARIABLE).filter(|value| !value.is_empty());
-    if let Some(path) = named.or(variable.as_deref().map(Path::new)) {
+    if let Some(path) = configured.or(variable.as_deref().map(Path::new)) {
         return program(Some(path));
     }
-    let own = current_executable()?;
-    find_sibling(&own, TRANSFORMERS_PROGRAM).ok_or_else(|| {
+    let executable = current_executable()?;
+    find_sibling(&executable, TRANSFORMERS_PROGRAM).ok_or_else(|| {
         format!(
             "this model needs {TRANSFORMERS_PROGRAM}, which is not beside {}. Install it with `pip install \
              \"tributary-federated[transformers]\"`, and set {TRANSFORMERS_VARIABLE} to its path if that is another \
              environment",
-            own.display()
+            executable.display()
         )
     })
 }
@@ -76,36 +76,42 @@ fn current_executable() -> Result<PathBuf, String> {
     std::env::current_exe().map_err(|e| format!("cannot determine this program's path: {e}"))
 }
 
-/// The program of this name in the folder of `own`.
-fn find_sibling(own: &Path, name: &str) -> Option<PathBuf> {
+/// Returns the program called `name` in the folder of `executable`.
+fn find_sibling(executable: &Path, name: &str) -> Option<PathBuf> {
     // Cargo puts tests and examples one folder below the programs.
-    let below = |folder: &Path| folder.ends_with("deps") || folder.ends_with("examples");
-    let levels = if own.parent().is_some_and(below) { 2 } else { 1 };
-    own.ancestors().skip(1).take(levels).map(|folder| folder.join(name)).find(|path| path.is_file())
+    let is_cargo_subfolder =
+        |folder: &Path| folder.ends_with("deps") || folder.ends_with("examples");
+    let levels = if executable.parent().is_some_and(is_cargo_subfolder) { 2 } else { 1 };
+    executable
+        .ancestors()
+        .skip(1)
+        .take(levels)
+        .map(|folder| folder.join(name))
+        .find(|path| path.is_file())
 }
 
 impl Libtorch {
     /// Searches `LIBTORCH`, `../lib/tributary` relative to the program, and the program's Python environment, in that
     /// order. `None` leaves the search to the dynamic linker.
     pub(super) fn locate(program: &Path) -> Option<Self> {
-        Self::search(std::env::var_os("LIBTORCH"), program, Path::new(NVIDIA).exists())
+        Self::search(std::env::var_os("LIBTORCH"), program, Path::new(NVIDIA_DEVICE_FILE).exists())
     }
 
     fn search(variable: Option<OsString>, program: &Path, has_gpu: bool) -> Option<Self> {
-        let named = variable.filter(|v| !v.is_empty()).map(PathBuf::from);
-        let named = named.into_iter().flat_map(|folder| [folder.join("lib"), folder]);
-        let lib = program.parent().and_then(Path::parent).map(|above| above.join("lib"));
-        let own = lib.iter().map(|lib| lib.join("tributary"));
+        let configured = variable.filter(|v| !v.is_empty()).map(PathBuf::from);
+        let configured = configured.into_iter().flat_map(|folder| [folder.join("lib"), folder]);
+        let lib = program.parent().and_then(Path::parent).map(|prefix| prefix.join("lib"));
+        let bundled = lib.iter().map(|lib| lib.join("tributary"));
         let python = lib.iter().flat_map(|lib| std::fs::read_dir(lib).into_iter().flatten());
         let python = python.flatten().filter(|entry| {
             entry.file_name().to_str().is_some_and(|name| name.starts_with("python3"))
         });
         let python = python.map(|entry| entry.path().join("site-packages/torch/lib"));
-        let mut all = named.chain(own).chain(python);
-        let folder = all.find(|folder| folder.join(LIBRARY).is_file())?;
-        // The program runs in this process's folder, but a relative path must not depend on that.
+        let mut candidates = configured.chain(bundled).chain(python);
+        let folder = candidates.find(|folder| folder.join(CPU_LIBRARY).is_file())?;
+        // Make the path absolute, so that it does not depend on the trainer's working directory.
         let folder = std::path::absolute(&folder).unwrap_or(folder);
-        let cuda = Some(folder.join(CUDA)).filter(|path| has_gpu && path.is_file());
+        let cuda = Some(folder.join(CUDA_LIBRARY)).filter(|path| has_gpu && path.is_file());
         Some(Self { folder, cuda })
     }
 }
@@ -139,17 +145,24 @@ mod tests {
             Libtorch::search(variable.map(|path| path.as_os_str().to_owned()), &program, has_gpu)
         };
         assert_eq!(found(None, true), None);
-        let python = create_folder("venv/lib/python3.11/site-packages/torch/lib", &[LIBRARY, CUDA]);
-        let with = found(None, true).unwrap();
-        assert_eq!((&with.folder, with.cuda), (&python, Some(python.join(CUDA))));
+        let python = create_folder(
+            "venv/lib/python3.11/site-packages/torch/lib",
+            &[CPU_LIBRARY, CUDA_LIBRARY],
+        );
+        let with_gpu = found(None, true).unwrap();
+        assert_eq!((&with_gpu.folder, with_gpu.cuda), (&python, Some(python.join(CUDA_LIBRARY))));
         assert_eq!(found(None, false).unwrap().cuda, None, "no driver");
-        let own = create_folder("venv/lib/tributary", &[LIBRARY]);
-        assert_eq!(found(None, true).unwrap(), Libtorch { folder: own.clone(), cuda: None });
-        let named = create_folder("own/lib", &[LIBRARY]);
-        for variable in [named.parent().unwrap(), &named] {
-            assert_eq!(found(Some(variable), true).unwrap().folder, named);
+        let bundled = create_folder("venv/lib/tributary", &[CPU_LIBRARY]);
+        assert_eq!(found(None, true).unwrap(), Libtorch { folder: bundled.clone(), cuda: None });
+        let configured = create_folder("own/lib", &[CPU_LIBRARY]);
+        for variable in [configured.parent().unwrap(), &configured] {
+            assert_eq!(found(Some(variable), true).unwrap().folder, configured);
         }
-        assert_eq!(found(Some(Path::new("")), true).unwrap().folder, own, "set to nothing");
+        assert_eq!(
+            found(Some(Path::new("")), true).unwrap().folder,
+            bundled,
+            "an empty LIBTORCH is ignored"
+        );
     }
 
     #[test]

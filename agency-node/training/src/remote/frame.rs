@@ -11,22 +11,22 @@ use serde::de::DeserializeOwned;
 /// Maximum header size in bytes: a network's description and a few numbers.
 const MAX_HEADER: usize = 1 << 20;
 
-/// Writes a header and the numbers that belong to it.
+/// Writes a header followed by its numeric arrays.
 ///
 /// # Errors
 /// From the stream, or a header that is too long.
 pub(super) fn write(
     stream: &mut impl Write,
     header: &impl Serialize,
-    numbers: &[&[u8]],
+    arrays: &[&[u8]],
 ) -> io::Result<()> {
     let header = serde_json::to_vec(header)?;
     if header.len() > MAX_HEADER {
-        return Err(io::Error::new(ErrorKind::InvalidInput, "a header that is too long"));
+        return Err(io::Error::new(ErrorKind::InvalidInput, "the frame header is too long"));
     }
     stream.write_all(&(header.len() as u32).to_ne_bytes())?;
     stream.write_all(&header)?;
-    numbers.iter().try_for_each(|part| stream.write_all(part))?;
+    arrays.iter().try_for_each(|part| stream.write_all(part))?;
     stream.flush()
 }
 
@@ -36,16 +36,16 @@ pub(super) fn write(
 /// An I/O error, or a truncated or invalid header.
 pub(super) fn read<H: DeserializeOwned>(stream: &mut impl Read) -> io::Result<Option<H>> {
     let mut length = [0; 4];
-    let first = loop {
+    let bytes_read = loop {
         match stream.read(&mut length) {
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             other => break other?,
         }
     };
-    if first == 0 {
+    if bytes_read == 0 {
         return Ok(None);
     }
-    stream.read_exact(&mut length[first..])?;
+    stream.read_exact(&mut length[bytes_read..])?;
     let length = u32::from_ne_bytes(length) as usize;
     if length > MAX_HEADER {
         return Err(io::Error::new(ErrorKind::InvalidData, "not a trainer protocol frame"));
@@ -63,9 +63,9 @@ pub(super) fn read_numbers<T: bytemuck::Pod>(
     stream: &mut impl Read,
     count: usize,
 ) -> io::Result<Vec<T>> {
-    let mut all = vec![T::zeroed(); count];
-    stream.read_exact(bytemuck::cast_slice_mut(&mut all))?;
-    Ok(all)
+    let mut values = vec![T::zeroed(); count];
+    stream.read_exact(bytemuck::cast_slice_mut(&mut values))?;
+    Ok(values)
 }
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ pub use split::SplitTrainer;
 /// [`Trainer::name`](crate::Trainer::name) of the libtorch trainer.
 const NAME: &str = "torch";
 
-/// Overrides, for every call, the thread count with which the programs were started.
+/// Overrides, for every call, the thread count with which the trainer processes were started.
 static THREAD_OVERRIDE: Mutex<Option<NonZeroUsize>> = Mutex::new(None);
 
 /// Returns the path of the libtorch trainer next to the current executable.
@@ -47,7 +47,8 @@ pub fn installed_program() -> Result<PathBuf, String> {
     find::program(None)
 }
 
-/// Runs `work` with every remote trainer using `threads` threads. Use it when `work` has the machine to itself.
+/// Runs `work` with every remote trainer using `threads` threads. Use this only when no other training runs
+/// concurrently.
 pub fn with_threads<T>(threads: NonZeroUsize, work: impl FnOnce() -> T) -> T {
     let set = |threads| {
         std::mem::replace(

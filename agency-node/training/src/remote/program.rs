@@ -21,17 +21,17 @@ use super::find::{self, Libtorch};
 use super::frame;
 use super::queue::Queue;
 
-/// Variables that the program gets from this process, if they are set.
+/// Environment variables that the trainer inherits from this process, if they are set.
 const INHERITED_VARIABLES: [&str; 6] =
     ["CUDA_VISIBLE_DEVICES", "HOME", "LANG", "NVIDIA_VISIBLE_DEVICES", "TMPDIR", "TZ"];
 
 /// Number of failed calls after which all further calls are refused.
 const MAX_FAILED_CALLS: u32 = 2;
 
-/// Number of successful calls that resets the failure count. It exceeds the calls of one attempt.
+/// Number of successful calls that resets the failure count. It exceeds the number of calls in one attempt of a round.
 const FAILURE_RESET_CALLS: u32 = 1000;
 
-/// Time limit for the program to load libtorch and probe this machine.
+/// Time limit for the program to load libtorch and run its warm-up step.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Startup time limit for the transformers trainer, which imports thousands of Python files, often from a network file
@@ -48,7 +48,7 @@ pub enum Library {
     Libtorch,
     /// [`find::TRANSFORMERS_PROGRAM`].
     Transformers {
-        /// Which of the visible GPUs it uses, if any.
+        /// Index of the visible GPU that the trainer uses, if there is a GPU.
         gpu: usize,
     },
 }
@@ -56,7 +56,7 @@ pub enum Library {
 /// The launch settings of a trainer program.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Program {
-    /// Which program it is.
+    /// The trainer program to start.
     pub library: Library,
     /// The executable's path; `None` for the one next to the current executable.
     pub path: Option<PathBuf>,
@@ -89,7 +89,7 @@ pub struct TrainerStatus {
     pub device: String,
     /// A description of the sandbox restrictions in effect.
     pub sandbox: String,
-    /// The GPUs that the transformers trainer can use.
+    /// Number of GPUs that the transformers trainer can use.
     pub gpus: usize,
 }
 
@@ -115,7 +115,7 @@ struct State {
 
 #[derive(Debug)]
 struct Connection {
-    /// Absent in tests, whose other end is a thread.
+    /// The child process. It is `None` in tests, where a thread serves the socket.
     child: Option<Child>,
     stream: UnixStream,
     /// The program exits when this socket closes, so it never outlives this process.
@@ -244,7 +244,7 @@ impl Connection {
         let (liveness, child_liveness) = UnixStream::pair().map_err(failed)?;
         let mut command = command(&path, &program.compute, libtorch.as_ref());
         if program.library != Library::Libtorch {
-            // Kubernetes' device plugins name the folder of the GPU's driver there.
+            // Pass on `LD_LIBRARY_PATH`, where Kubernetes device plugins list the GPU driver's folder.
             command.envs(std::env::var_os("LD_LIBRARY_PATH").map(|path| ("LD_LIBRARY_PATH", path)));
         }
         command
@@ -338,7 +338,7 @@ fn command(path: &Path, compute: &Compute, libtorch: Option<&Libtorch>) -> Comma
     }
     if let Some(libtorch) = libtorch {
         command.env("LD_LIBRARY_PATH", &libtorch.folder);
-        // No symbol of the program names the CUDA part, so the dynamic linker must load it explicitly.
+        // The program references no symbol of the CUDA library, so that library must be preloaded.
         if let Some(cuda) = libtorch.cuda.as_ref().filter(|_| compute.device != Device::Cpu) {
             command.env("LD_PRELOAD", cuda);
         }

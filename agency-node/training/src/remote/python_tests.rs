@@ -67,7 +67,8 @@ fn missing_python_packages_are_named_with_the_command_that_installs_them() {
         "#!/bin/sh\nPYTHONPATH='{}' exec '{python}' -B -S -m tributary.transformers_trainer\n",
         source.display()
     );
-    // Written by another process: a file that any thread of this one holds open for writing could not be executed.
+    // Write the script from a child process, because a file that any thread of this process holds open for writing
+    // cannot be executed.
     assert!(
         Command::new("sh")
             .args(["-c", "printf %s \"$1\" > \"$0\""])

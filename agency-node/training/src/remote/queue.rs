@@ -43,21 +43,21 @@ mod tests {
     #[test]
     fn returning_thread_does_not_overtake_waiting_threads() {
         let (queue, order) = (&Queue::default(), &Mutex::new(Vec::new()));
-        let ask = |name: u64| {
-            let _turn = queue.enter(2);
-            order.lock().unwrap().push(name);
+        let enter_and_record = |caller: u64| {
+            let _permit = queue.enter(2);
+            order.lock().unwrap().push(caller);
         };
-        let [_stays, leaves] = [queue.enter(2), queue.enter(2)];
+        let [_held_permit, released_permit] = [queue.enter(2), queue.enter(2)];
         std::thread::scope(|scope| {
-            for name in 3..6 {
-                scope.spawn(move || ask(name));
-                while queue.counts.lock().unwrap().0 < name {
+            for caller in 3..6 {
+                scope.spawn(move || enter_and_record(caller));
+                while queue.counts.lock().unwrap().0 < caller {
                     std::thread::yield_now();
                 }
             }
             assert!(order.lock().unwrap().is_empty());
-            drop(leaves);
-            ask(6);
+            drop(released_permit);
+            enter_and_record(6);
         });
         assert_eq!(*order.lock().unwrap(), [3, 4, 5, 6]);
     }

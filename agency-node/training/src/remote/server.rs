@@ -1,7 +1,7 @@
-//! The serving loop of a trainer program, which answers calls with a backend's trainers.
+//! The request loop of a trainer process, which executes the node's calls with a backend's trainers.
 //!
-//! Its only state is a cache of the networks that calls describe. It is independent of process management and the
-//! tensor library.
+//! The loop's only state is a cache of trainers, one for each neural network that the calls describe. This module is
+//! independent of process management and the tensor library.
 
 use std::io;
 use std::num::NonZeroUsize;
@@ -16,12 +16,13 @@ use super::call::{Answer, Call, Method, Network, Refusal, Start, Started, VERSIO
 use super::descent::ReceivedBatches;
 use super::frame;
 
-/// Maximum number of cached networks. A simulation uses one for all agencies.
+/// Maximum number of cached networks. In a simulation, all agencies share one network.
 const MAX_CACHED_NETWORKS: usize = 4;
 
 /// The tensor library behind the serving loop.
 pub trait Backend {
-    /// Applies the compute settings and enters the sandbox. Returns descriptions of the device and of the restrictions.
+    /// Applies the compute settings and enters the sandbox. Returns descriptions of the device and of the sandbox's
+    /// restrictions.
     ///
     /// # Errors
     /// A requirement is missing. The message gives the remedy.
@@ -37,10 +38,10 @@ pub trait Backend {
     fn with_threads(&self, threads: NonZeroUsize, work: &mut dyn FnMut());
 }
 
-/// Answers calls until the other side ends.
+/// Answers calls until the client closes the connection.
 ///
 /// # Errors
-/// From the stream, and for invalid frames.
+/// Reading or writing the stream fails, or a frame is invalid.
 pub fn serve(mut stream: UnixStream, backend: &mut dyn Backend) -> io::Result<()> {
     let Some(start) = frame::read::<Start>(&mut stream)? else { return Ok(()) };
     let started = if start.version == VERSION {
@@ -52,7 +53,7 @@ pub fn serve(mut stream: UnixStream, backend: &mut dyn Backend) -> io::Result<()
     } else {
         let requested = start.version;
         Started::Failed(format!(
-            "it speaks version {VERSION}, and version {requested} was asked for"
+            "the trainer uses protocol version {VERSION}, but version {requested} was requested"
         ))
     };
     frame::write(&mut stream, &started, &[])?;
@@ -67,13 +68,13 @@ pub fn serve(mut stream: UnixStream, backend: &mut dyn Backend) -> io::Result<()
             }
         };
         let mut result = Err(TrainerError::NonFinite);
-        let mut work = || result = arguments.answer(trainer, &call);
+        let mut work = || result = arguments.execute(trainer, &call);
         match call.threads {
             Some(threads) => backend.with_threads(threads, &mut work),
             None => work(),
         }
-        let (answer, numbers) =
-            result.unwrap_or_else(|error| (Answer::Refused(Refusal::from(error)), Numbers::None));
+        let (answer, numbers) = result
+            .unwrap_or_else(|error| (Answer::Refused(Refusal::from(error)), ResponsePayload::None));
         frame::write(&mut stream, &answer, &[numbers.bytes()])?;
     }
     Ok(())
@@ -85,8 +86,8 @@ fn cached_trainer<'a>(
     backend: &mut dyn Backend,
     network: &Network,
 ) -> Result<&'a mut (dyn Trainer + 'static), TrainerError> {
-    match cache.iter().position(|(known, _)| known == network) {
-        Some(place) => cache[..=place].rotate_right(1),
+    match cache.iter().position(|(cached_network, _)| cached_network == network) {
+        Some(index) => cache[..=index].rotate_right(1),
         None => {
             // Evict first, to free memory for the new network.
             cache.truncate(MAX_CACHED_NETWORKS - 1);
@@ -96,7 +97,8 @@ fn cached_trainer<'a>(
     cache.first_mut().map(|(_, trainer)| trainer.as_mut()).ok_or(TrainerError::NonFinite)
 }
 
-/// The numbers of a call.
+/// The numeric arrays that follow a call's header. `values` holds the input rows, and `units` the number of rows of
+/// each privacy unit.
 struct Arguments {
     parameters: Vec<f32>,
     values: Vec<f32>,
@@ -104,14 +106,14 @@ struct Arguments {
     units: Option<Vec<u32>>,
 }
 
-/// The numbers of an answer.
-enum Numbers {
+/// The numeric array that follows a response's header, in single or double precision.
+enum ResponsePayload {
     None,
     Single(Vec<f32>),
     Double(Vec<f64>),
 }
 
-impl Numbers {
+impl ResponsePayload {
     fn bytes(&self) -> &[u8] {
         match self {
             Self::None => &[],
@@ -131,28 +133,29 @@ impl Arguments {
         })
     }
 
-    fn answer(
+    fn execute(
         &self,
         trainer: &mut dyn Trainer,
         call: &Call,
-    ) -> Result<(Answer, Numbers), TrainerError> {
+    ) -> Result<(Answer, ResponsePayload), TrainerError> {
         let parameters = &self.parameters;
         let rows = Rows::new(&self.values, call.width)?;
         let batch = || match &self.units {
             None => Batch::new(rows, &self.labels),
             Some(lengths) => Batch::with_units(rows, &self.labels, lengths),
         };
-        let single =
-            |values: Vec<f32>| (Answer::Numbers { length: values.len() }, Numbers::Single(values));
-        let losses = |values: Vec<f64>| {
-            (Answer::Losses { length: values.len() / 3 }, Numbers::Double(values))
+        let f32_response = |values: Vec<f32>| {
+            (Answer::Numbers { length: values.len() }, ResponsePayload::Single(values))
+        };
+        let losses_response = |values: Vec<f64>| {
+            (Answer::Losses { length: values.len() / 3 }, ResponsePayload::Double(values))
         };
         trainer.allow_cache_writes(call.writes_cache);
         Ok(match call.method {
             Method::Open => {
                 let (dimension, outputs) = (trainer.dimension(), trainer.outputs());
                 let window_tokens = trainer.window_tokens();
-                (Answer::Opened { dimension, outputs, window_tokens }, Numbers::None)
+                (Answer::Opened { dimension, outputs, window_tokens }, ResponsePayload::None)
             }
             Method::Clipped { clip_norm } => {
                 sum_response(trainer.clipped_gradient_sum(parameters, &batch()?, clip_norm)?)
@@ -169,19 +172,19 @@ impl Arguments {
                     let mut batches = ReceivedBatches::new(rows, &self.labels, lengths);
                     descend_by_gradient_sums(trainer, &mut updated, learning_rate, &mut batches)?;
                 }
-                single(updated)
+                f32_response(updated)
             }
-            Method::CacheStatus => (Answer::Cache(trainer.cache_status()?), Numbers::None),
+            Method::CacheStatus => (Answer::Cache(trainer.cache_status()?), ResponsePayload::None),
             Method::Usage => {
                 return Err(TrainerError::Unsupported {
                     trainer: trainer.name(),
                     what: "report memory",
                 });
             }
-            Method::Predict => single(trainer.predict(parameters, rows)?),
-            Method::NextLogits => single(trainer.next_logits(parameters, rows)?),
+            Method::Predict => f32_response(trainer.predict(parameters, rows)?),
+            Method::NextLogits => f32_response(trainer.next_logits(parameters, rows)?),
             Method::WindowLosses => {
-                let all = if call.batched {
+                let window_losses = if call.batched {
                     trainer.batched_window_losses(parameters, rows)?
                 } else {
                     trainer.window_losses(parameters, rows)?
@@ -189,11 +192,11 @@ impl Arguments {
                 let numbers = |loss: &crate::TokenLosses| {
                     [loss.nats, loss.tokens as f64, loss.correct as f64]
                 };
-                losses(all.iter().flat_map(numbers).collect())
+                losses_response(window_losses.iter().flat_map(numbers).collect())
             }
             Method::EventLosses => {
                 let loss = trainer.event_losses(parameters, &batch()?)?;
-                losses(vec![loss.nats, loss.known_outcomes as f64, loss.correct as f64])
+                losses_response(vec![loss.nats, loss.known_outcomes as f64, loss.correct as f64])
             }
         })
     }
@@ -218,6 +221,6 @@ fn descend_by_gradient_sums(
 
 fn sum_response(
     ClippedSum { sum, non_finite, unclipped: within }: ClippedSum,
-) -> (Answer, Numbers) {
-    (Answer::Sum { length: sum.len(), non_finite, within }, Numbers::Double(sum))
+) -> (Answer, ResponsePayload) {
+    (Answer::Sum { length: sum.len(), non_finite, within }, ResponsePayload::Double(sum))
 }

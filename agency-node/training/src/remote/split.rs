@@ -1,21 +1,23 @@
 //! Splits the gradient sums of a batch over several trainers, one for each GPU.
 //!
-//! GPUs round differently. If a unit's position decided which one computes it, adding one record could move others to another
-//! GPU and change their gradients, which the sensitivity does not cover. So a hash of the unit's own values decides.
+//! GPUs differ in floating-point rounding. If a privacy unit's position in the batch selected its GPU, adding one
+//! record could move other units to another GPU and change their gradients, which the sensitivity bound does not cover.
+//! A hash of the unit's own values therefore selects the GPU.
 
 use crate::batch::{Batch, Rows};
 use crate::trainer::{ClippedSum, TokenLosses, Trainer, TrainerError};
 
-/// Several trainers of one model. Everything but gradient sums is computed by the first.
+/// Several trainers of one model. Gradient sums are distributed, and the first trainer handles all other calls.
 #[derive(Debug)]
 pub struct SplitTrainer<T> {
     first: T,
     others: Vec<T>,
 }
 
-/// The units of a batch that one trainer computes, in their order.
+/// The privacy units of a batch that are assigned to one trainer, in batch order. `lengths` is the number of rows of
+/// each unit.
 #[derive(Default)]
-struct Share {
+struct Shard {
     values: Vec<f32>,
     labels: Vec<f32>,
     lengths: Vec<u32>,
@@ -28,12 +30,12 @@ impl<T: Trainer> SplitTrainer<T> {
     }
 
     /// All trainers.
-    pub fn parts(&mut self) -> impl Iterator<Item = &mut T> {
+    pub fn trainers_mut(&mut self) -> impl Iterator<Item = &mut T> {
         std::iter::once(&mut self.first).chain(&mut self.others)
     }
 
-    /// Runs `sum` on every trainer's share at the same time, and adds the results in a fixed order.
-    fn add_shares(
+    /// Runs `sum` on every trainer's shard concurrently, and adds the results in a fixed order.
+    fn sum_over_shards(
         &mut self,
         batch: &Batch<'_>,
         sum: impl Fn(&mut T, &Batch<'_>) -> Result<ClippedSum, TrainerError> + Sync,
@@ -41,24 +43,28 @@ impl<T: Trainer> SplitTrainer<T> {
         if self.others.is_empty() {
             return sum(&mut self.first, batch);
         }
-        let (shares, width) = (shares(batch, 1 + self.others.len()), batch.rows().width());
+        let (shards, width) =
+            (split_into_shards(batch, 1 + self.others.len()), batch.rows().width());
         let (mut total, trainer) = (ClippedSum::zeros(self.first.sum_len()), self.first.name());
-        let compute = |trainer: &mut T, share: &Share| {
-            let rows = Rows::new(&share.values, width)?;
+        let compute = |trainer: &mut T, shard: &Shard| {
+            let rows = Rows::new(&shard.values, width)?;
             let sub_batch = match batch.units() {
-                Some(_) => Batch::with_units(rows, &share.labels, &share.lengths)?,
-                None => Batch::new(rows, &share.labels)?,
+                Some(_) => Batch::with_units(rows, &shard.labels, &shard.lengths)?,
+                None => Batch::new(rows, &shard.labels)?,
             };
             sum(trainer, &sub_batch)
         };
         let results: Vec<_> = std::thread::scope(|scope| {
-            let start = |(trainer, share)| scope.spawn(move || compute(trainer, share));
-            let threads: Vec<_> = self.parts().zip(&shares).map(start).collect();
+            let start = |(trainer, shard)| scope.spawn(move || compute(trainer, shard));
+            let threads: Vec<_> = self.trainers_mut().zip(&shards).map(start).collect();
             threads.into_iter().map(std::thread::ScopedJoinHandle::join).collect()
         });
         for result in results {
-            let failed = |_| TrainerError::Backend { trainer, message: "a thread failed".into() };
-            let part = result.map_err(failed)??;
+            let panic_error = |_| TrainerError::Backend {
+                trainer,
+                message: "a gradient worker thread panicked".into(),
+            };
+            let part = result.map_err(panic_error)??;
             total.sum.iter_mut().zip(&part.sum).for_each(|(sum, value)| *sum += value);
             total.non_finite += part.non_finite;
             total.unclipped += part.unclipped;
@@ -67,19 +73,19 @@ impl<T: Trainer> SplitTrainer<T> {
     }
 }
 
-fn shares(batch: &Batch<'_>, count: usize) -> Vec<Share> {
-    let mut shares: Vec<Share> = (0..count).map(|_| Share::default()).collect();
+fn split_into_shards(batch: &Batch<'_>, count: usize) -> Vec<Shard> {
+    let mut shards: Vec<Shard> = (0..count).map(|_| Shard::default()).collect();
     let (mut values, mut labels, width) =
         (batch.rows().values(), batch.labels(), batch.rows().width());
-    let single = vec![1; batch.len()];
-    for length in batch.units().unwrap_or(&single) {
+    let single_row_lengths = vec![1; batch.len()];
+    for length in batch.units().unwrap_or(&single_row_lengths) {
         let unit = values.split_off(..*length as usize * width).unwrap_or_default();
-        let share = &mut shares[(hash(unit) % count as u64) as usize];
-        share.values.extend(unit);
-        share.labels.extend(labels.split_off(..*length as usize).unwrap_or_default());
-        share.lengths.push(*length);
+        let shard = &mut shards[(hash(unit) % count as u64) as usize];
+        shard.values.extend(unit);
+        shard.labels.extend(labels.split_off(..*length as usize).unwrap_or_default());
+        shard.lengths.push(*length);
     }
-    shares
+    shards
 }
 
 /// FNV-1a over the values' bits, with the high half folded in, because tokens as f32 have zeros in their low bits.
@@ -122,7 +128,7 @@ impl<T: Trainer> Trainer for SplitTrainer<T> {
         batch: &Batch<'_>,
         clip_norm: f64,
     ) -> Result<ClippedSum, TrainerError> {
-        self.add_shares(batch, |trainer, sub_batch| {
+        self.sum_over_shards(batch, |trainer, sub_batch| {
             trainer.clipped_gradient_sum(parameters, sub_batch, clip_norm)
         })
     }
@@ -132,14 +138,14 @@ impl<T: Trainer> Trainer for SplitTrainer<T> {
         parameters: &[f32],
         batch: &Batch<'_>,
     ) -> Result<Vec<f64>, TrainerError> {
-        let plain = |trainer: &mut T, sub_batch: &Batch<'_>| {
+        let unclipped_sum = |trainer: &mut T, sub_batch: &Batch<'_>| {
             Ok(ClippedSum {
                 sum: trainer.gradient_sum(parameters, sub_batch)?,
                 non_finite: 0,
                 unclipped: 0,
             })
         };
-        Ok(self.add_shares(batch, plain)?.sum)
+        Ok(self.sum_over_shards(batch, unclipped_sum)?.sum)
     }
 
     fn predict(&mut self, parameters: &[f32], rows: Rows<'_>) -> Result<Vec<f32>, TrainerError> {
@@ -174,12 +180,15 @@ mod tests {
     fn unit_assignment_is_balanced_and_independent_of_other_units() {
         let values: Vec<f32> = (0..1200).map(|token| token as f32).collect();
         let (labels, lengths) = (vec![0.0; 600], vec![2; 300]);
-        let from = |unit: usize| {
+        let shards_from_unit = |unit: usize| {
             let rows = Rows::new(&values[4 * unit..], 2).unwrap();
-            shares(&Batch::with_units(rows, &labels[2 * unit..], &lengths[unit..]).unwrap(), 2)
+            split_into_shards(
+                &Batch::with_units(rows, &labels[2 * unit..], &lengths[unit..]).unwrap(),
+                2,
+            )
         };
-        for (all, fewer) in from(0).iter().zip(&from(1)) {
-            assert!(all.values.ends_with(&fewer.values));
+        for (all, without_first_unit) in shards_from_unit(0).iter().zip(&shards_from_unit(1)) {
+            assert!(all.values.ends_with(&without_first_unit.values));
             assert!((120..180).contains(&all.lengths.len()), "{}", all.lengths.len());
         }
     }

@@ -13,7 +13,7 @@ use tributary_data::Assets;
 use tributary_job::family;
 use tributary_job::spec::ModelSpec;
 
-/// Answers with the reference trainer.
+/// A backend that executes calls with the pure-Rust reference trainer.
 struct ReferenceBackend(Assets);
 
 impl Backend for ReferenceBackend {
@@ -38,12 +38,12 @@ impl Backend for ReferenceBackend {
 
 /// Returns a process whose socket is served by `peer`, after the handshake.
 fn with_peer(peer: impl FnOnce(UnixStream) + Send + 'static) -> Arc<Process> {
-    let (ours, theirs) = UnixStream::pair().unwrap();
-    thread::spawn(move || peer(theirs));
-    Arc::new(Process::connected(ours))
+    let (client_socket, server_socket) = UnixStream::pair().unwrap();
+    thread::spawn(move || peer(server_socket));
+    Arc::new(Process::connected(client_socket))
 }
 
-/// A remote trainer for adapters on an encoder among the assets, with one logit.
+/// Returns a remote trainer with one output logit that fine-tunes adapters on an encoder stored in `assets`.
 pub(crate) fn remote_text_trainer(
     model: &family::Encoder,
     context: usize,
@@ -54,8 +54,8 @@ pub(crate) fn remote_text_trainer(
 }
 
 fn serve_in_thread(assets: Assets) -> Arc<Process> {
-    let (mut ours, theirs) = UnixStream::pair().unwrap();
-    thread::spawn(move || serve(theirs, &mut ReferenceBackend(assets)));
+    let (mut client_socket, server_socket) = UnixStream::pair().unwrap();
+    thread::spawn(move || serve(server_socket, &mut ReferenceBackend(assets)));
     let version = call::VERSION;
     let start = call::Start {
         version,
@@ -64,10 +64,10 @@ fn serve_in_thread(assets: Assets) -> Arc<Process> {
         confinement: Confinement::default(),
         gpu: 0,
     };
-    frame::write(&mut ours, &start, &[]).unwrap();
-    let started = frame::read::<call::Started>(&mut ours).unwrap();
+    frame::write(&mut client_socket, &start, &[]).unwrap();
+    let started = frame::read::<call::Started>(&mut client_socket).unwrap();
     assert!(matches!(started, Some(call::Started::Ready { .. })));
-    Arc::new(Process::connected(ours))
+    Arc::new(Process::connected(client_socket))
 }
 
 #[test]
@@ -80,8 +80,8 @@ fn remote_trainer_passes_the_conformance_suite() {
 
 #[test]
 fn protocol_version_mismatch_is_reported() {
-    let (mut ours, theirs) = UnixStream::pair().unwrap();
-    thread::spawn(move || serve(theirs, &mut ReferenceBackend(Assets::none())));
+    let (mut client_socket, server_socket) = UnixStream::pair().unwrap();
+    thread::spawn(move || serve(server_socket, &mut ReferenceBackend(Assets::none())));
     let start = call::Start {
         version: 999,
         compute: Compute::default(),
@@ -89,8 +89,8 @@ fn protocol_version_mismatch_is_reported() {
         confinement: Confinement::default(),
         gpu: 0,
     };
-    frame::write(&mut ours, &start, &[]).unwrap();
-    let answer = frame::read::<call::Started>(&mut ours).unwrap();
+    frame::write(&mut client_socket, &start, &[]).unwrap();
+    let answer = frame::read::<call::Started>(&mut client_socket).unwrap();
     assert!(matches!(answer, Some(call::Started::Failed(why)) if why.contains("999")));
 }
 
@@ -105,7 +105,7 @@ fn impossible_sums_and_wrong_response_types_are_errors() {
         (call::Answer::Numbers { length: 0 }, vec![]),
     ];
     for (answer, numbers) in answers {
-        let what = format!("{answer:?} {numbers:?}");
+        let case = format!("{answer:?} {numbers:?}");
         let process = with_peer(move |mut stream| {
             let opened = call::Answer::Opened { dimension: 2, outputs: 1, window_tokens: 0 };
             let _: call::Call = frame::read(&mut stream).unwrap().unwrap();
@@ -120,9 +120,9 @@ fn impossible_sums_and_wrong_response_types_are_errors() {
         let mut trainer = RemoteTrainer::open(process, &model, 1, 1).unwrap();
         let (values, labels) = ([1.0, 2.0, 3.0], [1.0, 0.0, 1.0]);
         let batch = Batch::new(Rows::new(&values, 1).unwrap(), &labels).unwrap();
-        // With three units and a clip norm of 1, the sum's norm cannot exceed 3.
+        // With three privacy units and a clip norm of 1, the sum's norm cannot exceed 3.
         let sum = trainer.clipped_gradient_sum(&[0.0, 0.0], &batch, 1.0);
-        assert!(matches!(sum, Err(TrainerError::Backend { .. })), "{what}: {sum:?}");
+        assert!(matches!(sum, Err(TrainerError::Backend { .. })), "{case}: {sum:?}");
     }
 }
 
@@ -139,7 +139,7 @@ fn disconnect_or_invalid_frame_triggers_a_restart() {
     }
 }
 
-/// Every frame restarts the socket's time limit, so a program may not send them without end.
+/// Every frame resets the socket's timeout, so the number of progress frames per call must be limited.
 #[test]
 fn reports_of_progress_precede_an_answer_and_are_limited() {
     for (reports, is_accepted) in [(3, true), (100, false)] {

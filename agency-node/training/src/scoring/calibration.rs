@@ -1,8 +1,8 @@
 //! An agency's contribution to a calibration round: label totals or residuals of the adjusted model.
 //!
 //! [`tributary_job::calibration`] defines the rounds and their statistics. A record's vector has an L2 norm of at most
-//! 1 by construction, so nothing is clipped and the sums are unbiased. A person adds the mean of their records. The
-//! result is sensitive and leaves an agency only in a release. The caller adds the noise.
+//! 1 by construction, so nothing is clipped and the sums are unbiased. A person contributes the mean of their records'
+//! vectors. The result is sensitive and leaves an agency only in a release. The caller adds the noise.
 
 use tributary_job::calibration::{
     Adjustment, DERIVATIVE_GAIN, DERIVATIVE_WEIGHT, NUMBER_RANGE, Response, SLOPE_WEIGHT, Statistic,
@@ -18,7 +18,7 @@ use crate::survival::times::SurvivalTimes;
 use crate::trainer::{Trainer, TrainerError};
 use tributary_data::dataset::Dataset;
 
-/// Probabilities are kept this far from 0 and 1 before their logarithm is taken: the resolution of f32 next to 1.
+/// Minimum distance of a probability from 0 and 1 before its logarithm is taken. It is the resolution of f32 near 1.
 const MIN_PROBABILITY: f32 = 6e-8;
 
 /// One calibration round of a job.
@@ -30,13 +30,14 @@ pub struct CalibrationRound<'a> {
     pub response: Response,
     /// The statistic that this round sums.
     pub statistic: Statistic,
-    /// The correction so far.
+    /// The scale and shifts of the scores that earlier calibration rounds have fitted.
     pub adjustment: Adjustment,
 }
 
 impl CalibrationRound<'_> {
-    /// The sum over units, each with an L2 norm of at most 1; [`Response::coordinates`] values. `units` lists the records of
-    /// each. A record whose score or label is not finite adds zeros.
+    /// Returns the sum of the privacy units' vectors, which have [`Response::coordinates`] values and an L2 norm of at
+    /// most 1. `units` lists the row indices of each unit. A record whose score or label is not finite contributes
+    /// zeros.
     ///
     /// # Errors
     /// As [`Trainer::predict`].
@@ -44,20 +45,20 @@ impl CalibrationRound<'_> {
         &self,
         trainer: &mut dyn Trainer,
         parameters: &[f32],
-        (table, norm): (&Dataset, &Normalisation),
+        (table, normalisation): (&Dataset, &Normalisation),
         units: &[&[u32]],
     ) -> Result<Vec<f64>, TrainerError> {
-        let times = SurvivalTimes::new(self.spec.model.family().intervals());
+        let survival_times = SurvivalTimes::new(self.spec.model.family().intervals());
         let target = Target::from_spec(&self.spec.data).unwrap_or_else(Target::event);
         let baseline = trainer.baseline_hazards(parameters);
         let (outputs, length) = (self.response.outputs(), self.response.coordinates());
-        // The shared summation enforces RECORD_NORM on every unit, whatever is computed here.
+        // `clipped_sum` bounds every unit's norm by RECORD_NORM, regardless of what this closure computes.
         let sum = clipped_sum(units, length, true, |rows| {
-            let scores = self.scores(trainer, parameters, (table, norm), rows)?;
-            let labels = table.training_targets(rows, norm);
-            let labels = times
+            let scores = self.scores(trainer, parameters, (table, normalisation), rows)?;
+            let labels = table.training_targets(rows, normalisation);
+            let labels = survival_times
                 .as_ref()
-                .map(|times| times.training_labels(&baseline, &labels))
+                .map(|survival_times| survival_times.training_labels(&baseline, &labels))
                 .unwrap_or(labels);
             let mut vectors = vec![0.0; rows.len() * length];
             let records =
@@ -72,22 +73,25 @@ impl CalibrationRound<'_> {
                     .iter_mut()
                     .for_each(|value| *value = if is_finite { *value * factor } else { 0.0 });
             }
-            Ok(move |at: usize, unit: &mut [f64]| {
-                unit.iter_mut().zip(&vectors[at * length..]).for_each(|(sum, value)| *sum += value);
+            Ok(move |index: usize, unit: &mut [f64]| {
+                unit.iter_mut()
+                    .zip(&vectors[index * length..])
+                    .for_each(|(sum, value)| *sum += value);
             })
         })?;
         Ok(sum.into_iter().map(|value| value / RECORD_NORM).collect())
     }
 
-    /// The adjusted scores of rows, `[rows, outputs]`.
+    /// Returns the rows' scores (the outputs before the link function is inverted) with the adjustment applied, shaped
+    /// `[rows, outputs]`.
     fn scores(
         &self,
         trainer: &mut dyn Trainer,
         parameters: &[f32],
-        (table, norm): (&Dataset, &Normalisation),
+        (table, normalisation): (&Dataset, &Normalisation),
         rows: &[u32],
     ) -> Result<Vec<f32>, TrainerError> {
-        let inverse_link = |p: f32| match self.response {
+        let to_score = |p: f32| match self.response {
             Response::Binary => {
                 let p = p.clamp(MIN_PROBABILITY, 1.0 - MIN_PROBABILITY);
                 (p / (1.0 - p)).ln()
@@ -95,11 +99,11 @@ impl CalibrationRound<'_> {
             Response::Classes(_) => p.clamp(f32::MIN_POSITIVE, 1.0).ln(),
             Response::Number | Response::Rate => p,
         };
-        let mut scores = match trainer.table_scores(parameters, (table, norm), rows)? {
+        let mut scores = match trainer.table_scores(parameters, (table, normalisation), rows)? {
             Some(scores) => scores,
-            None => predict(trainer, parameters, table, rows, norm)?
+            None => predict(trainer, parameters, table, rows, normalisation)?
                 .into_iter()
-                .map(inverse_link)
+                .map(to_score)
                 .collect(),
         };
         let Adjustment { scale, shifts, .. } = &self.adjustment;
@@ -126,7 +130,9 @@ impl CalibrationRound<'_> {
                     if response == Response::Rate { truth.clamp(0.0, 1.0) } else { 1.0 };
                 return;
             }
-            (_, Response::Classes(_)) => return self.write_classes(scores, class, vector),
+            (_, Response::Classes(_)) => {
+                return self.write_multiclass_record(scores, class, vector);
+            }
             (_, Response::Binary) => {
                 let p = f64::from(sigmoid(scores[0]));
                 (p - truth, p * (1.0 - p))
@@ -137,16 +143,19 @@ impl CalibrationRound<'_> {
                 (expected - truth, expected)
             }
         };
-        let (residual, distance) = (residual.clamp(-1.0, 1.0), score - self.adjustment.centres[0]);
+        let (residual, centred_score) =
+            (residual.clamp(-1.0, 1.0), score - self.adjustment.centres[0]);
         match self.statistic {
-            Statistic::Slope => {
-                write_slope(residual * distance.signum(), curvature * distance.abs(), vector)
-            }
+            Statistic::Slope => write_slope(
+                residual * centred_score.signum(),
+                curvature * centred_score.abs(),
+                vector,
+            ),
             Statistic::Totals | Statistic::Residuals => vector[0] = residual,
         }
     }
 
-    fn write_classes(&self, scores: &[f32], class: usize, vector: &mut [f64]) {
+    fn write_multiclass_record(&self, scores: &[f32], class: usize, vector: &mut [f64]) {
         let mut probabilities = scores.to_vec();
         softmax::softmax(&mut probabilities);
         let probability = |output: usize| f64::from(probabilities[output]);
@@ -156,13 +165,21 @@ impl CalibrationRound<'_> {
             return vector
                 .iter_mut()
                 .enumerate()
-                .for_each(|(at, value)| *value = residual(at) / bound);
+                .for_each(|(index, value)| *value = residual(index) / bound);
         }
-        let distance = |output: usize| f64::from(scores[output]) - self.adjustment.centres[output];
+        let centred_score =
+            |output: usize| f64::from(scores[output]) - self.adjustment.centres[output];
         let outputs = 0..scores.len();
-        let top = outputs.clone().max_by(|a, b| distance(*a).total_cmp(&distance(*b))).unwrap_or(0);
-        let mean: f64 = outputs.map(|output| probability(output) * distance(output)).sum();
-        write_slope(residual(top), probability(top) * (distance(top) - mean), vector);
+        let top_class = outputs
+            .clone()
+            .max_by(|a, b| centred_score(*a).total_cmp(&centred_score(*b)))
+            .unwrap_or(0);
+        let mean: f64 = outputs.map(|output| probability(output) * centred_score(output)).sum();
+        write_slope(
+            residual(top_class),
+            probability(top_class) * (centred_score(top_class) - mean),
+            vector,
+        );
     }
 }
 

@@ -1,12 +1,14 @@
-//! Harrell's c: how often the record with the higher risk has its event first.
+//! Harrell's concordance index: how often the record with the higher risk has its event first.
 //!
 //! A result computed on real records is sensitive.
 
-/// Concordance (Harrell et al. 1982, "Evaluating the yield of medical tests") of risks with times to
-/// an event, where each label is the event time or the negated censoring time. A pair
-/// counts if the shorter time is an event's, at equal times if only one is; equal risks count one half.
-/// Without censored records before the last event it is the area under the ROC curve of every cut.
-/// `None` if no pair counts, the lengths differ, or a risk or label is NaN. Takes `n log n` steps.
+/// Returns the concordance index of predicted risks (Harrell et al. 1982, "Evaluating the yield of medical tests") in
+/// `O(n log n)` time. Each label is the event time or the negated censoring time.
+///
+/// A pair is comparable if the shorter time ends in an event or, at equal times, if exactly one record has an event.
+/// Tied risks count one half. Without censoring before the last event, the index summarises the area under the ROC
+/// curve over all time cut-offs. Returns `None` if no pair is comparable, the lengths differ, or a risk or label is
+/// NaN.
 pub fn concordance(risks: &[f32], labels: &[f32]) -> Option<f64> {
     let has_nan = |values: &[f32]| values.iter().any(|v| v.is_nan());
     if risks.len() != labels.len() || has_nan(risks) || has_nan(labels) {
@@ -14,7 +16,7 @@ pub fn concordance(risks: &[f32], labels: &[f32]) -> Option<f64> {
     }
     let mut sorted = risks.to_vec();
     sorted.sort_unstable_by(f32::total_cmp);
-    // The same comparison as the ranks', so that -0 ties with 0.
+    // Compare numerically, as `rank` does, so that -0 ties with 0.
     sorted.dedup_by(|a, b| a == b);
     let rank = |risk: f32| sorted.partition_point(|other| *other < risk);
     let mut records: Vec<(f32, bool, usize)> = risks
@@ -22,7 +24,7 @@ pub fn concordance(risks: &[f32], labels: &[f32]) -> Option<f64> {
         .zip(labels)
         .map(|(risk, label)| (label.abs(), label.is_sign_positive(), rank(*risk)))
         .collect();
-    // Longest first; at equal times those without an event, which outlive the others.
+    // Sort by descending time. At equal times, censored records come first because they count as surviving longer.
     records.sort_unstable_by(|a, b| b.0.total_cmp(&a.0).then(a.1.cmp(&b.1)));
     let mut at_risk = FenwickTree::new(sorted.len());
     // Count twice the concordant pairs, so that ties stay integers, and all comparable pairs.
@@ -30,7 +32,7 @@ pub fn concordance(risks: &[f32], labels: &[f32]) -> Option<f64> {
     for tied in records.chunk_by(|a, b| a.0 == b.0 && a.1 == b.1) {
         for (_, event, rank) in tied {
             if *event {
-                let (below, equal) = (at_risk.below(*rank), at_risk.at(*rank));
+                let (below, equal) = (at_risk.count_below(*rank), at_risk.count_at(*rank));
                 twice_concordant += u128::from(2 * below + equal);
                 pairs += u128::from(at_risk.total);
             }
@@ -61,7 +63,7 @@ impl FenwickTree {
     }
 
     /// Returns the number of records with a smaller rank.
-    fn below(&self, rank: usize) -> u64 {
+    fn count_below(&self, rank: usize) -> u64 {
         let (mut i, mut sum) = (rank, 0);
         while i > 0 {
             sum += self.tree.get(i).copied().unwrap_or_default();
@@ -70,8 +72,8 @@ impl FenwickTree {
         sum
     }
 
-    fn at(&self, rank: usize) -> u64 {
-        self.below(rank + 1) - self.below(rank)
+    fn count_at(&self, rank: usize) -> u64 {
+        self.count_below(rank + 1) - self.count_below(rank)
     }
 }
 
@@ -88,8 +90,16 @@ mod tests {
         // The second record was censored before the third's event, so that pair is not comparable.
         assert_eq!(concordance(&[3.0, 1.0, 2.0], &[1.0, -2.0, 3.0]), Some(1.0));
         assert_eq!(concordance(&[1.0, 2.0], &[-1.0, 2.0]), None);
-        assert_eq!(concordance(&[2.0, 1.0], &[1.0, -1.0]), Some(1.0), "it outlived the event");
-        assert_eq!(concordance(&[2.0, 1.0], &[1.0, 1.0]), None, "two events at once");
+        assert_eq!(
+            concordance(&[2.0, 1.0], &[1.0, -1.0]),
+            Some(1.0),
+            "a record censored at the event time counts as surviving longer"
+        );
+        assert_eq!(
+            concordance(&[2.0, 1.0], &[1.0, 1.0]),
+            None,
+            "simultaneous events are not comparable"
+        );
         assert_eq!(concordance(&[f32::NAN, 1.0], &[1.0, 2.0]), None);
         assert_eq!(concordance(&[1.0], &[1.0, 2.0]), None);
     }

@@ -20,18 +20,18 @@ pub fn auc(scores: &[f32], labels: &[f32]) -> Option<f64> {
         return None;
     }
     // Twice U, in integers: each positive counts 2 per negative below it and 1 per tied one.
-    let (mut twice_u, mut below) = (0u128, 0u64);
+    let (mut twice_u, mut negatives_below) = (0u128, 0u64);
     for tied in pairs.chunk_by(|a, b| a.0 == b.0) {
         let tied_positives = tied.iter().filter(|(_, y)| *y).count() as u64;
         let tied_negatives = tied.len() as u64 - tied_positives;
-        twice_u += u128::from(tied_positives) * u128::from(2 * below + tied_negatives);
-        below += tied_negatives;
+        twice_u += u128::from(tied_positives) * u128::from(2 * negatives_below + tied_negatives);
+        negatives_below += tied_negatives;
     }
     Some(twice_u as f64 / (2.0 * positives as f64 * negatives as f64))
 }
 
-/// Fraction of records whose probability lies on the label's side of 0.5 (0.5 itself counts as
-/// positive). `None` for no records or differing lengths. NaN is never right.
+/// Returns the fraction of correct predictions, where a probability of at least 0.5 predicts the positive class.
+/// Returns `None` for no records or differing lengths. A NaN counts as incorrect.
 pub fn accuracy(probabilities: &[f32], labels: &[f32]) -> Option<f64> {
     if probabilities.len() != labels.len() || labels.is_empty() {
         return None;
@@ -41,7 +41,7 @@ pub fn accuracy(probabilities: &[f32], labels: &[f32]) -> Option<f64> {
     Some(count as f64 / labels.len() as f64)
 }
 
-/// Mean binary cross-entropy in nats, probabilities kept within `[1e-7, 1 - 1e-7]`. `None` for no
+/// Mean binary cross-entropy in nats, with probabilities clamped to `[1e-7, 1 - 1e-7]`. `None` for no
 /// records, differing lengths, or a NaN.
 pub fn log_loss(probabilities: &[f32], labels: &[f32]) -> Option<f64> {
     if probabilities.len() != labels.len() || labels.is_empty() {
@@ -55,9 +55,9 @@ pub fn log_loss(probabilities: &[f32], labels: &[f32]) -> Option<f64> {
     (!mean.is_nan()).then_some(mean)
 }
 
-/// Fraction of records whose class has the largest probability (the first of equal ones), from one
-/// row of `classes` probabilities per record. `None` for no records or lengths that do not fit. A row
-/// with a NaN, or a label that is not a class, is never right.
+/// Returns the fraction of records whose true class has the largest probability; the first class wins a tie. Each
+/// record has a row of `classes` probabilities. Returns `None` for no records or mismatched lengths. A row with a NaN,
+/// or a label that is not a class, counts as incorrect.
 pub fn class_accuracy(probabilities: &[f32], classes: usize, labels: &[f32]) -> Option<f64> {
     let is_correct = |(row, y): (&[f32], &f32)| {
         let best = row.iter().enumerate().rev().max_by(|a, b| a.1.total_cmp(b.1));
@@ -69,8 +69,8 @@ pub fn class_accuracy(probabilities: &[f32], classes: usize, labels: &[f32]) -> 
     Some(count as f64 / labels.len() as f64)
 }
 
-/// Mean cross-entropy in nats of rows of `classes` probabilities, each kept at 1e-7 or above. `None`
-/// for no records, lengths that do not fit, a label that is not a class, or a NaN.
+/// Returns the mean cross-entropy in nats from rows of `classes` probabilities, each clamped to at least 1e-7. Returns
+/// `None` for no records, mismatched lengths, a label that is not a class, or a NaN.
 pub fn class_log_loss(probabilities: &[f32], classes: usize, labels: &[f32]) -> Option<f64> {
     let mut total = 0.0;
     for (row, y) in labelled_rows(probabilities, classes, labels)? {
@@ -115,7 +115,11 @@ mod tests {
     fn multiclass_metrics_match_worked_examples() {
         let p = [0.2, 0.5, 0.3, 0.4, 0.4, 0.2, 0.1, 0.1, 0.8];
         assert_eq!(class_accuracy(&p, 3, &[1.0, 0.0, 0.0]), Some(2.0 / 3.0));
-        assert_eq!(class_accuracy(&p, 3, &[1.0, 1.0, 2.0]), Some(2.0 / 3.0), "the first of equals");
+        assert_eq!(
+            class_accuracy(&p, 3, &[1.0, 1.0, 2.0]),
+            Some(2.0 / 3.0),
+            "the first class wins a tie"
+        );
         let expected = -(0.5f64.ln() + 0.4f64.ln() + 0.1f64.ln()) / 3.0;
         assert!((class_log_loss(&p, 3, &[1.0, 0.0, 0.0]).unwrap() - expected).abs() < 1e-6);
         assert!(class_log_loss(&[0.0, 1.0], 2, &[0.0]).unwrap() < 17.0);

@@ -1,8 +1,8 @@
 //! Quality metrics of a model, and an agency's sums for evaluation and calibration rounds.
 
-pub mod amounts;
 pub mod calibration;
 pub mod concordance;
 pub mod evaluation;
 pub mod metrics;
+pub mod numeric_targets;
 pub mod quality;

@@ -1,10 +1,10 @@
 //! An agency's contribution to an evaluation round.
 //!
-//! A classifier contributes counts per prediction bin and its loss. A language model contributes counts of wrong and
-//! correct tokens and its loss. A model that predicts row values contributes squared errors, and a numeric or count
-//! target its prediction errors.
+//! The contribution depends on the model. A classifier has counts per prediction bin and its loss. A language model has
+//! counts of incorrect and correct tokens and its loss. A model that predicts values of its own input row has squared
+//! errors. A regression model has its prediction errors.
 //!
-//! The result is sensitive and leaves an agency only in a release. The caller adds the noise.
+//! The result is sensitive and leaves an agency only through the privacy mechanism. The caller adds the noise.
 
 use tributary_job::Normalisation;
 use tributary_job::evaluation::{Bins, LOSS_CAP, RECORD_NORM, REGRESSION_LEN, TOKENS_LEN};
@@ -12,24 +12,24 @@ use tributary_job::evaluation::{Bins, LOSS_CAP, RECORD_NORM, REGRESSION_LEN, TOK
 use crate::batch::Rows;
 use crate::numerics::clipping::ClipNorm;
 use crate::numerics::softmax;
-use crate::scoring::amounts;
 use crate::scoring::evaluation::predict;
+use crate::scoring::numeric_targets;
 use crate::trainer::{TokenLosses, Trainer, TrainerError};
 use tributary_data::dataset::Dataset;
 
-/// Units that are predicted at a time.
+/// Number of privacy units whose predictions are computed together.
 const UNITS_PER_GROUP: usize = 4096;
 
-/// Sums the records' contributions, with each unit's vector clipped to an L2 norm of [`RECORD_NORM`]. A classifier's
-/// result has two counts per bin and the loss; without labels it has [`TOKENS_LEN`] values. `units` lists each unit's
-/// records.
+/// Sums the records' contributions, with each privacy unit's vector clipped to an L2 norm of [`RECORD_NORM`]. A
+/// classifier's result has two counts per bin and the loss; without labels, the result has [`TOKENS_LEN`] values.
+/// `units` lists each unit's row indices, and `bins` is the binning scheme with the number of bins.
 ///
-/// The more alike a unit's predictions are, the longer its vector, and the more clipping reduces its weight. With
-/// `average_per_unit`, a unit adds the mean of its records, which is never clipped, so all units weigh the same. That
-/// leaves a half to a quarter of the signal for the same noise, and is better only with very many held-out units (a
-/// test below has the figures).
+/// The more similar a unit's predictions are, the larger its vector's norm, and the more clipping reduces its weight.
+/// With `average_per_unit`, a unit contributes the mean of its records, which is never clipped, so all units have equal
+/// weight. Averaging leaves a half to a quarter of the signal for the same noise, and is better only with very many
+/// held-out units (a test below compares the errors).
 ///
-/// A record adds zeros if its prediction is not finite or its label is not a class.
+/// A record contributes zeros if its prediction is not finite or its label is not a class.
 ///
 /// # Errors
 /// As [`Trainer::predict`].
@@ -38,40 +38,46 @@ pub fn contribution(
     parameters: &[f32],
     dataset: &Dataset,
     units: &[&[u32]],
-    norm: &Normalisation,
+    normalisation: &Normalisation,
     bins: (Bins, usize),
     average_per_unit: bool,
 ) -> Result<Vec<f64>, TrainerError> {
     let mut inputs = Vec::new();
     if !dataset.has_labels() {
-        // These are text windows, or rows whose values are predicted. Each predicted value counts as an incorrect
-        // token.
-        let full = trainer.window_tokens().max(1);
+        // Unlabelled records are text windows, or rows whose values are predicted. Each predicted value counts as an
+        // incorrect token.
+        let full_window_tokens = trainer.window_tokens().max(1);
         return clipped_sum(units, TOKENS_LEN, false, |rows| {
-            dataset.features(rows, norm, &mut inputs);
+            dataset.features(rows, normalisation, &mut inputs);
             let losses =
                 trainer.window_losses(parameters, Rows::new(&inputs, dataset.input_width())?)?;
             Ok(record_adder(
-                losses.iter().map(|window| window_contribution(window, full)).collect(),
+                losses
+                    .iter()
+                    .map(|window| window_contribution(window, full_window_tokens))
+                    .collect(),
             ))
         });
     }
     if dataset.has_numeric_label() {
         return clipped_sum(units, REGRESSION_LEN, average_per_unit, |rows| {
-            amounts::contributions(trainer, parameters, dataset, rows, norm).map(record_adder)
+            numeric_targets::contributions(trainer, parameters, dataset, rows, normalisation)
+                .map(record_adder)
         });
     }
     let classes = trainer.outputs();
     if units.iter().all(|unit| unit.len() == 1) {
         return sum_of_single_records(&units.concat(), dataset, (bins, classes), |rows| {
-            predict(trainer, parameters, dataset, rows, norm)
+            predict(trainer, parameters, dataset, rows, normalisation)
         });
     }
     clipped_sum(units, bins.1 * 2 + 1, average_per_unit, |rows| {
-        let probabilities = predict(trainer, parameters, dataset, rows, norm)?;
+        let probabilities = predict(trainer, parameters, dataset, rows, normalisation)?;
         let labels = dataset.labels(rows);
-        Ok(move |at: usize, unit_vector: &mut [f64]| {
-            if let Some((row, label)) = probabilities.chunks(classes).nth(at).zip(labels.get(at)) {
+        Ok(move |index: usize, unit_vector: &mut [f64]| {
+            if let Some((row, label)) =
+                probabilities.chunks(classes).nth(index).zip(labels.get(index))
+            {
                 add_record(row, *label, bins, unit_vector);
             }
         })
@@ -86,10 +92,10 @@ fn sum_of_single_records(
     (bins, classes): ((Bins, usize), usize),
     mut predict: impl FnMut(&[u32]) -> Result<Vec<f32>, TrainerError>,
 ) -> Result<Vec<f64>, TrainerError> {
-    let (clip, last) = (ClipNorm::new(RECORD_NORM)?, bins.1 * 2);
-    let mut total = vec![0.0; last + 1];
+    let (clip, loss_index) = (ClipNorm::new(RECORD_NORM)?, bins.1 * 2);
+    let mut total = vec![0.0; loss_index + 1];
     for group in rows.chunks(UNITS_PER_GROUP) {
-        let (probabilities, mut sum) = (predict(group)?, vec![0.0; last + 1]);
+        let (probabilities, mut sum) = (predict(group)?, vec![0.0; loss_index + 1]);
         let records = probabilities.chunks(classes).zip(dataset.labels(group));
         for (coordinate, loss) in
             records.filter_map(|(row, label)| coordinate_and_loss(row, label, bins))
@@ -97,7 +103,7 @@ fn sum_of_single_records(
             let mut clipped = [0.0; 2];
             add_clipped(&[1.0, loss], clip, &mut clipped);
             sum[coordinate] += clipped[0];
-            sum[last] += clipped[1];
+            sum[loss_index] += clipped[1];
         }
         total.iter_mut().zip(&sum).for_each(|(total, v)| *total += v);
     }
@@ -120,7 +126,7 @@ pub(crate) fn clipped_sum<A: Fn(usize, &mut [f64])>(
             (evaluate_group(&group.concat())?, 0.., vec![0.0; length]);
         for unit in group {
             unit_vector.fill(0.0);
-            record_indices.by_ref().take(unit.len()).for_each(|at| add(at, &mut unit_vector));
+            record_indices.by_ref().take(unit.len()).for_each(|index| add(index, &mut unit_vector));
             if average_per_unit {
                 unit_vector.iter_mut().for_each(|value| *value /= unit.len().max(1) as f64);
             }
@@ -132,34 +138,35 @@ pub(crate) fn clipped_sum<A: Fn(usize, &mut [f64])>(
 }
 
 fn add_clipped(unit_vector: &[f64], clip: ClipNorm, total: &mut [f64]) {
-    let squared = unit_vector.iter().map(|v| v * v).sum();
-    let factor = clip.factor(squared).unwrap_or(0.0);
+    let squared_norm = unit_vector.iter().map(|v| v * v).sum();
+    let factor = clip.factor(squared_norm).unwrap_or(0.0);
     total.iter_mut().zip(unit_vector).for_each(|(t, v)| *t += factor * v);
 }
 
 /// Returns a closure that adds the record at an index to a vector.
 fn record_adder<const N: usize>(records: Vec<[f64; N]>) -> impl Fn(usize, &mut [f64]) {
-    move |at, unit_vector| {
+    move |index, unit_vector| {
         unit_vector
             .iter_mut()
-            .zip(records.get(at).into_iter().flatten())
+            .zip(records.get(index).into_iter().flatten())
             .for_each(|(unit_vector, v)| *unit_vector += v)
     }
 }
 
-/// Returns a window's wrong tokens, correct tokens and loss, as fractions of a window with `full` target tokens. The
-/// mean loss per token is capped at [`LOSS_CAP`]. The norm is at most [`RECORD_NORM`].
-fn window_contribution(window: &TokenLosses, full: usize) -> [f64; TOKENS_LEN] {
+/// Returns a window's wrong tokens, correct tokens and loss, as fractions of a window with `full_window_tokens` target
+/// tokens. The mean loss per token is capped at [`LOSS_CAP`]. The norm is at most [`RECORD_NORM`].
+fn window_contribution(window: &TokenLosses, full_window_tokens: usize) -> [f64; TOKENS_LEN] {
     if !window.nats.is_finite() {
         return [0.0; TOKENS_LEN];
     }
-    let (tokens, full) = (window.tokens.min(full as u64) as f64, full as f64);
+    let (tokens, full_window_tokens) =
+        (window.tokens.min(full_window_tokens as u64) as f64, full_window_tokens as f64);
     let correct = (window.correct as f64).min(tokens);
     let loss = window.nats.clamp(0.0, tokens * LOSS_CAP) / LOSS_CAP;
-    [tokens - correct, correct, loss].map(|v| v / full)
+    [tokens - correct, correct, loss].map(|v| v / full_window_tokens)
 }
 
-/// Adds one record.
+/// Adds one record's bin count and loss to `out`. `row` holds the record's predicted probabilities.
 fn add_record(row: &[f32], label: f32, bins: (Bins, usize), out: &mut [f64]) {
     let Some((coordinate, loss)) = coordinate_and_loss(row, label, bins) else { return };
     if let Some(count) = out.get_mut(coordinate) {
@@ -170,13 +177,15 @@ fn add_record(row: &[f32], label: f32, bins: (Bins, usize), out: &mut [f64]) {
     }
 }
 
-/// The coordinate that counts a record, and its loss over [`LOSS_CAP`]; `None` if it adds nothing.
+/// Returns the index of a record's bin count, and its loss divided by [`LOSS_CAP`]. The second half of the counts is
+/// for positive records or, with several classes, for correct predictions. Returns `None` for an invalid prediction or
+/// label.
 fn coordinate_and_loss(
     row: &[f32],
     label: f32,
     (bins, count): (Bins, usize),
 ) -> Option<(usize, f64)> {
-    let (probability, high, truth) = match row {
+    let (probability, in_second_half, true_class_probability) = match row {
         [p] => (*p, label > 0.5, if label > 0.5 { *p } else { 1.0 - *p }),
         _ => {
             let best = row.iter().enumerate().rev().max_by(|a, b| a.1.total_cmp(b.1));
@@ -188,8 +197,8 @@ fn coordinate_and_loss(
         return None;
     }
     let bin = bins.bin(f64::from(probability), count);
-    let loss = (-f64::from(truth).max(1e-7).ln()).clamp(0.0, LOSS_CAP) / LOSS_CAP;
-    Some((bin + if high { count } else { 0 }, loss))
+    let loss = (-f64::from(true_class_probability).max(1e-7).ln()).clamp(0.0, LOSS_CAP) / LOSS_CAP;
+    Some((bin + if in_second_half { count } else { 0 }, loss))
 }
 
 #[cfg(test)]
@@ -231,13 +240,14 @@ mod tests {
     #[test]
     fn noiseless_sum_matches_direct_evaluation() {
         let (data, (mut trainer, parameters)) = (table(false), model());
-        let norm = Normalisation::identity(1);
+        let normalisation = Normalisation::identity(1);
         let rows: Vec<u32> = (0..300).collect();
         let units: Vec<&[u32]> = rows.chunks(1).collect();
-        let direct = evaluate(&mut trainer, &parameters, &data, &rows, &norm).unwrap();
+        let direct = evaluate(&mut trainer, &parameters, &data, &rows, &normalisation).unwrap();
         for bins in [(Bins::Probability, 100), (Bins::LogOdds, 1000)] {
             let sum =
-                contribution(&mut trainer, &parameters, &data, &units, &norm, bins, false).unwrap();
+                contribution(&mut trainer, &parameters, &data, &units, &normalisation, bins, false)
+                    .unwrap();
             let found =
                 Quality::from_sum(&sum, &SumProperties { bins: bins.0, sigma: 0.0, weight: 1.0 })
                     .unwrap();
@@ -251,38 +261,48 @@ mod tests {
     #[test]
     fn single_record_fast_path_is_bit_identical() {
         let (data, (mut trainer, parameters)) = (table(false), model());
-        let (norm, rows) = (Normalisation::identity(1), (0..300).collect::<Vec<u32>>());
+        let (normalisation, rows) = (Normalisation::identity(1), (0..300).collect::<Vec<u32>>());
         let single: Vec<&[u32]> = rows.chunks(1).collect();
-        // An empty unit adds nothing, and rules the shortcut out.
+        // An empty privacy unit contributes nothing but disables the fast path.
         let mixed = [&single[..], &[&[]]].concat();
-        let [short, long] = [single, mixed].map(|units| {
+        let [fast_path_sum, general_path_sum] = [single, mixed].map(|units| {
             let bins = (Bins::LogOdds, 40);
-            contribution(&mut trainer, &parameters, &data, &units, &norm, bins, false).unwrap()
+            contribution(&mut trainer, &parameters, &data, &units, &normalisation, bins, false)
+                .unwrap()
         });
-        assert!(short == long && short[80] > 0.0);
+        assert!(fast_path_sum == general_path_sum && fast_path_sum[80] > 0.0);
     }
 
     #[test]
     fn unit_contribution_is_bounded_by_record_norm() {
         let bins = (Bins::LogOdds, 40);
         let (data, (mut trainer, parameters)) = (table(true), model());
-        let norm = Normalisation::identity(1);
+        let normalisation = Normalisation::identity(1);
         let persons = data.persons().unwrap();
         for person in 0..persons.len() as u32 {
             let unit = [persons.rows_of(person)];
             let mut contribution_of = |average_per_unit| {
-                contribution(&mut trainer, &parameters, &data, &unit, &norm, bins, average_per_unit)
-                    .unwrap()
+                contribution(
+                    &mut trainer,
+                    &parameters,
+                    &data,
+                    &unit,
+                    &normalisation,
+                    bins,
+                    average_per_unit,
+                )
+                .unwrap()
             };
             let (sum, mean) = (contribution_of(false), contribution_of(true));
-            let length = |sum: &[f64]| sum.iter().map(|v| v * v).sum::<f64>().sqrt();
-            let found = length(&sum);
+            let l2_norm = |sum: &[f64]| sum.iter().map(|v| v * v).sum::<f64>().sqrt();
+            let found = l2_norm(&sum);
             assert!(found <= RECORD_NORM && found > 0.99 * RECORD_NORM, "{found}");
-            assert!(length(&mean) < found && (mean[..80].iter().sum::<f64>() - 1.0).abs() < 1e-6);
+            assert!(l2_norm(&mean) < found && (mean[..80].iter().sum::<f64>() - 1.0).abs() < 1e-6);
         }
         let broken = vec![f32::NAN; parameters.len()];
         let units: [&[u32]; 2] = [&[1], &[2]];
-        let sum = contribution(&mut trainer, &broken, &data, &units, &norm, bins, false).unwrap();
+        let sum = contribution(&mut trainer, &broken, &data, &units, &normalisation, bins, false)
+            .unwrap();
         assert!(sum.iter().all(|v| *v == 0.0));
     }
 
@@ -290,22 +310,22 @@ mod tests {
     /// predictions are classified correctly more often, but clipping reduces their weight.
     #[test]
     fn per_person_averaging_beats_clipping_only_on_large_holdouts() {
-        const COUNT: usize = 40;
+        const BIN_COUNT: usize = 40;
         const RECORDS: usize = 8;
         let clip = ClipNorm::new(RECORD_NORM).unwrap();
         let (mut clipped, mut average_per_unit) =
-            (vec![0.0; 2 * COUNT + 1], vec![0.0; 2 * COUNT + 1]);
+            (vec![0.0; 2 * BIN_COUNT + 1], vec![0.0; 2 * BIN_COUNT + 1]);
         let mut rng = ChaCha20Rng::seed_from_u64(1);
-        let mut next = || f64::from(rng.next_u32()) / 4_294_967_296.0;
+        let mut uniform = || f64::from(rng.next_u32()) / 4_294_967_296.0;
         let persons = 4000;
         for _ in 0..persons {
-            let (middle, spread) = (8.0 * next() - 4.0, 3.0 * next());
-            let mut unit_vector = vec![0.0; 2 * COUNT + 1];
+            let (middle, spread) = (8.0 * uniform() - 4.0, 3.0 * uniform());
+            let mut unit_vector = vec![0.0; 2 * BIN_COUNT + 1];
             for _ in 0..RECORDS {
-                let logit = middle + spread * (next() - 0.5);
+                let logit = middle + spread * (uniform() - 0.5);
                 let p = 1.0 / (1.0 + (-logit).exp());
-                let label = if next() < p { 1.0 } else { 0.0 };
-                add_record(&[p as f32], label, (Bins::Probability, COUNT), &mut unit_vector);
+                let label = if uniform() < p { 1.0 } else { 0.0 };
+                add_record(&[p as f32], label, (Bins::Probability, BIN_COUNT), &mut unit_vector);
             }
             add_clipped(&unit_vector, clip, &mut clipped);
             average_per_unit
@@ -314,17 +334,19 @@ mod tests {
                 .for_each(|(sum, v)| *sum += v / RECORDS as f64);
         }
         let correct = |sum: &[f64]| {
-            let (negative, positive) = sum[..2 * COUNT].split_at(COUNT);
-            let correct = negative[..COUNT / 2].iter().chain(&positive[COUNT / 2..]).sum::<f64>();
-            (correct, sum[..2 * COUNT].iter().sum::<f64>())
+            let (negative, positive) = sum[..2 * BIN_COUNT].split_at(BIN_COUNT);
+            let correct =
+                negative[..BIN_COUNT / 2].iter().chain(&positive[BIN_COUNT / 2..]).sum::<f64>();
+            (correct, sum[..2 * BIN_COUNT].iter().sum::<f64>())
         };
         let accuracy = |sum: &[f64]| correct(sum).0 / correct(sum).1;
         let truth = accuracy(&average_per_unit);
         let error = |sum: &[f64], held_out: f64| {
             let (bias, units) =
                 (accuracy(sum) - truth, correct(sum).1 / f64::from(persons) * held_out);
-            let share = COUNT as f64 * (truth * truth + (1.0 - truth) * (1.0 - truth));
-            (bias * bias + share * (8.0 * RECORD_NORM / units).powi(2)).sqrt()
+            let variance_factor =
+                BIN_COUNT as f64 * (truth * truth + (1.0 - truth) * (1.0 - truth));
+            (bias * bias + variance_factor * (8.0 * RECORD_NORM / units).powi(2)).sqrt()
         };
         assert!(error(&clipped, 500.0) < 0.6 * error(&average_per_unit, 500.0));
         assert!(error(&clipped, 10_000.0) > 2.0 * error(&average_per_unit, 10_000.0));
@@ -333,14 +355,14 @@ mod tests {
     /// Agencies with other software versions must contribute compatible values to the same sum.
     #[test]
     fn clipped_weight_of_a_multi_record_unit_is_stable() {
-        let counted = |unit_vector: [f64; 5]| {
+        let clipped_count = |unit_vector: [f64; 5]| {
             let mut total = [0.0; 5];
             add_clipped(&unit_vector, ClipNorm::new(RECORD_NORM).unwrap(), &mut total);
             total[..4].iter().sum::<f64>()
         };
-        let (alike, apart) = ([4.0, 0.0, 0.0, 0.0, 0.0], [1.0, 1.0, 1.0, 1.0, 0.0]);
-        assert!((counted(alike) - 2.0_f64.sqrt()).abs() < 1e-6);
-        assert!((counted(apart) - 8.0_f64.sqrt()).abs() < 1e-6);
+        let (same_bin, distinct_bins) = ([4.0, 0.0, 0.0, 0.0, 0.0], [1.0, 1.0, 1.0, 1.0, 0.0]);
+        assert!((clipped_count(same_bin) - 2.0_f64.sqrt()).abs() < 1e-6);
+        assert!((clipped_count(distinct_bins) - 8.0_f64.sqrt()).abs() < 1e-6);
     }
 
     /// Predicted values count as incorrect tokens, with their squared error as the loss.

@@ -19,7 +19,7 @@ pub struct FollowUp {
     pub full_intervals: usize,
     /// Observed fraction of the next interval, in `[0, 1]`.
     pub partial_fraction: f64,
-    /// The interval of its event.
+    /// Index of the interval in which the record's event occurred, or `None` if the record is censored.
     pub event: Option<usize>,
     /// Whether the outcome at the end of the last interval is known: the event occurred, or follow-up lasted that long.
     pub outcome_known: bool,
@@ -28,10 +28,11 @@ pub struct FollowUp {
 impl Intervals {
     /// Creates intervals from their ends. Returns `None` unless the ends are positive and strictly increasing.
     pub fn new(ends: &[f64]) -> Option<Self> {
-        // Durations are f32: one that ends with an interval must belong to it.
+        // Round the ends to f32, like the durations, so that a duration equal to an interval's end falls into that
+        // interval.
         let ends: Vec<f64> = ends.iter().map(|end| f64::from(*end as f32)).collect();
-        let rising = ends.windows(2).all(|pair| pair[0] < pair[1]);
-        (rising && ends.first().is_some_and(|end| *end > 0.0)).then_some(Self { ends })
+        let is_increasing = ends.windows(2).all(|pair| pair[0] < pair[1]);
+        (is_increasing && ends.first().is_some_and(|end| *end > 0.0)).then_some(Self { ends })
     }
 
     /// Number of intervals.
@@ -40,7 +41,7 @@ impl Intervals {
     }
 
     /// The end of the last interval.
-    pub fn last(&self) -> f64 {
+    pub fn last_end(&self) -> f64 {
         self.ends.last().copied().unwrap_or(0.0)
     }
 
@@ -50,58 +51,59 @@ impl Intervals {
             return None;
         }
         let (duration, event) = (f64::from(label.abs()), label.is_sign_positive());
-        let whole = self.ends.partition_point(|end| *end < duration);
-        let Some(end) = self.ends.get(whole) else {
+        let full_intervals = self.ends.partition_point(|end| *end < duration);
+        let Some(end) = self.ends.get(full_intervals) else {
             return Some(FollowUp {
-                full_intervals: whole,
+                full_intervals: full_intervals,
                 partial_fraction: 0.0,
                 event: None,
                 outcome_known: true,
             });
         };
-        let start = whole.checked_sub(1).and_then(|j| self.ends.get(j)).copied().unwrap_or(0.0);
-        let part = ((duration - start) / (end - start)).clamp(0.0, 1.0);
-        let last = whole + 1 == self.ends.len() && part == 1.0;
+        let start =
+            full_intervals.checked_sub(1).and_then(|j| self.ends.get(j)).copied().unwrap_or(0.0);
+        let fraction = ((duration - start) / (end - start)).clamp(0.0, 1.0);
+        let reaches_last_end = full_intervals + 1 == self.ends.len() && fraction == 1.0;
         Some(FollowUp {
-            full_intervals: whole,
-            partial_fraction: part,
-            event: event.then_some(whole),
-            outcome_known: event || last,
+            full_intervals: full_intervals,
+            partial_fraction: fraction,
+            event: event.then_some(full_intervals),
+            outcome_known: event || reaches_last_end,
         })
     }
 
     /// The probability of the event by the end of the last interval.
-    pub fn probability(&self, hazards: &[f64]) -> f64 {
-        -(-self.cumulative_hazard(hazards)).exp_m1()
+    pub fn probability(&self, log_hazards: &[f64]) -> f64 {
+        -(-self.cumulative_hazard(log_hazards)).exp_m1()
     }
 
     /// Adds one record's loss and accuracy counts to `total`.
-    pub fn add_loss(&self, hazards: &[f64], label: f32, total: &mut EventLosses) {
+    pub fn add_loss(&self, log_hazards: &[f64], label: f32, total: &mut EventLosses) {
         let Some(follow_up) = self.follow_up(label) else {
             total.nats = f64::NAN;
             return;
         };
-        total.nats += follow_up.expected_events(hazards).iter().sum::<f64>();
-        if let Some(hazard) = follow_up.event.and_then(|j| hazards.get(j)) {
-            total.nats -= hazard;
+        total.nats += follow_up.expected_events(log_hazards).iter().sum::<f64>();
+        if let Some(log_hazard) = follow_up.event.and_then(|j| log_hazards.get(j)) {
+            total.nats -= log_hazard;
         }
         if follow_up.outcome_known {
             // The event probability is one half at a cumulative hazard of ln 2.
-            let predicts_event = self.cumulative_hazard(hazards) >= std::f64::consts::LN_2;
+            let predicts_event = self.cumulative_hazard(log_hazards) >= std::f64::consts::LN_2;
             total.known_outcomes += 1;
             total.correct += u64::from(predicts_event == follow_up.event.is_some());
         }
     }
 
     /// Returns the cumulative hazard over all intervals.
-    fn cumulative_hazard(&self, hazards: &[f64]) -> f64 {
-        let whole = FollowUp {
+    fn cumulative_hazard(&self, log_hazards: &[f64]) -> f64 {
+        let complete_follow_up = FollowUp {
             full_intervals: self.count(),
             partial_fraction: 0.0,
             event: None,
             outcome_known: true,
         };
-        whole.expected_events(hazards).iter().sum()
+        complete_follow_up.expected_events(log_hazards).iter().sum()
     }
 }
 
@@ -111,9 +113,12 @@ impl FollowUp {
         std::iter::repeat_n(1.0, self.full_intervals).chain([self.partial_fraction])
     }
 
-    /// Expected events in every interval of the time that the record was followed.
-    pub fn expected_events(&self, hazards: &[f64]) -> Vec<f64> {
-        self.exposures().zip(hazards).map(|(share, hazard)| share * hazard.exp()).collect()
+    /// Returns the expected number of events in each interval of the record's follow-up.
+    pub fn expected_events(&self, log_hazards: &[f64]) -> Vec<f64> {
+        self.exposures()
+            .zip(log_hazards)
+            .map(|(exposure, log_hazard)| exposure * log_hazard.exp())
+            .collect()
     }
 }
 
@@ -124,34 +129,34 @@ mod tests {
     #[test]
     fn follow_up_matches_worked_examples() {
         let intervals = Intervals::new(&[1.0, 3.0]).unwrap();
-        let follow_up = |whole, part, event, known| {
+        let follow_up = |full_intervals, fraction, event, known| {
             Some(FollowUp {
-                full_intervals: whole,
-                partial_fraction: part,
+                full_intervals: full_intervals,
+                partial_fraction: fraction,
                 event,
                 outcome_known: known,
             })
         };
-        for (label, wanted) in [
+        for (label, expected) in [
             (0.0, follow_up(0, 0.0, Some(0), true)),
             (-0.0, follow_up(0, 0.0, None, false)),
             (1.0, follow_up(0, 1.0, Some(0), true)),
             (-2.0, follow_up(1, 0.5, None, false)),
             (2.5, follow_up(1, 0.75, Some(1), true)),
             (-3.0, follow_up(1, 1.0, None, true)),
-            // Beyond the last end: followed up to it, without an event.
+            // A time beyond the last interval is censored at the end of that interval.
             (7.0, follow_up(2, 0.0, None, true)),
             (-7.0, follow_up(2, 0.0, None, true)),
             (f32::NAN, None),
             (f32::INFINITY, None),
         ] {
-            assert_eq!(intervals.follow_up(label), wanted, "{label}");
+            assert_eq!(intervals.follow_up(label), expected, "{label}");
         }
     }
 
     #[test]
     fn interval_ends_must_be_positive_and_increasing() {
-        assert_eq!(Intervals::new(&[0.5, 2.0]).map(|i| (i.count(), i.last())), Some((2, 2.0)));
+        assert_eq!(Intervals::new(&[0.5, 2.0]).map(|i| (i.count(), i.last_end())), Some((2, 2.0)));
         for wrong in [&[][..], &[2.0, 1.0], &[0.0], &[f64::NAN]] {
             assert_eq!(Intervals::new(wrong), None);
         }

@@ -22,14 +22,15 @@ impl SurvivalTimes {
     }
 
     /// Estimates the baseline hazard of each interval from the labels.
-    pub(crate) fn baseline(&self, labels: &[f32]) -> Vec<f32> {
-        // A prior of half an event per extra record keeps every hazard positive.
+    pub(crate) fn estimate_baseline(&self, labels: &[f32]) -> Vec<f32> {
+        // Start each interval with a prior of half an event in one interval of exposure, which keeps every hazard
+        // positive.
         let mut events_and_exposure = vec![(0.5, 1.0); self.0.count()];
         for follow_up in labels.iter().filter_map(|label| self.0.follow_up(*label)) {
             events_and_exposure
                 .iter_mut()
                 .zip(follow_up.exposures())
-                .for_each(|(totals, share)| totals.1 += share);
+                .for_each(|(totals, exposure)| totals.1 += exposure);
             follow_up
                 .event
                 .and_then(|at| events_and_exposure.get_mut(at))
@@ -48,7 +49,8 @@ impl SurvivalTimes {
         let encode_label = |label: &f32| match self.0.follow_up(*label) {
             Some(follow_up) => {
                 let expected = follow_up.exposures().zip(baseline);
-                let expected: f64 = expected.map(|(share, rate)| share * f64::from(*rate)).sum();
+                let expected: f64 =
+                    expected.map(|(exposure, rate)| exposure * f64::from(*rate)).sum();
                 let event = if follow_up.event.is_some() { 1.0 } else { 0.0 };
                 [event, expected.max(MIN_EXPECTED_EVENTS).ln() as f32]
             }
@@ -57,7 +59,8 @@ impl SurvivalTimes {
         labels.iter().flat_map(encode_label).collect()
     }
 
-    /// The probability of the event by the end of the last interval, for a record with this output.
+    /// Returns the probability of the event by the end of the last interval, for a record whose log hazard ratio is
+    /// `output`.
     pub(crate) fn probability(baseline: &[f32], output: f32) -> f32 {
         let expected: f64 = baseline.iter().map(|rate| f64::from(*rate)).sum();
         -(-expected * f64::from(output).exp()).exp_m1() as f32
@@ -70,14 +73,14 @@ impl SurvivalTimes {
         (output, label): (f32, f32),
         total: &mut EventLosses,
     ) {
-        let hazard = |rate: &f32| f64::from(*rate).ln() + f64::from(output);
-        self.0.add_loss(&baseline.iter().map(hazard).collect::<Vec<_>>(), label, total);
+        let log_hazard = |rate: &f32| f64::from(*rate).ln() + f64::from(output);
+        self.0.add_loss(&baseline.iter().map(log_hazard).collect::<Vec<_>>(), label, total);
     }
 
-    /// Splits a record between two outcomes, with a total weight of at most 1. An earlier event gives more weight to
-    /// the second. A censored record counts towards the first, in proportion to its follow-up. Returns `None` for an
-    /// invalid label.
-    pub(crate) fn outcomes(&self, label: f32) -> Option<[f64; 2]> {
+    /// Converts a survival label to weights on a low-risk and a high-risk outcome, which sum to at most 1. An earlier
+    /// event gives more weight to the high-risk outcome. A censored record counts as low-risk, in proportion to its
+    /// follow-up. Returns `None` for an invalid label.
+    pub(crate) fn outcome_weights(&self, label: f32) -> Option<[f64; 2]> {
         let follow_up = self.0.follow_up(label)?;
         let observed_fraction =
             (follow_up.full_intervals as f64 + follow_up.partial_fraction) / self.0.count() as f64;
@@ -91,13 +94,19 @@ impl SurvivalTimes {
     /// `(index, value)`: the end of its follow-up, interpolated between the two nearest interval ends, and the interval
     /// of its event.
     pub(crate) fn moments(&self, label: f32) -> Vec<(usize, f64)> {
-        let Some(FollowUp { full_intervals: whole, partial_fraction: part, event, .. }) =
-            self.0.follow_up(label)
+        let Some(FollowUp {
+            full_intervals: full_intervals,
+            partial_fraction: partial_fraction,
+            event,
+            ..
+        }) = self.0.follow_up(label)
         else {
             return Vec::new();
         };
         let end_weights =
-            [(whole, 1.0 - part), (whole + 1, part)].into_iter().filter(|at| at.1 > 0.0);
+            [(full_intervals, 1.0 - partial_fraction), (full_intervals + 1, partial_fraction)]
+                .into_iter()
+                .filter(|at| at.1 > 0.0);
         end_weights.chain(event.map(|interval| (self.0.count() + 1 + interval, 1.0))).collect()
     }
 }
@@ -128,11 +137,11 @@ mod tests {
         let times = SurvivalTimes::new(&[1.0, 3.0]).unwrap();
         assert_eq!(times.moments(2.0), [(1, 0.5), (2, 0.5), (4, 1.0)]);
         assert_eq!(times.moments(-7.0), [(2, 1.0)]);
-        assert_eq!(times.outcomes(2.0), Some([0.375, 0.625]));
-        assert_eq!(times.outcomes(-2.0), Some([0.75, 0.0]));
-        assert!(times.outcomes(f32::NAN).is_none() && times.moments(f32::NAN).is_empty());
+        assert_eq!(times.outcome_weights(2.0), Some([0.375, 0.625]));
+        assert_eq!(times.outcome_weights(-2.0), Some([0.75, 0.0]));
+        assert!(times.outcome_weights(f32::NAN).is_none() && times.moments(f32::NAN).is_empty());
         let labels: Vec<f32> = (0..3000).map(|at| if at % 3 == 0 { 1.0 } else { -3.0 }).collect();
-        let baseline = times.baseline(&labels);
+        let baseline = times.estimate_baseline(&labels);
         assert!((baseline[0] - 1.0 / 3.0).abs() < 1e-3 && baseline[1] < 1e-3, "{baseline:?}");
     }
 }

@@ -1,4 +1,4 @@
-//! Estimates the transformers trainer's device memory from a job's public sizes.
+//! Estimates the transformers trainer's device memory from the model dimensions in a job.
 //!
 //! `python/tests/test_transformers_trainer.py` compares the estimate with the tensors that a pass allocates.
 
@@ -7,30 +7,31 @@ use tributary_job::spec::{DataSpec, ModelSpec};
 
 use crate::compute::{Compute, Precision};
 
-/// Python and its libraries, or a CUDA context and its workspaces.
+/// Fixed memory overhead for Python and its libraries, or for a CUDA context and its workspaces.
 const RUNTIME_BYTES: f64 = (1u64 << 30) as f64;
 
-/// Blocks are recomputed in the backward pass if their activations would take more than this.
-const MAX_KEPT_ACTIVATIONS: f64 = (4u64 << 30) as f64;
+/// Activation size in bytes above which gradient checkpointing recomputes transformer blocks in the backward pass.
+const MAX_SAVED_ACTIVATION_BYTES: f64 = (4u64 << 30) as f64;
 
-/// NF4 takes half a byte, and an f32 scale for every 64 values.
+/// Bytes per weight with 4-bit NF4 quantisation: half a byte, plus one f32 scale per 64 weights.
 const FOUR_BIT_BYTES: f64 = 0.5 + 4.0 / 64.0;
 
-/// A trained value in f32, its gradient twice in f32, and a unit's gradient and the sum in f64.
+/// Bytes per trainable parameter: its value and two copies of its gradient in f32, plus a privacy unit's gradient and
+/// the sum in f64.
 const BYTES_PER_TRAINED_VALUE: f64 = 28.0;
 
 /// Memory of one process of the transformers trainer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Footprint {
-    /// The frozen base.
+    /// Bytes for the frozen base model.
     pub base_bytes: u64,
-    /// Activations and logits of one record, the adapters with their gradients, and the runtime.
+    /// Bytes for one record's activations and logits, the adapters with their gradients, and the runtime.
     pub working_bytes: u64,
     /// Whether blocks are recomputed in the backward pass.
     pub checkpointing: bool,
-    /// Parameters of the base.
+    /// Number of parameters of the base model.
     pub base_parameters: u64,
-    /// Positions of one record: its tokens, or the patches of an image.
+    /// Sequence length of one record, in tokens or image patches.
     pub positions: u32,
 }
 
@@ -38,7 +39,7 @@ pub struct Footprint {
 struct Sizes {
     parameters: u64,
     linear_parameters: u64,
-    /// Blocks, their width and inner width, and attention heads.
+    /// Number of transformer blocks, model width, feed-forward width and number of attention heads.
     blocks: [u32; 4],
     dense_attention: bool,
     logits: u32,
@@ -51,8 +52,9 @@ impl Sizes {
         match model {
             ModelSpec::Pretrained(model) => {
                 let network = &model.resolved.network;
-                let tables = if network.tied { 1 } else { 2 };
-                let embeddings = tables * u64::from(network.vocabulary) * u64::from(network.width);
+                let embedding_tables = if network.tied { 1 } else { 2 };
+                let embeddings =
+                    embedding_tables * u64::from(network.vocabulary) * u64::from(network.width);
                 Some(Self {
                     parameters: network.parameter_count(),
                     linear_parameters: network.parameter_count().saturating_sub(embeddings),
@@ -65,11 +67,11 @@ impl Sizes {
             ModelSpec::Transformers(model) => {
                 let base = &model.resolved.architecture;
                 let stacks = if base.task == Task::Seq2seq { 2 } else { 1 };
-                let trained = model.lora.blocks(base.layers).len() as u32;
+                let trainable_count = model.lora.blocks(base.layers).len() as u32;
                 Some(Self {
                     parameters: base.parameters,
                     linear_parameters: base.linear_parameters,
-                    blocks: [stacks * trained, base.width, base.hidden, base.heads],
+                    blocks: [stacks * trainable_count, base.width, base.hidden, base.heads],
                     dense_attention: base.dense_attention,
                     logits: if base.task.has_head() { 0 } else { base.vocabulary },
                     positions: context.unwrap_or(base.positions),
@@ -81,32 +83,44 @@ impl Sizes {
 }
 
 impl Footprint {
-    /// The estimate for a precision and a choice of checkpointing; `None` for a model that this trainer does not serve.
+    /// Estimates the memory for the precision and gradient checkpointing setting in `compute`. Returns `None` for a
+    /// model that the transformers trainer does not support.
     pub fn new((model, data): (&ModelSpec, &DataSpec), compute: &Compute) -> Option<Self> {
         let sizes = Sizes::new(model, data)?;
         let [layers, width, hidden, heads] = sizes.blocks.map(f64::from);
-        let (positions, linear) = (f64::from(sizes.positions), sizes.linear_parameters as f64);
+        let (positions, linear_parameters) =
+            (f64::from(sizes.positions), sizes.linear_parameters as f64);
         let bytes_per_value = if compute.precision == Precision::Full { 4.0 } else { 2.0 };
         let bytes_per_weight =
             if compute.precision == Precision::FourBit { FOUR_BIT_BYTES } else { bytes_per_value };
-        let base = linear * bytes_per_weight + (sizes.parameters as f64 - linear) * bytes_per_value;
+        let base = linear_parameters * bytes_per_weight
+            + (sizes.parameters as f64 - linear_parameters) * bytes_per_value;
         // Normalisations and adapters keep their inputs in f32 at any precision.
-        let scores = 4.0 * heads * positions * positions;
-        let kept_scores = if sizes.dense_attention { 2.0 * scores } else { 0.0 };
-        let block = 4.0 * positions * (14.0 * width + 4.0 * hidden) + kept_scores;
-        let checkpointing = compute.checkpointing.unwrap_or(layers * block > MAX_KEPT_ACTIVATIONS);
-        let saved_activations =
-            layers * if checkpointing { bytes_per_value * positions * width } else { block };
-        // One block with its gradients, attention without a fused kernel, and the logits with their gradients.
-        let transient = 2.0 * block
-            + 3.0 * scores
+        let attention_score_bytes = 4.0 * heads * positions * positions;
+        let saved_score_bytes =
+            if sizes.dense_attention { 2.0 * attention_score_bytes } else { 0.0 };
+        let block_activation_bytes =
+            4.0 * positions * (14.0 * width + 4.0 * hidden) + saved_score_bytes;
+        let checkpointing = compute
+            .checkpointing
+            .unwrap_or(layers * block_activation_bytes > MAX_SAVED_ACTIVATION_BYTES);
+        let saved_activations = layers
+            * if checkpointing {
+                bytes_per_value * positions * width
+            } else {
+                block_activation_bytes
+            };
+        // Transient memory covers one block with its gradients, attention without a fused kernel, and the logits with
+        // their gradients.
+        let transient_bytes = 2.0 * block_activation_bytes
+            + 3.0 * attention_score_bytes
             + 2.0 * bytes_per_value * positions * f64::from(sizes.logits);
-        let trained = model.parameters(data.input_width(), data.output_width())? as f64;
+        let trainable_count = model.parameters(data.input_width(), data.output_width())? as f64;
         Some(Self {
             base_bytes: base as u64,
             working_bytes: (saved_activations
-                + transient
-                + BYTES_PER_TRAINED_VALUE * trained
+                + transient_bytes
+                + BYTES_PER_TRAINED_VALUE * trainable_count
                 + RUNTIME_BYTES) as u64,
             checkpointing,
             base_parameters: sizes.parameters,
@@ -134,15 +148,15 @@ pub(super) mod tests {
     #[test]
     fn eight_billion_parameters_at_2048_tokens_fit_into_24_gb_in_bfloat16() {
         let job = large_job();
-        let plan = |precision, checkpointing| {
+        let footprint = |precision, checkpointing| {
             let compute = Compute { precision, checkpointing, ..Compute::default() };
             Footprint::new((&job.model, &job.data), &compute).unwrap()
         };
-        let mixed = plan(Precision::Mixed, None);
+        let mixed = footprint(Precision::Mixed, None);
         assert!(mixed.checkpointing && mixed.total_bytes() < 24_000_000_000, "{mixed:?}");
         assert_eq!(mixed.base_bytes, 2 * 8_030_261_248);
-        assert!(plan(Precision::FourBit, None).total_bytes() < 13_000_000_000);
-        assert!(plan(Precision::Mixed, Some(false)).total_bytes() > 40_000_000_000);
-        assert!(plan(Precision::Full, None).total_bytes() > 32_000_000_000);
+        assert!(footprint(Precision::FourBit, None).total_bytes() < 13_000_000_000);
+        assert!(footprint(Precision::Mixed, Some(false)).total_bytes() > 40_000_000_000);
+        assert!(footprint(Precision::Full, None).total_bytes() > 32_000_000_000);
     }
 }

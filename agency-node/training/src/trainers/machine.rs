@@ -1,4 +1,4 @@
-//! Which trainer a machine uses for a model, and how much of its main memory that takes.
+//! Selects the trainer that a machine uses for a model, and estimates the main memory that training needs.
 
 use std::num::NonZeroUsize;
 use std::path::Path;
@@ -11,9 +11,9 @@ use super::footprint::Footprint;
 use super::transformers::model_types;
 use crate::compute::{Compute, Precision, has_cuda};
 
-/// The libtorch trainer first allocates a base in 32-bit floats and keeps all activations. From this many parameters on, the
-/// transformers trainer is preferred.
-const LARGE_BASE: u64 = 2_000_000_000;
+/// Parameter count of a base model from which the transformers trainer is preferred. The libtorch trainer first
+/// allocates the base model in 32-bit floats and stores all activations.
+const LARGE_BASE_MODEL_PARAMETERS: u64 = 2_000_000_000;
 
 /// Main memory of a transformers trainer whose model is on a GPU: Python, CUDA's libraries, and tensors in transfer.
 const HOST_BYTES_PER_GPU: u64 = 4 << 30;
@@ -29,7 +29,7 @@ pub struct Machine {
     pub has_libtorch: bool,
     /// Whether the transformers trainer is installed.
     pub has_transformers: bool,
-    /// Processes of the transformers trainer for one job; `None` for one on each GPU, or one on the CPU.
+    /// Number of transformers trainer processes per job. `None` means one per GPU, or one on the CPU.
     pub processes: Option<NonZeroUsize>,
 }
 
@@ -42,11 +42,12 @@ impl Default for Machine {
 }
 
 impl Machine {
-    /// Whether the transformers trainer trains this model. `allowed` are the model types that it may train; `None` for all.
+    /// Whether the transformers trainer trains this model. `allowed_types` lists the model types that it may train;
+    /// `None` for all.
     pub fn uses_transformers(
         &self,
         (model, data): (&ModelSpec, &DataSpec),
-        allowed: Option<&[String]>,
+        allowed_types: Option<&[String]>,
     ) -> bool {
         let ModelSpec::Pretrained(decoder) = model else {
             return matches!(model, ModelSpec::Transformers(_))
@@ -54,14 +55,14 @@ impl Machine {
         };
         let needs_transformers = !self.has_libtorch
             || self.compute.precision == Precision::FourBit
-            || decoder.resolved.network.parameter_count() >= LARGE_BASE
+            || decoder.resolved.network.parameter_count() >= LARGE_BASE_MODEL_PARAMETERS
             || decoder.has_long_texts(data);
         let is_wanted = match self.kind {
             TrainerKind::Reference => false,
             TrainerKind::Auto => self.has_transformers && needs_transformers,
             TrainerKind::Transformers => true,
         };
-        is_wanted && !model_types(model, allowed).is_empty()
+        is_wanted && !model_types(model, allowed_types).is_empty()
     }
 
     /// Estimates the main memory needed to train a model. A GPU's memory is checked by the trainer, before the job is
@@ -69,12 +70,13 @@ impl Machine {
     pub fn memory(
         &self,
         (model, data): (&ModelSpec, &DataSpec),
-        allowed: Option<&[String]>,
+        allowed_types: Option<&[String]>,
     ) -> Memory {
         let family_memory = model.family().memory(data);
         let on_gpu = has_cuda(self.compute.device);
         let footprint = Footprint::new((model, data), &self.compute);
-        let Some(footprint) = footprint.filter(|_| self.uses_transformers((model, data), allowed))
+        let Some(footprint) =
+            footprint.filter(|_| self.uses_transformers((model, data), allowed_types))
         else {
             return family_memory;
         };
@@ -90,7 +92,7 @@ impl Machine {
     }
 }
 
-/// The GPUs that have a device file, and at least one. A process may see fewer.
+/// Counts the GPUs that have a device file, returning at least 1. Fewer GPUs may be visible to a process.
 fn gpu_count() -> usize {
     (0..64).filter(|number| Path::new(&format!("/dev/nvidia{number}")).exists()).count().max(1)
 }
@@ -123,17 +125,31 @@ mod tests {
                 resolved,
             })
         };
-        let both = Machine { has_transformers: true, ..Machine::default() };
-        let uses = |machine: Machine, width, allowed: &str| {
-            machine.uses_transformers((&decoder(width), &job.data), Some(&[allowed.to_owned()]))
+        let with_both_trainers = Machine { has_transformers: true, ..Machine::default() };
+        let uses_transformers = |machine: Machine, width, allowed_types: &str| {
+            machine
+                .uses_transformers((&decoder(width), &job.data), Some(&[allowed_types.to_owned()]))
         };
-        assert!(!uses(both, 512, "qwen2") && uses(both, 4096, "qwen2"));
-        assert!(!uses(Machine::default(), 4096, "qwen2"), "not installed");
-        assert!(uses(Machine { has_libtorch: false, ..both }, 512, "qwen2"));
-        let preferred = Machine { kind: TrainerKind::Transformers, ..both };
-        assert!(uses(preferred, 512, "qwen2"));
-        assert!(!uses(preferred, 512, "llama"), "the policy does not list its type");
-        let reference = Machine { kind: TrainerKind::Reference, ..both };
+        assert!(
+            !uses_transformers(with_both_trainers, 512, "qwen2")
+                && uses_transformers(with_both_trainers, 4096, "qwen2")
+        );
+        assert!(
+            !uses_transformers(Machine::default(), 4096, "qwen2"),
+            "the transformers trainer is not installed"
+        );
+        assert!(uses_transformers(
+            Machine { has_libtorch: false, ..with_both_trainers },
+            512,
+            "qwen2"
+        ));
+        let preferred = Machine { kind: TrainerKind::Transformers, ..with_both_trainers };
+        assert!(uses_transformers(preferred, 512, "qwen2"));
+        assert!(
+            !uses_transformers(preferred, 512, "llama"),
+            "the policy does not allow the model type"
+        );
+        let reference = Machine { kind: TrainerKind::Reference, ..with_both_trainers };
         assert!(!reference.uses_transformers((&job.model, &job.data), None));
     }
 

@@ -66,12 +66,13 @@ impl FromStr for TrainerKind {
     }
 }
 
-/// Whether a model is trained by [`PROGRAM`], which has libtorch, and not by this program itself.
-pub fn needs_program(model: &ModelSpec) -> bool {
+/// Returns whether a model needs the separate libtorch trainer, [`PROGRAM`], instead of a built-in trainer.
+pub fn needs_libtorch_trainer(model: &ModelSpec) -> bool {
     model.family().trained_by() == TrainedBy::Program
 }
 
-/// The families that [`PROGRAM`] trains on this machine, as policies name them; this program itself trains the others.
+/// Returns the model families that the libtorch trainer, [`PROGRAM`], trains on this machine, by the names used in
+/// policies.
 pub fn libtorch_families(kind: TrainerKind, device: Device) -> Vec<&'static str> {
     match kind {
         TrainerKind::Reference => Vec::new(),
@@ -80,7 +81,7 @@ pub fn libtorch_families(kind: TrainerKind, device: Device) -> Vec<&'static str>
     }
 }
 
-/// Whether [`make_trainer`] takes a while for a model: it reads a base model, or starts [`PROGRAM`].
+/// Returns whether [`make_trainer`] is slow for a model, because it loads a base model or starts [`PROGRAM`].
 pub fn is_slow_to_open(model: &ModelSpec, device: Device) -> bool {
     match model.family().trained_by() {
         TrainedBy::Texts(_) | TrainedBy::Program | TrainedBy::Transformers => true,
@@ -160,10 +161,10 @@ pub fn make_trainer(
     }
 }
 
-/// Bytes that each thread takes for a model that is computed record by record: one record's activations, and for each
-/// parameter a unit's gradient in f32 and a sum in f64.
+/// Returns the memory per thread, in bytes, for a model that is computed record by record: one record's activations,
+/// plus 12 bytes per parameter for a privacy unit's gradient in f32 and the sum in f64.
 fn bytes_per_thread(model: &ModelSpec, inputs: usize, outputs: usize) -> u64 {
-    let record = match model.family().trained_by() {
+    let activation_bytes = match model.family().trained_by() {
         TrainedBy::Images(images) => {
             images.shape().map_or(0, |shape| shape.bytes_per_image(images.kernel))
         }
@@ -171,7 +172,7 @@ fn bytes_per_thread(model: &ModelSpec, inputs: usize, outputs: usize) -> u64 {
         _ => 0,
     };
     let parameters = model.parameters(inputs, outputs).unwrap_or(u64::MAX);
-    parameters.saturating_mul(12).saturating_add(record)
+    parameters.saturating_mul(12).saturating_add(activation_bytes)
 }
 
 #[cfg(test)]
@@ -197,7 +198,8 @@ mod tests {
     fn thread_count_is_limited_by_memory() {
         let image = ImageShape { height: 6, width: 6, channels: 1 };
         let model = Cnn { image, channels: vec![4], kernel: 3, pool: 2, microbatch: 8 };
-        // 57 parameters, 16 positions that read 9 numbers and give 4, and 4 pixels after pooling.
+        // The model has 57 parameters, 16 convolution positions with 9 inputs and 4 outputs each, and 4 pixels after
+        // pooling.
         let bytes = bytes_per_thread(&ModelSpec::Cnn(model), 36, 1);
         assert_eq!(bytes, (4 * 10 + 17) * 12 + 4 * (16 * (16 + 16) + 6 * 4 * 16));
         let eight = NonZeroUsize::new(8).unwrap();
@@ -214,9 +216,9 @@ mod tests {
     fn built_in_families_do_not_start_the_libtorch_trainer() {
         let text = r#"{"family": "graph", "inputs": [], "steps": [], "tensors": []}"#;
         let graph_model: ModelSpec = serde_json::from_str(text).unwrap();
-        let no_process = || -> Arc<Process> { panic!("nothing to start") };
+        let no_process = || -> Arc<Process> { panic!("no trainer process should be started") };
         let data = DataSpec::new(LabelSpec::binary("y", "1", "0"), Vec::new());
-        let refused = make_trainer(
+        let error = make_trainer(
             TrainerKind::Reference,
             (&graph_model, &data),
             &Compute::default(),
@@ -225,13 +227,13 @@ mod tests {
         )
         .map(|_| ())
         .unwrap_err();
-        assert!(refused.contains("\"graph\"") && refused.contains(PROGRAM), "{refused}");
+        assert!(error.contains("\"graph\"") && error.contains(PROGRAM), "{error}");
         for model in
             [ModelSpec::Mlp(Mlp { hidden: vec![3] }), ModelSpec::Cox(Cox { intervals: vec![1.0] })]
         {
             for kind in [TrainerKind::Auto, TrainerKind::Reference] {
                 assert!(
-                    !needs_program(&model)
+                    !needs_libtorch_trainer(&model)
                         && !is_slow_to_open(&model, Device::Cuda)
                         && make_trainer(
                             kind,
@@ -244,6 +246,6 @@ mod tests {
                 );
             }
         }
-        assert!(needs_program(&graph_model) && is_slow_to_open(&graph_model, Device::Cpu));
+        assert!(needs_libtorch_trainer(&graph_model) && is_slow_to_open(&graph_model, Device::Cpu));
     }
 }

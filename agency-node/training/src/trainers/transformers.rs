@@ -16,21 +16,23 @@ use crate::remote::{
 };
 use crate::trainer::MAX_CACHE_BYTES;
 
-/// The model types that a job's base can have and that are among `allowed`; `None` allows all.
+/// Returns the Hugging Face model types that match a job's base model and are listed in `allowed`. `None` allows all
+/// types.
 pub fn model_types(model: &ModelSpec, allowed: Option<&[String]>) -> Vec<String> {
-    let possible = match model {
+    let matching_types = match model {
         ModelSpec::Pretrained(model) => model.resolved.network.model_types().to_vec(),
         ModelSpec::Transformers(model) => vec![model.resolved.architecture.model_type.as_str()],
         _ => Vec::new(),
     };
-    let possible = possible.into_iter().map(str::to_owned);
-    possible.filter(|name| allowed.is_none_or(|allowed| allowed.contains(name))).collect()
+    let matching_types = matching_types.into_iter().map(str::to_owned);
+    matching_types.filter(|name| allowed.is_none_or(|allowed| allowed.contains(name))).collect()
 }
 
-/// Describes a model to the trainer. The base's files are found among the assets by their hashes.
+/// Builds the model description that is sent to the trainer. The base model's files are looked up in `assets` by their
+/// hashes.
 ///
 /// # Errors
-/// A missing file, or a family that this trainer does not serve.
+/// A file is missing, or the transformers trainer does not support the model family.
 pub fn network(
     (model, data): (&ModelSpec, &DataSpec),
     compute: &Compute,
@@ -43,18 +45,18 @@ pub fn network(
             model.family().name()
         )
     };
-    let (lora, task, maps, transformers_model) = match model {
+    let (lora, task, adapted_layers, transformers_model) = match model {
         ModelSpec::Pretrained(decoder) => {
             let (network, lora) = (&decoder.resolved.network, &decoder.lora);
-            let maps = lora
+            let adapted_layers = lora
                 .blocks(network.layers)
                 .flat_map(|block| network.adapted_layers(block, &lora.targets));
-            (lora, Task::Causal, maps.collect(), None)
+            (lora, Task::Causal, adapted_layers.collect(), None)
         }
         ModelSpec::Transformers(transformers_model) => (
             &transformers_model.lora,
             transformers_model.task(),
-            transformers_model.adapted_maps(),
+            transformers_model.adapted_layers(),
             Some(transformers_model),
         ),
         _ => return Err(unsupported()),
@@ -74,7 +76,7 @@ pub fn network(
             .collect::<Result<_, _>>()?,
         architecture: transformers_model
             .map(|transformers_model| transformers_model.resolved.architecture.clone()),
-        maps,
+        maps: adapted_layers,
         rank: lora.rank,
         alpha: lora.alpha,
         alphabet: transformers_model
@@ -93,18 +95,22 @@ pub fn network(
     Ok(Network { model: model.clone(), inputs, outputs, adapters: Some(Box::new(request)) })
 }
 
-/// Checks that a base's `config.json` describes the network that a job states: tensors alone do not show all of it.
+/// Checks that a base model's `config.json` matches the architecture declared in the job, because tensor shapes alone
+/// do not determine the architecture.
 ///
 /// # Errors
 /// If the file cannot be read, or describes another network.
-pub fn check_decoder_config(config: &Path, stated: &DecoderNetwork) -> Result<(), String> {
-    let refuse = |problem: String| format!("{}: {problem}", config.display());
-    let text = std::fs::read(config).map_err(|e| refuse(e.to_string()))?;
-    let settings = serde_json::from_slice(&text).map_err(|e| refuse(e.to_string()))?;
-    if DecoderNetwork::from_config(&settings).map_err(refuse)? == *stated {
+pub fn check_decoder_config(
+    config: &Path,
+    declared_network: &DecoderNetwork,
+) -> Result<(), String> {
+    let error_with_path = |problem: String| format!("{}: {problem}", config.display());
+    let text = std::fs::read(config).map_err(|e| error_with_path(e.to_string()))?;
+    let settings = serde_json::from_slice(&text).map_err(|e| error_with_path(e.to_string()))?;
+    if DecoderNetwork::from_config(&settings).map_err(error_with_path)? == *declared_network {
         return Ok(());
     }
-    Err(refuse("the job's model.resolved.network does not match this file".into()))
+    Err(error_with_path("the job's model.resolved.network does not match this file".into()))
 }
 
 /// Starts `processes` trainers, by default one for each GPU or one on the CPU, and loads the model in each. They share
@@ -117,7 +123,8 @@ pub fn open(
     processes: Option<NonZeroUsize>,
     network: &Network,
 ) -> Result<(SplitTrainer<RemoteTrainer>, TrainerStatus), String> {
-    // The outputs of a frozen base are cached in one process, where a node can fill the cache in table order.
+    // Without adapted layers, the frozen base model's outputs are cached. Use one process, so that the node can fill
+    // the cache in table order.
     let has_cache = network.adapters.as_ref().is_some_and(|request| request.maps.is_empty());
     let processes = if has_cache { Some(NonZeroUsize::MIN) } else { processes };
     let threads_per_process =
@@ -132,9 +139,10 @@ pub fn open(
         |process| RemoteTrainer::open_network(process, network.clone()).map_err(|e| e.to_string());
     let first = start(0);
     let mut status = first.ensure_running()?;
-    // The policy's estimate of main memory has assumed a GPU.
+    // The policy check estimated main memory on the assumption of a GPU, so falling back to the CPU could exceed the
+    // limit.
     if status.gpus == 0 && has_cuda(program.compute.device) {
-        return Err("this machine has a GPU driver, but PyTorch finds no GPU: repair that, or set device = \"cpu\"".into());
+        return Err("this machine has a GPU driver, but PyTorch finds no GPU: fix the installation, or set device = \"cpu\"".into());
     }
     let count = processes.map_or(status.gpus.max(1), NonZeroUsize::get);
     if status.gpus > 0 && count > status.gpus {
@@ -147,9 +155,9 @@ pub fn open(
     let (first, others) = std::thread::scope(|scope| {
         let threads: Vec<_> = (1..count).map(|gpu| scope.spawn(move || load(start(gpu)))).collect();
         let first = load(first);
-        let others = threads
-            .into_iter()
-            .map(|thread| thread.join().unwrap_or_else(|_| Err("a thread failed".into())));
+        let others = threads.into_iter().map(|thread| {
+            thread.join().unwrap_or_else(|_| Err("a model loading thread panicked".into()))
+        });
         (first, others.collect::<Vec<_>>())
     });
     let (first, others) = (first?, others.into_iter().collect::<Result<_, _>>()?);

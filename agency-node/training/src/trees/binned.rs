@@ -14,7 +14,7 @@ const MAX_SPAN_PER_RECORD: usize = 4;
 /// Selections smaller than this, such as one person's records, are evaluated record by record.
 const MIN_SPAN: usize = 32;
 
-/// Runs of bins up to which comparisons are faster than a lookup table.
+/// Maximum number of runs of consecutive right-going bins for which range comparisons are faster than a lookup table.
 const MAX_COMPARED_RUNS: usize = 3;
 
 /// A subset of a table's records.
@@ -52,9 +52,9 @@ impl BinnedTable {
         let starts: Vec<usize> = trees
             .columns
             .iter()
-            .scan(0, |next, values| {
+            .scan(0, |next, category_count| {
                 let start = *next;
-                *next += (*values).max(1) as usize;
+                *next += (*category_count).max(1) as usize;
                 Some(start)
             })
             .collect();
@@ -62,20 +62,20 @@ impl BinnedTable {
             let start = record * rows.width() + starts[column];
             match trees.columns[column] {
                 0 => rows.values()[start],
-                values => {
-                    let own = &rows.values()[start..start + values as usize];
-                    own.iter().position(|input| *input != 0.0).map_or(f32::NAN, |at| at as f32)
+                category_count => {
+                    let one_hot = &rows.values()[start..start + category_count as usize];
+                    one_hot.iter().position(|input| *input != 0.0).map_or(f32::NAN, |at| at as f32)
                 }
             }
         })
     }
 
     fn new(trees: &Trees, records: usize, cell: impl Fn(usize, usize) -> f32) -> Self {
-        let column = |(column, values): (usize, &u32)| {
-            let codes = (0..records).map(|record| bin(*values, cell(record, column)));
-            match bins(*values) {
-                0..=256 => Column::Narrow(codes.map(|code| code as u8).collect()),
-                _ => Column::Wide(codes.map(|code| code as u32).collect()),
+        let column = |(column, category_count): (usize, &u32)| {
+            let bin_indices = (0..records).map(|record| bin(*category_count, cell(record, column)));
+            match bins(*category_count) {
+                0..=256 => Column::Narrow(bin_indices.map(|bin_index| bin_index as u8).collect()),
+                _ => Column::Wide(bin_indices.map(|bin_index| bin_index as u32).collect()),
             }
         };
         Self { columns: trees.columns.iter().enumerate().map(column).collect(), records }
@@ -88,37 +88,38 @@ impl BinnedTable {
 
     /// Size in bytes.
     pub(super) fn bytes(&self) -> usize {
-        let own = |column: &Column| match column {
-            Column::Narrow(codes) => codes.len(),
-            Column::Wide(codes) => codes.len() * size_of::<u32>(),
+        let column_bytes = |column: &Column| match column {
+            Column::Narrow(bin_indices) => bin_indices.len(),
+            Column::Wide(bin_indices) => bin_indices.len() * size_of::<u32>(),
         };
-        self.columns.iter().map(own).sum()
+        self.columns.iter().map(column_bytes).sum()
     }
 
     /// The bin of a cell.
     pub(super) fn bin(&self, record: u32, column: usize) -> usize {
         match &self.columns[column] {
-            Column::Narrow(codes) => codes[record as usize].into(),
-            Column::Wide(codes) => codes[record as usize] as usize,
+            Column::Narrow(bin_indices) => bin_indices[record as usize].into(),
+            Column::Wide(bin_indices) => bin_indices[record as usize] as usize,
         }
     }
 
     /// The bins of all records in a column with at most 256 bins; `None` for a wider one.
-    pub(super) fn narrow(&self, column: usize) -> Option<&[u8]> {
+    pub(super) fn narrow_column(&self, column: usize) -> Option<&[u8]> {
         match &self.columns[column] {
-            Column::Narrow(codes) => Some(codes),
+            Column::Narrow(bin_indices) => Some(bin_indices),
             Column::Wide(_) => None,
         }
     }
 
-    /// Replaces `leaves` with the leaf of each of these records in a tree.
+    /// Replaces `leaves` with each selected record's leaf index in an oblivious tree, which has one split per level.
     pub(super) fn leaves(&self, splits: &[Split], records: &Selection<'_>, leaves: &mut Vec<u16>) {
         let Some(span) = records.span.clone() else {
-            let right = |split: &Split, row: &u32| {
+            let goes_right = |split: &Split, row: &u32| {
                 split.right.get(self.bin(*row, split.column)) == Some(&true)
             };
-            let leaf =
-                |row| splits.iter().fold(0, |leaf, split| leaf << 1 | u16::from(right(split, row)));
+            let leaf = |row| {
+                splits.iter().fold(0, |leaf, split| leaf << 1 | u16::from(goes_right(split, row)))
+            };
             leaves.clear();
             return leaves.extend(records.rows.iter().map(leaf));
         };
@@ -139,12 +140,13 @@ impl BinnedTable {
         leaves.resize(records.len(), 0);
         for (level, split) in splits.iter().rev().enumerate() {
             match &self.columns[split.column] {
-                Column::Narrow(codes) => {
-                    mark_right(&codes[records.clone()], &split.right, 1 << level, leaves)
+                Column::Narrow(bin_indices) => {
+                    mark_right(&bin_indices[records.clone()], &split.right, 1 << level, leaves)
                 }
-                Column::Wide(codes) => {
-                    for (leaf, code) in leaves.iter_mut().zip(&codes[records.clone()]) {
-                        *leaf |= u16::from(split.right.get(*code as usize) == Some(&true)) << level;
+                Column::Wide(bin_indices) => {
+                    for (leaf, bin_index) in leaves.iter_mut().zip(&bin_indices[records.clone()]) {
+                        *leaf |=
+                            u16::from(split.right.get(*bin_index as usize) == Some(&true)) << level;
                     }
                 }
             }
@@ -164,25 +166,27 @@ impl<'a> Selection<'a> {
     }
 }
 
-/// Sets `bit` in the leaf of every record whose bin goes right. A threshold is one run of bins, which a vectorised
-/// comparison tests many times as fast as a lookup table.
-fn mark_right(codes: &[u8], right: &[bool], bit: u16, leaves: &mut [u16]) {
+/// Sets `bit` in the leaf of every record whose bin goes right. A threshold split sends one run of consecutive bins
+/// right, which a vectorised comparison tests many times as fast as a lookup table.
+fn mark_right(bin_indices: &[u8], goes_right: &[bool], bit: u16, leaves: &mut [u16]) {
     let (mut runs, mut start) = (Vec::new(), 0);
-    for run in right.chunk_by(|a, b| a == b) {
+    for run in goes_right.chunk_by(|a, b| a == b) {
         runs.extend(run[0].then_some((start as u8, (run.len() - 1) as u8)));
         start += run.len();
     }
     if runs.len() > MAX_COMPARED_RUNS {
         let mut bits = [0; 256];
-        bits.iter_mut().zip(right).for_each(|(slot, right)| *slot = bit * u16::from(*right));
+        bits.iter_mut()
+            .zip(goes_right)
+            .for_each(|(slot, goes_right)| *slot = bit * u16::from(*goes_right));
         return leaves
             .iter_mut()
-            .zip(codes)
-            .for_each(|(leaf, code)| *leaf |= bits[usize::from(*code)]);
+            .zip(bin_indices)
+            .for_each(|(leaf, bin_index)| *leaf |= bits[usize::from(*bin_index)]);
     }
     for (first, last_offset) in runs {
-        for (leaf, code) in leaves.iter_mut().zip(codes) {
-            *leaf |= if code.wrapping_sub(first) <= last_offset { bit } else { 0 };
+        for (leaf, bin_index) in leaves.iter_mut().zip(bin_indices) {
+            *leaf |= if bin_index.wrapping_sub(first) <= last_offset { bit } else { 0 };
         }
     }
 }
@@ -199,10 +203,10 @@ mod tests {
             (0, _) => (record * 37 % 101) as f32 / 50.0 - 1.0,
             _ => (record * 7 % trees.columns[column] as usize) as f32,
         };
-        let codes = BinnedTable::new(&trees, 500, cell);
-        let split = |column: usize, right: fn(usize) -> bool| Split {
+        let bin_indices = BinnedTable::new(&trees, 500, cell);
+        let split = |column: usize, goes_right: fn(usize) -> bool| Split {
             column,
-            right: (0..bins(trees.columns[column])).map(right).collect(),
+            right: (0..bins(trees.columns[column])).map(goes_right).collect(),
         };
         let splits = [
             split(0, |bin| bin > 70),
@@ -213,7 +217,7 @@ mod tests {
         let leaf = |row: &u32| {
             splits
                 .iter()
-                .fold(0, |leaf, s| 2 * leaf + u16::from(s.right[codes.bin(*row, s.column)]))
+                .fold(0, |leaf, s| 2 * leaf + u16::from(s.right[bin_indices.bin(*row, s.column)]))
         };
         let selections = [
             (20..400).collect(),
@@ -224,7 +228,7 @@ mod tests {
         ];
         for rows in selections {
             let mut found = vec![9];
-            codes.leaves(&splits, &Selection::new(&rows), &mut found);
+            bin_indices.leaves(&splits, &Selection::new(&rows), &mut found);
             assert_eq!(found, rows.iter().map(leaf).collect::<Vec<u16>>());
         }
     }

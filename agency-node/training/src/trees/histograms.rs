@@ -1,5 +1,8 @@
-//! The sum of a round of greedy trees: histograms of gradients by leaf and bucket, laid out as in [`Histograms`]. Sums
-//! are of integers, so neither the order of records nor the number of threads changes a bit.
+//! Computes a round's sum for greedily grown trees: gradient histograms by leaf and bucket, laid out as in
+//! [`Histograms`].
+//!
+//! A bucket is a group of a column's bins. Several trees grow at once, in a pipeline with one stage per tree level.
+//! Sums are in fixed point, so they are bit-identical for any record order and thread count.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -25,10 +28,10 @@ pub(super) struct HistogramSum<'a> {
     sketch: Vec<f32>,
     stages: Vec<Stage>,
     /// The splits of the completed tree, whose leaf values this round determines.
-    complete: Vec<Split>,
+    completed_splits: Vec<Split>,
 }
 
-/// A growing tree.
+/// One stage of the pipeline: a partly grown tree with the splits chosen so far.
 struct Stage {
     splits: Vec<Split>,
     /// Each examined column, with the bucket of each of its bins.
@@ -44,7 +47,8 @@ struct Block {
     sketches: Vec<i64>,
 }
 
-/// Columns whose histograms are filled in one pass over the records. Their additions do not wait for each other.
+/// Number of columns whose histograms are filled in one pass over the records. Their additions are independent, so the
+/// processor can overlap them.
 const COLUMNS_PER_PASS: usize = 4;
 
 impl<'a> HistogramSum<'a> {
@@ -61,8 +65,16 @@ impl<'a> HistogramSum<'a> {
             let queries = forest.queries(stage).into_iter();
             Stage { splits, queries: queries.map(|q| (q.column, forest.buckets(&q))).collect() }
         };
-        let (sketch, stages) = (layout.sketch(forest.grown()), (0..depth).map(stage).collect());
-        Self { target, weighting, layout, sketch, stages, complete: forest.candidate(depth) }
+        let (sketch, stages) =
+            (layout.sketch(forest.tree_count()), (0..depth).map(stage).collect());
+        Self {
+            target,
+            weighting,
+            layout,
+            sketch,
+            stages,
+            completed_splits: forest.candidate(depth),
+        }
     }
 
     /// Sums the histograms over `units`. `labels` returns the given rows' labels and the number of values per label.
@@ -77,26 +89,31 @@ impl<'a> HistogramSum<'a> {
             let (mut sums, mut counts) = (vec![0; self.layout.leaves().end], ClippedSum::zeros(0));
             for range in blocks(range) {
                 let units: Vec<&[u32]> = range.map(|unit| units.rows(unit)).collect();
-                let block = self.block(records, &units, &labels, &mut counts);
-                self.add_block(&records.codes, &block, &mut sums);
+                let block = self.clip_block(records, &units, &labels, &mut counts);
+                self.add_block(&records.binned_table, &block, &mut sums);
             }
             (sums, counts)
         });
-        let merged = parts.into_iter().reduce(|(mut sums, mut counts), (more, other)| {
-            sums.iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
-            (counts.non_finite, counts.unclipped) =
-                (counts.non_finite + other.non_finite, counts.unclipped + other.unclipped);
+        let merged = parts.into_iter().reduce(|(mut sums, mut counts), (addend, other_counts)| {
+            sums.iter_mut().zip(addend).for_each(|(sum, addend)| *sum += addend);
+            (counts.non_finite, counts.unclipped) = (
+                counts.non_finite + other_counts.non_finite,
+                counts.unclipped + other_counts.unclipped,
+            );
             (sums, counts)
         });
         let (sums, counts) = merged.unwrap_or((Vec::new(), ClippedSum::zeros(0)));
         ClippedSum {
-            sum: sums.into_iter().map(|steps| steps as f64 / FIXED_POINT_SCALE).collect(),
+            sum: sums
+                .into_iter()
+                .map(|fixed_point_sum| fixed_point_sum as f64 / FIXED_POINT_SCALE)
+                .collect(),
             ..counts
         }
     }
 
-    /// Computes and clips the units' derivatives. A unit's norm is bounded by the sum of its records' norms.
-    fn block(
+    /// Computes and clips the privacy units' derivatives. A unit's norm is bounded by the sum of its records' norms.
+    fn clip_block(
         &self,
         records: &CachedRecords,
         units: &[&[u32]],
@@ -106,29 +123,29 @@ impl<'a> HistogramSum<'a> {
         let (outputs, rows) = (self.target.outputs(), units.concat());
         let derivatives = self.derivatives(records, &rows, labels(&rows));
         let sketches = if outputs > 1 { self.sketches(&derivatives) } else { Vec::new() };
-        let square =
+        let sum_of_squares =
             |values: &[f32]| values.iter().map(|v| f64::from(*v) * f64::from(*v)).sum::<f64>();
-        let (copies, width) = (self.layout.per_record() as f64, self.layout.width());
-        let record_square = |at: usize| {
-            let record_part = square(&derivatives[at * 2 * outputs..][..2 * outputs]);
+        let (histograms_per_record, width) = (self.layout.per_record() as f64, self.layout.width());
+        let record_squared_norm = |index: usize| {
+            let record_part = sum_of_squares(&derivatives[index * 2 * outputs..][..2 * outputs]);
             record_part
-                + copies
+                + histograms_per_record
                     * if outputs > 1 {
-                        square(&sketches[at * width..][..width])
+                        sum_of_squares(&sketches[index * width..][..width])
                     } else {
                         record_part
                     }
         };
         let mut factors = Vec::with_capacity(rows.len());
         for unit in units {
-            let squared = match factors.len() {
-                first if unit.len() == 1 => record_square(first),
+            let squared_norm = match factors.len() {
+                first if unit.len() == 1 => record_squared_norm(first),
                 first => (first..first + unit.len())
-                    .map(|at| record_square(at).sqrt())
+                    .map(|index| record_squared_norm(index).sqrt())
                     .sum::<f64>()
                     .powi(2),
             };
-            let factor = self.weighting.factor(squared);
+            let factor = self.weighting.factor(squared_norm);
             counts.non_finite += usize::from(factor.is_none());
             counts.unclipped += usize::from(factor == Some(1.0));
             factors.extend(std::iter::repeat_n(factor.unwrap_or(0.0), unit.len()));
@@ -187,17 +204,30 @@ impl<'a> HistogramSum<'a> {
         all
     }
 
-    fn add_block(&self, codes: &BinnedTable, block: &Block, sums: &mut [i64]) {
+    fn add_block(&self, binned_table: &BinnedTable, block: &Block, sums: &mut [i64]) {
         // The width is a constant in each arm, so that the inner loop has one vector addition per column.
         match self.layout.width() {
-            2 => {
-                self.add_histograms::<2>(codes, &block.rows, block.derivatives.as_chunks().0, sums)
-            }
-            3 => self.add_histograms::<3>(codes, &block.rows, block.sketches.as_chunks().0, sums),
-            _ => self.add_histograms::<4>(codes, &block.rows, block.sketches.as_chunks().0, sums),
+            2 => self.add_histograms::<2>(
+                binned_table,
+                &block.rows,
+                block.derivatives.as_chunks().0,
+                sums,
+            ),
+            3 => self.add_histograms::<3>(
+                binned_table,
+                &block.rows,
+                block.sketches.as_chunks().0,
+                sums,
+            ),
+            _ => self.add_histograms::<4>(
+                binned_table,
+                &block.rows,
+                block.sketches.as_chunks().0,
+                sums,
+            ),
         }
         let mut leaves = Vec::new();
-        codes.leaves(&self.complete, &Selection::new(&block.rows), &mut leaves);
+        binned_table.leaves(&self.completed_splits, &Selection::new(&block.rows), &mut leaves);
         let (width, sums) = (2 * self.target.outputs(), &mut sums[self.layout.leaves()]);
         for (leaf, record_part) in leaves.iter().zip(block.derivatives.chunks_exact(width)) {
             let sums = &mut sums[usize::from(*leaf) * width..][..width];
@@ -207,42 +237,42 @@ impl<'a> HistogramSum<'a> {
 
     fn add_histograms<const WIDTH: usize>(
         &self,
-        codes: &BinnedTable,
+        binned_table: &BinnedTable,
         rows: &[u32],
         values: &[[i64; WIDTH]],
         sums: &mut [i64],
     ) {
         let (selection, mut leaves) = (Selection::new(rows), Vec::new());
-        // Gather these records' bins contiguously for each narrow column that a stage examines.
+        // Gather these records' bins contiguously for each narrow column (at most 256 bins) that a stage examines.
         let mut gathered: BTreeMap<usize, Vec<u8>> = BTreeMap::new();
         for (column, _) in self.stages.iter().flat_map(|stage| &stage.queries) {
-            if let Some(all) = codes.narrow(*column) {
+            if let Some(column_bins) = binned_table.narrow_column(*column) {
                 gathered
                     .entry(*column)
-                    .or_insert_with(|| rows.iter().map(|row| all[*row as usize]).collect());
+                    .or_insert_with(|| rows.iter().map(|row| column_bins[*row as usize]).collect());
             }
         }
         let sums = sums[..self.layout.leaves().start].as_chunks_mut::<WIDTH>().0;
-        for (number, stage) in self.stages.iter().enumerate() {
-            codes.leaves(&stage.splits, &selection, &mut leaves);
-            let mut narrow = Vec::new();
+        for (stage_index, stage) in self.stages.iter().enumerate() {
+            binned_table.leaves(&stage.splits, &selection, &mut leaves);
+            let mut narrow_columns = Vec::new();
             for (query, (column, buckets)) in stage.queries.iter().enumerate() {
-                let start = self.layout.histogram(number, query).start / WIDTH;
+                let start = self.layout.histogram(stage_index, query).start / WIDTH;
                 if let Some(bins) = gathered.get(column) {
                     let mut cells = [0; 256];
                     cells
                         .iter_mut()
                         .zip(buckets)
                         .for_each(|(cell, bucket)| *cell = (start + usize::from(*bucket)) as u32);
-                    narrow.push((&bins[..], cells));
+                    narrow_columns.push((&bins[..], cells));
                     continue;
                 }
                 for ((row, leaf), value) in rows.iter().zip(&leaves).zip(values) {
-                    let bucket = usize::from(buckets[codes.bin(*row, *column)]);
+                    let bucket = usize::from(buckets[binned_table.bin(*row, *column)]);
                     add(&mut sums[start + usize::from(*leaf) * BUCKETS + bucket], value);
                 }
             }
-            let (passes, rest) = narrow.as_chunks::<COLUMNS_PER_PASS>();
+            let (passes, rest) = narrow_columns.as_chunks::<COLUMNS_PER_PASS>();
             passes.iter().for_each(|columns| add_columns(columns, &leaves, values, sums));
             rest.iter().for_each(|column| {
                 add_columns(std::array::from_ref(column), &leaves, values, sums)
@@ -251,8 +281,8 @@ impl<'a> HistogramSum<'a> {
     }
 }
 
-/// Adds records to the histograms of some columns. Each has the bin of every record, and for every bin its bucket's position
-/// in `sums` for the first leaf.
+/// Adds records to the histograms of several columns. Each entry of `columns` holds the bin of every record, and a
+/// table from bin to the index of its bucket in `sums` for the first leaf.
 fn add_columns<const WIDTH: usize, const COLUMNS: usize>(
     columns: &[(&[u8], [u32; 256]); COLUMNS],
     leaves: &[u16],
@@ -261,21 +291,21 @@ fn add_columns<const WIDTH: usize, const COLUMNS: usize>(
 ) {
     let (bins, values) =
         (columns.each_ref().map(|(bins, _)| &bins[..leaves.len()]), &values[..leaves.len()]);
-    for at in 0..leaves.len() {
-        let (leaf, value) = (usize::from(leaves[at]) * BUCKETS, values[at]);
+    for index in 0..leaves.len() {
+        let (leaf, value) = (usize::from(leaves[index]) * BUCKETS, values[index]);
         for column in 0..COLUMNS {
             add(
-                &mut sums[leaf + columns[column].1[usize::from(bins[column][at])] as usize],
+                &mut sums[leaf + columns[column].1[usize::from(bins[column][index])] as usize],
                 &value,
             );
         }
     }
 }
 
-/// Sums cannot overflow: see [`FIXED_POINT_SCALE`].
+/// Adds `value` to `sums` element by element. The sums cannot overflow: see [`FIXED_POINT_SCALE`].
 #[inline(always)]
 fn add<const WIDTH: usize>(sums: &mut [i64; WIDTH], value: &[i64; WIDTH]) {
-    for at in 0..WIDTH {
-        sums[at] = sums[at].wrapping_add(value[at]);
+    for index in 0..WIDTH {
+        sums[index] = sums[index].wrapping_add(value[index]);
     }
 }

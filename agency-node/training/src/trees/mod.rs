@@ -35,12 +35,12 @@ use sums::LeafSum;
 
 const NAME: &str = "trees";
 
-/// The trainer of family `trees`; the same with and without libtorch.
+/// The trainer for the model family `trees`. It does not use libtorch.
 #[derive(Debug)]
 pub struct TreesTrainer {
     trees: Trees,
     target: Target,
-    times: Option<SurvivalTimes>,
+    survival_times: Option<SurvivalTimes>,
     outcomes: Outcomes,
     outputs: usize,
     dimension: usize,
@@ -51,8 +51,8 @@ pub struct TreesTrainer {
 impl TreesTrainer {
     /// Creates a single-threaded trainer.
     pub fn new(trees: &Trees, data: &DataSpec) -> Self {
-        let times = SurvivalTimes::new(&trees.intervals);
-        let target = match times {
+        let survival_times = SurvivalTimes::new(&trees.intervals);
+        let target = match survival_times {
             Some(_) => Target::event(),
             None => Target::from_spec(data).unwrap_or_else(|| Target::classes(data.output_width())),
         };
@@ -60,9 +60,9 @@ impl TreesTrainer {
         let (threads, cache) = (NonZeroUsize::MIN, OutputCache::default());
         let dimension = trees.parameter_count(outputs);
         let (trees, outcomes) = (trees.clone(), Outcomes::from_data(trees, data));
-        // Without noise, gradients need no bound.
+        // Newton boosting is used only without noise, where gradients need no bound.
         let target = if trees.sum_kind().is_newton() { target } else { target.bounded() };
-        Self { trees, target, times, outcomes, outputs, dimension, threads, cache }
+        Self { trees, target, survival_times, outcomes, outputs, dimension, threads, cache }
     }
 
     /// Sets the number of threads.
@@ -72,18 +72,20 @@ impl TreesTrainer {
     }
 
     /// Applies the link function to raw outputs, `[rows, outputs]`.
-    fn to_predictions(&self, forest: &Forest<'_>, mut all: Vec<f32>) -> Vec<f32> {
-        all.chunks_exact_mut(self.outputs)
+    fn to_predictions(&self, forest: &Forest<'_>, mut scores: Vec<f32>) -> Vec<f32> {
+        scores
+            .chunks_exact_mut(self.outputs)
             .for_each(|outputs| self.target.convert_to_predictions(outputs));
-        if self.times.is_some() {
+        if self.survival_times.is_some() {
             let baseline = forest.baseline();
-            all.iter_mut()
+            scores
+                .iter_mut()
                 .for_each(|output| *output = SurvivalTimes::probability(baseline, *output));
         }
-        all
+        scores
     }
 
-    fn sum(
+    fn sum_gradients(
         &mut self,
         parameters: &[f32],
         batch: &Batch<'_>,
@@ -94,12 +96,14 @@ impl TreesTrainer {
         let records = self.cache.for_rows(&self.trees, &forest, batch.rows(), self.threads);
         let mut units = SelectedUnits::default();
         units.append(&(0..batch.len() as u32).collect::<Vec<_>>(), batch.units());
-        let (width, times) = (batch.label_width(), &self.times);
+        let (width, survival_times) = (batch.label_width(), &self.survival_times);
         let labels = |rows: &[u32]| {
             let label = |row: &u32| &batch.labels()[*row as usize * width..][..width];
             let labels: Vec<f32> = rows.iter().flat_map(label).copied().collect();
-            match times {
-                Some(times) => (times.training_labels(forest.baseline(), &labels), 2),
+            match survival_times {
+                Some(survival_times) => {
+                    (survival_times.training_labels(forest.baseline(), &labels), 2)
+                }
                 None => (labels, width),
             }
         };
@@ -108,7 +112,7 @@ impl TreesTrainer {
     }
 }
 
-/// The sum of a round of training, by the method of these trees.
+/// Computes a training round's gradient sum, as histograms or per leaf, depending on the tree-growing method.
 fn sum_round(
     (trees, target, forest, weighting): (&Trees, &Target, &Forest<'_>, Weighting),
     records: &CachedRecords,
@@ -124,7 +128,7 @@ fn sum_round(
     }
 }
 
-/// Reads a model's parameters.
+/// Interprets a flat parameter vector as a forest.
 fn forest<'a>(
     trees: &'a Trees,
     outputs: usize,
@@ -160,7 +164,7 @@ impl Trainer for TreesTrainer {
         batch: &Batch<'_>,
         clip_norm: f64,
     ) -> Result<ClippedSum, TrainerError> {
-        self.sum(parameters, batch, Weighting::Clip(ClipNorm::new(clip_norm)?))
+        self.sum_gradients(parameters, batch, Weighting::Clip(ClipNorm::new(clip_norm)?))
     }
 
     fn gradient_sum(
@@ -168,7 +172,7 @@ impl Trainer for TreesTrainer {
         parameters: &[f32],
         batch: &Batch<'_>,
     ) -> Result<Vec<f64>, TrainerError> {
-        let total = self.sum(parameters, batch, Weighting::Plain)?;
+        let total = self.sum_gradients(parameters, batch, Weighting::Plain)?;
         match total.non_finite {
             0 => Ok(total.sum),
             _ => Err(TrainerError::NonFinite),
@@ -183,25 +187,26 @@ impl Trainer for TreesTrainer {
     fn table_sum(
         &mut self,
         parameters: &[f32],
-        (table, norm): (&Dataset, &Normalisation),
+        (table, normalisation): (&Dataset, &Normalisation),
         units: &SelectedUnits,
         clip_norm: f64,
     ) -> Result<Option<ClippedSum>, TrainerError> {
         let weighting = Weighting::Clip(ClipNorm::new(clip_norm)?);
         let forest = forest(&self.trees, self.outputs, parameters)?;
         let records = self.cache.for_table(&self.trees, &forest, table, self.threads);
-        let (width, times) = (self.target.label_width(), &self.times);
+        let (width, survival_times) = (self.target.label_width(), &self.survival_times);
         let labels = |rows: &[u32]| {
-            let labels = table.training_targets(rows, norm);
-            let survival_labels =
-                |times: &SurvivalTimes| times.training_labels(forest.baseline(), &labels);
-            (times.as_ref().map(survival_labels).unwrap_or(labels), width)
+            let labels = table.training_targets(rows, normalisation);
+            let survival_labels = |survival_times: &SurvivalTimes| {
+                survival_times.training_labels(forest.baseline(), &labels)
+            };
+            (survival_times.as_ref().map(survival_labels).unwrap_or(labels), width)
         };
         let round = (&self.trees, &self.target, &forest, weighting);
         Ok(Some(sum_round(round, records, units, labels, self.threads)))
     }
 
-    /// How many records there are in each bin of each column, by outcome.
+    /// Counts the records in each bin of each column, by outcome.
     fn table_counts(
         &mut self,
         table: &Dataset,
@@ -209,7 +214,7 @@ impl Trainer for TreesTrainer {
         clip_norm: f64,
     ) -> Result<Option<Vec<f64>>, TrainerError> {
         let weighting = Weighting::Clip(ClipNorm::new(clip_norm)?);
-        let label_kind = (self.outcomes, self.times.as_ref());
+        let label_kind = (self.outcomes, self.survival_times.as_ref());
         Ok(Some(counts::sum_counts(&self.trees, label_kind, table, units, weighting)))
     }
 
@@ -257,7 +262,7 @@ impl Trainer for TreesTrainer {
         parameters: &[f32],
         batch: &Batch<'_>,
     ) -> Result<EventLosses, TrainerError> {
-        let Some(times) = &self.times else {
+        let Some(survival_times) = &self.survival_times else {
             let what = "compute survival losses";
             return Err(TrainerError::Unsupported { trainer: NAME, what });
         };
@@ -266,7 +271,7 @@ impl Trainer for TreesTrainer {
         let records = self.cache.for_rows(&self.trees, &forest, batch.rows(), self.threads);
         let mut total = EventLosses::default();
         for record in records.outputs.iter().copied().zip(batch.labels().iter().copied()) {
-            times.add_loss(forest.baseline(), record, &mut total);
+            survival_times.add_loss(forest.baseline(), record, &mut total);
         }
         Ok(total)
     }

@@ -10,7 +10,7 @@ use tributary_job::family::Trees;
 use tributary_job::family::trees::{Forest, Split};
 
 use super::binned::BinnedTable;
-use super::parallel::BLOCK;
+use super::parallel::UNITS_PER_BLOCK;
 use crate::batch::Rows;
 use crate::trainer::MAX_CACHE_BYTES;
 
@@ -33,10 +33,10 @@ enum Key {
 #[derive(Debug)]
 pub(super) struct CachedRecords {
     key: Key,
-    pub(super) codes: BinnedTable,
-    /// The parameters of the trees that `outputs` includes. `start` holds the initial scores.
+    pub(super) binned_table: BinnedTable,
+    /// The parameters of the trees that `outputs` includes. `intercepts` holds the initial scores.
     trees: Vec<f32>,
-    start: Vec<f32>,
+    intercepts: Vec<f32>,
     /// Raw outputs, `[records, outputs]`.
     pub(super) outputs: Vec<f32>,
     /// The last round's change to each output, for momentum.
@@ -44,7 +44,7 @@ pub(super) struct CachedRecords {
 }
 
 impl OutputCache {
-    /// The records of a table, with the outputs of a forest.
+    /// Returns the cache entry for a table, with its outputs updated to match `forest`.
     pub(super) fn for_table(
         &mut self,
         trees: &Trees,
@@ -52,8 +52,8 @@ impl OutputCache {
         table: &Dataset,
         threads: NonZeroUsize,
     ) -> &CachedRecords {
-        let codes = || BinnedTable::from_table(trees, table);
-        self.updated_entry(Key::Table(table.id()), codes, forest, threads)
+        let binned_table = || BinnedTable::from_table(trees, table);
+        self.updated_entry(Key::Table(table.id()), binned_table, forest, threads)
     }
 
     /// Returns the entry for rows of model inputs, which are identified by a hash of their bits.
@@ -78,14 +78,14 @@ impl OutputCache {
     fn updated_entry(
         &mut self,
         key: Key,
-        codes: impl FnOnce() -> BinnedTable,
+        binned_table: impl FnOnce() -> BinnedTable,
         forest: &Forest<'_>,
         threads: NonZeroUsize,
     ) -> &CachedRecords {
         let found = self.0.iter().position(|entry| entry.key == key);
         let mut entry = match found {
             Some(at) => self.0.remove(at),
-            None => CachedRecords::new(key, codes()),
+            None => CachedRecords::new(key, binned_table()),
         };
         entry.update_outputs(forest, threads);
         self.make_room(entry.bytes());
@@ -103,14 +103,14 @@ impl OutputCache {
 }
 
 impl CachedRecords {
-    fn new(key: Key, codes: BinnedTable) -> Self {
-        let (trees, start, outputs, steps) = Default::default();
-        Self { key, codes, trees, start, outputs, steps }
+    fn new(key: Key, binned_table: BinnedTable) -> Self {
+        let (trees, intercepts, outputs, steps) = Default::default();
+        Self { key, binned_table, trees, intercepts, outputs, steps }
     }
 
     /// The raw outputs of some records, `[rows, outputs]`.
     pub(super) fn outputs_of(&self, rows: &[u32]) -> Vec<f32> {
-        let width = self.start.len();
+        let width = self.intercepts.len();
         rows.iter()
             .flat_map(|row| &self.outputs[*row as usize * width..][..width])
             .copied()
@@ -119,74 +119,83 @@ impl CachedRecords {
 
     fn bytes(&self) -> usize {
         let floats = self.trees.len() + self.outputs.len() + self.steps.len();
-        self.codes.bytes() + size_of::<f32>() * floats
+        self.binned_table.bytes() + size_of::<f32>() * floats
     }
 
     /// Updates the outputs to match `forest`.
     fn update_outputs(&mut self, forest: &Forest<'_>, threads: NonZeroUsize) {
-        let (all, width) = (forest.grown_parameters(), forest.shape().outputs());
-        let extends_cached = begins_with(all, &self.trees) && self.start == forest.intercepts();
-        if !extends_cached || self.outputs.len() != self.codes.len() * width {
+        let (parameters, width) = (forest.grown_parameters(), forest.shape().outputs());
+        let extends_cached =
+            begins_with(parameters, &self.trees) && self.intercepts == forest.intercepts();
+        if !extends_cached || self.outputs.len() != self.binned_table.len() * width {
             self.trees.clear();
-            self.start = forest.intercepts().to_vec();
-            self.outputs = forest.intercepts().repeat(self.codes.len());
+            self.intercepts = forest.intercepts().to_vec();
+            self.outputs = forest.intercepts().repeat(self.binned_table.len());
             self.steps = vec![0.0; self.outputs.len()];
         }
         let cached_trees = self.trees.len() / forest.shape().tree_len();
-        self.trees.extend_from_slice(&all[self.trees.len()..]);
+        self.trees.extend_from_slice(&parameters[self.trees.len()..]);
         // Decode the trees in groups, because a categorical split takes one byte per category.
         let trees_per_round = forest.shape().trees_per_round();
         let group_size = trees_per_round
             * (MAX_SPLIT_BYTES / forest.max_split_bytes().max(1) / trees_per_round).max(1);
-        for first in (cached_trees..forest.grown()).step_by(group_size) {
-            let last = (first + group_size).min(forest.grown());
-            let new: Vec<_> = (first..last).map(|number| forest.tree(number)).collect();
-            self.add_rounds(forest, &new, threads);
+        for first in (cached_trees..forest.tree_count()).step_by(group_size) {
+            let last = (first + group_size).min(forest.tree_count());
+            let new_trees: Vec<_> = (first..last).map(|index| forest.tree(index)).collect();
+            self.add_rounds(forest, &new_trees, threads);
         }
     }
 
-    /// Adds the trees of some rounds.
+    /// Adds the trees of one or more new boosting rounds to the cached outputs, applying momentum.
     fn add_rounds(
         &mut self,
         forest: &Forest<'_>,
-        new: &[(Vec<Split>, &[f32])],
+        new_trees: &[(Vec<Split>, &[f32])],
         threads: NonZeroUsize,
     ) {
         let width = forest.shape().outputs();
-        let part = self.codes.len().div_ceil(threads.get()).max(1).next_multiple_of(BLOCK);
+        let part = self
+            .binned_table
+            .len()
+            .div_ceil(threads.get())
+            .max(1)
+            .next_multiple_of(UNITS_PER_BLOCK);
         let parts = self.outputs.chunks_mut(part * width).zip(self.steps.chunks_mut(part * width));
-        let (codes, momentum) = (&self.codes, forest.momentum());
+        let (binned_table, momentum) = (&self.binned_table, forest.momentum());
         let rounds: Vec<&[(Vec<Split>, &[f32])]> =
-            new.chunks(forest.shape().trees_per_round()).collect();
-        let compute = |(number, (outputs, steps)): (usize, (&mut [f32], &mut [f32]))| {
-            let blocks = outputs.chunks_mut(BLOCK * width).zip(steps.chunks_mut(BLOCK * width));
+            new_trees.chunks(forest.shape().trees_per_round()).collect();
+        let compute = |(index, (outputs, steps)): (usize, (&mut [f32], &mut [f32]))| {
+            let blocks = outputs
+                .chunks_mut(UNITS_PER_BLOCK * width)
+                .zip(steps.chunks_mut(UNITS_PER_BLOCK * width));
             for (block, (outputs, steps)) in blocks.enumerate() {
-                let first = number * part + block * BLOCK;
+                let first = index * part + block * UNITS_PER_BLOCK;
                 let records = first..first + outputs.len() / width;
                 for round in &rounds {
                     steps.iter_mut().for_each(|step| *step *= momentum);
-                    add_leaf_values(codes, round, &records, steps, width);
+                    add_leaf_values(binned_table, round, &records, steps, width);
                     outputs.iter_mut().zip(&*steps).for_each(|(out, step)| *out += *step);
                 }
             }
         };
         std::thread::scope(|scope| {
             let (mut parts, compute) = (parts.enumerate(), &compute);
-            let own = parts.next();
+            let first_part = parts.next();
             parts.for_each(|part| _ = scope.spawn(move || compute(part)));
-            own.into_iter().for_each(compute);
+            first_part.into_iter().for_each(compute);
         });
     }
 }
 
-/// Whether `all` starts with `prefix`, bit for bit. Comparing bytes is several times as fast as comparing floats.
-fn begins_with(all: &[f32], prefix: &[f32]) -> bool {
-    bytemuck::cast_slice::<f32, u8>(all).starts_with(bytemuck::cast_slice(prefix))
+/// Whether `parameters` starts with `prefix`, bit for bit. Comparing bytes is several times as fast as comparing
+/// floats.
+fn begins_with(parameters: &[f32], prefix: &[f32]) -> bool {
+    bytemuck::cast_slice::<f32, u8>(parameters).starts_with(bytemuck::cast_slice(prefix))
 }
 
 /// Adds the trees' leaf values for these records to `sums`.
 fn add_leaf_values(
-    codes: &BinnedTable,
+    binned_table: &BinnedTable,
     trees: &[(Vec<Split>, &[f32])],
     records: &Range<usize>,
     sums: &mut [f32],
@@ -194,15 +203,15 @@ fn add_leaf_values(
 ) {
     let mut leaves = Vec::new();
     for (splits, values) in trees {
-        codes.leaves_of_range(splits, records.clone(), &mut leaves);
+        binned_table.leaves_of_range(splits, records.clone(), &mut leaves);
         if width == 1 {
             let added = leaves.iter().map(|leaf| values[usize::from(*leaf)]);
             sums.iter_mut().zip(added).for_each(|(sum, value)| *sum += value);
             continue;
         }
         for (sums, leaf) in sums.chunks_exact_mut(width).zip(&leaves) {
-            let own = &values[usize::from(*leaf) * width..];
-            sums.iter_mut().zip(own).for_each(|(sum, value)| *sum += value);
+            let leaf_values = &values[usize::from(*leaf) * width..];
+            sums.iter_mut().zip(leaf_values).for_each(|(sum, value)| *sum += value);
         }
     }
 }

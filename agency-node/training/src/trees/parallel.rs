@@ -1,19 +1,20 @@
-//! Divides the units of a sum among threads.
+//! Divides the privacy units of a sum among threads.
 
 use std::num::NonZeroUsize;
 use std::ops::Range;
 
-/// Units that are computed together, so that their gradients and leaves stay in the processor's cache.
-pub(super) const BLOCK: usize = 1 << 12;
+/// Number of privacy units that are computed together, so that their gradients and leaves stay in the processor's
+/// cache.
+pub(super) const UNITS_PER_BLOCK: usize = 1 << 12;
 
-/// The results of `compute` for consecutive ranges that cover `0..units`, in order; one result for no units. A single range is
-/// computed on the calling thread.
+/// Splits `0..units` into consecutive ranges, runs `compute` on them in parallel, and returns the results in order.
+/// Zero units give one empty range. A single range is computed on the calling thread.
 pub(super) fn map_ranges<T: Send>(
     units: usize,
     threads: NonZeroUsize,
     compute: impl Fn(Range<usize>) -> T + Sync,
 ) -> Vec<T> {
-    let part = units.div_ceil(threads.get()).max(1).next_multiple_of(BLOCK);
+    let part = units.div_ceil(threads.get()).max(1).next_multiple_of(UNITS_PER_BLOCK);
     if part >= units {
         return vec![compute(0..units)];
     }
@@ -28,8 +29,8 @@ pub(super) fn map_ranges<T: Send>(
     })
 }
 
-/// A range in pieces of at most [`BLOCK`].
+/// Splits a range into subranges of at most [`UNITS_PER_BLOCK`] privacy units.
 pub(super) fn blocks(range: Range<usize>) -> impl Iterator<Item = Range<usize>> {
     let end = range.end;
-    range.step_by(BLOCK).map(move |start| start..(start + BLOCK).min(end))
+    range.step_by(UNITS_PER_BLOCK).map(move |start| start..(start + UNITS_PER_BLOCK).min(end))
 }

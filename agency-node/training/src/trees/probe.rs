@@ -1,8 +1,9 @@
 //! Predictions of a forest for a sample of rows in which one column is replaced, for permutation importance and partial
 //! dependence.
 //!
-//! Trees are oblivious, so each bit of a leaf index depends on one column. Giving a row another row's cell copies those
-//! bits from the other row's leaf index, and trees that do not split on the column are skipped.
+//! Trees are oblivious (they have one split per level), so each bit of a leaf index depends on one column. Giving a row
+//! another row's cell copies those bits from the other row's leaf index, and trees that do not split on the column are
+//! skipped.
 
 use tributary_data::Dataset;
 use tributary_job::family::Trees;
@@ -35,10 +36,10 @@ struct ProbedTree<'a> {
 }
 
 impl<'a> ForestProbe<'a> {
-    /// Sends the given rows of a table through every tree.
+    /// Computes the leaf of each given row of a table in every tree.
     ///
     /// # Errors
-    /// If the parameters are not those of such a forest.
+    /// The number of parameters does not match `spec`.
     pub fn new(
         (spec, data): (&'a Trees, &DataSpec),
         parameters: &'a [f32],
@@ -47,23 +48,24 @@ impl<'a> ForestProbe<'a> {
     ) -> Result<Self, TrainerError> {
         let trainer = TreesTrainer::new(spec, data);
         let (forest, width) = (forest(spec, trainer.outputs, parameters)?, trainer.outputs);
-        let (codes, selection) = (BinnedTable::from_table(spec, table), Selection::new(rows));
-        let start: Vec<f64> = forest.intercepts().iter().copied().map(f64::from).collect();
-        let mut outputs = start.repeat(rows.len());
+        let (binned_table, selection) =
+            (BinnedTable::from_table(spec, table), Selection::new(rows));
+        let intercepts: Vec<f64> = forest.intercepts().iter().copied().map(f64::from).collect();
+        let mut outputs = intercepts.repeat(rows.len());
         let mut trees_by_column = vec![Vec::new(); spec.columns.len()];
-        let mut trees = Vec::with_capacity(forest.grown());
-        for number in 0..forest.grown() {
-            let (splits, values) = forest.tree(number);
-            // The root decides the highest bit.
+        let mut trees = Vec::with_capacity(forest.tree_count());
+        for tree_index in 0..forest.tree_count() {
+            let (splits, values) = forest.tree(tree_index);
+            // The root's split determines the highest bit of the leaf index.
             for (bit, split) in splits.iter().rev().enumerate() {
                 let splitting_trees: &mut Vec<(usize, u16)> = &mut trees_by_column[split.column];
                 match splitting_trees.last_mut() {
-                    Some((tree, mask)) if *tree == number => *mask |= 1 << bit,
-                    _ => splitting_trees.push((number, 1 << bit)),
+                    Some((tree, mask)) if *tree == tree_index => *mask |= 1 << bit,
+                    _ => splitting_trees.push((tree_index, 1 << bit)),
                 }
             }
-            let (weight, mut leaves) = (f64::from(forest.weight(number)), Vec::new());
-            codes.leaves(&splits, &selection, &mut leaves);
+            let (weight, mut leaves) = (f64::from(forest.weight(tree_index)), Vec::new());
+            binned_table.leaves(&splits, &selection, &mut leaves);
             for (row, leaf) in outputs.chunks_exact_mut(width).zip(&leaves) {
                 let leaf = &values[usize::from(*leaf) * width..];
                 row.iter_mut().zip(leaf).for_each(|(sum, v)| *sum += weight * f64::from(*v));
@@ -75,29 +77,30 @@ impl<'a> ForestProbe<'a> {
 
     /// Raw outputs of the unchanged rows, `[rows, outputs]`.
     #[must_use]
-    pub fn unchanged(&self) -> Vec<f32> {
+    pub fn original_outputs(&self) -> Vec<f32> {
         to_f32(&self.outputs)
     }
 
-    /// Raw outputs when row `i` has the cell of row `sources[i]` in this column.
+    /// Returns the raw outputs when row `i` takes its value in `column` from row `sources[i]`.
     ///
     /// # Panics
     /// If the column or a source row does not exist.
     #[must_use]
-    pub fn permuted(&self, column: usize, sources: &[usize]) -> Vec<f32> {
+    pub fn permuted_outputs(&self, column: usize, sources: &[usize]) -> Vec<f32> {
         let mut outputs = self.outputs.clone();
-        for (number, mask) in &self.trees_by_column[column] {
-            let tree = &self.trees[*number];
-            let moves = tree.leaves.iter().zip(sources);
-            let moves =
-                moves.map(|(leaf, source)| (*leaf, leaf & !mask | tree.leaves[*source] & mask));
-            tree.move_rows(moves, &mut outputs, self.trainer.outputs);
+        for (tree_index, mask) in &self.trees_by_column[column] {
+            let tree = &self.trees[*tree_index];
+            let leaf_changes = tree.leaves.iter().zip(sources);
+            let leaf_changes = leaf_changes
+                .map(|(leaf, source)| (*leaf, leaf & !mask | tree.leaves[*source] & mask));
+            tree.move_rows(leaf_changes, &mut outputs, self.trainer.outputs);
         }
         to_f32(&outputs)
     }
 
-    /// For each of the source rows in turn, the raw outputs when all rows have its cell in this column. A tree is visited
-    /// again only when the next cell falls on another side of its splits, which for ascending numbers is once per split.
+    /// Yields, for each source row, the raw outputs when all rows take that row's value in `column`. A tree is
+    /// evaluated again only when the next value takes a different branch in it, which for ascending values happens once
+    /// per split.
     ///
     /// # Panics
     /// If the column or a source row does not exist.
@@ -108,26 +111,26 @@ impl<'a> ForestProbe<'a> {
     ) -> impl Iterator<Item = Vec<f32>> + 's {
         let (mut outputs, mut previous) = (self.outputs.clone(), None::<usize>);
         sources.iter().map(move |source| {
-            for (number, mask) in &self.trees_by_column[column] {
-                let tree = &self.trees[*number];
+            for (tree_index, mask) in &self.trees_by_column[column] {
+                let tree = &self.trees[*tree_index];
                 let bits = tree.leaves[*source] & mask;
                 let (keep_mask, old_bits) = match previous {
                     Some(previous) if tree.leaves[previous] & mask == bits => continue,
                     Some(previous) => (!mask, tree.leaves[previous] & mask),
                     None => (u16::MAX, 0),
                 };
-                let moves = tree
+                let leaf_changes = tree
                     .leaves
                     .iter()
                     .map(|leaf| (leaf & keep_mask | old_bits, leaf & !mask | bits));
-                tree.move_rows(moves, &mut outputs, self.trainer.outputs);
+                tree.move_rows(leaf_changes, &mut outputs, self.trainer.outputs);
             }
             previous = Some(*source);
             to_f32(&outputs)
         })
     }
 
-    /// Turns raw outputs into what [`Trainer::predict`](crate::Trainer::predict) returns.
+    /// Turns raw outputs into the predictions that [`Trainer::predict`](crate::Trainer::predict) returns.
     #[must_use]
     pub fn predictions(&self, outputs: Vec<f32>) -> Vec<f32> {
         self.trainer.to_predictions(&self.forest, outputs)
@@ -136,9 +139,10 @@ impl<'a> ForestProbe<'a> {
     /// The summed negative log-likelihood of raw outputs, in nats; `None` unless the labels are times to an event.
     #[must_use]
     pub fn event_loss(&self, outputs: &[f32], labels: &[f32]) -> Option<f64> {
-        let (times, mut total) = (self.trainer.times.as_ref()?, Default::default());
+        let (survival_times, mut total) =
+            (self.trainer.survival_times.as_ref()?, Default::default());
         for record in outputs.iter().copied().zip(labels.iter().copied()) {
-            times.add_loss(self.forest.baseline(), record, &mut total);
+            survival_times.add_loss(self.forest.baseline(), record, &mut total);
         }
         Some(total.nats)
     }
@@ -148,19 +152,19 @@ impl ProbedTree<'_> {
     /// Updates the outputs of each row for its move from one leaf to another.
     fn move_rows(
         &self,
-        moves: impl Iterator<Item = (u16, u16)>,
+        leaf_changes: impl Iterator<Item = (u16, u16)>,
         outputs: &mut [f64],
         width: usize,
     ) {
         let change = |from: f32, to: f32| self.weight * (f64::from(to) - f64::from(from));
-        let moves = moves.map(|(from, to)| (usize::from(from), usize::from(to)));
+        let leaf_changes = leaf_changes.map(|(from, to)| (usize::from(from), usize::from(to)));
         if width == 1 {
-            for (output, (from, to)) in outputs.iter_mut().zip(moves) {
+            for (output, (from, to)) in outputs.iter_mut().zip(leaf_changes) {
                 *output += change(self.values[from], self.values[to]);
             }
             return;
         }
-        for (row, (from, to)) in outputs.chunks_exact_mut(width).zip(moves) {
+        for (row, (from, to)) in outputs.chunks_exact_mut(width).zip(leaf_changes) {
             if from != to {
                 let leaves = self.values[from * width..].iter().zip(&self.values[to * width..]);
                 row.iter_mut().zip(leaves).for_each(|(sum, (from, to))| *sum += change(*from, *to));

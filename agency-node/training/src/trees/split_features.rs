@@ -10,7 +10,8 @@ use crate::batch::Rows;
 use crate::reference::LastLayer;
 use crate::trainer::{Trainer as _, TrainerError};
 
-/// Returns each record's side (1 or -1) of the forest's most recent splits, and its prediction.
+/// Returns each record's prediction, and the branch that the record takes at each of the forest's most recent splits: 1
+/// for right, -1 for left.
 ///
 /// # Errors
 /// As [`Trainer::predict`](crate::Trainer::predict).
@@ -23,12 +24,12 @@ pub(crate) fn last_splits(
     let forest = forest(trees, data.output_width(), parameters)?;
     let (splits, width) =
         (recent_splits(&forest, trees.attribution_splits()), trees.attribution_splits());
-    let (codes, mut inputs) =
+    let (binned_table, mut inputs) =
         (BinnedTable::from_rows(trees, features), vec![0.0; features.len() * width]);
     for (record, inputs) in inputs.chunks_exact_mut(width.max(1)).enumerate() {
         for (input, split) in inputs.iter_mut().zip(&splits) {
             let (column, right) = (split.column, &split.right);
-            let is_right = right.get(codes.bin(record as u32, column)) == Some(&true);
+            let is_right = right.get(binned_table.bin(record as u32, column)) == Some(&true);
             *input = if is_right { 1.0 } else { -1.0 };
         }
     }
@@ -37,6 +38,6 @@ pub(crate) fn last_splits(
 
 /// Returns up to `count` splits of the most recent trees.
 fn recent_splits(forest: &Forest<'_>, count: usize) -> Vec<Split> {
-    let trees = (0..forest.grown()).rev();
-    trees.flat_map(|number| forest.tree(number).0).take(count).collect()
+    let trees = (0..forest.tree_count()).rev();
+    trees.flat_map(|tree_index| forest.tree(tree_index).0).take(count).collect()
 }

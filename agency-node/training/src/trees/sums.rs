@@ -1,5 +1,5 @@
 //! Per-leaf gradient sums for a round's candidate trees, projected to contrasts (signed, weighted combinations of a
-//! tree's leaves) and clipped per unit.
+//! tree's leaves) and clipped per privacy unit.
 
 use std::num::NonZeroUsize;
 
@@ -14,8 +14,8 @@ use crate::numerics::target::Target;
 use crate::selected_units::SelectedUnits;
 use crate::trainer::ClippedSum;
 
-/// The fixed-point representation of 1. A unit adds at most [`MAX_CONTRIBUTION`] to a value, so 2^26 units cannot
-/// overflow.
+/// The fixed-point representation of 1. A privacy unit adds at most [`MAX_CONTRIBUTION`] to a value, so 2^26 units
+/// cannot overflow.
 pub(super) const FIXED_POINT_SCALE: f64 = (1u64 << 28) as f64;
 
 /// A unit's maximum contribution to one value: 1 for each record that a unit may have.
@@ -34,14 +34,14 @@ pub(super) struct LeafSum<'a> {
     values_per_record: usize,
 }
 
-/// How sums by leaf become the round's sum.
+/// The linear map from per-leaf sums to the vector that the round releases.
 enum Projection {
     /// The leaf sums are used unchanged.
     Leaves,
     Contrasts(Vec<LeafContrast>),
     Centred {
         contrasts: CentredContrasts,
-        /// The squared norm of each leaf's features, `[tree][leaf]`.
+        /// The squared norm of each leaf's features (its coefficients in the contrasts), `[tree][leaf]`.
         squares: Vec<f64>,
         /// The factor applied to gradients.
         gain: f32,
@@ -49,7 +49,7 @@ enum Projection {
 }
 
 /// A running sum in fixed point.
-struct Total {
+struct FixedPointSum {
     /// The sum over one-record units, `[tree][leaf][value]`.
     single_record: Vec<i64>,
     /// The sum over multi-record units, already projected.
@@ -93,9 +93,7 @@ impl<'a> LeafSum<'a> {
             trees,
             target,
             weighting,
-            candidates: (0..shape.candidate_count())
-                .map(|number| forest.candidate(number))
-                .collect(),
+            candidates: (0..shape.candidate_count()).map(|index| forest.candidate(index)).collect(),
             projection,
             leaves: shape.leaves(),
             values_per_record: shape.outputs() * if sum_kind == SumKind::Leaves { 2 } else { 1 },
@@ -113,7 +111,8 @@ impl<'a> LeafSum<'a> {
         let compute = |range| {
             let mut total = self.zero_total();
             for block in blocks(range) {
-                // How a unit is added depends on that unit alone.
+                // The code path for a privacy unit depends only on that unit, so other units cannot affect its
+                // rounding.
                 let (single_record, multi_record): (Vec<&[u32]>, Vec<&[u32]>) =
                     block.map(|unit| units.rows(unit)).partition(|rows| rows.len() == 1);
                 let derivatives = |rows: &[u32]| {
@@ -121,27 +120,40 @@ impl<'a> LeafSum<'a> {
                     self.derivatives(records, rows, &Labels { values: &values, width })
                 };
                 let rows = single_record.concat();
-                self.add_records(records, &rows, &derivatives(&rows), &mut total);
+                self.add_single_record_units(records, &rows, &derivatives(&rows), &mut total);
                 let rows = multi_record.concat();
                 let lengths = multi_record.iter().map(|rows| rows.len());
-                self.add_units(records, &rows, lengths, &derivatives(&rows), &mut total);
+                self.add_multi_record_units(
+                    records,
+                    &rows,
+                    lengths,
+                    &derivatives(&rows),
+                    &mut total,
+                );
             }
             total
         };
         let mut total = self.zero_total();
         map_ranges(units.len(), threads, compute).iter().for_each(|part| total.add(part));
         let single_record = self.project(
-            total.single_record.iter().map(|steps| *steps as f64 / FIXED_POINT_SCALE).collect(),
+            total
+                .single_record
+                .iter()
+                .map(|fixed_point_sum| *fixed_point_sum as f64 / FIXED_POINT_SCALE)
+                .collect(),
         );
-        let multi_record = total.multi_record.iter().map(|steps| *steps as f64 / FIXED_POINT_SCALE);
+        let multi_record = total
+            .multi_record
+            .iter()
+            .map(|fixed_point_sum| *fixed_point_sum as f64 / FIXED_POINT_SCALE);
         let sum = single_record.iter().zip(multi_record).map(|(a, b)| a + b).collect();
         ClippedSum { sum, non_finite: total.non_finite, unclipped: total.unclipped }
     }
 
-    fn zero_total(&self) -> Total {
+    fn zero_total(&self) -> FixedPointSum {
         let single_record = vec![0; self.candidates.len() * self.leaves * self.values_per_record];
         let multi_record = vec![0; self.trees.sum_len(self.target.outputs())];
-        Total { single_record, multi_record, non_finite: 0, unclipped: 0 }
+        FixedPointSum { single_record, multi_record, non_finite: 0, unclipped: 0 }
     }
 
     /// Returns the derivatives that each record adds to its leaves. An invalid label or a non-finite model gives NaN.
@@ -149,10 +161,10 @@ impl<'a> LeafSum<'a> {
         let outputs = self.target.outputs();
         let mut told = Vec::with_capacity(rows.len() * self.values_per_record);
         for (row, label) in rows.iter().zip(labels.values.chunks_exact(labels.width)) {
-            let contribution =
+            let record_outputs =
                 &records.outputs[*row as usize * outputs..(*row as usize + 1) * outputs];
             let start = told.len();
-            told.extend_from_slice(contribution);
+            told.extend_from_slice(record_outputs);
             if let Projection::Centred { gain, .. } = self.projection {
                 self.target.normalised_gradient(&mut told[start..], label);
                 told[start..].iter_mut().for_each(|gradient| *gradient *= gain);
@@ -161,36 +173,37 @@ impl<'a> LeafSum<'a> {
             }
             if let Projection::Leaves = self.projection {
                 let start = told.len();
-                told.extend_from_slice(contribution);
+                told.extend_from_slice(record_outputs);
                 self.target.curvature(&mut told[start..], label);
             }
         }
         told
     }
 
-    /// Adds records that are units of their own. A record's vector is its gradient times the features of its leaves, so its
+    /// Adds single-record privacy units. A record's vector is its gradient times the features of its leaves, so its
     /// norm is the product of their norms.
-    fn add_records(
+    fn add_single_record_units(
         &self,
         records: &CachedRecords,
         rows: &[u32],
         derivatives: &[f32],
-        total: &mut Total,
+        total: &mut FixedPointSum,
     ) {
         let selection = Selection::new(rows);
         let leaves_of = |splits: &Vec<Split>| {
             let mut leaves = Vec::new();
-            records.codes.leaves(splits, &selection, &mut leaves);
+            records.binned_table.leaves(splits, &selection, &mut leaves);
             leaves
         };
         let leaves: Vec<Vec<u16>> = self.candidates.iter().map(leaves_of).collect();
         let mut clipped = Vec::with_capacity(derivatives.len());
         for (contribution, weight) in derivatives
             .chunks_exact(self.values_per_record)
-            .zip(self.feature_squares(&leaves, rows.len()))
+            .zip(self.squared_feature_norms(&leaves, rows.len()))
         {
-            let squared: f64 = contribution.iter().map(|v| f64::from(*v) * f64::from(*v)).sum();
-            let factor = total.factor(self.weighting, squared * weight);
+            let squared_norm: f64 =
+                contribution.iter().map(|v| f64::from(*v) * f64::from(*v)).sum();
+            let factor = total.clip_factor(self.weighting, squared_norm * weight);
             clipped.extend(
                 contribution
                     .iter()
@@ -219,7 +232,7 @@ impl<'a> LeafSum<'a> {
     }
 
     /// Returns the squared norm of each record's leaf features. `leaves` is `[tree][record]`.
-    fn feature_squares(&self, leaves: &[Vec<u16>], records: usize) -> Vec<f64> {
+    fn squared_feature_norms(&self, leaves: &[Vec<u16>], records: usize) -> Vec<f64> {
         let Projection::Centred { squares, .. } = &self.projection else {
             // The norm is the same for every leaf.
             return vec![self.trees.squared_norm_factor(); records];
@@ -233,13 +246,13 @@ impl<'a> LeafSum<'a> {
     }
 
     /// Adds units of several records, each clipped as one vector.
-    fn add_units(
+    fn add_multi_record_units(
         &self,
         records: &CachedRecords,
         rows: &[u32],
         lengths: impl Iterator<Item = usize>,
         derivatives: &[f32],
-        total: &mut Total,
+        total: &mut FixedPointSum,
     ) {
         let (mut start, mut leaves) = (0, Vec::new());
         for length in lengths {
@@ -249,7 +262,7 @@ impl<'a> LeafSum<'a> {
             let mut contribution = vec![0.0; total.single_record.len()];
             let sums = contribution.chunks_exact_mut(self.leaves * self.values_per_record);
             for (splits, sums) in self.candidates.iter().zip(sums) {
-                records.codes.leaves(splits, &selection, &mut leaves);
+                records.binned_table.leaves(splits, &selection, &mut leaves);
                 let derivatives = derivatives[range.start * self.values_per_record..]
                     .chunks_exact(self.values_per_record);
                 for (leaf, contribution) in leaves.iter().zip(derivatives) {
@@ -258,8 +271,8 @@ impl<'a> LeafSum<'a> {
                 }
             }
             let contribution = self.project(contribution);
-            let squared = contribution.iter().map(|v| v * v).sum();
-            if let Some(factor) = total.factor(self.weighting, squared) {
+            let squared_norm = contribution.iter().map(|v| v * v).sum();
+            if let Some(factor) = total.clip_factor(self.weighting, squared_norm) {
                 total
                     .multi_record
                     .iter_mut()
@@ -282,9 +295,9 @@ impl<'a> LeafSum<'a> {
             Vec::with_capacity(self.candidates.len() * contrasts.len() * self.values_per_record);
         for tree in sums.chunks_exact(self.leaves * self.values_per_record) {
             for contrast in contrasts {
-                for number in 0..self.values_per_record {
+                for index in 0..self.values_per_record {
                     let leaves =
-                        tree.iter().skip(number).step_by(self.values_per_record).enumerate();
+                        tree.iter().skip(index).step_by(self.values_per_record).enumerate();
                     let sum: f64 = leaves.map(|(leaf, v)| contrast.sign(leaf) * v).sum();
                     out.push(contrast.weight * sum);
                 }
@@ -294,21 +307,21 @@ impl<'a> LeafSum<'a> {
     }
 }
 
-impl Total {
-    /// Returns a unit's clip factor, or `None` if it is not finite, and updates the counters.
-    fn factor(&mut self, weighting: Weighting, squared: f64) -> Option<f64> {
-        let factor = weighting.factor(squared);
+impl FixedPointSum {
+    /// Returns a unit's clip factor, or `None` if its norm is not finite, and updates the counters.
+    fn clip_factor(&mut self, weighting: Weighting, squared_norm: f64) -> Option<f64> {
+        let factor = weighting.factor(squared_norm);
         self.non_finite += usize::from(factor.is_none());
         self.unclipped += usize::from(factor == Some(1.0));
         factor
     }
 
     fn add(&mut self, other: &Self) {
-        for (sums, more) in [
+        for (sums, addend) in [
             (&mut self.single_record, &other.single_record),
             (&mut self.multi_record, &other.multi_record),
         ] {
-            sums.iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
+            sums.iter_mut().zip(addend).for_each(|(sum, addend)| *sum += addend);
         }
         self.non_finite += other.non_finite;
         self.unclipped += other.unclipped;

@@ -22,7 +22,8 @@ features = [
 ]
 "#;
 
-/// Inputs of the columns, one for `x` and three for `k`; every seventh number and every fifth value is missing.
+/// Generates model inputs and labels. A row has one input for the numeric column `x` and three one-hot inputs for the
+/// categorical column `k`. Both columns have missing values.
 fn rows(count: usize) -> (Vec<f32>, Vec<f32>) {
     let (mut inputs, mut labels) = (Vec::new(), Vec::new());
     for i in 0..count {
@@ -78,17 +79,18 @@ fn train_four_rounds(text: &str, count: usize) -> (Job, TreesTrainer, Vec<f32>) 
 }
 
 /// Computes a record's output by walking every tree.
-fn output(forest: &Forest<'_>, row: &[f32]) -> f32 {
-    let cells = [row[0], row[1..].iter().position(|v| *v > 0.0).map_or(f32::NAN, |at| at as f32)];
+fn naive_output(forest: &Forest<'_>, row: &[f32]) -> f32 {
+    let cells =
+        [row[0], row[1..].iter().position(|v| *v > 0.0).map_or(f32::NAN, |index| index as f32)];
     let mut output = forest.intercepts()[0];
-    for number in 0..forest.grown() {
+    for number in 0..forest.tree_count() {
         let (splits, leaves) = forest.tree(number);
-        output += forest.weight(number) * leaves[leaf(&splits, &cells)];
+        output += forest.weight(number) * leaves[leaf_index(&splits, &cells)];
     }
     output
 }
 
-fn leaf(splits: &[tributary_job::family::trees::Split], cells: &[f32; 2]) -> usize {
+fn leaf_index(splits: &[tributary_job::family::trees::Split], cells: &[f32; 2]) -> usize {
     let right = |split: &tributary_job::family::trees::Split| {
         let bin = tributary_job::family::trees::bin([0, 3][split.column], cells[split.column]);
         usize::from(split.right[bin])
@@ -101,11 +103,11 @@ fn predictions_sum_all_trees_independent_of_cache_and_threads() {
     let (job, mut trainer, parameters) = train_four_rounds(JOB, 300);
     let (inputs, _) = rows(300);
     let forest = Forest::new(trees(&job), 1, &parameters).unwrap();
-    assert_eq!(forest.grown(), 12);
+    assert_eq!(forest.tree_count(), 12);
     let rows = Rows::new(&inputs, 4).unwrap();
     let predicted = trainer.predict(&parameters, rows).unwrap();
     for (row, predicted) in inputs.chunks(4).zip(&predicted) {
-        let expected = 1.0 / (1.0 + (-output(&forest, row)).exp());
+        let expected = 1.0 / (1.0 + (-naive_output(&forest, row)).exp());
         assert!((predicted - expected).abs() < 1e-5, "{predicted} {expected}");
     }
     assert!(predicted.iter().any(|p| (p - predicted[0]).abs() > 0.01), "nothing was learned");
@@ -129,13 +131,13 @@ fn a_round_sums_the_contrasts_of_all_gradients() {
     let mut expected = vec![0.0; 4 * contrasts.len()];
     for (row, label) in inputs.chunks(4).zip(&labels) {
         let cells =
-            [row[0], row[1..].iter().position(|v| *v > 0.0).map_or(f32::NAN, |at| at as f32)];
-        let gradient = f64::from(1.0 / (1.0 + (-output(&forest, row)).exp()) - label);
+            [row[0], row[1..].iter().position(|v| *v > 0.0).map_or(f32::NAN, |index| index as f32)];
+        let gradient = f64::from(1.0 / (1.0 + (-naive_output(&forest, row)).exp()) - label);
         for tree in 0..4 {
-            let leaf = leaf(&forest.candidate(tree), &cells);
-            for (at, contrast) in contrasts.iter().enumerate() {
+            let leaf = leaf_index(&forest.candidate(tree), &cells);
+            for (index, contrast) in contrasts.iter().enumerate() {
                 let part = gradient * contrast.weight * contrast.sign(leaf);
-                expected[tree * contrasts.len() + at] += part;
+                expected[tree * contrasts.len() + index] += part;
             }
         }
     }
@@ -155,47 +157,47 @@ fn a_greedy_round_sums_histograms_and_leaves_whatever_the_threads() {
     let mut expected = vec![0.0; layout.leaves().end];
     for (row, label) in inputs.chunks(4).zip(&labels) {
         let cells =
-            [row[0], row[1..].iter().position(|v| *v > 0.0).map_or(f32::NAN, |at| at as f32)];
-        let p = f64::from(1.0 / (1.0 + (-output(&forest, row)).exp()));
-        let mut add = |at: usize| {
-            expected[at] += p - f64::from(*label);
-            expected[at + 1] += p * (1.0 - p);
+            [row[0], row[1..].iter().position(|v| *v > 0.0).map_or(f32::NAN, |index| index as f32)];
+        let p = f64::from(1.0 / (1.0 + (-naive_output(&forest, row)).exp()));
+        let mut add = |index: usize| {
+            expected[index] += p - f64::from(*label);
+            expected[index + 1] += p * (1.0 - p);
         };
         for stage in 0..3 {
-            let leaf = leaf(&forest.candidate(stage)[..stage], &cells);
-            for (at, query) in forest.queries(stage).iter().enumerate() {
+            let leaf = leaf_index(&forest.candidate(stage)[..stage], &cells);
+            for (index, query) in forest.queries(stage).iter().enumerate() {
                 let bin =
                     tributary_job::family::trees::bin([0, 3][query.column], cells[query.column]);
-                add(layout.histogram(stage, at).start
+                add(layout.histogram(stage, index).start
                     + 2 * (16 * leaf + usize::from(forest.buckets(query)[bin])));
             }
         }
-        add(layout.leaves().start + 2 * leaf(&forest.candidate(3), &cells));
+        add(layout.leaves().start + 2 * leaf_index(&forest.candidate(3), &cells));
     }
     let mut multi_threaded = trainer.with_threads(NonZeroUsize::new(3).unwrap());
     let sum = multi_threaded.clipped_gradient_sum(&parameters, &batch, 1e6).unwrap().sum;
     assert!(
         sum.len() == expected.len() && sum.iter().zip(&expected).all(|(a, b)| (a - b).abs() < 1e-2)
     );
-    let mut one = TreesTrainer::new(trees(&job), &job.spec().data);
-    assert_eq!(one.clipped_gradient_sum(&parameters, &batch, 1e6).unwrap().sum, sum);
+    let mut single_threaded = TreesTrainer::new(trees(&job), &job.spec().data);
+    assert_eq!(single_threaded.clipped_gradient_sum(&parameters, &batch, 1e6).unwrap().sum, sum);
 }
 
 /// Returns the test job with a survival label.
 fn survival_job() -> String {
     let model = "family = \"trees\", depth = 3";
-    let times = JOB.replace(model, &format!("{model}, intervals = [1, 2.5, 7]"));
-    times.replace("negative = \"0\"", "negative = \"0\", duration = \"days\"")
+    let with_intervals = JOB.replace(model, &format!("{model}, intervals = [1, 2.5, 7]"));
+    with_intervals.replace("negative = \"0\"", "negative = \"0\", duration = \"days\"")
 }
 
 /// Converts the labels of [`rows`] to survival labels: 1 becomes an event time, and 0 a censoring time, which is
 /// negative.
-fn times(labels: &[f32]) -> Vec<f32> {
-    let to_time = |(at, label): (usize, &f32)| {
+fn to_survival_labels(labels: &[f32]) -> Vec<f32> {
+    let to_time = |(index, label): (usize, &f32)| {
         if *label > 0.5 {
-            [0.0, 0.5, 1.0, 2.0, 6.9][at % 5]
+            [0.0, 0.5, 1.0, 2.0, 6.9][index % 5]
         } else {
-            [-0.0, -2.5, -4.0, -7.0, -30.0][at % 5]
+            [-0.0, -2.5, -4.0, -7.0, -30.0][index % 5]
         }
     };
     labels.iter().enumerate().map(to_time).collect()
@@ -207,7 +209,7 @@ fn record_statistics_stay_within_the_planned_clip_norm() {
         let job = job(&text);
         let spec = &job.spec().data;
         let mut trainer = TreesTrainer::new(trees(&job), spec);
-        let planned =
+        let planned_clip_norm =
             job.plan().for_operation(tributary_job::Operation::Statistics).unwrap().clip_norm();
         for (x, k, y, days) in [
             ("0", "p", "1", "0"),
@@ -219,9 +221,12 @@ fn record_statistics_stay_within_the_planned_clip_norm() {
             let table = Dataset::read_csv(table.as_bytes(), spec).unwrap();
             let mut units = SelectedUnits::default();
             units.append(&[0], None);
-            let counted = trainer.table_counts(&table, &units, 1e3).unwrap().unwrap();
-            let norm = counted.iter().map(|v| v * v).sum::<f64>().sqrt();
-            assert!(norm > 1.0 && norm <= planned, "{text}: {norm} of {planned}");
+            let counts = trainer.table_counts(&table, &units, 1e3).unwrap().unwrap();
+            let norm = counts.iter().map(|v| v * v).sum::<f64>().sqrt();
+            assert!(
+                norm > 1.0 && norm <= planned_clip_norm,
+                "{text}: {norm} of {planned_clip_norm}"
+            );
         }
     }
 }
@@ -239,10 +244,10 @@ fn training_improves_on_the_baseline_hazard() {
         let job = job(&text);
         let spec = &job.spec().data;
         let mut trainer = TreesTrainer::new(trees(&job), spec);
-        let row = |at: u32| {
-            let (x, k) = (at * 37 % 101, at * 13 % 3);
+        let row = |index: u32| {
+            let (x, k) = (index * 37 % 101, index * 13 % 3);
             let rate = if x > 60 || k == 1 { 1.0 } else { 0.2 };
-            let days = -(1.0 - f64::from(at * 31 % 997) / 997.0).ln() / rate;
+            let days = -(1.0 - f64::from(index * 31 % 997) / 997.0).ln() / rate;
             let (x, k) = (f64::from(x) / 10.0, ["p", "q", "r"][k as usize]);
             format!("{x},{k},{},{}\n", u8::from(days < 7.0), days.min(7.0))
         };
@@ -293,14 +298,15 @@ fn removing_a_unit_changes_the_sum_by_at_most_the_clip_norm() {
         let norm = job.plan().main().clip_norm();
         let (inputs, mut labels) = rows(300);
         if job.spec().data.label.duration.is_some() {
-            labels = times(&labels);
+            labels = to_survival_labels(&labels);
         }
         let lengths: Vec<u32> = (0..100).map(|unit| 1 + unit % 5).collect();
         let sum = |trainer: &mut TreesTrainer, skip: Option<usize>, clip: f64| {
-            let (mut x, mut y, mut unit_lengths, mut at) = (Vec::new(), Vec::new(), Vec::new(), 0);
+            let (mut x, mut y, mut unit_lengths, mut index) =
+                (Vec::new(), Vec::new(), Vec::new(), 0);
             for (unit, length) in lengths.iter().enumerate() {
-                let range = at..at + *length as usize;
-                at = range.end;
+                let range = index..index + *length as usize;
+                index = range.end;
                 if skip != Some(unit) {
                     x.extend_from_slice(&inputs[range.start * 4..range.end * 4]);
                     y.extend_from_slice(&labels[range]);
@@ -311,11 +317,11 @@ fn removing_a_unit_changes_the_sum_by_at_most_the_clip_norm() {
             trainer.clipped_gradient_sum(&parameters, &batch, clip).unwrap().sum
         };
         for clip in [norm, norm / 3.0] {
-            let all = sum(&mut trainer, None, clip);
+            let full_sum = sum(&mut trainer, None, clip);
             for unit in [0, 4, 57, 99] {
                 let rest = sum(&mut trainer, Some(unit), clip);
                 let contribution =
-                    all.iter().zip(rest).map(|(a, b)| (a - b).powi(2)).sum::<f64>().sqrt();
+                    full_sum.iter().zip(rest).map(|(a, b)| (a - b).powi(2)).sum::<f64>().sqrt();
                 assert!(
                     contribution > 0.0 && contribution <= clip * (1.0 + 1e-6),
                     "{unit}: {contribution} of {clip}"
@@ -339,14 +345,15 @@ fn attribution_features_are_directions_of_the_last_splits() {
     assert_eq!(last_layer.probabilities, trainer.predict(&parameters, rows).unwrap());
     assert_eq!(last_layer.width, 6 * 4 * 3);
     let forest = Forest::new(trees(&job), 1, &parameters).unwrap();
-    let last = forest.tree(forest.grown() - 1).0;
+    let last = forest.tree(forest.tree_count() - 1).0;
     for (record, row) in inputs.chunks(4).enumerate() {
         let cells =
-            [row[0], row[1..].iter().position(|v| *v > 0.0).map_or(f32::NAN, |at| at as f32)];
-        let leaf = leaf(&last, &cells);
-        let sides = last_layer.inputs_of(record)[..3].iter().map(|side| usize::from(*side > 0.0));
-        assert_eq!(sides.fold(0, |leaf, side| leaf * 2 + side), leaf);
-        assert!(last_layer.inputs_of(record).iter().all(|side| side.abs() <= 1.0));
+            [row[0], row[1..].iter().position(|v| *v > 0.0).map_or(f32::NAN, |index| index as f32)];
+        let leaf = leaf_index(&last, &cells);
+        let branches =
+            last_layer.inputs_of(record)[..3].iter().map(|branch| usize::from(*branch > 0.0));
+        assert_eq!(branches.fold(0, |leaf, branch| leaf * 2 + branch), leaf);
+        assert!(last_layer.inputs_of(record).iter().all(|branch| branch.abs() <= 1.0));
     }
 }
 
@@ -375,10 +382,10 @@ fn the_first_round_counts_every_record_once_in_each_column() {
     units.append(&[0, 1, 2, 3], None);
     let counts = trainer.table_counts(&table, &units, 10.0).unwrap().unwrap();
     let (outcomes, rest) = counts.split_at(2);
-    let (numbers, categories) = rest.split_at(tributary_job::family::trees::bins(0));
+    let (numeric_counts, categories) = rest.split_at(tributary_job::family::trees::bins(0));
     assert_eq!(outcomes, [2.0, 2.0]);
-    assert_eq!((numbers.iter().sum::<f64>(), numbers.last()), (4.0, Some(&1.0)));
-    // Negative and positive records of p, q, r and all others.
+    assert_eq!((numeric_counts.iter().sum::<f64>(), numeric_counts.last()), (4.0, Some(&1.0)));
+    // Counts of negative and positive records for the categories p, q and r, and for all other values.
     assert_eq!(categories, [0.0, 1.0, 1.0, 0.0, 1.0, 0.0, 0.0, 1.0]);
     let contribution = trainer.table_counts(&table, &units, 1.0).unwrap().unwrap();
     let norm: f64 = contribution.iter().sum();

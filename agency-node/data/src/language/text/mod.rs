@@ -35,13 +35,14 @@ pub(crate) fn read_table(
 ) -> Result<Skipped, DataError> {
     let reader = Reader::resolve(table, spec, text, assets)?;
     let (cells, skipped) = Default::default();
-    let mut out = WindowSink { window: &mut window, limit, kept: 0, cells, skipped };
+    let mut out = WindowSink { on_window: &mut window, limit, kept: 0, cells, skipped };
     let (mut row, mut persons) = (Row::default(), PersonTexts::default());
     let mut first_malformed = None;
     while table.next(&mut row)? {
         match reader.read(&row, &mut persons, &mut out) {
             Ok(has_text) => out.skipped.empty_texts += u64::from(!has_text),
-            // Real collections of conversations have some that are unusable; a simulation skips them as a node does.
+            // Real conversation datasets contain some unusable rows, so even strict reading (used by simulations)
+            // skips them, as a node does.
             Err(RowProblem::Conversation(error)) if mode == ReadMode::Strict => {
                 first_malformed.get_or_insert((row.line(), error));
                 out.skipped.count(RowProblem::Conversation(error));
@@ -52,7 +53,7 @@ pub(crate) fn read_table(
             Err(problem) => out.skipped.count(problem),
         }
     }
-    for (name, tokens) in persons.parts {
+    for (name, tokens) in persons.tokens_by_person {
         out.cells.person = name;
         reader.emit_windows(tokens, &mut out);
     }
@@ -193,7 +194,7 @@ impl<'a> Reader<'a> {
             out.cells.continues = true;
         };
         match &self.masked {
-            Some(masked) => masked.cut(&tokens, emit_window),
+            Some(masked) => masked.split_into_windows(&tokens, emit_window),
             None => windows(&tokens, self.text.context as usize, emit_window),
         }
     }
@@ -201,7 +202,7 @@ impl<'a> Reader<'a> {
 
 /// Passes windows to a callback, up to a limit.
 struct WindowSink<'a> {
-    window: &'a mut dyn FnMut(&TypedRow) -> bool,
+    on_window: &'a mut dyn FnMut(&TypedRow) -> bool,
     limit: usize,
     kept: usize,
     /// The current window.
@@ -219,7 +220,7 @@ impl WindowSink<'_> {
     fn push(&mut self) {
         if self.kept >= self.limit {
             self.skipped.over_record_limit = true;
-        } else if (self.window)(&self.cells) {
+        } else if (self.on_window)(&self.cells) {
             self.kept += 1;
         } else {
             self.skipped.over_person_limit += 1;
@@ -231,16 +232,16 @@ impl WindowSink<'_> {
 #[derive(Default)]
 struct PersonTexts {
     indices: HashMap<Vec<u8>, usize>,
-    parts: Vec<(Vec<u8>, Vec<u32>)>,
+    tokens_by_person: Vec<(Vec<u8>, Vec<u32>)>,
 }
 
 impl PersonTexts {
     fn push(&mut self, person: &[u8], text: &str, tokenizer: &Tokenizer) {
         let at = *self.indices.entry(person.to_vec()).or_insert_with(|| {
-            self.parts.push((person.to_vec(), Vec::new()));
-            self.parts.len() - 1
+            self.tokens_by_person.push((person.to_vec(), Vec::new()));
+            self.tokens_by_person.len() - 1
         });
-        if let Some((_, tokens)) = self.parts.get_mut(at) {
+        if let Some((_, tokens)) = self.tokens_by_person.get_mut(at) {
             tokens.push(tokenizer.separator());
             tokenizer.encode(text, tokens);
         }

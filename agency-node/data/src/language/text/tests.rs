@@ -69,7 +69,7 @@ fn invalid_row_is_skipped_when_tolerant_and_reported_when_strict() {
     assert_eq!(rows(&data), ["\nfine\n___", "\ntoo\n____"]);
     let expected = Skipped { ragged: 1, missing_person_ids: 1, not_utf8: 1, ..Skipped::default() };
     assert_eq!(skipped, expected);
-    for (text, says) in [
+    for (text, expected_message) in [
         (&b"who,says\na,fine\nb\n"[..], "line 3"),
         (b"who,says\n,x\n", "has no person identifier"),
         (b"who,says\na,\xff\n", "not UTF-8"),
@@ -78,7 +78,7 @@ fn invalid_row_is_skipped_when_tolerant_and_reported_when_strict() {
         (b"who,say\na,b\n", "did you mean \"say\""),
     ] {
         let error = Dataset::read_csv(text, &spec).unwrap_err().to_string();
-        assert!(error.contains(says), "{error}");
+        assert!(error.contains(expected_message), "{error}");
     }
     // A node treats a table without usable rows as empty, so that no error reveals anything about its cells.
     assert!(Dataset::read_tolerant(&b"who,says\n,\n"[..], &spec).unwrap().0.is_empty());
@@ -98,7 +98,7 @@ fn windows_beyond_the_cap_are_dropped_and_reported() {
         prefers_answer: false,
     };
     let mut kept = 0;
-    let mut count = |limit, reading| {
+    let mut count = |limit, mode| {
         kept = 0;
         let mut table = CsvTable::new(&b"says\nabcdef\ngh\n"[..], b',').unwrap();
         let keep = |_: &TypedRow| {
@@ -106,7 +106,7 @@ fn windows_beyond_the_cap_are_dropped_and_reported() {
             true
         };
         let result =
-            read_table(&mut table, &spec(2, None), &text, (reading, limit), &Assets::none(), keep);
+            read_table(&mut table, &spec(2, None), &text, (mode, limit), &Assets::none(), keep);
         (result, kept)
     };
     let (skipped, kept) = count(3, ReadMode::Tolerant);
@@ -118,7 +118,7 @@ fn windows_beyond_the_cap_are_dropped_and_reported() {
 
 proptest! {
     #[test]
-    fn a_persons_treatment_is_independent_of_other_persons(
+    fn a_persons_windows_are_independent_of_other_persons(
         cells in proptest::collection::vec((0u8..4, "[a-z]{1,9}"), 0..30), other in 0u8..4) {
         let read = |rows: &[(u8, String)]| {
             let mut text = String::from("who,says\n");
@@ -197,13 +197,13 @@ fn labelled_text_becomes_one_window_with_the_jobs_tokenizer_file() {
     assert_eq!((data.groups(0), data.groups(1)), (&[1][..], &[0][..]));
     assert!(!data.is_language_model() && data.input_width() == 3);
     assert_eq!((skipped.empty_texts, skipped.unknown_labels), (1, 1));
-    for (spec, assets, says) in [
+    for (spec, assets, expected_message) in [
         (spec(6, &sha256), &assets, "has 5 tokens, but the job specifies 6"),
         (spec(5, &"0".repeat(64)), &assets, "put it there"),
         (spec(5, &sha256), &Assets::none(), "no folder of public files"),
     ] {
         let error = read(&spec, assets).unwrap_err().to_string();
-        assert!(error.contains(says), "{error}");
+        assert!(error.contains(expected_message), "{error}");
     }
     std::fs::write(&path, "{}").unwrap();
     let sha256 = crate::assets::file_sha256(&path).unwrap();

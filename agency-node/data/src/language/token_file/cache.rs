@@ -16,7 +16,7 @@ static CACHE: Mutex<Weak<ByHash>> = Mutex::new(Weak::new());
 /// A guard that keeps the process-wide cache alive. While one exists, each tokenizer file is parsed only once.
 #[derive(Debug)]
 pub struct TokenizerCache {
-    _all: Arc<ByHash>,
+    _tokenizers: Arc<ByHash>,
 }
 
 impl TokenizerCache {
@@ -24,9 +24,9 @@ impl TokenizerCache {
     #[must_use]
     pub fn enable() -> Self {
         let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
-        let all = cache.upgrade().unwrap_or_default();
-        *cache = Arc::downgrade(&all);
-        Self { _all: all }
+        let tokenizers_by_hash = cache.upgrade().unwrap_or_default();
+        *cache = Arc::downgrade(&tokenizers_by_hash);
+        Self { _tokenizers: tokenizers_by_hash }
     }
 }
 
@@ -37,12 +37,12 @@ pub(super) fn cached_or_parse<E>(
 ) -> Result<Tokenizer, E> {
     let cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
     let Some(cache) = cache else { return parse() };
-    let mut all = cache.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(tokenizer) = all.get(sha256) {
+    let mut tokenizers_by_hash = cache.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(tokenizer) = tokenizers_by_hash.get(sha256) {
         return Ok(tokenizer.clone());
     }
     let tokenizer = parse()?;
-    all.insert(sha256.to_owned(), tokenizer.clone());
+    tokenizers_by_hash.insert(sha256.to_owned(), tokenizer.clone());
     Ok(tokenizer)
 }
 
@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn tokenizer_is_parsed_once_while_a_cache_guard_exists() {
-        let parsed = |hashes: &[&str]| {
+        let count_parses = |hashes: &[&str]| {
             let mut count = 0;
             for hash in hashes {
                 let parse = || {
@@ -63,11 +63,11 @@ mod tests {
             }
             count
         };
-        assert_eq!(parsed(&["a", "a"]), 2);
+        assert_eq!(count_parses(&["a", "a"]), 2);
         let cache = TokenizerCache::enable();
         drop(TokenizerCache::enable());
-        assert_eq!(parsed(&["a", "b", "a", "b"]), 2);
+        assert_eq!(count_parses(&["a", "b", "a", "b"]), 2);
         drop(cache);
-        assert_eq!(parsed(&["a"]), 1);
+        assert_eq!(count_parses(&["a"]), 1);
     }
 }

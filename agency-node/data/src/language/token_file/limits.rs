@@ -10,7 +10,8 @@ const MAX_GROWTH: f64 = 16.0;
 /// Validates the content of a tokenizer file.
 ///
 /// # Errors
-/// A description of a forbidden behaviour, which no public tokenizer needs.
+/// If the file is invalid, uses BPE dropout, or can lengthen a text excessively. No public tokenizer needs either
+/// behaviour.
 pub(super) fn check(file: &[u8]) -> Result<(), String> {
     let file: Value =
         serde_json::from_slice(file).map_err(|error| format!("is not a tokenizer: {error}"))?;
@@ -24,12 +25,12 @@ pub(super) fn check(file: &[u8]) -> Result<(), String> {
     match parts.map(growth).product::<f64>() {
         growth if growth <= MAX_GROWTH => Ok(()),
         growth => Err(format!(
-            "makes texts up to {growth:.0} times longer before tokenizing them; {MAX_GROWTH} times is allowed"
+            "makes texts up to {growth:.0} times longer before tokenizing them; the limit is {MAX_GROWTH} times"
         )),
     }
 }
 
-/// Longest replacement of a single character in Unicode's own normal forms (of U+FDFA), bytes.
+/// The length in bytes of the longest expansion of a single character under Unicode normalisation (that of U+FDFA).
 const MAX_UNICODE_REPLACEMENT_BYTES: f64 = 33.0;
 
 /// Returns the maximum factor by which a tokenizer component, including nested ones, can lengthen a text.

@@ -31,7 +31,7 @@ pub(crate) enum TextLayout {
     Windows,
 }
 
-/// The vocabulary of a tokenizer file, for completing a job.
+/// The vocabulary of a tokenizer file, used to fill in the tokenizer settings that a job file omits.
 #[derive(Debug)]
 pub struct Vocabulary(tokenizers::Tokenizer);
 
@@ -73,14 +73,14 @@ impl Vocabulary {
 pub(crate) struct TokenizerFile {
     file: tokenizers::Tokenizer,
     /// For conversations, a copy that recognises special tokens in its input.
-    with_special: Option<tokenizers::Tokenizer>,
+    special_token_aware: Option<tokenizers::Tokenizer>,
     layout: TextLayout,
     separator: u32,
     mask: u32,
     /// Special tokens before and after a text.
     frame: [Vec<u32>; 2],
     /// All special tokens by their names, the longest first.
-    special: Vec<(String, u32)>,
+    special_tokens: Vec<(String, u32)>,
 }
 
 impl TokenizerFile {
@@ -117,13 +117,13 @@ impl TokenizerFile {
         });
         file.with_truncation(truncation).map_err(to_error)?;
         let mut out = Self {
-            with_special: text.conversation.is_some().then(|| file.clone()),
+            special_token_aware: text.conversation.is_some().then(|| file.clone()),
             file,
             layout,
             separator: 0,
             mask: 0,
             frame: Default::default(),
-            special: Vec::new(),
+            special_tokens: Vec::new(),
         };
         if let Some(end) = text.end.as_ref().filter(|_| text.has_own_separator()) {
             out.separator = out.find_token(&[end]).ok_or_else(|| {
@@ -135,7 +135,9 @@ impl TokenizerFile {
         if text.masked {
             out.mask = out.find_token(&MASK_TOKEN_NAMES).ok_or_else(|| {
                 let names = MASK_TOKEN_NAMES.join(", ");
-                refuse(format!("{name} has no mask token ({names}), which masked tokens need"))
+                refuse(format!(
+                    "{name} has no mask token ({names}), which a masked language model needs"
+                ))
             })?;
             out.frame = out.frame();
         }
@@ -143,8 +145,8 @@ impl TokenizerFile {
             out.frame = out.frame();
             let added = out.file.get_added_tokens_decoder().into_iter();
             let special = added.filter(|(_, token)| token.special && !token.content.is_empty());
-            out.special = special.map(|(id, token)| (token.content, id)).collect();
-            out.special.sort_by_key(|(name, id)| (std::cmp::Reverse(name.len()), *id));
+            out.special_tokens = special.map(|(id, token)| (token.content, id)).collect();
+            out.special_tokens.sort_by_key(|(name, id)| (std::cmp::Reverse(name.len()), *id));
         }
         // Treat the name of a special token in a record as plain text.
         out.file.set_encode_special_tokens(true);
@@ -167,7 +169,7 @@ impl TokenizerFile {
         [before, after]
     }
 
-    /// Appends the tokens of a text; false if it cannot be read.
+    /// Appends the tokens of a text. Returns false if tokenization fails.
     pub(crate) fn encode(&self, text: &str, out: &mut Vec<u32>) -> bool {
         // The researcher chooses the tokenizer. A panic on one text must drop only that row, because other parties
         // would notice a node failure.
@@ -182,7 +184,7 @@ impl TokenizerFile {
     /// Tokenizes a text, recognising special tokens by name, and returns each token with its byte range. Returns `None`
     /// if tokenization fails or the job has no conversations.
     pub(crate) fn encode_with_spans(&self, text: &str) -> Option<Vec<(u32, Range<usize>)>> {
-        let file = self.with_special.as_ref()?;
+        let file = self.special_token_aware.as_ref()?;
         let encoding = catch_unwind(AssertUnwindSafe(|| file.encode(text, false))).ok()?.ok()?;
         let spans = encoding.get_offsets().iter().map(|(start, end)| *start..*end);
         Some(encoding.get_ids().iter().copied().zip(spans).collect())
@@ -190,7 +192,7 @@ impl TokenizerFile {
 
     /// The special tokens.
     pub(crate) fn special_tokens(&self) -> impl Iterator<Item = u32> {
-        self.special.iter().map(|(_, id)| *id)
+        self.special_tokens.iter().map(|(_, id)| *id)
     }
 
     /// Returns whether the first word of a text is tokenized as if a space preceded it, as in SentencePiece.
@@ -204,7 +206,8 @@ impl TokenizerFile {
     /// Splits a text into special tokens and the plain text between them.
     pub(crate) fn split_template(&self, mut text: &str) -> Vec<PromptSegment> {
         let mut pieces = Vec::new();
-        let present: Vec<_> = self.special.iter().filter(|(name, _)| text.contains(name)).collect();
+        let present: Vec<_> =
+            self.special_tokens.iter().filter(|(name, _)| text.contains(name)).collect();
         loop {
             let found = present.iter();
             let found = found.filter_map(|(name, id)| Some((text.find(name)?, name, *id)));

@@ -11,12 +11,12 @@ use crate::language::tokens::input_only_token;
 use crate::source::CsvTable;
 use crate::{Dataset, PADDING};
 
-fn special(id: u32, content: &str) -> Value {
+fn special_token(id: u32, content: &str) -> Value {
     json!({ "id": id, "content": content, "single_word": false, "lstrip": false, "rstrip": false,
             "normalized": false, "special": true })
 }
 
-fn file(added: &[Value], parts: Value) -> Value {
+fn tokenizer_json(added: &[Value], parts: Value) -> Value {
     let mut file = json!({ "version": "1.0", "truncation": null, "padding": null, "added_tokens": added,
                            "normalizer": null, "post_processor": null, "decoder": null });
     file.as_object_mut().unwrap().extend(parts.as_object().unwrap().clone());
@@ -37,24 +37,25 @@ fn byte_level(end: &str) -> Value {
                         "continuing_subword_prefix": "", "end_of_word_suffix": "", "fuse_unk": false,
                         "byte_fallback": false, "vocab": vocab, "merges": ["t h", "th e"] });
     let parts = json!({ "pre_tokenizer": bytes, "post_processor": bytes, "model": model });
-    file(&[special(258, end)], parts)
+    tokenizer_json(&[special_token(258, end)], parts)
 }
 
 /// A BERT style tokenizer, which puts a text between two special tokens.
-fn framed() -> Value {
+fn bert_style_tokenizer() -> Value {
     let token = |name: &str| json!({ "SpecialToken": { "id": name, "type_id": 0 } });
     let text = json!({ "Sequence": { "id": "A", "type_id": 0 } });
-    let known = |name: &str, id: u32| json!({ "id": name, "ids": [id], "tokens": [name] });
+    let special_token_entry =
+        |name: &str, id: u32| json!({ "id": name, "ids": [id], "tokens": [name] });
     let single = json!([token("[CLS]"), text, token("[SEP]")]);
     let template = json!({ "type": "TemplateProcessing", "single": single, "pair": single,
-                           "special_tokens": { "[CLS]": known("[CLS]", 1), "[SEP]": known("[SEP]", 2) } });
+                           "special_tokens": { "[CLS]": special_token_entry("[CLS]", 1), "[SEP]": special_token_entry("[SEP]", 2) } });
     let vocab =
         json!({ "[UNK]": 0, "[CLS]": 1, "[SEP]": 2, "[MASK]": 3, "a": 4, "cat": 5, "sat": 6 });
     let model = json!({ "type": "WordLevel", "vocab": vocab, "unk_token": "[UNK]" });
-    let added = [special(1, "[CLS]"), special(2, "[SEP]"), special(3, "[MASK]")];
+    let added = [special_token(1, "[CLS]"), special_token(2, "[SEP]"), special_token(3, "[MASK]")];
     let parts = json!({ "pre_tokenizer": { "type": "Whitespace" }, "post_processor": template,
                         "model": model });
-    file(&added, parts)
+    tokenizer_json(&added, parts)
 }
 
 /// The windows that a table becomes.
@@ -89,7 +90,7 @@ fn read(tokenizer: &Value, spec: impl Fn(&mut DataSpec), table: &str) -> Result<
     Ok(out)
 }
 
-fn masked(data: &mut DataSpec) {
+fn enable_masking(data: &mut DataSpec) {
     data.text.iter_mut().for_each(|text| text.masked = true);
 }
 
@@ -104,30 +105,30 @@ fn byte_level_bpe_encodes_any_text_for_a_decoder() {
     // Without a recognised end-of-text token, a line feed separates texts.
     let rows = read(&byte_level("<|other|>"), |_| (), table).unwrap();
     assert!(rows[0] < 256.0 && rows[0] == rows[7]);
-    let refused = read(&byte_level("<|endoftext|>"), masked, table).unwrap_err();
+    let refused = read(&byte_level("<|endoftext|>"), enable_masking, table).unwrap_err();
     assert!(refused.contains("has no mask token ([MASK], <mask>"), "{refused}");
 }
 
 #[test]
 fn masked_windows_are_framed_by_the_tokenizers_special_tokens() {
     let masked_by_person = |data: &mut DataSpec| {
-        masked(data);
+        enable_masking(data);
         data.person_column = Some("who".into());
     };
     let table = "who,says\nx,a cat\nx,sat cat\n";
     let (begin, end) = (input_only_token(1), input_only_token(2));
-    let rows = read(&framed(), masked_by_person, table).unwrap();
+    let rows = read(&bert_style_tokenizer(), masked_by_person, table).unwrap();
     let wanted = [[begin, 4.0, 5.0, end, end, 3.0], [begin, 6.0, 5.0, end, PADDING, 3.0]];
     assert_eq!(rows, wanted.concat());
     // A labelled text becomes a single row.
     let labelled = |data: &mut DataSpec| data.label = LabelSpec::binary("who", "x", "y");
-    let rows = read(&framed(), labelled, table).unwrap();
+    let rows = read(&bert_style_tokenizer(), labelled, table).unwrap();
     assert_eq!(rows, [1.0, 4.0, 5.0, 2.0, PADDING, 1.0, 6.0, 5.0, 2.0, PADDING]);
-    let narrow = |data: &mut DataSpec| {
-        masked(data);
+    let with_short_context = |data: &mut DataSpec| {
+        enable_masking(data);
         data.text.iter_mut().for_each(|text| text.context = 2);
     };
-    let refused = read(&framed(), narrow, table).unwrap_err();
+    let refused = read(&bert_style_tokenizer(), with_short_context, table).unwrap_err();
     assert!(
         refused.contains("2 special tokens to each text, but the context length is 2"),
         "{refused}"

@@ -14,7 +14,7 @@ use tributary_value::matching::{is_missing, normalize_nfkc};
 pub(super) struct Inputs<'p> {
     pub(super) positions: &'p [usize],
     pub(super) zone: &'p Zone,
-    /// Whether text functions receive dates in canonical form.
+    /// Whether `concat`, `first`, `last` and `part` receive dates as `canonical_date` formats them.
     pub(super) normalises_dates: bool,
 }
 
@@ -26,17 +26,19 @@ pub(super) fn value<'a>(node: &'a Node, row: &'a Row, inputs: Inputs<'_>) -> Val
         Node::Text(text) => Value::Text(Cow::Borrowed(text)),
         Node::Column(column) => {
             let Some(position) = inputs.positions.get(*column) else { return Value::Missing };
-            // Use the number that the column's format yields. A single character such as `t` stays a text, because
-            // mappings compare it as one.
+            // Prefer the number that the column's declared format yields. A single character such as `t` (true) stays
+            // a text, because mappings compare it as text.
             match (row.number_override(*position), row.cell(*position)) {
                 (Some(Number::Missing), _) => Value::Missing,
                 (Some(Number::Finite(number)), Cell::Text(text)) if text.len() > 1 => {
                     Value::Number(number)
                 }
-                (_, found) => cell(found),
+                (_, found) => cell_value(found),
             }
         }
-        Node::Negative(inner) => number(&value_of(inner)).map_or_else(|v| v, |n| Value::Number(-n)),
+        Node::Negative(inner) => {
+            to_number(&value_of(inner)).map_or_else(|v| v, |n| Value::Number(-n))
+        }
         Node::Not(inner) => to_boolean(&value_of(inner)).map_or_else(|v| v, |t| Value::Boolean(!t)),
         Node::Binary(operator, left, right) => {
             binary(*operator, value_of(left), || value_of(right))
@@ -51,26 +53,27 @@ pub(super) fn value<'a>(node: &'a Node, row: &'a Row, inputs: Inputs<'_>) -> Val
 /// Returns whether a date function receives a value that is not a date.
 pub(super) fn has_invalid_date(node: &Node, row: &Row, inputs: Inputs<'_>) -> bool {
     let contains_invalid_date = |node: &Node| has_invalid_date(node, row, inputs);
-    let is_invalid_date =
-        |node: &Node| matches!(moment(&value(node, row, inputs), inputs.zone), Err(Value::Invalid));
+    let is_invalid_date = |node: &Node| {
+        matches!(to_moment(&value(node, row, inputs), inputs.zone), Err(Value::Invalid))
+    };
     match node {
         Node::Number(_) | Node::Text(_) | Node::Column(_) => false,
         Node::Negative(inner) | Node::Not(inner) => contains_invalid_date(inner),
         Node::Binary(_, left, right) => contains_invalid_date(left) || contains_invalid_date(right),
         Node::Call(function, arguments) => {
-            let here = match function {
+            let call_is_invalid = match function {
                 Function::Date => value(node, row, inputs) == Value::Invalid,
                 Function::DatePart(_) | Function::DateDifference(_) => {
                     arguments.iter().any(is_invalid_date)
                 }
                 _ => false,
             };
-            here || arguments.iter().any(contains_invalid_date)
+            call_is_invalid || arguments.iter().any(contains_invalid_date)
         }
     }
 }
 
-fn cell(cell: Cell<'_>) -> Value<'_> {
+fn cell_value(cell: Cell<'_>) -> Value<'_> {
     match cell {
         Cell::Missing => Value::Missing,
         Cell::Text(text) => std::str::from_utf8(text)
@@ -85,7 +88,7 @@ fn finite<'a>(value: f64) -> Value<'a> {
 }
 
 /// Converts a value to a number. The error is the missing or invalid value to propagate.
-fn number<'a>(value: &Value<'_>) -> Result<f64, Value<'a>> {
+fn to_number<'a>(value: &Value<'_>) -> Result<f64, Value<'a>> {
     match value {
         Value::Missing => Err(Value::Missing),
         Value::Invalid | Value::Boolean(_) => Err(Value::Invalid),
@@ -106,7 +109,7 @@ fn to_boolean<'a>(value: &Value<'_>) -> Result<bool, Value<'a>> {
     }
 }
 
-fn text<'a>(value: Value<'a>) -> Result<Cow<'a, str>, Value<'a>> {
+fn to_text<'a>(value: Value<'a>) -> Result<Cow<'a, str>, Value<'a>> {
     match value {
         Value::Text(text) => Ok(text),
         Value::Number(number) => Ok(Cow::Owned((number + 0.0).to_string())),
@@ -118,16 +121,17 @@ fn text<'a>(value: Value<'a>) -> Result<Cow<'a, str>, Value<'a>> {
 /// Returns a date or timestamp in a canonical form that is independent of other rows. If one value has a time,
 /// exporting programs append `00:00:00` to all dates of the column.
 fn canonical_date(text: Cow<'_, str>) -> Cow<'_, str> {
-    const DAY: usize = "YYYY-MM-DD".len();
+    const DATE_LENGTH: usize = "YYYY-MM-DD".len();
     let trimmed = text.trim();
-    let has_time = trimmed.as_bytes().get(DAY).is_some_and(|mark| matches!(mark, b' ' | b'T'));
+    let has_time =
+        trimmed.as_bytes().get(DATE_LENGTH).is_some_and(|mark| matches!(mark, b' ' | b'T'));
     let Some(moment) = has_time.then(|| Moment::parse(trimmed)).flatten() else { return text };
     let seconds = moment.seconds.filter(|seconds| *seconds > 0);
     Cow::Owned(Moment { seconds, ..moment }.to_string())
 }
 
 /// Converts a value to a timestamp. Since a date is expected, `20240131` is read as one.
-fn moment<'a>(value: &Value<'_>, zone: &Zone) -> Result<Moment, Value<'a>> {
+fn to_moment<'a>(value: &Value<'_>, zone: &Zone) -> Result<Moment, Value<'a>> {
     let parse_text = |text: &str| match Moment::parse_instant(text) {
         Some((moment, offset)) => Some(zone.to_local(moment, offset)),
         None => Moment::parse_date(text),
@@ -148,13 +152,13 @@ fn binary<'a>(
     right: impl FnOnce() -> Value<'a>,
 ) -> Result<Value<'a>, Value<'a>> {
     // One operand can determine the result of `and` or `or`, even if the other is missing.
-    let decides = |side: &Value<'_>| matches!((operator, side), (Operator::Logic { decisive }, Value::Boolean(side)) if decisive == *side);
-    if decides(&left) {
+    let short_circuits = |operand: &Value<'_>| matches!((operator, operand), (Operator::Logic { decisive }, Value::Boolean(operand)) if decisive == *operand);
+    if short_circuits(&left) {
         return Ok(left);
     }
     let right = right();
     Ok(match operator {
-        _ if decides(&right) => right,
+        _ if short_circuits(&right) => right,
         _ if left == Value::Invalid || right == Value::Invalid => Value::Invalid,
         Operator::Logic { .. } => {
             Value::Boolean(zip_operands(to_boolean(&left), to_boolean(&right))?.0)
@@ -164,13 +168,13 @@ fn binary<'a>(
         }
         Operator::Order(holds) => Value::Boolean(holds(compare(&left, &right)?)),
         Operator::Arithmetic(apply) => {
-            zip_operands(number(&left), number(&right)).map(|(a, b)| finite(apply(a, b)))?
+            zip_operands(to_number(&left), to_number(&right)).map(|(a, b)| finite(apply(a, b)))?
         }
     })
 }
 
 /// Parses a text to its day and second of the day. A date without a time is midnight.
-fn date(text: &str) -> Option<(i64, u32)> {
+fn parse_day_and_second(text: &str) -> Option<(i64, u32)> {
     // Fast path: a date has at least 8 characters, and most texts are shorter.
     let text = Some(text.trim()).filter(|text| text.len() >= 8)?;
     Moment::parse(text).map(|moment| (moment.days, moment.seconds.unwrap_or(0)))
@@ -179,11 +183,11 @@ fn date(text: &str) -> Option<(i64, u32)> {
 /// Compares numbers numerically, dates chronologically and texts lexicographically. A text and a number are not
 /// comparable.
 fn compare<'a>(left: &Value<'a>, right: &Value<'a>) -> Result<Ordering, Value<'a>> {
-    match (left, right, number(left), number(right)) {
+    match (left, right, to_number(left), to_number(right)) {
         (Value::Missing, ..) | (_, Value::Missing, ..) => Err(Value::Missing),
         (.., Ok(left), Ok(right)) => left.partial_cmp(&right).ok_or(Value::Invalid),
         (Value::Text(left), Value::Text(right), Err(_), Err(_)) => {
-            match (date(left), date(right)) {
+            match (parse_day_and_second(left), parse_day_and_second(right)) {
                 (Some(left), Some(right)) => Ok(left.cmp(&right)),
                 (None, None) => Ok(normalize_nfkc(left.trim()).cmp(&normalize_nfkc(right.trim()))),
                 // A date cannot be ordered against other text.
@@ -196,12 +200,12 @@ fn compare<'a>(left: &Value<'a>, right: &Value<'a>) -> Result<Ordering, Value<'a
 
 /// Whether two values are the same; `None` if one is missing.
 fn equal(left: &Value<'_>, right: &Value<'_>) -> Option<bool> {
-    Some(match (left, right, number(left), number(right)) {
+    Some(match (left, right, to_number(left), to_number(right)) {
         (Value::Missing, ..) | (_, Value::Missing, ..) => return None,
         (Value::Boolean(left), Value::Boolean(right), ..) => left == right,
         (.., Ok(left), Ok(right)) => left == right,
         (Value::Text(left), Value::Text(right), Err(_), Err(_)) => {
-            match (date(left), date(right)) {
+            match (parse_day_and_second(left), parse_day_and_second(right)) {
                 (Some(left), Some(right)) => left == right,
                 _ => normalize_nfkc(left.trim()) == normalize_nfkc(right.trim()),
             }
@@ -218,54 +222,62 @@ fn call<'a>(
     Inputs { zone, normalises_dates, .. }: Inputs<'_>,
 ) -> Result<Value<'a>, Value<'a>> {
     let as_text = |value: Value<'a>| {
-        if normalises_dates { text(value).map(canonical_date) } else { text(value) }
+        if normalises_dates { to_text(value).map(canonical_date) } else { to_text(value) }
     };
-    let at = |i: usize| arguments.get(i).map_or(Value::Missing, &apply);
-    let (mut all, count) = (arguments.iter().map(&apply), count(arguments.get(1)));
+    let argument = |i: usize| arguments.get(i).map_or(Value::Missing, &apply);
+    let (mut argument_values, count) =
+        (arguments.iter().map(&apply), integer_literal(arguments.get(1)));
     let owned = |text: String| Value::Text(Cow::Owned(text));
     Ok(match function {
-        Function::If => at(if to_boolean(&at(0))? { 1 } else { 2 }),
-        Function::Coalesce => all.find(|value| *value != Value::Missing).ok_or(Value::Missing)?,
-        Function::Missing => Value::Boolean(at(0) == Value::Missing),
-        Function::In => match all.next().unwrap_or(Value::Missing) {
+        Function::If => argument(if to_boolean(&argument(0))? { 1 } else { 2 }),
+        Function::Coalesce => {
+            argument_values.find(|value| *value != Value::Missing).ok_or(Value::Missing)?
+        }
+        Function::Missing => Value::Boolean(argument(0) == Value::Missing),
+        Function::In => match argument_values.next().unwrap_or(Value::Missing) {
             propagated @ (Value::Missing | Value::Invalid) => propagated,
-            wanted => Value::Boolean(all.any(|other| equal(&wanted, &other) == Some(true))),
+            wanted => {
+                Value::Boolean(argument_values.any(|other| equal(&wanted, &other) == Some(true)))
+            }
         },
-        Function::Numeric(apply) => finite(apply(number(&at(0))?)),
+        Function::Numeric(apply) => finite(apply(to_number(&argument(0))?)),
         Function::Round => {
             let power = 10f64.powi(count as i32);
-            finite((number(&at(0))? * power).round() / power)
+            finite((to_number(&argument(0))? * power).round() / power)
         }
         Function::Reduce(apply) => {
-            let numbers = all.map(|value| number(&value)).collect::<Result<Vec<f64>, _>>()?;
+            let numbers =
+                argument_values.map(|value| to_number(&value)).collect::<Result<Vec<f64>, _>>()?;
             numbers.into_iter().reduce(apply).map_or(Value::Missing, Value::Number)
         }
         Function::DatePart(apply) => {
-            apply(moment(&at(0), zone)?).map_or(Value::Missing, Value::Number)
+            apply(to_moment(&argument(0), zone)?).map_or(Value::Missing, Value::Number)
         }
         Function::DateDifference(apply) => {
-            let (from, to) = zip_operands(moment(&at(0), zone), moment(&at(1), zone))?;
+            let (from, to) =
+                zip_operands(to_moment(&argument(0), zone), to_moment(&argument(1), zone))?;
             Value::Number(apply(from, to))
         }
         Function::Date => {
-            let date = text(at(0))?;
+            let date = to_text(argument(0))?;
             let Some(Node::Text(pattern)) = arguments.get(1) else { return Err(Value::Invalid) };
             let pattern = Pattern::new(pattern, first_year(arguments.get(2))).ok();
             let read = pattern.and_then(|pattern| pattern.read(&date));
-            // A column under `[written]` is a date already.
+            // A column with a date pattern in the mapping's `[written]` section has already been converted to
+            // ISO 8601.
             let (moment, offset) =
                 read.or_else(|| Moment::parse_instant(&date)).ok_or(Value::Invalid)?;
             owned(zone.to_local(moment, offset).to_string())
         }
-        Function::Concat => owned(all.map(as_text).collect::<Result<String, _>>()?),
-        Function::MapText(apply) => owned(apply(&text(at(0))?)),
-        Function::First => owned(as_text(at(0))?.chars().take(count).collect()),
+        Function::Concat => owned(argument_values.map(as_text).collect::<Result<String, _>>()?),
+        Function::MapText(apply) => owned(apply(&to_text(argument(0))?)),
+        Function::First => owned(as_text(argument(0))?.chars().take(count).collect()),
         Function::Last => {
-            let whole = as_text(at(0))?;
-            owned(whole.chars().skip(whole.chars().count().saturating_sub(count)).collect())
+            let full_text = as_text(argument(0))?;
+            owned(full_text.chars().skip(full_text.chars().count().saturating_sub(count)).collect())
         }
         Function::Part => {
-            let hash = hash(as_text(at(0))?.trim().as_bytes());
+            let hash = hash(as_text(argument(0))?.trim().as_bytes());
             Value::Number((hash % count.max(1) as u64 + 1) as f64)
         }
     })
@@ -292,7 +304,7 @@ pub(super) fn first_year(node: Option<&Node>) -> Option<u16> {
     }
 }
 
-fn count(node: Option<&Node>) -> usize {
+fn integer_literal(node: Option<&Node>) -> usize {
     if let Some(Node::Number(number)) = node { *number as usize } else { 0 }
 }
 

@@ -9,11 +9,11 @@ use tributary_value::calendar::{Moment, Pattern};
 pub(crate) enum Function {
     /// `if(condition, then, otherwise)`.
     If,
-    /// `coalesce(a, b, ...)`: the first that is not missing.
+    /// `coalesce(a, b, ...)`: the first argument that is not missing.
     Coalesce,
     /// `missing(a)`: whether `a` is missing.
     Missing,
-    /// `in(a, b, c, ...)`: whether a is one of the others.
+    /// `in(a, b, c, ...)`: whether `a` equals any of the other arguments.
     In,
     /// A unary numeric function.
     Numeric(fn(f64) -> f64),

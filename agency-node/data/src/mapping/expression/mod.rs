@@ -37,7 +37,7 @@ pub(crate) struct Expression {
 enum Node {
     Number(f64),
     Text(String),
-    /// One of the expression's columns.
+    /// A reference to a column, as an index into the expression's column list.
     Column(usize),
     Negative(Box<Node>),
     Not(Box<Node>),
@@ -51,7 +51,7 @@ enum Operator {
     Logic {
         decisive: bool,
     },
-    /// `==`, or `!=`.
+    /// `==` if `same` is true, and otherwise `!=`.
     Equal {
         same: bool,
     },
@@ -81,13 +81,14 @@ impl Expression {
     /// A description of the error and its position.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         if text.len() > MAX_EXPRESSION_BYTES {
-            return Err(format!("an expression of more than {MAX_EXPRESSION_BYTES} bytes"));
+            return Err(format!("the expression is longer than {MAX_EXPRESSION_BYTES} bytes"));
         }
         let (root, columns) = parse::parse(text)?;
         Ok(Self { root, columns, normalises_dates: false })
     }
 
-    /// Sets whether text functions receive dates in canonical form.
+    /// Sets whether `concat`, `first`, `last` and `part` receive dates in canonical form, without a trailing midnight
+    /// time.
     pub(crate) fn set_date_normalisation(&mut self, normalises_dates: bool) {
         self.normalises_dates = normalises_dates;
     }

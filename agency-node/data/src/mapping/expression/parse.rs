@@ -20,7 +20,7 @@ enum Token {
     Symbol(&'static str),
 }
 
-/// Two-character symbols first.
+/// The operator and punctuation symbols. Two-character symbols come first, so that the longest match wins.
 const SYMBOLS: [&str; 13] = ["==", "!=", "<=", ">=", "<", ">", "+", "-", "*", "/", "(", ")", ","];
 
 /// Returns the syntax tree and the columns that it refers to.
@@ -42,7 +42,7 @@ fn tokens(text: &str) -> Result<Vec<(Token, usize)>, String> {
         let Some(first) = rest.chars().next() else { return Ok(tokens) };
         let (token, length) = if first == '\'' || first == '`' {
             let inside = rest.get(1..).unwrap_or_default();
-            let Some((text, end)) = unquoted(inside, first) else {
+            let Some((text, end)) = read_quoted(inside, first) else {
                 return Err(format!("the {first} at character {at} is never closed"));
             };
             (if first == '`' { Token::Quoted(text) } else { Token::Text(text) }, end + 2)
@@ -69,7 +69,7 @@ fn tokens(text: &str) -> Result<Vec<(Token, usize)>, String> {
 }
 
 /// The text up to the closing quote, and the byte offset of that quote. A doubled quote stands for itself, as in SQL.
-fn unquoted(inside: &str, quote: char) -> Option<(String, usize)> {
+fn read_quoted(inside: &str, quote: char) -> Option<(String, usize)> {
     let (mut text, mut letters) = (String::new(), inside.char_indices().peekable());
     while let Some((at, letter)) = letters.next() {
         if letter == quote && letters.next_if(|(_, next)| *next == quote).is_none() {
@@ -126,9 +126,11 @@ impl Parser {
             let right = self.expression(power + 1, depth + 1)?;
             left = Node::Binary(operator, Box::new(left), Box::new(right));
             // `a < b < c` would compare a boolean with a number.
-            let again = self.peek().and_then(|(token, _)| super::parse::operator(token));
-            if power == COMPARISON && again.is_some_and(|(_, power)| power == COMPARISON) {
-                return Err("comparisons cannot be chained: use and".into());
+            let next_operator = self.peek().and_then(|(token, _)| super::parse::operator(token));
+            if power == COMPARISON_POWER
+                && next_operator.is_some_and(|(_, power)| power == COMPARISON_POWER)
+            {
+                return Err("comparisons cannot be chained: join them with `and`".into());
             }
         }
         Ok(left)
@@ -144,7 +146,7 @@ impl Parser {
             Token::Text(text) => Ok(Node::Text(text)),
             Token::Quoted(name) => Ok(self.column(&name)),
             Token::Word(word) if word == "not" => {
-                Ok(Node::Not(Box::new(self.expression(COMPARISON, depth + 1)?)))
+                Ok(Node::Not(Box::new(self.expression(COMPARISON_POWER, depth + 1)?)))
             }
             Token::Word(word) if self.accept("(") => self.call(&word, depth),
             Token::Word(word) if word == "and" || word == "or" => {
@@ -152,7 +154,7 @@ impl Parser {
             }
             Token::Word(word) => Ok(self.column(&word)),
             Token::Symbol("-") => {
-                Ok(Node::Negative(Box::new(self.expression(TIGHTEST, depth + 1)?)))
+                Ok(Node::Negative(Box::new(self.expression(NEGATION_POWER, depth + 1)?)))
             }
             Token::Symbol("(") => {
                 let inside = self.expression(0, depth + 1)?;
@@ -183,20 +185,20 @@ impl Parser {
     }
 }
 
-const COMPARISON: u8 = 3;
-const TIGHTEST: u8 = 6;
+const COMPARISON_POWER: u8 = 3;
+const NEGATION_POWER: u8 = 6;
 
 /// The operator of a token and how tightly it binds.
 fn operator(token: &Token) -> Option<(Operator, u8)> {
     Some(match token {
         Token::Word(word) if word == "or" => (Operator::Logic { decisive: true }, 1),
         Token::Word(word) if word == "and" => (Operator::Logic { decisive: false }, 2),
-        Token::Symbol("==") => (Operator::Equal { same: true }, COMPARISON),
-        Token::Symbol("!=") => (Operator::Equal { same: false }, COMPARISON),
-        Token::Symbol("<") => (Operator::Order(Ordering::is_lt), COMPARISON),
-        Token::Symbol("<=") => (Operator::Order(Ordering::is_le), COMPARISON),
-        Token::Symbol(">") => (Operator::Order(Ordering::is_gt), COMPARISON),
-        Token::Symbol(">=") => (Operator::Order(Ordering::is_ge), COMPARISON),
+        Token::Symbol("==") => (Operator::Equal { same: true }, COMPARISON_POWER),
+        Token::Symbol("!=") => (Operator::Equal { same: false }, COMPARISON_POWER),
+        Token::Symbol("<") => (Operator::Order(Ordering::is_lt), COMPARISON_POWER),
+        Token::Symbol("<=") => (Operator::Order(Ordering::is_le), COMPARISON_POWER),
+        Token::Symbol(">") => (Operator::Order(Ordering::is_gt), COMPARISON_POWER),
+        Token::Symbol(">=") => (Operator::Order(Ordering::is_ge), COMPARISON_POWER),
         Token::Symbol("+") => (Operator::Arithmetic(|a, b| a + b), 4),
         Token::Symbol("-") => (Operator::Arithmetic(|a, b| a - b), 4),
         Token::Symbol("*") => (Operator::Arithmetic(|a, b| a * b), 5),

@@ -125,7 +125,7 @@ fn syntax_errors_give_the_cause() {
         ("'abc", "is never closed"),
         ("a = 1", "'=' at character 3"),
         ("1.2.3", "not a number"),
-        ("1 < a < 3", "use and"),
+        ("1 < a < 3", "join them with `and`"),
         ("date(a, 'DD')", "pattern like"),
         ("date(a, born)", "pattern like"),
         ("first(a, 0)", "whole number"),
@@ -161,7 +161,7 @@ const PINNED: &str = "301";
 
 proptest! {
     #[test]
-    fn no_text_panics(text in "[a-z0-9 ()+*/<>='`.,-]{0,60}", cell in ".{0,8}") {
+    fn arbitrary_expressions_never_panic(text in "[a-z0-9 ()+*/<>='`.,-]{0,60}", cell in ".{0,8}") {
         if let Ok(expression) = Expression::parse(&text) {
             let mut row = Row::default();
             row.start(1, 1);

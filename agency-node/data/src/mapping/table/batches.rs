@@ -13,7 +13,8 @@ pub(super) struct Batches {
     input: Batch,
     /// The selected columns, followed by the row filter.
     derived: Vec<Derived>,
-    /// The filter's results as an encoded column. `holds` has them by code, and `keep` by row.
+    /// The row filter's results as an encoded column. `holds` stores the same results per dictionary code, and `keep`
+    /// per row.
     verdicts: EncodedColumn,
     holds: Vec<bool>,
     keep: Vec<bool>,
@@ -46,39 +47,41 @@ impl MappedTable<'_> {
         }
         input.transform_new_cells(|row, cells| self.prepare(row, cells));
         let Batches { derived, verdicts, holds, keep, .. } = &mut self.batches;
-        let reads = || self.sources.iter().map(|source| &source.positions).chain([&self.filter]);
+        let input_positions =
+            || self.sources.iter().map(|source| &source.positions).chain([&self.filter_positions]);
         if derived.is_empty() {
-            let width = reads().map(Vec::len).sum();
-            derived.extend(reads().map(|positions| Derived::new(positions, width)));
+            let width = input_positions().map(Vec::len).sum();
+            derived.extend(input_positions().map(|positions| Derived::new(positions, width)));
         }
         batch.start(self.sources.len());
         (batch.rows, batch.defective) = (input.rows, input.defective);
         for ((source, derived), column) in
             self.sources.iter().zip(&mut *derived).zip(&mut batch.columns)
         {
-            let has_single_reader =
-                |position| reads().flatten().filter(|read| *read == position).count() == 1;
+            let has_single_reader = |position| {
+                input_positions().flatten().filter(|read| *read == position).count() == 1
+            };
             if let (None, [position]) = (source.rule, source.positions.as_slice())
-                && let Some(taken) =
+                && let Some(input_column) =
                     input.columns.get_mut(*position).filter(|_| has_single_reader(position))
             {
                 // The column is unchanged and has no other reader, so it can be moved.
-                std::mem::swap(column, taken);
+                std::mem::swap(column, input_column);
                 continue;
             }
             derived.compute(&input, column, |row, positions, cell| {
                 write_mapped_cell(source.rule, (row, positions), cell, |_| {})
             });
         }
-        if let (Some(rows), Some(derived)) = (&self.mapping.row_filter, derived.last_mut()) {
+        if let (Some(row_filter), Some(derived)) = (&self.mapping.row_filter, derived.last_mut()) {
             derived.compute(&input, verdicts, |row, positions, (verdicts, at)| {
-                verdicts.set_integer(at, rows.holds(row, positions, &self.zone).into());
+                verdicts.set_integer(at, row_filter.holds(row, positions, &self.zone).into());
             });
             verdicts.update(holds, |at| verdicts.new_cells.cell(at) == Cell::Integer(1));
             keep.clear();
             keep.extend(verdicts.lookup_rows(holds, false));
             batch.retain(keep);
-            self.filtered += (input.rows - batch.rows) as u64;
+            self.filtered_rows += (input.rows - batch.rows) as u64;
         }
         self.batches.input = input;
         Ok(true)
@@ -110,12 +113,13 @@ impl Derived {
         match self {
             Self::Combined(combinations) => combinations.compute(input, column, put),
             Self::Single(position) => {
-                let Some(from) = input.columns.get(*position) else { return };
-                column.known_codes = from.known_codes;
-                column.codes.clone_from(&from.codes);
-                column.new_cells.start(0, from.new_cells.len());
-                (0..from.new_cells.len())
-                    .for_each(|at| put(&from.new_cells, &[at], (&mut column.new_cells, at)));
+                let Some(input_column) = input.columns.get(*position) else { return };
+                column.known_codes = input_column.known_codes;
+                column.codes.clone_from(&input_column.codes);
+                column.new_cells.start(0, input_column.new_cells.len());
+                (0..input_column.new_cells.len()).for_each(|at| {
+                    put(&input_column.new_cells, &[at], (&mut column.new_cells, at))
+                });
             }
         }
     }
@@ -131,14 +135,14 @@ impl Combinations {
         let Self { inputs, dictionary, key, row, positions } = self;
         let (mut codes, mut is_outdated) = (Vec::new(), false);
         for (position, cells) in inputs.iter_mut() {
-            let Some(from) = input.columns.get(*position) else { continue };
-            is_outdated |= from.known_codes < cells.len();
-            cells.truncate(from.known_codes);
-            for new_entry in 0..from.new_cells.len() {
+            let Some(input_column) = input.columns.get(*position) else { continue };
+            is_outdated |= input_column.known_codes < cells.len();
+            cells.truncate(input_column.known_codes);
+            for new_entry in 0..input_column.new_cells.len() {
                 let at = cells.push();
-                cells.copy(at, &from.new_cells, new_entry);
+                cells.copy(at, &input_column.new_cells, new_entry);
             }
-            codes.push(from.codes.as_slice());
+            codes.push(input_column.codes.as_slice());
         }
         dictionary.start(column, is_outdated);
         for at in 0..input.rows {

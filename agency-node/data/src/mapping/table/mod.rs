@@ -24,15 +24,15 @@ pub struct MappedTable<'a> {
     mapping: &'a Mapping,
     sources: Vec<ColumnSource<'a>>,
     /// The positions of the row filter's inputs.
-    filter: Vec<usize>,
-    /// The position and declared format of each source column under `[written]`.
+    filter_positions: Vec<usize>,
+    /// The position and format of each source column that the mapping's `[written]` section declares.
     formats: Vec<(usize, &'a ColumnFormat)>,
     /// The positions of the person column's inputs.
     person_inputs: Option<Vec<usize>>,
     input: Row,
     batches: Batches,
     zone: Zone,
-    filtered: u64,
+    filtered_rows: u64,
     records_unlisted_codes: bool,
     /// The person identifier column. Its cells are never reformatted, because that could merge two people.
     person_column: Option<String>,
@@ -54,13 +54,13 @@ impl<'a> MappedTable<'a> {
             inner,
             mapping,
             sources: Vec::new(),
-            filter: Vec::new(),
+            filter_positions: Vec::new(),
             formats: Vec::new(),
             person_inputs: None,
             input: Row::default(),
             batches: Batches::default(),
             zone: mapping.zone(),
-            filtered: 0,
+            filtered_rows: 0,
             records_unlisted_codes: false,
             person_column: None,
         }
@@ -98,8 +98,8 @@ impl<'a> MappedTable<'a> {
         }
     }
 
-    /// Rejects a rule that matched only by name folding if the file has a distinct column of the requested name.
-    /// Otherwise a label `y` would be confused with a feature `Y`.
+    /// Rejects a rule that matched only by case-insensitive name comparison if the file has a distinct column of the
+    /// requested name. Otherwise a label `y` would be confused with a feature `Y`.
     fn check_name_collision(
         &self,
         column: &str,
@@ -131,10 +131,11 @@ impl<'a> MappedTable<'a> {
                 .for_each(|at| declared_format.apply_in_zone(input, at, &self.zone));
         }
         self.mapping.missing.clear_matching_numbers(input);
-        let names = self.person_inputs.as_deref().unwrap_or_default();
+        let person_positions = self.person_inputs.as_deref().unwrap_or_default();
         let sources_with_rules = self.sources.iter().filter(|source| source.rule.is_some());
-        let read = sources_with_rules.flat_map(|source| &source.positions).chain(&self.filter);
-        for column in read.filter(|column| !names.contains(column)) {
+        let input_positions =
+            sources_with_rules.flat_map(|source| &source.positions).chain(&self.filter_positions);
+        for column in input_positions.filter(|column| !person_positions.contains(column)) {
             cells.column_cells(*column).for_each(|at| localise(input, at, &self.zone));
         }
     }
@@ -149,10 +150,10 @@ impl<'a> MappedTable<'a> {
                 return Ok(true);
             }
             self.prepare(input, CellLayout::Row);
-            if let Some(rows) = &self.mapping.row_filter
-                && !rows.holds(input, &self.filter, &self.zone)
+            if let Some(row_filter) = &self.mapping.row_filter
+                && !row_filter.holds(input, &self.filter_positions, &self.zone)
             {
-                self.filtered += 1;
+                self.filtered_rows += 1;
                 continue;
             }
             row.start(input.line(), self.sources.len());
@@ -192,7 +193,12 @@ impl<'a> MappedTable<'a> {
         let mut rules = rules.filter(|(_, rule)| reads(rule.inputs()));
         let rule = match rules.next() {
             Some((name, _)) => format!("columns.{name}"),
-            None if self.mapping.row_filter.as_ref().is_some_and(|rows| reads(rows.columns())) => {
+            None if self
+                .mapping
+                .row_filter
+                .as_ref()
+                .is_some_and(|row_filter| reads(row_filter.columns())) =>
+            {
                 "rows".to_owned()
             }
             None => return error,
@@ -216,14 +222,14 @@ impl Table for MappedTable<'_> {
             let source = self.source(column, &mut needed)?;
             self.sources.push(source);
         }
-        let filter = self.mapping.row_filter.iter().flat_map(|rows| rows.columns());
-        self.filter = filter.map(|column| needed.position(column)).collect();
+        let filter = self.mapping.row_filter.iter().flat_map(|row_filter| row_filter.columns());
+        self.filter_positions = filter.map(|column| needed.position(column)).collect();
         let is_person_column =
             |column: &&String| Some(column.trim()) == self.person_column.as_deref();
         let person = columns.iter().position(|column| is_person_column(&column));
         self.person_inputs =
             person.and_then(|at| self.sources.get(at)).map(|source| source.positions.clone());
-        let names = self.person_inputs.as_deref().unwrap_or_default();
+        let person_positions = self.person_inputs.as_deref().unwrap_or_default();
         let positions = needed.positions.iter().map(|(column, at)| (fold(column), *at));
         let positions: Vec<(String, usize)> = positions.collect();
         let declared_format = self.mapping.column_formats.iter();
@@ -233,7 +239,7 @@ impl Table for MappedTable<'_> {
                 let positions = positions.iter().filter(move |(column, _)| *column == key);
                 positions.map(move |(_, at)| (*at, declared_format))
             })
-            .filter(|(at, _)| !names.contains(at))
+            .filter(|(at, _)| !person_positions.contains(at))
             .collect();
         self.inner.select(&needed.names).map_err(|error| self.attribute_to_rule(error))
     }
@@ -268,7 +274,7 @@ impl Table for MappedTable<'_> {
             })
         };
         Notes {
-            filtered: self.filtered,
+            filtered: self.filtered_rows,
             unmapped: self.sources.iter().filter_map(unmapped_of).collect(),
             ..self.inner.notes()
         }

@@ -11,9 +11,9 @@ use ::parquet::file::properties::{WriterProperties, WriterVersion};
 use ::parquet::file::writer::SerializedFileWriter;
 use ::parquet::schema::parser::parse_message_type;
 
-use super::Dice;
+use super::CaseGenerator;
 
-/// Physical and logical types, with `_` for the name.
+/// Declarations of Parquet physical and logical types, with `_` in place of the column name.
 const TYPES: [&str; 24] = [
     "boolean _",
     "int32 _",
@@ -50,71 +50,74 @@ pub(super) fn names(width: usize) -> Vec<String> {
     (0..width).map(|column| format!("c{column}")).collect()
 }
 
-pub(super) fn types(dice: &mut Dice, width: usize) -> Vec<&'static str> {
-    (0..width).map(|_| dice.choose(&TYPES)).collect()
+pub(super) fn types(random: &mut CaseGenerator, width: usize) -> Vec<&'static str> {
+    (0..width).map(|_| random.choose(&TYPES)).collect()
 }
 
-/// Returns one of about `values` distinct integers.
-fn random_integer(dice: &mut Dice, values: usize) -> i64 {
-    if dice.one_in(30) {
-        dice.choose(&[-99, -1, 20_240_131, 1 << 24, 1 << 32, 1_700_000_000_000, i64::MIN >> 2])
+/// Returns one of about `distinct_values` distinct integers.
+fn random_integer(random: &mut CaseGenerator, distinct_values: usize) -> i64 {
+    if random.one_in(30) {
+        random.choose(&[-99, -1, 20_240_131, 1 << 24, 1 << 32, 1_700_000_000_000, i64::MIN >> 2])
     } else {
-        dice.below(values) as i64
+        random.below(distinct_values) as i64
     }
 }
 
-fn random_real(dice: &mut Dice, values: usize) -> f64 {
-    if dice.one_in(20) {
-        dice.choose(&[f64::NAN, f64::INFINITY, -0.0, -99.0, 1e-300, 1e17])
+fn random_real(random: &mut CaseGenerator, distinct_values: usize) -> f64 {
+    if random.one_in(20) {
+        random.choose(&[f64::NAN, f64::INFINITY, -0.0, -99.0, 1e-300, 1e17])
     } else {
-        random_integer(dice, values) as f64 / dice.choose(&[1.0, 10.0])
+        random_integer(random, distinct_values) as f64 / random.choose(&[1.0, 10.0])
     }
 }
 
-fn text(dice: &mut Dice, values: usize) -> Vec<u8> {
-    if dice.one_in(2) {
-        dice.choose(&TEXTS.split(|byte| *byte == b'|').collect::<Vec<_>>()).to_vec()
+fn text(random: &mut CaseGenerator, distinct_values: usize) -> Vec<u8> {
+    if random.one_in(2) {
+        random.choose(&TEXTS.split(|byte| *byte == b'|').collect::<Vec<_>>()).to_vec()
     } else {
-        random_real(dice, values).to_string().into_bytes()
+        random_real(random, distinct_values).to_string().into_bytes()
     }
 }
 
 /// Writes columns of these types with random writer settings. Some columns have no missing cells.
-pub(super) fn parquet(dice: &mut Dice, path: &Path, types: &[&str], rows: usize) {
+pub(super) fn parquet(random: &mut CaseGenerator, path: &Path, types: &[&str], rows: usize) {
     let field = |(declaration, name): (&&str, String)| {
-        let repetition = dice.choose(&["optional", "optional", "required"]);
+        let repetition = random.choose(&["optional", "optional", "required"]);
         format!("{repetition} {};", declaration.replace(" _", &format!(" {name}")))
     };
     let fields: String = types.iter().zip(names(types.len())).map(field).collect();
     let schema = Arc::new(parse_message_type(&format!("message t {{ {fields} }}")).unwrap());
     let mut properties = WriterProperties::builder()
-        .set_writer_version(dice.choose(&[WriterVersion::PARQUET_1_0, WriterVersion::PARQUET_2_0]))
-        .set_compression(dice.choose(&[Compression::UNCOMPRESSED, Compression::SNAPPY]))
-        .set_dictionary_enabled(!dice.one_in(4))
+        .set_writer_version(
+            random.choose(&[WriterVersion::PARQUET_1_0, WriterVersion::PARQUET_2_0]),
+        )
+        .set_compression(random.choose(&[Compression::UNCOMPRESSED, Compression::SNAPPY]))
+        .set_dictionary_enabled(!random.one_in(4))
         // Once the dictionary is full, later pages use plain encoding.
-        .set_dictionary_page_size_limit(dice.choose(&[100, 1 << 20]))
-        .set_data_page_row_count_limit(dice.choose(&[40, 1000, 20_000]))
+        .set_dictionary_page_size_limit(random.choose(&[100, 1 << 20]))
+        .set_data_page_row_count_limit(random.choose(&[40, 1000, 20_000]))
         .set_write_batch_size(20);
     for field in schema.get_fields() {
-        if matches!(field.get_physical_type(), Type::DOUBLE | Type::INT32) && dice.one_in(3) {
+        if matches!(field.get_physical_type(), Type::DOUBLE | Type::INT32) && random.one_in(3) {
             let encoding = Encoding::BYTE_STREAM_SPLIT;
             properties = properties.set_column_encoding(field.name().into(), encoding);
         }
     }
     let (file, properties) = (File::create(path).unwrap(), Arc::new(properties.build()));
     let mut writer = SerializedFileWriter::new(file, schema.clone(), properties).unwrap();
-    let mut left = rows;
-    while left > 0 {
-        let rows = dice.choose(&[0, left / 3 + 1, left]);
-        left -= rows;
+    let mut remaining_rows = rows;
+    while remaining_rows > 0 {
+        let rows = random.choose(&[0, remaining_rows / 3 + 1, remaining_rows]);
+        remaining_rows -= rows;
         let mut group = writer.next_row_group().unwrap();
         for field in schema.get_fields() {
             let null_one_in =
-                if field.is_optional() { dice.choose(&[1, 3, 10, 10, usize::MAX]) } else { 0 };
-            let levels: Vec<i16> =
-                (0..rows).map(|_| (null_one_in == 0 || !dice.one_in(null_one_in)).into()).collect();
+                if field.is_optional() { random.choose(&[1, 3, 10, 10, usize::MAX]) } else { 0 };
+            let levels: Vec<i16> = (0..rows)
+                .map(|_| (null_one_in == 0 || !random.one_in(null_one_in)).into())
+                .collect();
             let mut column = group.next_column().unwrap().unwrap();
-            write(dice, column.untyped(), &levels);
+            write(random, column.untyped(), &levels);
             column.close().unwrap();
         }
         group.close().unwrap();
@@ -122,8 +125,8 @@ pub(super) fn parquet(dice: &mut Dice, path: &Path, types: &[&str], rows: usize)
     writer.close().unwrap();
 }
 
-fn write(dice: &mut Dice, column: &mut ColumnWriter<'_>, levels: &[i16]) {
-    let values = dice.choose(&[3, 12, 12, 100_000]);
+fn write(random: &mut CaseGenerator, column: &mut ColumnWriter<'_>, levels: &[i16]) {
+    let distinct_values = random.choose(&[3, 12, 12, 100_000]);
     macro_rules! write {
         ($writer:expr, $value:expr) => {{
             let cells: Vec<_> = levels.iter().filter(|level| **level > 0).map(|_| $value).collect();
@@ -132,69 +135,79 @@ fn write(dice: &mut Dice, column: &mut ColumnWriter<'_>, levels: &[i16]) {
         }};
     }
     match column {
-        ColumnWriter::BoolColumnWriter(w) => write!(w, dice.one_in(2)),
-        ColumnWriter::Int32ColumnWriter(w) => write!(w, random_integer(dice, values) as i32),
-        ColumnWriter::Int64ColumnWriter(w) => write!(w, random_integer(dice, values)),
+        ColumnWriter::BoolColumnWriter(w) => write!(w, random.one_in(2)),
+        ColumnWriter::Int32ColumnWriter(w) => {
+            write!(w, random_integer(random, distinct_values) as i32)
+        }
+        ColumnWriter::Int64ColumnWriter(w) => write!(w, random_integer(random, distinct_values)),
         ColumnWriter::Int96ColumnWriter(w) => {
-            let mut word = || dice.below(values) as u32;
+            let mut word = || random.below(distinct_values) as u32;
             write!(w, Int96::from(vec![word(), word() % 20_000, 2_460_000 + word()]));
         }
-        ColumnWriter::FloatColumnWriter(w) => write!(w, random_real(dice, values) as f32),
-        ColumnWriter::DoubleColumnWriter(w) => write!(w, random_real(dice, values)),
-        ColumnWriter::ByteArrayColumnWriter(w) => write!(w, ByteArray::from(text(dice, values))),
+        ColumnWriter::FloatColumnWriter(w) => {
+            write!(w, random_real(random, distinct_values) as f32)
+        }
+        ColumnWriter::DoubleColumnWriter(w) => write!(w, random_real(random, distinct_values)),
+        ColumnWriter::ByteArrayColumnWriter(w) => {
+            write!(w, ByteArray::from(text(random, distinct_values)))
+        }
         ColumnWriter::FixedLenByteArrayColumnWriter(w) => {
             let first = 16 - w.get_descriptor().type_length() as usize;
-            let mut bytes =
-                || i128::from(random_integer(dice, values)).to_be_bytes()[first..].to_vec();
+            let mut bytes = || {
+                i128::from(random_integer(random, distinct_values)).to_be_bytes()[first..].to_vec()
+            };
             write!(w, ByteArray::from(bytes()).into());
         }
     }
 }
 
-/// Rows of which some are ragged, blank, or have quotation marks in any place.
-pub(super) fn csv(dice: &mut Dice, path: &Path, width: usize, rows: usize) {
-    let delimiter = dice.choose(&[b",", b",", b";", b"\t"]);
-    let line_end = dice.choose(&["\n", "\n", "\r\n", "\r"]).as_bytes();
-    let (quoted, defect_one_in) =
-        (dice.choose(&[1, 3, usize::MAX]), dice.choose(&[8, 100, usize::MAX]));
-    let values = dice.choose(&[3, 12, 100_000]);
+/// Writes a random CSV file in which some rows are ragged, are blank, or have misplaced quotation marks.
+pub(super) fn csv(random: &mut CaseGenerator, path: &Path, width: usize, rows: usize) {
+    let delimiter = random.choose(&[b",", b",", b";", b"\t"]);
+    let line_end = random.choose(&["\n", "\n", "\r\n", "\r"]).as_bytes();
+    let (quoted_one_in, defect_one_in) =
+        (random.choose(&[1, 3, usize::MAX]), random.choose(&[8, 100, usize::MAX]));
+    let distinct_values = random.choose(&[3, 12, 100_000]);
     let names: Vec<Vec<u8>> = names(width).into_iter().map(String::into_bytes).collect();
     let mut lines = vec![names.join(&delimiter[..])];
     for _ in 0..rows {
-        let cells = if dice.one_in(defect_one_in) { dice.below(width + 3) } else { width };
+        let cells = if random.one_in(defect_one_in) { random.below(width + 3) } else { width };
         let cell = |_| {
-            let text = text(dice, values);
-            let (before, behind) = match (dice.one_in(defect_one_in), dice.one_in(quoted)) {
-                (true, _) => (
-                    dice.choose(&[
-                        "", "\"", "\"", " \"", "=\"", "\"\"", "\"x\n", "\"\\\"", "\"x,;\t",
-                    ]),
-                    dice.choose(&[
-                        "", "\"", "\"", "\" ", "\"x", "\"\"\"", "\\\"", "\r", "\r\"", "\n",
-                    ]),
-                ),
-                (false, true) => ("\"", "\""),
-                (false, false) => ("", ""),
-            };
-            [before.as_bytes(), &text, behind.as_bytes()].concat()
+            let text = text(random, distinct_values);
+            let (prefix, suffix) =
+                match (random.one_in(defect_one_in), random.one_in(quoted_one_in)) {
+                    (true, _) => (
+                        random.choose(&[
+                            "", "\"", "\"", " \"", "=\"", "\"\"", "\"x\n", "\"\\\"", "\"x,;\t",
+                        ]),
+                        random.choose(&[
+                            "", "\"", "\"", "\" ", "\"x", "\"\"\"", "\\\"", "\r", "\r\"", "\n",
+                        ]),
+                    ),
+                    (false, true) => ("\"", "\""),
+                    (false, false) => ("", ""),
+                };
+            [prefix.as_bytes(), &text, suffix.as_bytes()].concat()
         };
         lines.push((0..cells).map(cell).collect::<Vec<_>>().join(&delimiter[..]));
     }
-    lines.extend(dice.vec_up_to(1, |_| Vec::new()));
+    lines.extend(random.vec_up_to(1, |_| Vec::new()));
     std::fs::write(path, lines.join(line_end)).unwrap();
 }
 
-/// One table in both formats: many recurring numbers, few numbers, and many long texts.
+/// Writes the same table as Parquet and CSV. Its columns hold high-cardinality integers, low-cardinality integers, and
+/// high-cardinality long texts.
 pub(super) fn write_long_table(parquet: &Path, csv: &Path, rows: i64) {
-    let many: Vec<i64> = (0..rows).map(|row| row * 7919 % 90_001).collect();
-    let few: Vec<i64> = (0..rows).map(|row| row % 11).collect();
+    let high_cardinality: Vec<i64> = (0..rows).map(|row| row * 7919 % 90_001).collect();
+    let low_cardinality: Vec<i64> = (0..rows).map(|row| row % 11).collect();
     let name = |row| format!("somebody with a long name and the number {}", row / 2 % 70_001);
     let schema = "message t { required int64 c0; required int64 c1; required binary c2 (UTF8); }";
     let schema = Arc::new(parse_message_type(schema).unwrap());
     let properties = WriterProperties::builder().set_dictionary_page_size_limit(1 << 24).build();
     let file = File::create(parquet).unwrap();
     let mut writer = SerializedFileWriter::new(file, schema, Arc::new(properties)).unwrap();
-    let (mut group, mut numbers) = (writer.next_row_group().unwrap(), [&many, &few].into_iter());
+    let (mut group, mut numbers) =
+        (writer.next_row_group().unwrap(), [&high_cardinality, &low_cardinality].into_iter());
     while let Some(mut column) = group.next_column().unwrap() {
         match column.untyped() {
             ColumnWriter::Int64ColumnWriter(w) => {
@@ -204,14 +217,16 @@ pub(super) fn write_long_table(parquet: &Path, csv: &Path, rows: i64) {
                 let names: Vec<_> = (0..rows).map(|row| name(row).into_bytes().into()).collect();
                 w.write_batch(&names, None, None)
             }
-            _ => panic!("no such column"),
+            _ => panic!("unexpected column type"),
         }
         .unwrap();
         column.close().unwrap();
     }
     group.close().unwrap();
     writer.close().unwrap();
-    let line = |((many, few), row)| format!("{many},{few},{}\n", name(row));
-    let lines: String = many.iter().zip(&few).zip(0..).map(line).collect();
+    let line = |((high_cardinality, low_cardinality), row)| {
+        format!("{high_cardinality},{low_cardinality},{}\n", name(row))
+    };
+    let lines: String = high_cardinality.iter().zip(&low_cardinality).zip(0..).map(line).collect();
     std::fs::write(csv, format!("c0,c1,c2\n{lines}")).unwrap();
 }

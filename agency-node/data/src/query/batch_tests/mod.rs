@@ -14,9 +14,9 @@ use crate::mapping::{MappedTable, Mapping};
 use crate::source::{Batch, open};
 
 /// A random generator for test cases.
-struct Dice(ChaCha20Rng);
+struct CaseGenerator(ChaCha20Rng);
 
-impl Dice {
+impl CaseGenerator {
     fn below(&mut self, end: usize) -> usize {
         self.0.next_u32() as usize % end
     }
@@ -29,8 +29,12 @@ impl Dice {
         choices[self.below(choices.len())].clone()
     }
 
-    fn vec_up_to<T>(&mut self, max_length: usize, mut one: impl FnMut(&mut Self) -> T) -> Vec<T> {
-        (0..self.below(max_length + 1)).map(|_| one(self)).collect()
+    fn vec_up_to<T>(
+        &mut self,
+        max_length: usize,
+        mut generate: impl FnMut(&mut Self) -> T,
+    ) -> Vec<T> {
+        (0..self.below(max_length + 1)).map(|_| generate(self)).collect()
     }
 }
 
@@ -51,7 +55,7 @@ impl Table for SingleModeTable<'_> {
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
         let found = self.table.next(row)?;
-        assert!(!(found && self.by_batches), "a row was in no batch");
+        assert!(!(found && self.by_batches), "batch mode left a row to be read individually");
         Ok(found)
     }
 
@@ -78,83 +82,88 @@ fn compare(path: &Path, mapping: &str, spec: &QuerySpec, grid: Grid) -> Option<Q
 
 /// Runs random queries on a file with these columns.
 fn run_random_queries(
-    dice: &mut Dice,
+    random: &mut CaseGenerator,
     path: &Path,
     columns: &[String],
-    times: usize,
+    query_count: usize,
 ) -> Vec<Option<QuerySums>> {
-    let one = |_| {
-        // Three grids: unit steps, that of a private release, and one so fine that sums overflow.
-        let grid = Grid::finest(dice.choose(&[1 << 62, 1 << 49, 1 << 49, 1]));
-        let (mapping, columns) = queries::mapping(dice, columns, path);
-        compare(path, &mapping, &queries::random_query(dice, &columns), grid)
+    let generate = |_| {
+        // Three fixed-point grids: one with unit steps, one as used with differential privacy, and one so fine that
+        // sums overflow.
+        let grid = Grid::finest(random.choose(&[1 << 62, 1 << 49, 1 << 49, 1]));
+        let (mapping, columns) = queries::mapping(random, columns, path);
+        compare(path, &mapping, &queries::random_query(random, &columns), grid)
     };
-    (0..times).map(one).collect()
+    (0..query_count).map(generate).collect()
 }
 
 /// Calls `case` with a fresh generator and folder for each seed.
-fn cases<T>(seeds: u64, case: impl Fn(&mut Dice, &Path) -> Vec<T>) -> Vec<T> {
+fn cases<T>(seeds: u64, case: impl Fn(&mut CaseGenerator, &Path) -> Vec<T>) -> Vec<T> {
     let run_seed = |seed| {
         let folder = tempfile::Builder::new().prefix(&format!("seed-{seed}-")).tempdir().unwrap();
-        case(&mut Dice(ChaCha20Rng::seed_from_u64(seed)), folder.path())
+        case(&mut CaseGenerator(ChaCha20Rng::seed_from_u64(seed)), folder.path())
     };
     (0..seeds).flat_map(run_seed).collect()
 }
 
 /// Asserts that the generated cases were not trivial.
 fn assert_varied(answers: &[Option<QuerySums>]) {
-    let with =
-        |is: fn(&QuerySums) -> bool| answers.iter().flatten().filter(|sums| is(sums)).count();
-    assert!(with(|found| found.sums.iter().any(|sum| *sum != 0)) * 2 > answers.len());
-    assert!(with(|found| found.sums.iter().any(|sum| *sum < 0)) * 10 > answers.len());
-    assert!(with(|found| found.skipped_rows > 0) * 20 > answers.len());
-    assert!(with(|found| found.bad_numbers > 0) * 20 > answers.len());
-    assert!(with(|found| !found.clamped_columns.is_empty()) * 20 > answers.len());
+    let count_where = |predicate: fn(&QuerySums) -> bool| {
+        answers.iter().flatten().filter(|sums| predicate(sums)).count()
+    };
+    assert!(count_where(|found| found.sums.iter().any(|sum| *sum != 0)) * 2 > answers.len());
+    assert!(count_where(|found| found.sums.iter().any(|sum| *sum < 0)) * 10 > answers.len());
+    assert!(count_where(|found| found.skipped_rows > 0) * 20 > answers.len());
+    assert!(count_where(|found| found.bad_numbers > 0) * 20 > answers.len());
+    assert!(count_where(|found| !found.clamped_columns.is_empty()) * 20 > answers.len());
 }
 
 #[test]
 fn batches_match_rows_for_all_parquet_types_and_encodings() {
-    assert_varied(&cases(100, |dice, folder| {
+    assert_varied(&cases(100, |random, folder| {
         let (path, rows) =
-            (folder.join("t.parquet"), dice.choose(&[0, 1, 50, 300, 300, 300, 4500]));
-        let types = files::types(dice, 4);
-        files::parquet(dice, &path, &types, rows);
-        run_random_queries(dice, &path, &files::names(4), 8)
+            (folder.join("t.parquet"), random.choose(&[0, 1, 50, 300, 300, 300, 4500]));
+        let types = files::types(random, 4);
+        files::parquet(random, &path, &types, rows);
+        run_random_queries(random, &path, &files::names(4), 8)
     }));
 }
 
 #[test]
 fn batches_match_rows_for_folders_with_differing_schemas() {
-    assert_varied(&cases(40, |dice, folder| {
-        let mut types = files::types(dice, 4);
+    assert_varied(&cases(40, |random, folder| {
+        let mut types = files::types(random, 4);
         for (part, value) in ["7", "a", "__HIVE_DEFAULT_PARTITION__", "07"].iter().enumerate() {
-            let within = folder.join(format!("c4={value}"));
-            std::fs::create_dir(&within).unwrap();
-            types[dice.below(4)] = files::types(dice, 1)[0];
+            let partition_folder = folder.join(format!("c4={value}"));
+            std::fs::create_dir(&partition_folder).unwrap();
+            types[random.below(4)] = files::types(random, 1)[0];
             // The last file lacks a column, but has too few rows to change the folder's schema.
             let (width, rows) =
-                if part == 3 { (3, 20) } else { (4, dice.choose(&[0, 200, 200, 4200])) };
-            files::parquet(dice, &within.join("t.parquet"), &types[..width], rows);
+                if part == 3 { (3, 20) } else { (4, random.choose(&[0, 200, 200, 4200])) };
+            files::parquet(random, &partition_folder.join("t.parquet"), &types[..width], rows);
         }
-        run_random_queries(dice, folder, &files::names(5), 6)
+        run_random_queries(random, folder, &files::names(5), 6)
     }));
 }
 
 #[test]
 fn batches_match_rows_for_damaged_parquet_files() {
-    let answers = cases(60, |dice, folder| {
-        let (path, types) = (folder.join("t.parquet"), files::types(dice, 2));
-        files::parquet(dice, &path, &types, 150);
-        let whole = std::fs::read(&path).unwrap();
-        let footer = u32::from_le_bytes(*whole[whole.len() - 8..].first_chunk().unwrap()) as usize;
-        let damaged = |_| {
-            let mut bytes = whole.clone();
-            let end = if dice.one_in(5) { whole.len() } else { whole.len() - footer };
-            bytes[dice.below(end)] ^= 1 << dice.below(8);
+    let answers = cases(60, |random, folder| {
+        let (path, types) = (folder.join("t.parquet"), files::types(random, 2));
+        files::parquet(random, &path, &types, 150);
+        let intact_bytes = std::fs::read(&path).unwrap();
+        let footer =
+            u32::from_le_bytes(*intact_bytes[intact_bytes.len() - 8..].first_chunk().unwrap())
+                as usize;
+        let query_damaged_copy = |_| {
+            let mut bytes = intact_bytes.clone();
+            let end =
+                if random.one_in(5) { intact_bytes.len() } else { intact_bytes.len() - footer };
+            bytes[random.below(end)] ^= 1 << random.below(8);
             std::fs::write(&path, bytes).unwrap();
-            run_random_queries(dice, &path, &files::names(2), 1)
+            run_random_queries(random, &path, &files::names(2), 1)
         };
-        (0..25).flat_map(damaged).collect()
+        (0..25).flat_map(query_damaged_copy).collect()
     });
     let refused = answers.iter().filter(|answer| answer.is_none()).count();
     assert!((answers.len() / 10..answers.len() * 9 / 10).contains(&refused), "{refused}");
@@ -162,12 +171,12 @@ fn batches_match_rows_for_damaged_parquet_files() {
 
 #[test]
 fn batches_match_rows_for_irregular_csv_files() {
-    assert_varied(&cases(120, |dice, folder| {
+    assert_varied(&cases(120, |random, folder| {
         let (path, rows) =
-            (folder.join("t.csv"), dice.choose(&[0, 1, 50, 300, 300, 300, 300, 4500]));
-        let width = dice.choose(&[1, 2, 4, 4]);
-        files::csv(dice, &path, width, rows);
-        run_random_queries(dice, &path, &files::names(width), 8)
+            (folder.join("t.csv"), random.choose(&[0, 1, 50, 300, 300, 300, 300, 4500]));
+        let width = random.choose(&[1, 2, 4, 4]);
+        files::csv(random, &path, width, rows);
+        run_random_queries(random, &path, &files::names(width), 8)
     }));
 }
 
@@ -187,7 +196,10 @@ fn batches_match_rows_when_dictionaries_overflow() {
         answers
     });
     assert!(answers.iter().all(|answer| answer.rows > 100_000));
-    assert!(answers[0] == answers[1] && answers[2] == answers[3], "formats differ");
+    assert!(
+        answers[0] == answers[1] && answers[2] == answers[3],
+        "Parquet and CSV give different sums"
+    );
 }
 
 #[test]

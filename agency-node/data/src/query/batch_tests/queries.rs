@@ -8,10 +8,10 @@ use tributary_job::query::{
     Column, Comparison, Filter, Key, Person, QuerySpec, Tally, TimeField, TimePart, TimeUnit,
 };
 
-use super::Dice;
-use crate::query::tests::{self, moments, rows};
+use super::CaseGenerator;
+use crate::query::tests::{self, moments, row_count_tally};
 
-/// Rules, with `#` and `@` for columns of the file.
+/// Templates of mapping rules. `#` and `@` are placeholders for source columns.
 const RULES: [&str; 12] = [
     "from = '#'",
     "from = '#'\nscale = 0.3\noffset = 1.0",
@@ -34,28 +34,30 @@ const COLUMN_FORMATS: [&str; 5] =
 
 /// Returns a random mapping for a file with these columns, and the resulting column names.
 pub(super) fn mapping(
-    dice: &mut Dice,
+    random: &mut CaseGenerator,
     source_columns: &[String],
     path: &Path,
 ) -> (String, Vec<String>) {
     let (mut text, mut columns) = (String::new(), source_columns.to_vec());
-    let filled = |dice: &mut Dice, of: &[&str]| {
-        dice.choose(of)
-            .replace('#', &dice.choose(source_columns))
-            .replace('@', &dice.choose(source_columns))
+    let fill_random_template = |random: &mut CaseGenerator, templates: &[&str]| {
+        random
+            .choose(templates)
+            .replace('#', &random.choose(source_columns))
+            .replace('@', &random.choose(source_columns))
     };
-    if dice.one_in(4) {
-        writeln!(text, "rows = '{}'", filled(dice, &FILTERS)).unwrap();
+    if random.one_in(4) {
+        writeln!(text, "rows = '{}'", fill_random_template(random, &FILTERS)).unwrap();
     }
-    if dice.one_in(3) {
+    if random.one_in(3) {
         text += "missing = ['-99', '2', 'A']\n";
     }
-    if dice.one_in(3) {
+    if random.one_in(3) {
         text += "[file]\ntimezone = '+05:30'\n";
     }
     if path.extension().is_some_and(|ending| ending == "csv") {
-        let [whole_rows, quoted, loose, backslashes] = [2, 4, 2, 4].map(|cases| dice.one_in(cases));
-        let multiline = !dice.one_in(3);
+        let [whole_rows, quoted, loose, backslashes] =
+            [2, 4, 2, 4].map(|cases| random.one_in(cases));
+        let multiline = !random.one_in(3);
         writeln!(
             text,
             "[found]\nheader_lines = 1\nmultiline = {multiline}\n[found.texts]\nwhole_rows = {whole_rows}\nquoted = {quoted}\n\
@@ -65,83 +67,84 @@ pub(super) fn mapping(
     }
     text += "[found.types]\n";
     for column in source_columns {
-        if dice.one_in(4) {
-            writeln!(text, "{column} = '{}'", dice.choose(&["whole", "numbers", "dates"])).unwrap();
+        if random.one_in(4) {
+            writeln!(text, "{column} = '{}'", random.choose(&["whole", "numbers", "dates"]))
+                .unwrap();
         }
     }
     for column in source_columns {
-        if dice.one_in(5) {
-            writeln!(text, "[written.{column}]\n{}", dice.choose(&COLUMN_FORMATS)).unwrap();
+        if random.one_in(5) {
+            writeln!(text, "[written.{column}]\n{}", random.choose(&COLUMN_FORMATS)).unwrap();
         }
     }
-    for rule in 0..dice.below(4) {
-        writeln!(text, "[columns.m{rule}]\n{}", filled(dice, &RULES)).unwrap();
+    for rule in 0..random.below(4) {
+        writeln!(text, "[columns.m{rule}]\n{}", fill_random_template(random, &RULES)).unwrap();
         columns.push(format!("m{rule}"));
     }
     (text, columns)
 }
 
 /// Returns a random query over some of these columns.
-pub(super) fn random_query(dice: &mut Dice, sources: &[String]) -> QuerySpec {
+pub(super) fn random_query(random: &mut CaseGenerator, sources: &[String]) -> QuerySpec {
     let mut spec = tests::query_with_tables(Vec::new());
-    let columns = if dice.one_in(15) { 0 } else { 1 + dice.below(4) };
-    spec.columns = (0..columns).map(|at| column(dice, sources, at)).collect();
+    let columns = if random.one_in(15) { 0 } else { 1 + random.below(4) };
+    spec.columns = (0..columns).map(|at| column(random, sources, at)).collect();
     let columns = &spec.columns.clone();
     if columns.is_empty() {
-        spec.tables.push(rows());
+        spec.tables.push(row_count_tally());
     } else {
-        spec.filter = dice.one_in(3).then(|| filter(dice, columns, 3));
-        spec.groups = dice.vec_up_to(2, |dice| key(dice, columns));
-        spec.tables = (0..=dice.below(3)).map(|_| tally(dice, columns)).collect();
+        spec.filter = random.one_in(3).then(|| random_filter(random, columns, 3));
+        spec.groups = random.vec_up_to(2, |random| random_group_key(random, columns));
+        spec.tables = (0..=random.below(3)).map(|_| random_tally(random, columns)).collect();
     }
-    if dice.one_in(4) {
-        let (column, records) = (dice.choose(sources), dice.choose(&[1, 3, u32::MAX]));
+    if random.one_in(4) {
+        let (column, records) = (random.choose(sources), random.choose(&[1, 3, u32::MAX]));
         spec.person = Some(Person { column, records });
-        spec.tables.push(Tally { persons: true, weight: 2, ..rows() });
+        spec.tables.push(Tally { persons: true, weight: 2, ..row_count_tally() });
     }
     spec
 }
 
 type Columns = BTreeMap<String, Column>;
 
-fn column(dice: &mut Dice, sources: &[String], at: usize) -> (String, Column) {
-    let (column, (min, max)) = (dice.choose(sources), dice.choose(&[(0.0, 7.0), (-3.0, 1e5)]));
+fn column(random: &mut CaseGenerator, sources: &[String], at: usize) -> (String, Column) {
+    let (column, (min, max)) = (random.choose(sources), random.choose(&[(0.0, 7.0), (-3.0, 1e5)]));
     let values = ["a", "b", "1", "2.5", "true", "2024-01-31", "a text of more than fifteen bytes"];
     let parts = [TimePart::Unit(TimeUnit::Day), TimePart::Field(TimeField::Hour)];
-    match dice.below(5) {
+    match random.below(5) {
         0 => (column, Column::Text { values: values.map(str::to_owned).to_vec() }),
-        1 => (format!("t{at}"), Column::Time { column, part: dice.choose(&parts), min, max }),
+        1 => (format!("t{at}"), Column::Time { column, part: random.choose(&parts), min, max }),
         _ => (column, Column::Number { min, max }),
     }
 }
 
-/// One of the columns, and whether it has numbers.
-fn random_column(dice: &mut Dice, columns: &Columns) -> (String, bool) {
-    let (name, column) = columns.iter().nth(dice.below(columns.len())).unwrap();
+/// Returns a random column's name, and whether the column is numeric.
+fn random_column(random: &mut CaseGenerator, columns: &Columns) -> (String, bool) {
+    let (name, column) = columns.iter().nth(random.below(columns.len())).unwrap();
     (name.clone(), column.bounds().is_some())
 }
 
-fn filter(dice: &mut Dice, columns: &Columns, depth: usize) -> Filter {
+fn random_filter(random: &mut CaseGenerator, columns: &Columns, depth: usize) -> Filter {
     use Comparison::{Equal, Greater, GreaterOrEqual, Less, LessOrEqual};
-    let part = |dice: &mut Dice| filter(dice, columns, depth - 1);
-    match (dice.below(if depth == 0 { 4 } else { 9 }), random_column(dice, columns)) {
+    let part = |random: &mut CaseGenerator| random_filter(random, columns, depth - 1);
+    match (random.below(if depth == 0 { 4 } else { 9 }), random_column(random, columns)) {
         (0, (column, _)) => Filter::Missing { column },
         (1..4, (column, true)) => {
-            let is = dice.choose(&[Less, LessOrEqual, Equal, GreaterOrEqual, Greater]);
-            Filter::Compare { column, is, to: dice.choose(&[0.0, 1.0, 2.5, 5000.0]) }
+            let is = random.choose(&[Less, LessOrEqual, Equal, GreaterOrEqual, Greater]);
+            Filter::Compare { column, is, to: random.choose(&[0.0, 1.0, 2.5, 5000.0]) }
         }
         (1..4, (column, false)) => {
-            let values = dice.vec_up_to(4, |dice| dice.choose(columns[&column].values()));
+            let values = random.vec_up_to(4, |random| random.choose(columns[&column].values()));
             Filter::In { column, values }
         }
-        (4, _) => Filter::Not(Box::new(part(dice))),
-        (5, _) => Filter::All(dice.vec_up_to(3, part)),
-        _ => Filter::Any(dice.vec_up_to(3, part)),
+        (4, _) => Filter::Not(Box::new(part(random))),
+        (5, _) => Filter::All(random.vec_up_to(3, part)),
+        _ => Filter::Any(random.vec_up_to(3, part)),
     }
 }
 
-fn key(dice: &mut Dice, columns: &Columns) -> Key {
-    match (random_column(dice, columns), dice.one_in(2)) {
+fn random_group_key(random: &mut CaseGenerator, columns: &Columns) -> Key {
+    match (random_column(random, columns), random.one_in(2)) {
         ((column, false), _) => Key::Values { column },
         ((column, true), true) => Key::Numbers { column, values: vec![0.0, 0.1, 1.0, 5.0] },
         ((column, true), false) => {
@@ -150,29 +153,31 @@ fn key(dice: &mut Dice, columns: &Columns) -> Key {
     }
 }
 
-fn tally(dice: &mut Dice, columns: &Columns) -> Tally {
-    let random_moments =
-        |dice: &mut Dice| match (random_column(dice, columns), random_column(dice, columns)) {
-            ((x, true), (y, true)) if x != y => {
-                moments(&[&x, &y], &[[0, 0], [1, 0], [0, 2], [1, 1]])
-            }
-            ((x, true), _) => moments(&[&x], &[[1, 0], [2, 0]]),
-            ((x, false), _) => moments(&[&x], &[[0, 0]]),
-        };
+fn random_tally(random: &mut CaseGenerator, columns: &Columns) -> Tally {
+    let random_moments = |random: &mut CaseGenerator| match (
+        random_column(random, columns),
+        random_column(random, columns),
+    ) {
+        ((x, true), (y, true)) if x != y => moments(&[&x, &y], &[[0, 0], [1, 0], [0, 2], [1, 1]]),
+        ((x, true), _) => moments(&[&x], &[[1, 0], [2, 0]]),
+        ((x, false), _) => moments(&[&x], &[[0, 0]]),
+    };
     Tally {
-        filter: dice.one_in(3).then(|| filter(dice, columns, 2)),
-        bands: dice.one_in(3).then(|| key(dice, columns)),
-        moments: dice.vec_up_to(2, random_moments),
-        ..rows()
+        filter: random.one_in(3).then(|| random_filter(random, columns, 2)),
+        bands: random.one_in(3).then(|| random_group_key(random, columns)),
+        moments: random.vec_up_to(2, random_moments),
+        ..row_count_tally()
     }
 }
 
-/// A query about every column of [`write_long_table`](super::files::write_long_table), and about `m`.
+/// Returns a query over every column of [`write_long_table`](super::files::write_long_table), and over the mapped
+/// column `m`.
 pub(super) fn long_table_query(person: Option<(&str, u32)>) -> QuerySpec {
-    let both = moments(&["c0", "m"], &[[1, 0], [1, 1]]);
-    let mut spec = tests::query_with_tables(vec![Tally { moments: vec![both], ..rows() }]);
+    let joint_moments = moments(&["c0", "m"], &[[1, 0], [1, 1]]);
+    let mut spec =
+        tests::query_with_tables(vec![Tally { moments: vec![joint_moments], ..row_count_tally() }]);
     let values =
-        [7, 40_000, 69_999].map(|of| format!("somebody with a long name and the number {of}"));
+        [7, 40_000, 69_999].map(|id| format!("somebody with a long name and the number {id}"));
     let number = || Column::Number { min: 0.0, max: 80_000.0 };
     let columns =
         [("c0", number()), ("m", number()), ("c2", Column::Text { values: values.to_vec() })];

@@ -62,7 +62,7 @@ pub struct Span {
     pub first: Moment,
     /// The latest date.
     pub last: Moment,
-    /// Whether any has a time other than midnight.
+    /// Whether any value has a time of day other than midnight.
     pub times: bool,
     /// The distinct values in ascending order, unless there are too many.
     pub values: Option<Vec<Moment>>,
@@ -81,9 +81,9 @@ pub struct Profile {
     /// Number of cells that contain digits but are neither numbers nor dates.
     failed_date_probes: u64,
     /// Whether the column holds only dates in some table.
-    is_dated: bool,
+    has_date_only_table: bool,
     /// Whether a number is written as a code: `007`.
-    is_coded: bool,
+    has_numeric_codes: bool,
     /// The currencies of monetary amounts.
     currencies: BTreeSet<String>,
     /// Whether a cell is empty.
@@ -118,8 +118,8 @@ impl Profile {
             days: DateStats::empty(),
             numeric_dates: DateStats::empty(),
             failed_date_probes: 0,
-            is_dated: false,
-            is_coded: false,
+            has_date_only_table: false,
+            has_numeric_codes: false,
             currencies: BTreeSet::new(),
             has_blanks: false,
             texts: Some(vec![HashSet::new()]),
@@ -156,7 +156,7 @@ impl Profile {
                 {
                     self.currencies.insert(currency);
                 }
-                self.is_coded |= match cell {
+                self.has_numeric_codes |= match cell {
                     Cell::Text(text) => is_code(text, number, *is_typed),
                     Cell::Integer(_) => number.abs() >= number::MAX_EXACT_INTEGER,
                     Cell::Missing | Cell::Real(_) => false,
@@ -191,13 +191,13 @@ impl Profile {
 
     /// Merges the profile of the same column in another table.
     pub fn merge(&mut self, other: Self) {
-        self.is_dated = self.holds_only_dates() || other.holds_only_dates();
+        self.has_date_only_table = self.holds_only_dates() || other.holds_only_dates();
         self.has_blanks |= other.has_blanks;
         self.currencies.extend(other.currencies);
         self.numeric_dates.merge(other.numeric_dates);
         self.failed_date_probes += other.failed_date_probes;
         self.cells += other.cells;
-        self.is_coded |= other.is_coded;
+        self.has_numeric_codes |= other.has_numeric_codes;
         self.numbers.merge(other.numbers);
         self.days.merge(other.days);
         self.missing_markers.extend(other.missing_markers);
@@ -208,7 +208,7 @@ impl Profile {
 
     /// Returns whether the column holds only dates in some table.
     fn holds_only_dates(&self) -> bool {
-        self.is_dated || (self.days.count > 0 && self.days.count == self.cells)
+        self.has_date_only_table || (self.days.count > 0 && self.days.count == self.cells)
     }
 
     /// Returns a missing-value marker that is treated as a value although the column also has empty cells.
@@ -238,7 +238,7 @@ impl Profile {
             _ if self.currencies.len() > 1 => {
                 return Kind::Texts { values: self.values(), numbers: None, days: None };
             }
-            all if numbers.count == all && !self.is_coded => {
+            cell_count if numbers.count == cell_count && !self.has_numeric_codes => {
                 return Kind::Numbers {
                     min: numbers.min,
                     max: numbers.max,
@@ -255,14 +255,18 @@ impl Profile {
         // One agency's unrecognised format must not hide another agency's dates.
         let days = span.filter(|_| self.holds_only_dates() || 2 * days.count >= *cells);
         let values = self.values();
-        let is = |text: &String, word: &str| text.eq_ignore_ascii_case(word);
+        let equals_word = |text: &String, word: &str| text.eq_ignore_ascii_case(word);
         match values {
-            Some(values) if values.iter().all(|text| is(text, "true") || is(text, "false")) => {
+            Some(values)
+                if values
+                    .iter()
+                    .all(|text| equals_word(text, "true") || equals_word(text, "false")) =>
+            {
                 Kind::Boolean
             }
             values => {
                 // `NA` is missing among numbers and dates, but a value among codes.
-                let are_codes = (range.is_none() || self.is_coded) && days.is_none();
+                let are_codes = (range.is_none() || self.has_numeric_codes) && days.is_none();
                 let markers = self.missing_markers.iter().filter(|_| are_codes);
                 let markers: Vec<String> =
                     markers.map(|text| String::from_utf8_lossy(text).into_owned()).collect();
@@ -276,7 +280,7 @@ impl Profile {
         }
     }
 
-    /// The texts of all tables, each value in one spelling; `None` if there are too many.
+    /// Returns the distinct texts of all tables with spelling variants merged, or `None` if there are too many.
     fn values(&self) -> Option<Vec<String>> {
         let list = |table: &HashSet<Box<[u8]>>| {
             sorted(table.iter().map(|text| String::from_utf8_lossy(text).into_owned()).collect())
@@ -294,7 +298,7 @@ fn sorted(mut values: Vec<String>) -> Vec<String> {
     values
 }
 
-/// The currency of an amount. Most numbers begin and end with a digit.
+/// Returns the currency of a monetary amount. Texts that begin and end with a digit, as most numbers do, have none.
 fn currency(text: &[u8]) -> Option<String> {
     let is_plain = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_digit);
     if is_plain(text.first()) && is_plain(text.last()) {
@@ -307,8 +311,8 @@ fn has_digits(text: &[u8]) -> bool {
     text.iter().any(u8::is_ascii_digit)
 }
 
-/// Returns whether a number is written as a code. In a cell that is typed as text, any non-canonical notation makes it
-/// one.
+/// Returns whether a number is written as a code. In a cell that is typed as text, any non-canonical notation makes the
+/// number a code.
 fn is_code(text: &[u8], number: f64, is_typed: bool) -> bool {
     // Fast path for the most common cells.
     if text.len() < 16 && text.first().is_some_and(|byte| matches!(byte, b'1'..=b'9')) && !is_typed

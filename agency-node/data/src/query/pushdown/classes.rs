@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use tributary_job::query::{Column, Measure, QuerySpec, Tally, TimeField, TimePart, TimeUnit};
 use tributary_value::calendar::SECONDS_PER_DAY;
 
-use super::cuts;
+use super::cut_points;
 use super::reader::{Reader, Source, TypedColumn};
 use super::request::{CellType, Classes, Factor, Periods};
 use crate::query::condition::column_index;
@@ -83,19 +83,23 @@ fn columns_grouped_by_text(
             by_text.extend(&source.inputs);
         }
     }
-    // A product is computed in one place. If only the node can evaluate one factor, it needs all of them.
-    let number = |at: &usize| {
+    // A product is computed either wholly by the database or wholly by the node. If only the node can evaluate one
+    // factor, all factors must be grouped by text.
+    let numeric_column = |at: &usize| {
         let typed = reader.sources.get(*at)?.typed.as_ref()?;
         matches!(typed.cell_type, CellType::Integer | CellType::Real).then_some(typed.column)
     };
     loop {
-        let before = by_text.len();
+        let previous_count = by_text.len();
         for factors in products {
-            if factors.iter().any(|at| number(at).is_none_or(|column| by_text.contains(&column))) {
-                by_text.extend(factors.iter().filter_map(number));
+            if factors
+                .iter()
+                .any(|at| numeric_column(at).is_none_or(|column| by_text.contains(&column)))
+            {
+                by_text.extend(factors.iter().filter_map(numeric_column));
             }
         }
-        if by_text.len() == before {
+        if by_text.len() == previous_count {
             return by_text;
         }
     }
@@ -106,22 +110,23 @@ fn has_classes(column: &Column, typed: &TypedColumn) -> bool {
         Column::Number { min, max } => {
             min.abs().max(max.abs()) <= Factor::MAX_BOUND && max - min >= 2.0 / Factor::MAX_BOUND
         }
-        // A missing-value code must neither fall within a period nor represent one.
+        // A date that is a missing-value code must neither fall within a grouped time period nor be a period's
+        // representative value.
         Column::Time { .. } => typed.codes.iter().all(|code| {
-            let near = Classes::YEARS.start - 7 * SECONDS_PER_DAY
+            let padded_years = Classes::YEARS.start - 7 * SECONDS_PER_DAY
                 ..Classes::YEARS.end + 7 * SECONDS_PER_DAY;
-            !near.contains(&(*code as i64))
+            !padded_years.contains(&(*code as i64))
         }),
         Column::Text { .. } => false,
     }
 }
 
 fn number_classes(direct: &[DirectColumn<'_>], spec: &QuerySpec) -> Classes {
-    let apart =
-        cuts::ordered(direct.iter().flat_map(|direct| direct.typed.codes.clone()).collect());
-    let cuts = direct.iter().flat_map(|direct| cuts::for_column(direct.name, spec));
-    let cuts = cuts.chain(apart.iter().copied().flat_map(cuts::around)).collect();
-    Classes::Numbers { cuts: cuts::ordered(cuts), exact_values: apart }
+    let exact_values =
+        cut_points::ordered(direct.iter().flat_map(|direct| direct.typed.codes.clone()).collect());
+    let cuts = direct.iter().flat_map(|direct| cut_points::for_column(direct.name, spec));
+    let cuts = cuts.chain(exact_values.iter().copied().flat_map(cut_points::around)).collect();
+    Classes::Numbers { cuts: cut_points::ordered(cuts), exact_values: exact_values }
 }
 
 fn time_classes(
@@ -133,26 +138,27 @@ fn time_classes(
         Column::Time { part, .. } => Some((direct, *part)),
         Column::Number { .. } | Column::Text { .. } => None,
     });
-    if parts.clone().any(|(direct, part)| direct.is_summed || !cuts::is_monotonic(part)) {
-        let finest = parts.map(|(_, part)| unit(part)).min_by_key(|(seconds, _)| *seconds);
+    if parts.clone().any(|(direct, part)| direct.is_summed || !cut_points::is_monotonic(part)) {
+        let finest = parts.map(|(_, part)| constant_unit(part)).min_by_key(|(seconds, _)| *seconds);
         let periods = Periods::Every(finest.map_or(TimeUnit::Second, |(_, unit)| unit));
         return Classes::Moments { offsets, periods };
     }
-    let mut from = BTreeSet::new();
+    let mut period_starts = BTreeSet::new();
     for (direct, part) in parts {
-        let cuts = cuts::for_column(direct.name, spec).into_iter();
-        from.extend(cuts.map(|cut| cuts::first_second(part, cut)));
+        let cuts = cut_points::for_column(direct.name, spec).into_iter();
+        period_starts.extend(cuts.map(|cut| cut_points::first_second(part, cut)));
     }
-    // No time zone is a week from UTC. Cut points further out separate nothing, and could collide with missing-value
-    // codes.
+    // Every UTC offset is less than a week. Cut points more than a week outside `Classes::YEARS` separate nothing, and
+    // could collide with missing-value codes.
     let first = Classes::YEARS.start - 7 * SECONDS_PER_DAY;
-    let within = from.range(first + 1..Classes::YEARS.end + 7 * SECONDS_PER_DAY).copied();
-    let periods = Periods::From(std::iter::once(first).chain(within).collect());
+    let starts_in_range =
+        period_starts.range(first + 1..Classes::YEARS.end + 7 * SECONDS_PER_DAY).copied();
+    let periods = Periods::From(std::iter::once(first).chain(starts_in_range).collect());
     Classes::Moments { offsets, periods }
 }
 
 /// Returns the longest unit (day, hour, minute or second) within which `part` is constant, with its length in seconds.
-fn unit(part: TimePart) -> (i64, TimeUnit) {
+fn constant_unit(part: TimePart) -> (i64, TimeUnit) {
     match part {
         _ if part.is_date_part() => (SECONDS_PER_DAY, TimeUnit::Day),
         TimePart::Unit(TimeUnit::Hour) | TimePart::Field(TimeField::Hour) => (3600, TimeUnit::Hour),

@@ -10,7 +10,7 @@
 //! This module is independent of SQL and of the database connection.
 
 mod classes;
-mod cuts;
+mod cut_points;
 mod reader;
 mod request;
 mod selection;
@@ -29,8 +29,8 @@ use crate::error::DataError;
 use crate::mapping::{MappedTable, Mapping};
 use crate::source::{Row, Table};
 
-/// Maximum number of products that a database sums. It computes each from scratch, so more would be slower than sending
-/// rows.
+/// Maximum number of products of column values (such as `x * y`) that a database sums. It computes each from scratch,
+/// so more would be slower than sending rows.
 const MAX_PRODUCTS: usize = 32;
 
 /// A table's contribution to a query, with execution statistics.
@@ -44,7 +44,8 @@ pub struct QueryOutcome {
     pub received: Option<u64>,
 }
 
-/// Like [`compute_sums`], for a mapped database table. Each sum is rounded to the grid once, rather than row by row.
+/// Like [`compute_sums`], for a mapped database table. Each sum is rounded to the fixed-point grid once, rather than
+/// row by row.
 ///
 /// # Errors
 /// As [`compute_sums`], and those of the database.
@@ -80,14 +81,15 @@ pub fn compute_sums_in_database<R: RngCore + CryptoRng + ?Sized>(
     let (mut group, mut received, width) = (Row::default(), 0, reader.selected.len());
     while database.next(&mut group)? {
         received += 1;
-        if let Some(read) = reader.read(&group)? {
-            totals.add(&read, &group, width)?;
+        if let Some(decoded_group) = reader.read(&group)? {
+            totals.add(&decoded_group, &group, width)?;
         }
     }
     Ok(QueryOutcome { sums: totals.finish(rng), covers_all_rows, received: Some(received) })
 }
 
-/// The rows of a running request. Its columns were already selected through the same mapping and query.
+/// A table adapter over the rows that the database is returning. The request's columns were already selected through
+/// the same mapping and query.
 struct ResultRows<'a> {
     database: &'a mut dyn Database,
     names: Vec<String>,

@@ -22,7 +22,7 @@ pub(super) struct Reader<'a> {
     /// The database columns that the mapping's row filter reads.
     pub(super) filter_columns: Vec<usize>,
     pub(super) zone: Zone,
-    slot: Rc<RefCell<PendingRow>>,
+    pending_row: Rc<RefCell<PendingRow>>,
     table: MappedTable<'a>,
     cells: CellDecoder,
     row: Row,
@@ -31,7 +31,7 @@ pub(super) struct Reader<'a> {
 
 /// The source of a query column.
 pub(super) struct Source {
-    /// Columns of the database.
+    /// The indices of the database columns from which the query column is derived.
     pub(super) inputs: Vec<usize>,
     /// Set if the column is one unchanged database column of the type that the query expects.
     pub(super) typed: Option<TypedColumn>,
@@ -59,10 +59,12 @@ impl<'a> Reader<'a> {
         spec: &QuerySpec,
     ) -> Result<Self, DataError> {
         let person = spec.person.as_ref().map(|person| person.column.as_str());
-        let slot = Rc::new(RefCell::new(PendingRow::default()));
+        let pending_row = Rc::new(RefCell::new(PendingRow::default()));
         let names = columns.iter().map(|(name, _)| name.clone()).collect();
-        let table =
-            MappedTable::new(Box::new(SingleRowTable { names, pending: slot.clone() }), mapping);
+        let table = MappedTable::new(
+            Box::new(SingleRowTable { names, pending: pending_row.clone() }),
+            mapping,
+        );
         let mut table = table.with_person_column(person);
         let requested = spec.columns.iter().map(|(name, column)| column.source(name));
         table.select(&requested.chain(person).map(str::to_owned).collect::<Vec<_>>())?;
@@ -79,17 +81,17 @@ impl<'a> Reader<'a> {
             });
             sources.push(Source { inputs, typed });
         }
-        let (selected, zone) = (slot.borrow().selected.clone(), table.zone());
+        let (selected, zone) = (pending_row.borrow().selected.clone(), table.zone());
         let (filter_columns, cells) =
             (positions(mapping.filter_columns())?, CellDecoder::new(spec, zone.clone()));
         let (row, values) = Default::default();
-        Ok(Self { selected, sources, filter_columns, zone, slot, table, cells, row, values })
+        Ok(Self { selected, sources, filter_columns, zone, pending_row, table, cells, row, values })
     }
 
     /// Reads a row that begins with the selected columns; `None` if the mapping drops it.
     pub(super) fn read(&mut self, row: &Row) -> Result<Option<DecodedRow<'_>>, DataError> {
         {
-            let mut pending = self.slot.borrow_mut();
+            let mut pending = self.pending_row.borrow_mut();
             pending.row.start(row.line(), self.selected.len());
             (0..self.selected.len()).for_each(|at| pending.row.copy(at, row, at));
             pending.is_new = true;
@@ -97,10 +99,13 @@ impl<'a> Reader<'a> {
         if !self.table.next(&mut self.row)? {
             return Ok(None);
         }
-        let before = self.cells.bad_numbers;
+        let previous_bad_numbers = self.cells.bad_numbers;
         self.values.clear();
         self.values.extend_from_slice(self.cells.read(&self.row));
-        Ok(Some(DecodedRow { cells: &self.values, bad_numbers: self.cells.bad_numbers - before }))
+        Ok(Some(DecodedRow {
+            cells: &self.values,
+            bad_numbers: self.cells.bad_numbers - previous_bad_numbers,
+        }))
     }
 }
 
@@ -112,14 +117,15 @@ impl TypedColumn {
         codes: &[String],
     ) -> Option<Self> {
         let codes = match (requested, cell_type) {
-            // `Infinity` stands for every number that is too large.
+            // The database uses `Infinity` to represent all overflowing numbers, so an infinite missing-value code
+            // rules out grouping by value.
             _ if codes.iter().any(|code| code.parse().is_ok_and(f64::is_infinite)) => return None,
             (Column::Number { .. }, CellType::Integer | CellType::Real) => {
                 codes.iter().filter_map(|code| number::parse(code.as_bytes())).collect()
             }
             (Column::Time { .. }, CellType::Moment | CellType::Instant) => {
                 let moments = codes.iter().filter_map(|code| Moment::parse_date(code));
-                moments.map(|moment| super::cuts::unix_seconds(moment) as f64).collect()
+                moments.map(|moment| super::cut_points::unix_seconds(moment) as f64).collect()
             }
             _ => return None,
         };

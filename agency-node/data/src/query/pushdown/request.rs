@@ -77,8 +77,8 @@ pub enum Selection {
 pub enum ResultShape {
     /// These cells of each row, in the table's order.
     Rows(Vec<usize>),
-    /// One row per combination of classes, with a representative cell for each class, the row count, and the sum of
-    /// each product.
+    /// One row per combination of equivalence classes, with a representative cell for each class, the row count, and
+    /// the sum of each product.
     Groups {
         /// The columns to group by, with their equivalence classes.
         columns: Vec<(usize, Classes)>,
@@ -96,7 +96,7 @@ pub enum Classes {
     /// Numbers from one cut point up to but excluding the next form a class, represented by the lower cut point.
     /// Non-finite values represent themselves.
     Numbers {
-        /// Ascending from the lowest finite number.
+        /// The cut points in ascending order, starting with the lowest finite number.
         cuts: Vec<f64>,
         /// Numbers whose cells are grouped by exact text instead.
         exact_values: Vec<f64>,
@@ -114,7 +114,7 @@ pub enum Classes {
 /// A division of time into periods.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Periods {
-    /// Periods begin at these seconds, which ascend from before [`Classes::YEARS`].
+    /// Periods begin at these Unix seconds, in ascending order. The first precedes [`Classes::YEARS`].
     From(Vec<i64>),
     /// Each day, hour, minute or second is a period.
     Every(TimeUnit),
@@ -129,7 +129,7 @@ pub struct Factor {
     pub middle: f64,
     /// Half the distance between the bounds.
     pub half_range: f64,
-    /// 1 or 2.
+    /// The exponent: 1 or 2.
     pub power: u8,
 }
 

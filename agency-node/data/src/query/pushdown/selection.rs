@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use tributary_job::query::{Column, Comparison, Filter, QuerySpec, Truth};
 
-use super::cuts::{self, CALENDAR};
+use super::cut_points::{self, CALENDAR};
 use super::reader::{Reader, TypedColumn};
 use super::request::{CellType, Database, Selection};
 use crate::error::DataError;
@@ -17,7 +17,7 @@ use crate::source::Row;
 /// Maximum total size of all value lists in bytes.
 const MAX_LIST_BYTES: usize = 1 << 20;
 
-/// Returns a selection of all rows that may count in any of the query's tables. `reader` must have no row filter.
+/// Returns a selection of all rows that may contribute to any of the query's sums. `reader` must have no row filter.
 pub(super) fn for_query(
     database: &mut dyn Database,
     reader: Reader<'_>,
@@ -30,16 +30,17 @@ pub(super) fn for_query(
         cache: BTreeMap::new(),
         remaining_bytes: MAX_LIST_BYTES,
     };
-    let mut rows = |filter: &Option<Filter>| match filter {
+    let mut select_for_filter = |filter: &Option<Filter>| match filter {
         Some(filter) => selector.select_rows(filter, true),
         None => Ok(Selection::ALL_ROWS),
     };
-    let requested = rows(&spec.filter)?;
+    let query_selection = select_for_filter(&spec.filter)?;
     if spec.tables.iter().any(|table| table.filter.is_none()) {
-        return Ok(requested);
+        return Ok(query_selection);
     }
-    let tables: Result<_, _> = spec.tables.iter().map(|table| rows(&table.filter)).collect();
-    Ok(all(vec![requested, any(tables?)]))
+    let tables: Result<_, _> =
+        spec.tables.iter().map(|table| select_for_filter(&table.filter)).collect();
+    Ok(all(vec![query_selection, any(tables?)]))
 }
 
 struct Selector<'a, 'b> {
@@ -74,7 +75,7 @@ impl Selector<'_, '_> {
             | Filter::Missing { column } => column,
         };
         let at = column_index(name, self.spec);
-        let (Some(requested), Some(source)) =
+        let (Some(query_column), Some(source)) =
             (self.spec.columns.get(name), self.reader.sources.get(at))
         else {
             return Ok(Selection::ALL_ROWS);
@@ -83,10 +84,12 @@ impl Selector<'_, '_> {
             (Some(typed), _) => {
                 let is_instant = typed.cell_type == CellType::Instant;
                 let margin = if is_instant { self.reader.zone.max_offset() } else { 0 };
-                let ranges = Ranges { query_column: requested, typed, margin };
+                let ranges = Ranges { query_column: query_column, typed, margin };
                 Ok(match filter {
-                    Filter::Compare { is, to, .. } => ranges.compared(*is, *to, expected),
-                    Filter::Missing { .. } if expected => ranges.missing(),
+                    Filter::Compare { is: comparison, to: operand, .. } => {
+                        ranges.select_comparison(*comparison, *operand, expected)
+                    }
+                    Filter::Missing { .. } if expected => ranges.select_missing(),
                     _ => Selection::ALL_ROWS,
                 })
             }
@@ -142,7 +145,7 @@ impl Selector<'_, '_> {
             {
                 row.set_text(position, text.as_deref().unwrap_or_default().as_bytes());
             }
-            let value = self.reader.read(&row)?.and_then(|read| read.cells.get(at).copied());
+            let value = self.reader.read(&row)?.and_then(|decoded| decoded.cells.get(at).copied());
             let Some(value) = value else { return Ok(None) };
             values.push((text, value));
         }
@@ -150,7 +153,7 @@ impl Selector<'_, '_> {
     }
 }
 
-/// A column that the database and the query order identically.
+/// Builds range selections for a column that the database and the query order identically.
 struct Ranges<'a> {
     query_column: &'a Column,
     typed: &'a TypedColumn,
@@ -159,23 +162,24 @@ struct Ranges<'a> {
 }
 
 impl Ranges<'_> {
-    fn compared(&self, is: Comparison, to: f64, expected: bool) -> Selection {
-        let (below, above) = (to.next_down(), to.next_up());
-        let range = |number: f64, range| (is.holds(number, to) == expected).then_some(range);
+    fn select_comparison(&self, comparison: Comparison, operand: f64, expected: bool) -> Selection {
+        let (below, above) = (operand.next_down(), operand.next_up());
+        let range =
+            |number: f64, range| (comparison.holds(number, operand) == expected).then_some(range);
         let lower = range(below, (f64::NEG_INFINITY, below));
         let upper = range(above, (above, f64::INFINITY));
-        let ranges = match range(to, (to, to)) {
+        let ranges = match range(operand, (operand, operand)) {
             Some(at) => vec![(lower.unwrap_or(at).0, upper.unwrap_or(at).1)],
             None => lower.into_iter().chain(upper).collect(),
         };
-        any(ranges.into_iter().map(|(low, high)| self.between(low, high)).collect())
+        any(ranges.into_iter().map(|(low, high)| self.select_between(low, high)).collect())
     }
 
-    fn between(&self, low: f64, high: f64) -> Selection {
+    fn select_between(&self, low: f64, high: f64) -> Selection {
         match self.query_column {
-            Column::Time { part, .. } if cuts::is_monotonic(*part) => {
-                let from = cuts::first_second(*part, low);
-                let before = cuts::first_second(*part, high.next_up());
+            Column::Time { part, .. } if cut_points::is_monotonic(*part) => {
+                let from = cut_points::first_second(*part, low);
+                let before = cut_points::first_second(*part, high.next_up());
                 let from = Some(from - self.margin).filter(|from| *from > CALENDAR.start);
                 let before = Some(before + self.margin).filter(|before| *before < CALENDAR.end);
                 Selection::Moments(self.typed.column, from, before)
@@ -185,7 +189,7 @@ impl Ranges<'_> {
         }
     }
 
-    fn missing(&self) -> Selection {
+    fn select_missing(&self) -> Selection {
         let TypedColumn { column, cell_type, codes } = self.typed;
         let mut parts = vec![Selection::Null(*column)];
         if matches!(self.query_column, Column::Time { .. }) {
@@ -196,10 +200,10 @@ impl Ranges<'_> {
             parts.push(Selection::Moments(*column, Some(CALENDAR.end - self.margin), None));
         }
         if *cell_type == CellType::Real {
-            parts.push(self.between(f64::NEG_INFINITY, f64::MIN));
-            parts.push(self.between(f64::MAX, f64::INFINITY));
+            parts.push(self.select_between(f64::NEG_INFINITY, f64::MIN));
+            parts.push(self.select_between(f64::MAX, f64::INFINITY));
         }
-        parts.extend(codes.iter().map(|code| self.between(*code, *code)));
+        parts.extend(codes.iter().map(|code| self.select_between(*code, *code)));
         any(parts)
     }
 }

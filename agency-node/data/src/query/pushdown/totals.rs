@@ -1,13 +1,15 @@
 //! Combines the groups that a database returns into a query's sums.
 //!
-//! Each row's value is rounded by itself to a multiple of 1 / [`FIXED_POINT_SCALE`], by the database or here, and these
-//! are summed exactly. A database has no secret randomness to round rows to the release's grid with, so each sum is
-//! rounded once: `floor(sum + u)` in steps of the grid, with u uniform in [0, 1) and drawn anew for each sum.
+//! Each row's value is rounded individually to a multiple of 1 / [`FIXED_POINT_SCALE`], by the database or by this
+//! module, and the rounded values are summed exactly. A database has no secret randomness for rounding each row
+//! stochastically to the coarser fixed-point grid of the noisy result. Each sum is therefore rounded once:
+//! `floor(sum + u)` in grid steps, with `u` uniform in `[0, 1)` and drawn independently for each sum.
 //!
-//! **A row changes the result by no more than if it were rounded by itself.** For every u and whatever the others add,
-//! `floor(others + value + u) - floor(others + u)` is one of the two whole numbers around the value, as [`Grid::round`]
-//! gives: within `[-steps, steps]`, 0 where the row adds nothing, and `steps` where it is counted. So the argument for
-//! the exact encoding holds as it stands, given all u. The mean is the sum, and the variance is that of one row's
+//! **The sensitivity is the same as with per-row rounding.** For every `u` and any sum `others` of the other rows,
+//! `floor(others + value + u) - floor(others + u)` is the floor or the ceiling of the row's value, as with
+//! [`Grid::round`]. With `steps` grid steps per unit, this difference lies in `[-steps, steps]`; it is 0 if the row
+//! adds nothing, and `steps` if the row adds 1 to a count. The privacy argument for the exact integer encoding
+//! therefore holds unchanged, conditioned on all `u`. The result is unbiased, and its variance is that of a single
 //! rounding.
 
 use rand_core::RngCore;
@@ -23,7 +25,7 @@ use crate::query::{QuerySums, is_clamped};
 use crate::report::NOTABLE_FRACTION;
 use crate::source::Row;
 
-/// The sums so far.
+/// The running sums of a query over the groups received so far.
 pub(super) struct Totals<'a> {
     /// The products that the database must sum.
     pub(super) products: Vec<Vec<Factor>>,
@@ -32,7 +34,7 @@ pub(super) struct Totals<'a> {
     layout: Layout,
     /// Used only to locate a row's result cells; nothing is added to it.
     locator: Sums<'a>,
-    /// The terms that a row adds to each table.
+    /// The terms that a row adds to each table of sums.
     tables: Vec<Vec<Term>>,
     /// The exact sums, in units of 1 / [`FIXED_POINT_SCALE`].
     exact_sums: Vec<i128>,
@@ -85,7 +87,7 @@ impl<'a> Totals<'a> {
     /// and takes the same time.
     pub(super) fn add(
         &mut self,
-        read: &DecodedRow<'_>,
+        decoded: &DecodedRow<'_>,
         group: &Row,
         at: usize,
     ) -> Result<(), DataError> {
@@ -97,23 +99,24 @@ impl<'a> Totals<'a> {
         let (rows, sums) = numbers
             .ok_or_else(|| DataError::Database("the database's sums are not numbers".into()))?;
         let Self { layout, locator, tables, exact_sums: fixed_point, .. } = self;
-        locator.for_each_match(read.cells, |row_match| {
+        locator.for_each_match(decoded.cells, |row_match| {
             let table = layout.tables.get(row_match.table).zip(tables.get(row_match.table));
             let Some((table_layout, terms)) = table else { return };
             let (group, band) =
                 (row_match.cell / table_layout.bands, row_match.cell % table_layout.bands);
-            let first = group * layout.width + table_layout.at + band * table_layout.measures;
+            let first = group * layout.width + table_layout.offset + band * table_layout.measures;
             for (sum, term) in fixed_point.iter_mut().skip(first).zip(terms) {
-                let added = term.sum(read.cells, rows, sums) * i128::from(row_match.holds);
+                let added = term.sum(decoded.cells, rows, sums) * i128::from(row_match.holds);
                 *sum = sum.saturating_add(added);
             }
         });
         self.rows = self.rows.saturating_add(rows);
-        self.bad_numbers = self.bad_numbers.saturating_add(read.bad_numbers.saturating_mul(rows));
-        let columns = self.spec.columns.values().zip(read.cells).zip(&mut self.numbers);
-        for ((column, cell), (all, out_of_bounds)) in columns {
+        self.bad_numbers =
+            self.bad_numbers.saturating_add(decoded.bad_numbers.saturating_mul(rows));
+        let columns = self.spec.columns.values().zip(decoded.cells).zip(&mut self.numbers);
+        for ((column, cell), (number_count, out_of_bounds)) in columns {
             if let (Some((min, max)), CellValue::Number(number)) = (column.bounds(), cell) {
-                *all = all.saturating_add(rows);
+                *number_count = number_count.saturating_add(rows);
                 *out_of_bounds =
                     out_of_bounds.saturating_add(rows * u64::from(!(min..=max).contains(number)));
             }
@@ -123,8 +126,8 @@ impl<'a> Totals<'a> {
 
     /// Rounds the sums to the grid.
     pub(super) fn finish<R: RngCore + ?Sized>(self, rng: &mut R) -> QuerySums {
-        let share = |(name, (all, out_of_bounds)): (&String, &(u64, u64))| {
-            let share = *out_of_bounds as f64 / (*all).max(1) as f64;
+        let share = |(name, (number_count, out_of_bounds)): (&String, &(u64, u64))| {
+            let share = *out_of_bounds as f64 / (*number_count).max(1) as f64;
             let is_notable = share >= NOTABLE_FRACTION && is_clamped(self.spec, name);
             is_notable.then(|| (name.clone(), (100.0 * share).round() as u64))
         };
@@ -164,8 +167,8 @@ impl Term {
         };
         let factor = |(name, power): (&String, u8)| {
             let (min, max) = spec.columns.get(name).and_then(Column::bounds).unwrap_or((-1.0, 1.0));
-            let (middle, half) = (f64::midpoint(min, max), (max - min) / 2.0);
-            Factor { column: column_index(name, spec), middle, half_range: half, power }
+            let (middle, half_range) = (f64::midpoint(min, max), (max - min) / 2.0);
+            Factor { column: column_index(name, spec), middle, half_range: half_range, power }
         };
         let factors: Vec<Factor> = columns.iter().zip(powers).map(factor).collect();
         let in_database =
@@ -186,20 +189,21 @@ impl Term {
         let max_sum = i128::from(rows) * i128::from(FIXED_POINT_SCALE);
         let (factors, sum) = match self {
             Self::Count { columns, missing } => {
-                let any =
+                let any_missing =
                     columns.iter().any(|column| value_at(cells, *column) == CellValue::Missing);
-                return max_sum * i128::from(any == *missing);
+                return max_sum * i128::from(any_missing == *missing);
             }
             Self::Product(factors, sum) => (factors, sum),
         };
-        let value = |Factor { column, middle, half_range: half, power }: &Factor| match value_at(
-            cells, *column,
-        ) {
-            CellValue::Number(number) => {
-                ((number - middle) / half).clamp(-1.0, 1.0).powi(i32::from(*power))
-            }
-            _ => f64::NAN,
-        };
+        let value =
+            |Factor { column, middle, half_range: half_range, power }: &Factor| match value_at(
+                cells, *column,
+            ) {
+                CellValue::Number(number) => {
+                    ((number - middle) / half_range).clamp(-1.0, 1.0).powi(i32::from(*power))
+                }
+                _ => f64::NAN,
+            };
         let value: f64 = factors.iter().map(value).product();
         match sum.and_then(|at| sums.get(at)) {
             _ if value.is_nan() => 0,
@@ -225,7 +229,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_row_more_adds_one_of_the_two_steps_around_its_value(
+        fn adding_a_row_adds_the_floor_or_ceiling_of_its_value(
             others in -(1_i128 << 62)..1 << 62,
             value in prop_oneof![-FIXED_POINT_SCALE..=FIXED_POINT_SCALE, Just(FIXED_POINT_SCALE), Just(-FIXED_POINT_SCALE), Just(0)],
             coarser in 0..=48_u32,

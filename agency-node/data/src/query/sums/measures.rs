@@ -1,4 +1,5 @@
-//! Computes the contribution of each row of a batch to a sum, in grid steps.
+//! Computes the contribution of each row of a batch to a *measure* (one summed count or product), in steps of the
+//! fixed-point grid.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use super::{Factor, Term};
 use crate::query::cells::CellValue;
 use crate::query::condition::value_at;
 
-/// The measures of all tables of a query.
+/// The caches and buffers for all measures of a query.
 #[derive(Default)]
 pub(super) struct Measures {
     /// Missing-value flags, by column.
@@ -26,7 +27,7 @@ pub(super) struct Measures {
     /// Per-row scratch buffers for the current measure.
     any_missing: Vec<bool>,
     products: Vec<f64>,
-    drawn: Vec<u32>,
+    row_randomness: Vec<u32>,
 }
 
 impl Measures {
@@ -73,17 +74,26 @@ impl Measures {
         grid: Grid,
         steps: &mut Vec<i64>,
     ) {
-        let Self { missing, factors, roundings, random, used, any_missing, products, drawn } = self;
+        let Self {
+            missing,
+            factors,
+            roundings,
+            random,
+            used,
+            any_missing,
+            products,
+            row_randomness,
+        } = self;
         let rows = holds.len();
         steps.resize(rows, 0);
-        let each = steps.iter_mut().zip(holds);
+        let steps_and_matches = steps.iter_mut().zip(holds);
         // A mask of all ones or all zeros avoids a data-dependent branch.
         let mask = |counts: bool| -i64::from(counts);
         // Compiled for each instruction set, because newer ones have rounding instructions and wider vectors.
         Arch::new().dispatch(
             #[inline(always)]
             || match term {
-                Term::Count { columns, missing: wanted } => {
+                Term::Count { columns, missing: counts_missing } => {
                     any_missing.clear();
                     any_missing.resize(rows, false);
                     for missing in columns.iter().filter_map(|column| missing.get(column)) {
@@ -91,9 +101,10 @@ impl Measures {
                             *any |= is_missing;
                         }
                     }
-                    let (one, wanted) = (grid.steps() * weight, *wanted);
-                    for ((steps, holds), any) in each.zip(&*any_missing) {
-                        *steps = one & mask(holds & (*any == wanted));
+                    let (steps_per_count, counts_missing) =
+                        (grid.steps() * weight, *counts_missing);
+                    for ((steps, holds), any) in steps_and_matches.zip(&*any_missing) {
+                        *steps = steps_per_count & mask(holds & (*any == counts_missing));
                     }
                 }
                 Term::Product(term_factors) => {
@@ -106,19 +117,21 @@ impl Measures {
                             *product *= value;
                         }
                     }
-                    drawn.resize(rows, 0);
+                    row_randomness.resize(rows, 0);
                     let (rounding_index, grid_steps, weight) = (*used, grid.steps() as f64, weight);
-                    for (drawn, row) in
-                        drawn.iter_mut().zip(random.as_chunks().0.chunks_exact(*roundings))
+                    for (row_randomness, row) in
+                        row_randomness.iter_mut().zip(random.as_chunks().0.chunks_exact(*roundings))
                     {
-                        *drawn = u32::from_le_bytes(
+                        *row_randomness = u32::from_le_bytes(
                             row.get(rounding_index).copied().unwrap_or_default(),
                         );
                     }
                     *used += 1;
-                    for (((steps, holds), product), drawn) in each.zip(&*products).zip(&*drawn) {
-                        *steps =
-                            (round_to_grid(*product, grid_steps, *drawn) * weight) & mask(*holds);
+                    for (((steps, holds), product), row_randomness) in
+                        steps_and_matches.zip(&*products).zip(&*row_randomness)
+                    {
+                        *steps = (round_to_grid(*product, grid_steps, *row_randomness) * weight)
+                            & mask(*holds);
                     }
                 }
             },
@@ -134,8 +147,8 @@ fn round_to_grid(value: f64, steps: f64, random: u32) -> i64 {
     let uniform = f64::from(random) / 4_294_967_296.0;
     let exact = if value.is_nan() { 0.0 } else { value.clamp(-1.0, 1.0) * steps };
     let below = exact.floor();
-    let whole = (below + SHIFT).to_bits().wrapping_sub(SHIFT.to_bits()).cast_signed();
-    whole + i64::from(uniform < exact - below)
+    let floor_steps = (below + SHIFT).to_bits().wrapping_sub(SHIFT.to_bits()).cast_signed();
+    floor_steps + i64::from(uniform < exact - below)
 }
 
 #[cfg(test)]

@@ -1,4 +1,8 @@
 //! Accumulates a query's sums: finds the result cells into which a row falls, and the values that it adds to them.
+//!
+//! A query has one or more *tables of sums*, each a set of aggregates (*measures*) that share a filter. A *result cell*
+//! is one `GROUP BY` group, subdivided into *bands* (histogram bins) if the table has them. Sums are fixed-point
+//! integers, in steps of the *grid*.
 
 mod by_code;
 mod measures;
@@ -35,7 +39,7 @@ pub(super) struct RowMatch {
     pub(super) table: usize,
     /// The row's result cell in that table.
     pub(super) cell: usize,
-    /// Whether a person counts once in a cell.
+    /// Whether the table counts distinct persons, so that a person counts at most once per cell.
     pub(super) once_per_person: bool,
     /// Whether the table's conditions hold.
     pub(super) holds: bool,
@@ -52,7 +56,7 @@ struct GroupingKey<'a> {
 struct Table<'a> {
     filter: Condition,
     bands: Option<GroupingKey<'a>>,
-    persons: bool,
+    counts_persons: bool,
     /// The weight of each counted row or person.
     weight: i64,
     layout: TableLayout,
@@ -84,14 +88,14 @@ impl<'a> Sums<'a> {
     pub(super) fn new(spec: &'a QuerySpec, grid: Grid) -> Option<Self> {
         let layout = spec.layout()?;
         let tables = spec.tables.iter().zip(&layout.tables);
-        let rows = RowMatcher {
+        let matcher = RowMatcher {
             filter: Condition::from_filter(spec.filter.as_ref(), spec),
             groups: spec.groups.iter().map(|key| GroupingKey::new(key, spec)).collect(),
             tables: tables
                 .map(|(tally, table_layout)| Table::new(tally, *table_layout, layout.width, spec))
                 .collect(),
         };
-        Some(Self { matcher: rows, grid, sums: vec![0; layout.len()] })
+        Some(Self { matcher: matcher, grid, sums: vec![0; layout.len()] })
     }
 
     /// Adds a row to each table whose conditions hold.
@@ -143,7 +147,7 @@ impl<'a> RowMatcher<'a> {
             let holds = selected.min(table.filter.evaluate(row)) == Truth::Yes;
             let band = table.bands.as_ref().map_or(0, |key| key.cell(row));
             let cell = group * table.layout.bands + band;
-            (table, RowMatch { table: number, cell, once_per_person: table.persons, holds })
+            (table, RowMatch { table: number, cell, once_per_person: table.counts_persons, holds })
         })
     }
 }
@@ -155,12 +159,12 @@ impl<'a> GroupingKey<'a> {
 
     fn cell(&self, row: &[CellValue]) -> usize {
         let missing = self.cells.saturating_sub(1);
-        let others = missing.saturating_sub(1);
+        let unlisted_cell = missing.saturating_sub(1);
         match value_at(row, self.column) {
             CellValue::Missing => missing,
-            CellValue::Number(number) => self.key.cell_for_number(number).unwrap_or(others),
+            CellValue::Number(number) => self.key.cell_for_number(number).unwrap_or(unlisted_cell),
             CellValue::Listed(value) => value,
-            CellValue::Other => others,
+            CellValue::Other => unlisted_cell,
         }
     }
 }
@@ -170,7 +174,7 @@ impl<'a> Table<'a> {
         Self {
             filter: Condition::from_filter(tally.filter.as_ref(), spec),
             bands: tally.bands.as_ref().map(|key| GroupingKey::new(key, spec)),
-            persons: tally.persons,
+            counts_persons: tally.persons,
             weight: i64::from(tally.weight.max(1)),
             layout: table_layout,
             width,
@@ -187,7 +191,7 @@ impl<'a> Table<'a> {
         rng: &mut dyn CryptoRng,
         sums: &mut [i64],
     ) {
-        let TableLayout { at, bands, measures } = self.layout;
+        let TableLayout { offset: at, bands, measures } = self.layout;
         let (group, band) = (cell / bands.max(1), cell % bands.max(1));
         let first = group * self.width + at + band * measures;
         for (at, term) in (first..).zip(&self.terms) {
@@ -244,11 +248,11 @@ impl Term {
 
 impl Factor {
     fn new(name: &str, power: u8, spec: &QuerySpec) -> Self {
-        let (middle, half) = match spec.columns.get(name).and_then(Column::bounds) {
+        let (middle, half_range) = match spec.columns.get(name).and_then(Column::bounds) {
             Some((min, max)) => (f64::midpoint(min, max), (max - min) / 2.0),
             None => (0.0, f64::INFINITY),
         };
-        Self { column: column_index(name, spec), middle, half_range: half, power }
+        Self { column: column_index(name, spec), middle, half_range: half_range, power }
     }
 
     /// Returns the factor's value, or NaN if the cell is missing, even for a power of 0.

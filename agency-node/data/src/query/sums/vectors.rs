@@ -1,4 +1,4 @@
-//! Adds the rows of a batch to the sums, a few measures at a time.
+//! Adds the rows of a batch to the sums, a few measures (summed counts or products) at a time.
 //!
 //! Each sum receives the same values in the same order as in row-by-row execution, and each rounding uses the same
 //! randomness. A non-matching row likewise adds zeros.
@@ -11,11 +11,11 @@ use super::measures::Measures;
 use super::{GroupingKey, RowMatch, RowMatcher, Sums, Table};
 use crate::query::condition::UNLISTED;
 
-/// Number of measures added in one pass, so that the dependency between consecutive rows of a cell stalls once for all
-/// of them.
+/// Number of measures added in one pass. Consecutive rows of the same result cell depend on each other, and the
+/// processor then stalls once per pass instead of once per measure.
 const MEASURES_PER_PASS: usize = 4;
 
-/// The per-code caches and buffers for adding batches to the [`Sums`] of one query.
+/// The caches (by dictionary code) and buffers for adding batches to the [`Sums`] of one query.
 pub(in crate::query) struct BatchAccumulator {
     batch_matcher: BatchMatcher,
     measures: Measures,
@@ -28,11 +28,11 @@ pub(in crate::query) struct BatchAccumulator {
 struct BatchMatcher {
     filter: BatchCondition,
     groups: Vec<ByCode<u32>>,
-    /// The condition and the bands of each table.
+    /// The condition and the histogram bins (bands) of each table of sums.
     tables: Vec<(BatchCondition, ByCode<u32>)>,
 }
 
-/// The results of matching a batch against one table.
+/// The results of matching a batch against one table of sums.
 pub(in crate::query) struct BatchMatches {
     table: usize,
     once_per_person: bool,
@@ -63,7 +63,7 @@ impl BatchAccumulator {
     pub(in crate::query) fn add(
         &mut self,
         columns: &Columns<'_>,
-        Sums { matcher: rows, grid, sums }: &mut Sums<'_>,
+        Sums { matcher: matcher, grid, sums }: &mut Sums<'_>,
         rng: &mut dyn CryptoRng,
     ) {
         let Self { batch_matcher, measures, steps, rows_seen } = self;
@@ -71,12 +71,13 @@ impl BatchAccumulator {
         measures.draw_randomness(columns.batch.rows, rng);
         measures.update(columns);
         let matches =
-            batch_matcher.locate(rows, columns, |table| (table.width, table.layout.measures));
-        for (table, BatchMatches { cells: first, holds, .. }) in rows.tables.iter().zip(matches) {
-            let is_grouped = !rows.groups.is_empty() || table.bands.is_some();
+            batch_matcher.locate(matcher, columns, |table| (table.width, table.layout.measures));
+        for (table, BatchMatches { cells: first, holds, .. }) in matcher.tables.iter().zip(matches)
+        {
+            let is_grouped = !matcher.groups.is_empty() || table.bands.is_some();
             // No row adds more to any sum than it adds to a count.
             let may_overflow = rows_seen.checked_mul(grid.steps() * table.weight).is_none();
-            for (at, terms) in (table.layout.at..)
+            for (at, terms) in (table.layout.offset..)
                 .step_by(MEASURES_PER_PASS)
                 .zip(table.terms.chunks(MEASURES_PER_PASS))
             {
@@ -85,16 +86,16 @@ impl BatchAccumulator {
                 }
                 let (sums, [a, b, c, d]) = (sums.get_mut(at..).unwrap_or_default(), &*steps);
                 match terms.len() {
-                    used if may_overflow => {
-                        for (at, steps) in steps.iter().take(used).enumerate() {
+                    term_count if may_overflow => {
+                        for (at, steps) in steps.iter().take(term_count).enumerate() {
                             for (first, steps) in first.iter().zip(steps) {
                                 let sum = sums.get_mut(*first as usize + at);
                                 sum.into_iter().for_each(|sum| *sum = sum.saturating_add(*steps));
                             }
                         }
                     }
-                    used if !is_grouped => {
-                        let all = sums.iter_mut().zip(&*steps).take(used);
+                    term_count if !is_grouped => {
+                        let all = sums.iter_mut().zip(&*steps).take(term_count);
                         all.for_each(|(sum, steps)| *sum += steps.iter().sum::<i64>());
                     }
                     1 => add_up(sums, &first, [a]),
@@ -122,22 +123,22 @@ impl BatchMatcher {
     #[inline(never)]
     fn locate(
         &mut self,
-        rows: &RowMatcher<'_>,
+        matcher: &RowMatcher<'_>,
         columns: &Columns<'_>,
         strides: fn(&Table<'_>) -> (usize, usize),
     ) -> Vec<BatchMatches> {
         let selected = self.filter.evaluate(columns);
         let mut groups = vec![0; selected.len()];
-        for (key, cells) in rows.groups.iter().zip(&mut self.groups) {
+        for (key, cells) in matcher.groups.iter().zip(&mut self.groups) {
             apply_key(&mut groups, (key.cells, 1), (key, cells), columns);
         }
         let mut matches = Vec::new();
-        for (table, (filter, bands)) in rows.tables.iter().zip(&mut self.tables) {
+        for (table, (filter, bands)) in matcher.tables.iter().zip(&mut self.tables) {
             let table_match = filter.evaluate(columns);
-            let both = |(selected, table_match): (&Truth, &Truth)| {
+            let passes_both_filters = |(selected, table_match): (&Truth, &Truth)| {
                 (*selected == Truth::Yes) & (*table_match == Truth::Yes)
             };
-            let holds = selected.iter().zip(&table_match).map(both).collect();
+            let holds = selected.iter().zip(&table_match).map(passes_both_filters).collect();
             let (mut cells, (outer, inner)) = (groups.clone(), strides(table));
             match &table.bands {
                 Some(key) => apply_key(&mut cells, (outer, inner), (key, bands), columns),
@@ -145,7 +146,7 @@ impl BatchMatcher {
             }
             matches.push(BatchMatches {
                 table: matches.len(),
-                once_per_person: table.persons,
+                once_per_person: table.counts_persons,
                 cells,
                 holds,
             });
@@ -183,13 +184,13 @@ fn add_up<const N: usize>(sums: &mut [i64], first: &[u32], steps: [&[i64]; N]) {
 
 /// Multiplies each row's index by `outer`, and adds `inner` times its cell under `key`.
 fn apply_key(
-    numbers: &mut [u32],
+    indices: &mut [u32],
     (outer, inner): (usize, usize),
     (key, cells): (&GroupingKey<'_>, &mut ByCode<u32>),
     columns: &Columns<'_>,
 ) {
     let cells = cells.update(columns, |row| (key.cell(row) * inner) as u32);
-    for (number, cell) in numbers.iter_mut().zip(cells) {
-        *number = number.wrapping_mul(outer as u32).wrapping_add(*cell);
+    for (index, cell) in indices.iter_mut().zip(cells) {
+        *index = index.wrapping_mul(outer as u32).wrapping_add(*cell);
     }
 }

@@ -1,7 +1,9 @@
-//! Turns a survey into the format that is stored with a dataset, or refuses the table and names the missing settings.
+//! Turns a survey (a scan that infers a table's format) into the format that is stored with a dataset, or refuses the
+//! table and names the missing settings.
 //!
-//! Two tables that differ by one row must be read alike, or one of them must be refused. The survey guarantees that for each
-//! column. This module does so for the structure of the file, and lets declared settings win over inferred ones.
+//! The sensitivity bounds require that two tables that differ by one row are parsed with the same format, or that one
+//! of them is refused. The survey guarantees this for each column's format. This module guarantees it for the file's
+//! structure, and gives declared settings precedence over inferred ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,7 +31,7 @@ pub enum RegistrationError {
     /// The table cannot be read.
     #[error(transparent)]
     Data(#[from] DataError),
-    /// The table does not show its format clearly enough.
+    /// The table's format cannot be inferred unambiguously.
     #[error(
         "its format has to be declared, or a single row or person could decide how all others are read:\n\
          {problems}Check these lines, add them to the mapping, and pass it with --mapping FILE:\n\n\
@@ -49,12 +51,12 @@ struct MissingSettings {
     problems: Vec<String>,
     /// Keys of the section `[file]`.
     file: Vec<String>,
-    /// Whole sections.
+    /// Complete TOML sections, one per ambiguous column.
     sections: Vec<String>,
 }
 
 impl MissingSettings {
-    fn file_key(&mut self, problem: String, line: String) {
+    fn add_file_key(&mut self, problem: String, line: String) {
         self.problems.push(problem);
         self.file.push(line + "\n");
     }
@@ -75,16 +77,16 @@ impl Records {
     /// # Errors
     /// If the table cannot be read, or needs settings.
     pub fn register(&self) -> Result<Registration, RegistrationError> {
-        self.register_findings(self.survey().map_err(|error| self.explain(error))?)
+        self.register_findings(self.survey().map_err(|error| self.to_registration_error(error))?)
     }
 
-    /// As [`Records::register`], for a budget that protects persons: the table must be read like one that lacks any number
-    /// of its rows.
+    /// Like [`Records::register`], for a dataset whose privacy unit is a person. The inferred format must then be
+    /// unaffected by removing any number of rows, because they may all belong to one person.
     ///
     /// # Errors
     /// If the table cannot be read, or needs settings.
     pub fn register_for_persons(&self) -> Result<Registration, RegistrationError> {
-        let mut findings = self.survey().map_err(|error| self.explain(error))?;
+        let mut findings = self.survey().map_err(|error| self.to_registration_error(error))?;
         findings.ambiguous.append(&mut findings.ambiguous_for_persons);
         self.register_findings(findings)
     }
@@ -93,11 +95,11 @@ impl Records {
         if !self.has_inferred_formats() {
             return Ok(Registration { stored: String::new(), findings });
         }
-        let mut needed = MissingSettings::default();
-        self.resolve_structure(&mut findings, &mut needed);
-        resolve_columns(&self.mapping, &mut findings, &mut needed);
-        if !needed.problems.is_empty() {
-            return Err(needed.into_error());
+        let mut missing_settings = MissingSettings::default();
+        self.resolve_structure(&mut findings, &mut missing_settings);
+        resolve_columns(&self.mapping, &mut findings, &mut missing_settings);
+        if !missing_settings.problems.is_empty() {
+            return Err(missing_settings.into_error());
         }
         let structure = if self.mapping.has_detected_format() {
             String::new()
@@ -116,8 +118,9 @@ impl Records {
         })
     }
 
-    /// Adds the setting that accepts a valid text of many row-like lines, which a survey takes for a stray quotation mark.
-    fn explain(&self, error: DataError) -> RegistrationError {
+    /// Converts a survey error to a registration error. For an unclosed quote it suggests `quoting = "standard"`,
+    /// because the survey also reports that error for a valid quoted cell with many lines that look like rows.
+    fn to_registration_error(&self, error: DataError) -> RegistrationError {
         let is_unclosed =
             matches!(&error, DataError::Unreadable { problem, .. } if *problem == UNCLOSED_QUOTE);
         if !is_unclosed
@@ -126,15 +129,15 @@ impl Records {
         {
             return error.into();
         }
-        let mut needed = MissingSettings::default();
+        let mut missing_settings = MissingSettings::default();
         let problem = format!(
-            "{error}. A setting helps only if a text really has many lines that look like rows"
+            "{error}. The setting below helps only if a quoted cell really has many lines that look like rows"
         );
-        needed.file_key(problem, "quoting = \"standard\"".to_owned());
-        needed.into_error()
+        missing_settings.add_file_key(problem, "quoting = \"standard\"".to_owned());
+        missing_settings.into_error()
     }
 
-    fn resolve_structure(&self, findings: &mut Findings, needed: &mut MissingSettings) {
+    fn resolve_structure(&self, findings: &mut Findings, missing_settings: &mut MissingSettings) {
         if self.mapping.has_detected_format() {
             return;
         }
@@ -143,13 +146,14 @@ impl Records {
             (findings.structure.other_lines_above, findings.dialect)
         {
             let above = dialect.lines_above.unwrap_or(0);
-            needed.file_key(
+            missing_settings.add_file_key(
                 format!("the header may be line {} or line {}", above + 1, other + 1),
                 format!("lines_above = {}  # or {}", above.max(other), above.min(other)),
             );
         }
         if let Some(dialect) = findings.dialect.filter(|dialect| dialect.delimiter.is_some()) {
-            let quoting = options.csv.quoting.or_else(|| infer_quoting(dialect, findings, needed));
+            let quoting =
+                options.csv.quoting.or_else(|| infer_quoting(dialect, findings, missing_settings));
             if quoting.is_some() {
                 findings.dialect =
                     Some(CsvDialect { quoting, multiline: None, text_rule: None, ..dialect });
@@ -159,8 +163,12 @@ impl Records {
         if let (Some(declared), Some(found)) = (options.encoding, findings.structure.encoding)
             && declared != found
         {
-            needed.file_key(
-                format!("the first row is marked as {}, not as {}", found.name(), declared.name()),
+            missing_settings.add_file_key(
+                format!(
+                    "the start of the file indicates the encoding {}, but the mapping declares {}",
+                    found.name(),
+                    declared.name()
+                ),
                 format!("encoding = \"{}\"", found.name()),
             );
         }
@@ -169,8 +177,11 @@ impl Records {
         {
             let tied = &findings.structure.tied_columns;
             let all: Vec<&str> = columns.iter().chain(tied).map(String::as_str).collect();
-            needed.file_key(
-                format!("only half of the rows are in files that have {}", tied.join(", ")),
+            missing_settings.add_file_key(
+                format!(
+                    "only half of the rows are in files that have the columns {}",
+                    tied.join(", ")
+                ),
                 format!("columns = {}", serde_json::Value::from(all)),
             );
         }
@@ -183,20 +194,21 @@ impl Records {
     }
 }
 
-/// The quoting of a CSV file. `None` keeps the rule in `dialect`, where every row has a quoted text and so no line of a
-/// text can pass for a row.
+/// Infers the quoting convention of a CSV file. Returns `None` to keep the rule in `dialect` if every row has a quoted
+/// cell, because a continuation line of a cell then cannot be mistaken for a row.
 fn infer_quoting(
     dialect: CsvDialect,
     findings: &Findings,
-    needed: &mut MissingSettings,
+    missing_settings: &mut MissingSettings,
 ) -> Option<Quoting> {
     let quotes = findings.structure.quotes;
     let has_multiline = dialect.multiline == Some(true);
     if let Some(line) = quotes.stray_mark {
-        needed.file_key(
+        missing_settings.add_file_key(
             format!(
-                "line {line} has a quotation mark outside of a quoted text. Together with a mark that another row leaves \
-                 open it would hide all rows between them. It is safest to export the table again with proper quoting"
+                "line {line} has a quotation mark outside of a quoted text. Together with an unclosed quotation mark \
+                 in another row, it would merge all rows between them into one cell. It is safest to export the \
+                 table again with proper quoting"
             ),
             if has_multiline {
                 "quoting = \"standard\"  # accepts that risk".to_owned()
@@ -205,7 +217,7 @@ fn infer_quoting(
             },
         );
     } else if let (Some(escape), Some(literal)) = (quotes.backslash, quotes.literal_backslash) {
-        needed.file_key(
+        missing_settings.add_file_key(
             format!("a backslash escapes a quotation mark in line {escape}, but seems to be text in line {literal}"),
             "quoting = \"backslash\"  # or \"standard\"".to_owned(),
         );
@@ -216,18 +228,31 @@ fn infer_quoting(
 }
 
 /// Replaces inferred formats by declared ones, and collects the columns that still need a setting.
-fn resolve_columns(mapping: &Mapping, findings: &mut Findings, needed: &mut MissingSettings) {
+fn resolve_columns(
+    mapping: &Mapping,
+    findings: &mut Findings,
+    missing_settings: &mut MissingSettings,
+) {
     let sections: BTreeSet<String> =
         mapping.column_formats().keys().map(|n| column_key(n)).collect();
     let declared: BTreeMap<String, (String, ColumnFormat)> = mapping.declared_formats();
     let is_inferred =
         |name: &String| mapping.infers_formats() && !declared.contains_key(&column_key(name));
-    let Findings { column_formats: written, types, typed, optional, ambiguous, outliers, .. } =
-        findings;
-    // Without the types that the survey proposes, no format is optional.
+    let Findings {
+        column_formats: column_formats,
+        types,
+        typed,
+        optional,
+        ambiguous,
+        outliers,
+        ..
+    } = findings;
+    // An optional format is redundant only if the column's type is stored as well, so it is kept for a column without
+    // a stored type.
     let has_type =
         |name: &String| !mapping.has_column_types() || mapping.column_type(name).is_some();
-    written.retain(|name, _| is_inferred(name) && !(optional.contains(name) && has_type(name)));
+    column_formats
+        .retain(|name, _| is_inferred(name) && !(optional.contains(name) && has_type(name)));
     types.retain(|name, _| is_inferred(name) || typed.contains(name));
     outliers.retain(|(name, _)| is_inferred(name));
     ambiguous.retain(|ambiguity| {
@@ -242,26 +267,28 @@ fn resolve_columns(mapping: &Mapping, findings: &mut Findings, needed: &mut Miss
         if has_numbers && !typed.contains(&key) {
             types.insert(name.clone(), ColumnType::Numbers);
         }
-        // What one rule declares also holds for other rules that read the column.
+        // A format that one rule declares also applies to the other rules that read the column.
         let date = format.date.filter(|pattern| orders_day_and_month(pattern));
-        let shared = ColumnFormat { decimal: format.decimal, date, ..ColumnFormat::default() };
-        if !sections.contains(&key) && shared != ColumnFormat::default() {
-            written.insert(name, shared);
+        let shared_format =
+            ColumnFormat { decimal: format.decimal, date, ..ColumnFormat::default() };
+        if !sections.contains(&key) && shared_format != ColumnFormat::default() {
+            column_formats.insert(name, shared_format);
         }
     }
     for ambiguity in ambiguous.iter().filter(|ambiguity| ambiguity.setting != Setting::FirstYear) {
-        needed.problems.push(format!("{}: {}", ambiguity.column, ambiguity.problem));
-        needed.sections.push(ambiguity.section());
+        missing_settings.problems.push(format!("{}: {}", ambiguity.column, ambiguity.problem));
+        missing_settings.sections.push(ambiguity.section());
     }
     if findings.has_untracked_columns && mapping.infers_formats() {
-        needed.file_key(
+        missing_settings.add_file_key(
             format!("the rows have more than {MAX_KEYS} different keys, so their formats cannot be inferred"),
             "infer_formats = false".to_owned(),
         );
     }
 }
 
-/// Whether a pattern reads dates such as `3/4/2020`, for which a survey would otherwise infer one.
+/// Returns whether a pattern fixes the order of day and month in dates such as `3/4/2020`, which a survey would
+/// otherwise infer.
 fn orders_day_and_month(pattern: &str) -> bool {
     let has_order = pattern.starts_with(['D', 'M']) && pattern.contains(['/', '-']);
     has_order && pattern.contains("YYYY") && !pattern.contains("MON")

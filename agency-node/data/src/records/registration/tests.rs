@@ -1,4 +1,5 @@
-//! Tests of registration: refusals with lines that work, declared settings, and the structure of files.
+//! Tests of registration: the mapping lines that a refusal suggests, the precedence of declared settings, and the
+//! detection of file structure.
 
 use std::path::{Path, PathBuf};
 
@@ -27,11 +28,11 @@ impl Export {
     }
 }
 
-/// Registers the file with the owner's mapping `own`. Returns the stored mapping, or the mapping lines that the refusal
-/// suggests.
-fn register(path: &Path, own: &str) -> Result<String, String> {
-    match Records::new(path.to_owned(), Source::File, Some(own)).unwrap().register() {
-        Ok(registration) => Ok(format!("{own}\n{}", registration.stored)),
+/// Registers the file with the mapping that its owner declares. Returns the stored mapping, or the mapping lines that
+/// the refusal suggests.
+fn register(path: &Path, declared_mapping: &str) -> Result<String, String> {
+    match Records::new(path.to_owned(), Source::File, Some(declared_mapping)).unwrap().register() {
+        Ok(registration) => Ok(format!("{declared_mapping}\n{}", registration.stored)),
         Err(RegistrationError::NeedsSettings { lines, .. }) => Err(lines),
         Err(error) => panic!("{error}"),
     }
@@ -77,28 +78,30 @@ fn refusal_suggests_mapping_lines_that_resolve_it() {
 }
 
 #[test]
-fn a_declared_setting_wins_over_every_cell() {
+fn declared_format_overrides_inferred_format() {
     let export =
         Export::new("t.csv", format!("x;d\n1.234;3/4/2024\n{}", "1,5;3/15/2024\n".repeat(50)));
     let month = "[columns.m]\nexpr = \"month(d)\"\n";
-    let first =
-        |own: &str, column| numbers(&export.path, &register(&export.path, own).unwrap(), column)[0];
+    let first = |declared_mapping: &str, column| {
+        numbers(&export.path, &register(&export.path, declared_mapping).unwrap(), column)[0]
+    };
     assert_eq!((first("", "x"), first(month, "m")), (Some(1234.0), Some(3.0)));
-    for own in [
+    for declared_mapping in [
         "[written.x]\ndecimal = \".\"",
         "[columns.x]\ndecimal = \".\"",
         "[written.X]",
         "[file]\ninfer_formats = false",
     ] {
-        assert_eq!(first(own, "x"), Some(1.234), "{own}");
+        assert_eq!(first(declared_mapping, "x"), Some(1.234), "{declared_mapping}");
     }
-    for own in [
+    for declared_mapping in [
         format!("{month}[written.d]\ndate = \"D/M/YYYY\""),
         format!("{month}[columns.other]\nfrom = \"d\"\ndate = \"D/M/YYYY\""),
         "[columns.m]\nexpr = \"month(date(d, 'D/M/YYYY'))\"".to_owned(),
     ] {
-        let months = numbers(&export.path, &register(&export.path, &own).unwrap(), "m");
-        assert_eq!(months[..2], [Some(4.0), None], "{own}");
+        let months =
+            numbers(&export.path, &register(&export.path, &declared_mapping).unwrap(), "m");
+        assert_eq!(months[..2], [Some(4.0), None], "{declared_mapping}");
     }
 }
 
@@ -162,15 +165,23 @@ fn the_first_row_does_not_choose_the_encoding_of_json_lines() {
 
 #[test]
 fn invalid_utf_16_character_affects_no_other_row() {
-    let encoded = |odd: &[u16]| -> Vec<u8> {
+    let encoded = |invalid_code_unit: &[u16]| -> Vec<u8> {
         let (before, after) = ("\u{feff}x,note\n1,a".encode_utf16(), "\n2,b\n".encode_utf16());
-        before.chain(odd.iter().copied()).chain(after).flat_map(u16::to_le_bytes).collect()
+        before
+            .chain(invalid_code_unit.iter().copied())
+            .chain(after)
+            .flat_map(u16::to_le_bytes)
+            .collect()
     };
     let export = Export::new("t.csv", encoded(&[]));
     let mapping = register(&export.path, "").unwrap();
-    for odd in [0xd800, 0xdc00, 0xfffe, 0] {
-        export.write(encoded(&[odd]));
-        assert_eq!(numbers(&export.path, &mapping, "x"), [Some(1.0), Some(2.0)], "{odd:x}");
+    for invalid_code_unit in [0xd800, 0xdc00, 0xfffe, 0] {
+        export.write(encoded(&[invalid_code_unit]));
+        assert_eq!(
+            numbers(&export.path, &mapping, "x"),
+            [Some(1.0), Some(2.0)],
+            "{invalid_code_unit:x}"
+        );
     }
 }
 
@@ -195,7 +206,7 @@ fn parquet_folder_stays_readable_when_bad_files_are_added() {
 }
 
 #[test]
-fn no_number_of_rows_of_one_person_changes_how_the_others_are_read() {
+fn one_persons_rows_never_change_how_other_rows_are_parsed() {
     let kinds = ["f", "t", "7.412", "7,4", "1,234", "950", "5.0", "V17", "2020-01-31"];
     let dates = ["3/4/2020", "3/24/2020", "24/3/2020"];
     let (export, mut accepted) = (Export::new("t.csv", ""), 0);
@@ -210,9 +221,9 @@ fn no_number_of_rows_of_one_person_changes_how_the_others_are_read() {
     let rows = |cell: &str, count| format!("\"{cell}\",1\n").repeat(count);
     for common in kinds.iter().chain(&dates) {
         let mut readings = Vec::from_iter(read(rows(common, 30)));
-        for own in kinds.iter().chain(&dates) {
+        for person_cell in kinds.iter().chain(&dates) {
             readings.extend(
-                [2, 100].into_iter().filter_map(|n| read(rows(common, 30) + &rows(own, n))),
+                [2, 100].into_iter().filter_map(|n| read(rows(common, 30) + &rows(person_cell, n))),
             );
         }
         assert!(readings.windows(2).all(|pair| pair[0] == pair[1]), "{common}: {readings:?}");
@@ -226,7 +237,7 @@ fn no_number_of_rows_of_one_person_changes_how_the_others_are_read() {
 }
 
 #[test]
-fn the_separators_between_two_texts_of_a_row_do_not_pass_for_a_quoted_cell() {
+fn delimiter_between_quoted_cells_is_not_mistaken_for_a_quoted_cell() {
     let rows = format!("\"x\",\"a\",\"b\",\"c\"\n{}", "1,\"a\",\"b\",\"c\"\n".repeat(50));
     let export = Export::new("t.csv", &rows);
     let mapping = register(&export.path, "").unwrap();
@@ -245,17 +256,17 @@ fn a_very_long_first_row_does_not_hide_the_header() {
 }
 
 #[test]
-fn no_row_makes_a_registered_table_pass_for_another_format() {
+fn file_signature_in_a_row_does_not_change_the_registered_format() {
     let note = |head: &str| format!("{head}{}ASCII SPSS PORT FILE", " ".repeat(40 - head.len()));
     let layout = "[file]\nlayout = [{ name = \"x\", start = 1, end = 1 }]\n";
-    for (name, own, usual, odd) in [
+    for (name, declared_mapping, normal_content, with_foreign_signature) in [
         ("t.csv", "", "x,note\n1,a\n", note("x,note\n1,") + "\n"),
         ("t.jsonl", "", "{\"x\": 1}\n", note("{\"x\": 1, \"note\": \"") + "\"}\n"),
         ("t.txt", layout, "1\n", "$FL2@(#)\n".to_owned()),
     ] {
-        let export = Export::new(name, usual);
-        let mapping = register(&export.path, own).unwrap();
-        export.write(odd + usual.trim_start_matches("x,note\n"));
+        let export = Export::new(name, normal_content);
+        let mapping = register(&export.path, declared_mapping).unwrap();
+        export.write(with_foreign_signature + normal_content.trim_start_matches("x,note\n"));
         assert_eq!(numbers(&export.path, &mapping, "x").last(), Some(&Some(1.0)), "{name}");
     }
 }

@@ -1,5 +1,5 @@
-//! Sorts cells into classes. All cells of a class react in the same way to every format that can be inferred, so the counts
-//! of the classes are all that the inference needs to know about a column.
+//! Classifies cells for format inference. All cells of a class are parsed in the same way under every inferable format,
+//! so the class counts are sufficient to infer a column's format.
 
 use std::ops::{Index, IndexMut};
 
@@ -15,23 +15,24 @@ pub(super) enum Class {
     Typed,
     /// One to three digits.
     Small,
-    /// Any other number without a mark.
+    /// Any other number without a decimal mark.
     Unmarked,
     /// A number that needs a decimal point: `12.5`, `1,234.5`, `0.912`.
     Point,
-    /// The same with zeros as its only decimals: `50.0`.
+    /// A number with a decimal point whose decimals are all zero: `50.0`.
     PointZero,
     /// A number that needs a decimal comma: `12,5`, `1.234,5`.
     Comma,
-    /// The same with zeros as its only decimals: `50,0`.
+    /// A number with a decimal comma whose decimals are all zero: `50,0`.
     CommaZero,
-    /// `1.234`: decimals by default, thousands with a decimal comma.
+    /// `1.234`, which is 1.234 by default and 1234 if the decimal mark is a comma.
     AmbiguousPoint,
-    /// `1,234`: no number by default, and a different one with each decimal mark.
+    /// `1,234`, which is invalid by default, 1234 if the decimal mark is a point, and 1.234 if it is a comma.
     AmbiguousComma,
     /// A date that needs no pattern: `2024-01-31`.
     StandardDate,
-    /// A date such as `3/4/2024`, with its row of `DATE_ORDERS`.
+    /// A date such as `3/4/2024`, with its separator's index in `DATE_ORDERS` and the orders of day and month in which
+    /// it is valid.
     OrderedDate(usize, Order),
     /// `t`.
     True,
@@ -110,7 +111,7 @@ impl Class {
         }
     }
 
-    /// The class of digits with one point among them.
+    /// Classifies a text that consists of digits and one decimal point. Returns `None` for any other text.
     fn with_decimal_point(text: &[u8]) -> Option<Self> {
         let unsigned = text.strip_prefix(b"-").unwrap_or(text);
         let digits = unsigned.iter().take_while(|byte| byte.is_ascii_digit()).count();
@@ -120,12 +121,16 @@ impl Class {
         }
         Some(match decimals.len() {
             3 if digits <= 3 && *first != b'0' => Self::AmbiguousPoint,
-            _ => Self::with_zeros(text, Self::Point, Self::PointZero),
+            _ => Self::classify_by_decimals(text, Self::Point, Self::PointZero),
         })
     }
 
-    fn with_zeros(text: &[u8], usual: Self, zeros: Self) -> Self {
-        if without_decimals(text).is_some() { zeros } else { usual }
+    fn classify_by_decimals(
+        text: &[u8],
+        fractional_class: Self,
+        zero_decimals_class: Self,
+    ) -> Self {
+        if without_decimals(text).is_some() { zero_decimals_class } else { fractional_class }
     }
 
     fn number(bytes: &[u8]) -> Option<Self> {
@@ -138,9 +143,9 @@ impl Class {
         Some(match (default, parse_with_decimal_comma(text)) {
             (Some(default), Some(comma)) if default == comma => Self::Unmarked,
             (Some(_), Some(_)) => Self::AmbiguousPoint,
-            (Some(_), None) => Self::with_zeros(bytes, Self::Point, Self::PointZero),
+            (Some(_), None) => Self::classify_by_decimals(bytes, Self::Point, Self::PointZero),
             (None, _) if parse_with_decimal_point(text).is_some() => Self::AmbiguousComma,
-            (None, Some(_)) => Self::with_zeros(bytes, Self::Comma, Self::CommaZero),
+            (None, Some(_)) => Self::classify_by_decimals(bytes, Self::Comma, Self::CommaZero),
             (None, None) => return None,
         })
     }
@@ -245,9 +250,10 @@ fn is_code(text: &[u8]) -> bool {
 
 /// Whether a text has no digit.
 fn is_word(text: &[u8]) -> bool {
-    // East Asian keyboards have digits of their own.
-    let has_others = || std::str::from_utf8(text).is_ok_and(|text| text.contains(char::is_numeric));
-    !text.iter().any(u8::is_ascii_digit) && (text.is_ascii() || !has_others())
+    // Non-ASCII digits, such as East Asian full-width ones, also count.
+    let has_non_ascii_digits =
+        || std::str::from_utf8(text).is_ok_and(|text| text.contains(char::is_numeric));
+    !text.iter().any(u8::is_ascii_digit) && (text.is_ascii() || !has_non_ascii_digits())
 }
 
 #[cfg(test)]

@@ -9,7 +9,8 @@ use super::{Ambiguity, Setting};
 use crate::source::restored::DATE_ORDERS;
 use crate::source::{ColumnType, Zone};
 
-/// Cells of a column that are examined for remarks only. No format depends on these examinations, so they may stop early.
+/// Maximum cells per class that are examined for UTC offsets and two-digit years. These checks only produce warnings
+/// and affect no inferred format, so they may stop early.
 const MAX_EXAMINED: u64 = 1000;
 
 /// The survey statistics of one column.
@@ -75,23 +76,26 @@ impl ColumnStats {
     /// Describes the few cells that do not follow the inferred format, if there are any.
     pub(super) fn outliers(&self, inferred: Inferred) -> Option<String> {
         let counts = &self.counts;
-        let (cells, what) = match inferred {
+        let (cells, description) = match inferred {
             Inferred::Numbers(Some(',')) => {
-                (counts.points(), "a decimal point among decimal commas")
+                (counts.points(), "a decimal point, but the column uses decimal commas")
             }
             Inferred::Numbers(None) => (
                 counts.commas() + counts[Class::AmbiguousComma],
-                "a comma or several points among decimal points; 12,5 is read as 12.5, 1.234 as a decimal, and 1,234 as missing",
+                "a comma or several points, but the column uses decimal points; 12,5 is read as 12.5, 1.234 as a \
+                 decimal, and 1,234 as missing",
             ),
-            Inferred::Numbers(_) => (counts.commas(), "a decimal comma among decimal points"),
+            Inferred::Numbers(_) => {
+                (counts.commas(), "a decimal comma, but the column uses decimal points")
+            }
             Inferred::Dates(None) => (
                 counts.sum(|class| matches!(class, Class::OrderedDate(_, Order::Ambiguous))),
                 "a date such as 3/4/2020, which is read as missing",
             ),
-            Inferred::Dates(Some((row, order))) => (
+            Inferred::Dates(Some((separator_index, order))) => (
                 counts.sum(|class| match class {
-                    Class::OrderedDate(separator_row, found) => {
-                        separator_row != row
+                    Class::OrderedDate(cell_separator_index, found) => {
+                        cell_separator_index != separator_index
                             || ![order, Order::Same, Order::Ambiguous].contains(&found)
                     }
                     _ => false,
@@ -100,11 +104,11 @@ impl ColumnStats {
             ),
             Inferred::Text | Inferred::Truth => return None,
         };
-        (cells > 0).then(|| format!("{cells} of {} cells have {what}", counts.total()))
+        (cells > 0).then(|| format!("{cells} of {} cells have {description}", counts.total()))
     }
 
-    /// Warns of a column that is read as decimals by default, although nothing in it shows that and the file has decimal
-    /// commas.
+    /// Returns a warning if cells such as `1.234` are read as decimals only by default, while other columns of the file
+    /// use decimal commas.
     pub(super) fn possible_thousands(
         &self,
         inferred: Inferred,
@@ -133,9 +137,9 @@ impl ColumnStats {
             } else {
                 "decimal = \".\"  # or \",\""
             };
-        let date = |row: usize| {
-            let count = |order| counts[Class::OrderedDate(row, order)];
-            let [day, month] = DATE_ORDERS.get(row).copied().unwrap_or_default();
+        let date = |separator_index: usize| {
+            let count = |order| counts[Class::OrderedDate(separator_index, order)];
+            let [day, month] = DATE_ORDERS.get(separator_index).copied().unwrap_or_default();
             if count(Order::DayFirst) > count(Order::MonthFirst) {
                 format!("date = {day:?}  # or {month:?}")
             } else {
@@ -158,13 +162,13 @@ impl ColumnStats {
                 "numbers with decimal points and with decimal commas: use one of them",
                 decimal.to_owned(),
             ),
-            UnresolvedSetting::DateOrder(row) => {
-                (Setting::Date, "3/4/2020 may be March or April", date(row))
+            UnresolvedSetting::DateOrder(separator_index) => {
+                (Setting::Date, "3/4/2020 may be March or April", date(separator_index))
             }
-            UnresolvedSetting::MixedDates(row) => (
+            UnresolvedSetting::MixedDates(separator_index) => (
                 Setting::Date,
                 "dates with the day first and with the month first: use one order",
-                date(row),
+                date(separator_index),
             ),
             UnresolvedSetting::Truth => (
                 Setting::Truth,
@@ -190,16 +194,19 @@ impl ColumnStats {
     /// The setting that a column of dates with two-digit years needs. Their century is never inferred.
     pub(super) fn century_ambiguity(&self, column: &str) -> Option<Ambiguity> {
         let (pattern, found) = self.short_years.as_ref()?;
-        let others = self.counts[Class::Other];
-        if !consists_of(others * found / others.clamp(1, MAX_EXAMINED), &self.counts) {
+        let unclassified_cells = self.counts[Class::Other];
+        if !consists_of(
+            unclassified_cells * found / unclassified_cells.clamp(1, MAX_EXAMINED),
+            &self.counts,
+        ) {
             return None;
         }
-        let reverse = pattern.replace('M', "?").replace('D', "M").replace('?', "D");
+        let month_first_pattern = pattern.replace('M', "?").replace('D', "M").replace('?', "D");
         let (first, patterns) = match (self.day_first, self.month_first) {
             _ if pattern.contains("MON") => (pattern, format!("{pattern:?}")),
             (true, false) => (pattern, format!("{pattern:?}")),
-            (false, true) => (&reverse, format!("{reverse:?}")),
-            _ => (pattern, format!("{pattern:?} or {reverse:?}")),
+            (false, true) => (&month_first_pattern, format!("{month_first_pattern:?}")),
+            _ => (pattern, format!("{pattern:?} or {month_first_pattern:?}")),
         };
         Some(Ambiguity {
             column: column.to_owned(),
@@ -225,9 +232,9 @@ fn short_date(text: &[u8]) -> Option<(String, Option<(u32, u32)>)> {
     let is_date = |pattern: &str| {
         Pattern::new(pattern, Some(2000)).is_ok_and(|pattern| pattern.read(text).is_some())
     };
-    let named = format!("D{separator}MON{separator}YY");
-    if is_date(&named) {
-        return Some((named, None));
+    let month_name_pattern = format!("D{separator}MON{separator}YY");
+    if is_date(&month_name_pattern) {
+        return Some((month_name_pattern, None));
     }
     let mut numbers = text.splitn(3, mark).filter(|_| matches!(mark, '/' | '-' | '.'));
     let order = (numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?);

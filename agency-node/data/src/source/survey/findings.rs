@@ -1,4 +1,5 @@
-//! The result of a survey: the formats that it proposes, and the settings that it leaves to the operator.
+//! The result of a survey (a scan that infers a table's formats): the formats that it proposes, and the settings that
+//! it leaves to the operator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +18,8 @@ pub struct Findings {
     pub rows: Option<u64>,
     /// Columns whose cells agree on a format that is not the default.
     pub column_formats: BTreeMap<String, ColumnFormat>,
-    /// Columns of `column_formats` whose format few cells show and no cell needs once the column's type is stored.
+    /// The columns of `column_formats` whose format need not be stored: few cells are evidence for it, and the stored
+    /// column type suffices to read them.
     pub optional: BTreeSet<String>,
     /// Columns that need a setting.
     pub ambiguous: Vec<Ambiguity>,
@@ -25,7 +27,7 @@ pub struct Findings {
     pub ambiguous_for_persons: Vec<Ambiguity>,
     /// Columns in which a few cells do not follow the format of the others, each with a description.
     pub outliers: Vec<(String, String)>,
-    /// The decimal mark of columns whose own numbers show it.
+    /// The decimal mark of each column whose own cells determine it.
     pub decimals: BTreeMap<String, char>,
     /// Columns of timestamps in UTC or with a UTC offset, whose local time depends on the dataset's time zone.
     pub instants: Vec<String>,
@@ -58,7 +60,8 @@ pub struct Ambiguity {
     pub column: String,
     /// The setting that must be declared.
     pub setting: Setting,
-    /// Whether `problem` ends by telling the reader to declare `setting`. It does not where cells contradict each other.
+    /// Whether `problem` ends with advice to declare `setting`. It is false, for example, if cells contradict each
+    /// other.
     pub asks_for_setting: bool,
     /// The problem, as a phrase that follows the column's name.
     pub problem: String,
@@ -73,9 +76,9 @@ pub enum Setting {
     Decimal,
     /// The order of day and month.
     Date,
-    /// The century of two-digit years. Until it is declared the cells are texts, whatever other rows hold.
+    /// The century of two-digit years. Until it is declared, the cells are read as texts, regardless of other rows.
     FirstYear,
-    /// Whether `t` and `f` are truth values.
+    /// Whether `t` and `f` are booleans.
     Truth,
     /// Whether the cells are numbers or codes.
     Type,
@@ -108,28 +111,28 @@ impl Findings {
     ) -> Self {
         let file = FileEvidence::new(columns.iter().map(|stats| &stats.counts), semicolons);
         // Names that differ only in spelling share one stored format, so their columns must agree on it.
-        let mut shared: BTreeMap<String, Vec<Option<Inferred>>> = BTreeMap::new();
+        let mut formats_by_key: BTreeMap<String, Vec<Option<Inferred>>> = BTreeMap::new();
         let results: Vec<_> = columns.iter().map(|stats| infer(&stats.counts, file)).collect();
         for ((stats, name), result) in columns.iter().zip(names).zip(&results) {
             if is_format_sensitive(&stats.counts) {
                 let stored = result.ok().map(|inferred| inferred.stored(&stats.counts));
-                shared.entry(column_key(name)).or_default().push(stored);
+                formats_by_key.entry(column_key(name)).or_default().push(stored);
             }
         }
         let mut findings = Self::default();
         for ((stats, name), result) in columns.iter().zip(names).zip(results) {
             findings.instants.extend(stats.instants.then(|| name.clone()));
             findings.ambiguous.extend(stats.century_ambiguity(name));
-            let result = match (shared.get(&column_key(name)), result) {
+            let result = match (formats_by_key.get(&column_key(name)), result) {
                 (Some(_), _) if !is_format_sensitive(&stats.counts) => continue,
                 (Some(all), Ok(own_inference))
                     if all.iter().any(|other| Some(other) != all.first()) =>
                 {
                     Err(match own_inference {
                         Inferred::Numbers(_) => UnresolvedSetting::Decimal,
-                        Inferred::Dates(order) => {
-                            UnresolvedSetting::DateOrder(order.map_or(0, |(row, _)| row))
-                        }
+                        Inferred::Dates(order) => UnresolvedSetting::DateOrder(
+                            order.map_or(0, |(separator_index, _)| separator_index),
+                        ),
                         Inferred::Truth => UnresolvedSetting::Truth,
                         Inferred::Text => UnresolvedSetting::Type,
                     })
@@ -172,7 +175,8 @@ impl Findings {
         self.structure_toml() + &self.types_toml() + &self.written_toml()
     }
 
-    /// The section `[found]`, if there is anything for it.
+    /// Returns the mapping section `[found]`, which stores the detected file structure, or an empty string if nothing
+    /// was detected.
     pub(crate) fn structure_toml(&self) -> String {
         let mut text = self.dialect.map(dialect_toml).unwrap_or_default();
         if let Some(encoding) = self.structure.encoding {
@@ -184,7 +188,8 @@ impl Findings {
         if text.is_empty() { text } else { format!("[found]\n{text}") }
     }
 
-    /// The section `[found.types]`, if there is anything for it.
+    /// Returns the mapping section `[found.types]`, which stores the column types, or an empty string if there are
+    /// none.
     pub(crate) fn types_toml(&self) -> String {
         let header = if self.types.is_empty() { "" } else { "[found.types]\n" };
         let line = |(name, kind): (&String, &ColumnType)| {
@@ -193,7 +198,7 @@ impl Findings {
         header.to_owned() + &self.types.iter().map(line).collect::<String>()
     }
 
-    /// The sections `[written.NAME]`.
+    /// Returns the mapping sections `[written.NAME]`, which store the column formats.
     pub fn written_toml(&self) -> String {
         let mut text = String::new();
         for (name, ColumnFormat { decimal, date, first_year, truth }) in &self.column_formats {

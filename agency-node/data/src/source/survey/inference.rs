@@ -1,15 +1,17 @@
 //! Infers the format of a column from the counts of its cell classes.
 //!
-//! Privacy needs this invariant: two tables that differ by one row are read alike in all common rows, or one of them is
-//! refused. Thresholds alone do not give it, because every threshold has a table on each side. So [`infer`] first applies the
-//! thresholds ([`propose`]), and then repeats that for every neighbour: the column with one cell added, removed or replaced.
-//! If a neighbour would be accepted with a format that reads a common cell differently, the column is ambiguous.
+//! Differential privacy needs this invariant: if two tables differ by one row, their common rows are parsed
+//! identically, or one of the tables is refused. Thresholds alone do not guarantee this, because two neighbouring
+//! tables can lie on opposite sides of any threshold. So [`infer`] first applies the thresholds ([`propose`]), and then
+//! applies them to every neighbour: the column with one cell added, removed or replaced. If a neighbour would be
+//! accepted with a format that parses a common cell differently, the column is ambiguous.
 
 use super::classes::{Class, Counts, Order};
 use crate::source::column_format::ColumnFormat;
 use crate::source::restored::DATE_ORDERS;
 
-/// Evidence must outnumber contrary cells by this factor, and cover one in this many ambiguous cells.
+/// Cells that support a format must outnumber contradicting cells by this factor, and there must be at least one
+/// supporting cell per this many ambiguous cells.
 const EVIDENCE_RATIO: u64 = 20;
 
 /// Minimum number of cells that may determine how other cells are read.
@@ -22,11 +24,11 @@ pub(super) enum UnresolvedSetting {
     Decimal,
     /// Many cells have a decimal point, and many a decimal comma.
     MixedDecimals,
-    /// The order of day and month, with the row of `DATE_ORDERS`.
+    /// The order of day and month, with the separator's index in `DATE_ORDERS`.
     DateOrder(usize),
     /// Many dates have the day first, and many the month.
     MixedDates(usize),
-    /// Whether `t` and `f` are truth values.
+    /// Whether `t` and `f` are booleans.
     Truth,
     /// Whether the column holds numbers or codes.
     Type,
@@ -39,7 +41,7 @@ pub(super) enum Inferred {
     Text,
     /// Numbers, with the decimal mark if one has to be stored.
     Numbers(Option<char>),
-    /// Dates, with the row of `DATE_ORDERS` and the order if a pattern has to be stored.
+    /// Dates, with the separator's index in `DATE_ORDERS` and the order of day and month if a pattern has to be stored.
     Dates(Option<(usize, Order)>),
     /// `t` and `f` are 1 and 0.
     Truth,
@@ -50,8 +52,8 @@ pub(super) enum Inferred {
 pub(super) struct FileEvidence {
     /// Whether semicolons separate the cells, as is usual with decimal commas.
     semicolons: bool,
-    /// The largest net number of cells with a decimal point in any one column. One row changes it by two at most, which a
-    /// sum over the columns would not guarantee.
+    /// The maximum, over all columns, of the number of cells with a decimal point minus the number of contradicting
+    /// cells. One row changes it by at most two, which a sum over the columns would not guarantee.
     points: u64,
     /// The same for decimal commas.
     commas: u64,
@@ -60,7 +62,9 @@ pub(super) struct FileEvidence {
 impl FileEvidence {
     pub(super) fn new<'a>(columns: impl Iterator<Item = &'a Counts>, semicolons: bool) -> Self {
         columns.fold(Self { semicolons, ..Self::default() }, |file, column| {
-            let net = |own: u64, contrary: u64| own.saturating_sub(contrary + column[Class::Other]);
+            let net = |supporting: u64, contrary: u64| {
+                supporting.saturating_sub(contrary + column[Class::Other])
+            };
             Self {
                 semicolons,
                 points: file.points.max(net(column.points(), column.commas())),
@@ -74,7 +78,7 @@ impl FileEvidence {
         self.commas >= MIN_EVIDENCE
     }
 
-    /// Whether a decimal comma is the likelier mark for a column that shows none.
+    /// Returns whether a comma is the likelier decimal mark for a column whose own cells are inconclusive.
     pub(super) fn suggests_comma(self) -> bool {
         self.semicolons && self.commas >= self.points
     }
@@ -82,14 +86,14 @@ impl FileEvidence {
     /// All values that the evidence can have after one row is added, removed or replaced.
     fn neighbours(self) -> Vec<Self> {
         let nearby_counts = |count: u64| count.saturating_sub(2)..=count + 2;
-        let with =
+        let with_points =
             |points| nearby_counts(self.commas).map(move |commas| Self { points, commas, ..self });
-        nearby_counts(self.points).flat_map(with).collect()
+        nearby_counts(self.points).flat_map(with_points).collect()
     }
 }
 
 /// Whether some cells support a format, and few contradict it.
-fn agree(supporting: u64, contrary: u64) -> bool {
+fn has_consensus(supporting: u64, contrary: u64) -> bool {
     supporting > 0 && is_rare(contrary, supporting)
 }
 
@@ -98,7 +102,7 @@ fn is_rare(cells: u64, among: u64) -> bool {
 }
 
 /// Returns whether `evidence` unambiguous cells suffice to determine how the ambiguous ones are read.
-pub(super) fn is_enough(evidence: u64, ambiguous: u64) -> bool {
+pub(super) fn is_enough_evidence(evidence: u64, ambiguous: u64) -> bool {
     evidence >= MIN_EVIDENCE && evidence.saturating_mul(EVIDENCE_RATIO) >= ambiguous
 }
 
@@ -116,13 +120,14 @@ pub(super) fn consists_of(cells: u64, counts: &Counts) -> bool {
 /// # Errors
 /// The setting that is needed if the evidence is weak, contradictory, or one row away from another result.
 pub(super) fn infer(counts: &Counts, file: FileEvidence) -> Result<Inferred, UnresolvedSetting> {
-    let own = propose(counts, file)?;
-    // Typed numbers are affected only where the column is taken for dates, which needs a majority of other cells.
+    let proposed = propose(counts, file)?;
+    // Cells that the file format types as numbers are affected only if the column is inferred to hold dates, which
+    // requires a majority of other cells.
     let has_few_typed = counts[Class::Typed] > 0 && 2 * counts[Class::Typed] <= counts.total() + 2;
     if !is_format_sensitive(counts) && !has_few_typed {
-        return Ok(own);
+        return Ok(proposed);
     }
-    let (same_file, near_files) = (vec![file], file.neighbours());
+    let (unchanged_evidence, neighbouring_evidence) = (vec![file], file.neighbours());
     let or_none = |classes: Vec<Class>| classes.into_iter().map(Some).chain([None]);
     for removed in or_none(Class::ALL.into_iter().filter(|class| counts[*class] > 0).collect()) {
         let mut common = *counts;
@@ -130,14 +135,24 @@ pub(super) fn infer(counts: &Counts, file: FileEvidence) -> Result<Inferred, Unr
         for added in or_none(Class::ALL.to_vec()) {
             let mut neighbour = common;
             added.into_iter().for_each(|class| neighbour[class] += 1);
-            let files = if neighbour.ambiguous_numbers() > 0 { &near_files } else { &same_file };
-            for other in files.iter().filter_map(|file| propose(&neighbour, *file).ok()) {
-                // Refusing one table of a pair is enough. The one that stays is the one with more evidence.
-                if other.rank() < own.rank() {
+            let files = if neighbour.ambiguous_numbers() > 0 {
+                &neighbouring_evidence
+            } else {
+                &unchanged_evidence
+            };
+            for neighbour_format in files.iter().filter_map(|file| propose(&neighbour, *file).ok())
+            {
+                // It suffices to refuse one table of a neighbouring pair. The table whose format required more
+                // evidence is accepted.
+                if neighbour_format.rank() < proposed.rank() {
                     continue;
                 }
-                let (own, other) = (own.stored(counts), other.stored(&neighbour));
-                let differs = |class: &Class| own.reading(*class) != other.reading(*class);
+                let (proposed, neighbour_format) =
+                    (proposed.stored(counts), neighbour_format.stored(&neighbour));
+                let differs = |class: &Class| {
+                    proposed.interpretation_tag(*class)
+                        != neighbour_format.interpretation_tag(*class)
+                };
                 let mut classes = Class::ALL.into_iter().filter(|class| common[*class] > 0);
                 if let Some(class) = classes.find(differs) {
                     return Err(UnresolvedSetting::for_class(class));
@@ -145,23 +160,28 @@ pub(super) fn infer(counts: &Counts, file: FileEvidence) -> Result<Inferred, Unr
             }
         }
     }
-    Ok(own)
+    Ok(proposed)
 }
 
-/// The setting that a column needs if the unit of privacy is a person, whose rows may be any number.
+/// Returns the setting that a column needs if the privacy unit is a person.
 ///
-/// No gap between thresholds is wide enough then. So only one reading of each class is accepted without a setting, the one
-/// that is usual in the US: any two accepted tables read their common cells alike.
+/// A person may have any number of rows, so no margin around the thresholds is wide enough. Without a setting, each
+/// cell class is therefore accepted only with its usual US interpretation, so that any two accepted tables parse their
+/// common cells identically.
 pub(super) fn unresolved_for_persons(
     inferred: Inferred,
     counts: &Counts,
 ) -> Option<UnresolvedSetting> {
-    let usual = |class| match class {
-        Class::OrderedDate(row, _) => Inferred::Dates(Some((row, Order::MonthFirst))),
+    let us_format = |class| match class {
+        Class::OrderedDate(separator_index, _) => {
+            Inferred::Dates(Some((separator_index, Order::MonthFirst)))
+        }
         _ => Inferred::Numbers(Some('.')),
     };
     let stored = inferred.stored(counts);
-    let differs = |class: &Class| stored.reading(*class) != usual(*class).reading(*class);
+    let differs = |class: &Class| {
+        stored.interpretation_tag(*class) != us_format(*class).interpretation_tag(*class)
+    };
     Class::ALL
         .into_iter()
         .filter(|class| counts[*class] > 0)
@@ -177,13 +197,13 @@ pub(super) fn is_format_sensitive(counts: &Counts) -> bool {
     counts.ambiguous_numbers() + counts.commas() + counts.sum(is_sensitive) > 0
 }
 
-/// Applies the thresholds.
+/// Proposes a format from the thresholds alone, without checking neighbouring tables.
 fn propose(counts: &Counts, file: FileEvidence) -> Result<Inferred, UnresolvedSetting> {
     let (trues, falses) = (counts[Class::True], counts[Class::False]);
     let rest = counts.total() - trues - falses;
-    // `f` without `t` is as often "female".
+    // In a column without `t`, `f` is as likely to mean "female" as "false".
     if trues >= MIN_EVIDENCE
-        && (rest == 0 || (falses >= MIN_EVIDENCE && agree(trues + falses, rest)))
+        && (rest == 0 || (falses >= MIN_EVIDENCE && has_consensus(trues + falses, rest)))
     {
         return Ok(Inferred::Truth);
     }
@@ -197,16 +217,17 @@ fn propose(counts: &Counts, file: FileEvidence) -> Result<Inferred, UnresolvedSe
     Ok(Inferred::Text)
 }
 
-/// The decimal mark that the column's own cells show.
+/// Returns the decimal mark if the column's own cells determine it.
 pub(super) fn own_decimal_mark(counts: &Counts) -> Option<char> {
     let (points, commas, ambiguous) =
         (counts.points(), counts.commas(), counts.ambiguous_numbers());
-    let decides = |evidence| ambiguous == 0 || is_enough(evidence, ambiguous);
-    // Turning 7.412 into 7412 needs a majority: people type commas into columns that a device has filled.
-    if agree(commas, points) && decides(commas) && commas >= counts[Class::AmbiguousPoint] {
+    let decides = |evidence| ambiguous == 0 || is_enough_evidence(evidence, ambiguous);
+    // Reading 7.412 as 7412 requires at least as many cells with a decimal comma, because a few hand-typed commas can
+    // occur in a machine-written column.
+    if has_consensus(commas, points) && decides(commas) && commas >= counts[Class::AmbiguousPoint] {
         return Some(',');
     }
-    (agree(points, commas) && decides(points)).then_some('.')
+    (has_consensus(points, commas) && decides(points)).then_some('.')
 }
 
 fn decimal_mark(counts: &Counts, file: FileEvidence) -> Result<Option<char>, UnresolvedSetting> {
@@ -220,27 +241,32 @@ fn decimal_mark(counts: &Counts, file: FileEvidence) -> Result<Option<char>, Unr
         None if points + commas == 0 => return Ok(None),
         None => return Err(UnresolvedSetting::MixedDecimals),
     }
-    let is_supported =
-        |own, contrary| is_enough(own, ambiguous_points + ambiguous_commas) && agree(own, contrary);
+    let is_supported = |supporting, contrary| {
+        is_enough_evidence(supporting, ambiguous_points + ambiguous_commas)
+            && has_consensus(supporting, contrary)
+    };
     let is_comma_file = file.semicolons && is_supported(file.commas, file.points);
-    // Thousands have unmarked numbers below 1,000 beside them and none above. Fixed decimals have neither.
+    // If the mark separates thousands, the column also has numbers below 1,000 without a mark, but no larger ones. A
+    // column with three fixed decimals has no numbers without a mark.
     let small = counts[Class::Small];
     let has_thousands = |marked, contrary| {
-        is_enough(small, marked) && agree(small, counts[Class::Unmarked] + contrary)
+        is_enough_evidence(small, marked)
+            && has_consensus(small, counts[Class::Unmarked] + contrary)
     };
-    if agree(ambiguous_points, ambiguous_commas + commas) {
-        let has_points = is_enough(file.points, ambiguous_points) && 2 * file.points >= file.commas;
-        if has_points || !(file.semicolons || is_enough(file.commas, ambiguous_points)) {
+    if has_consensus(ambiguous_points, ambiguous_commas + commas) {
+        let has_points =
+            is_enough_evidence(file.points, ambiguous_points) && 2 * file.points >= file.commas;
+        if has_points || !(file.semicolons || is_enough_evidence(file.commas, ambiguous_points)) {
             return Ok(None);
         }
         if is_comma_file && has_thousands(ambiguous_points, points) {
             return Ok(Some(','));
         }
-    } else if is_comma_file && agree(ambiguous_commas, ambiguous_points + points) {
+    } else if is_comma_file && has_consensus(ambiguous_commas, ambiguous_points + points) {
         return Ok(Some(','));
-    } else if !file.semicolons && agree(ambiguous_commas, ambiguous_points + commas) {
-        let is_us_export =
-            has_thousands(ambiguous_commas, commas) && !is_enough(file.commas, ambiguous_commas);
+    } else if !file.semicolons && has_consensus(ambiguous_commas, ambiguous_points + commas) {
+        let is_us_export = has_thousands(ambiguous_commas, commas)
+            && !is_enough_evidence(file.commas, ambiguous_commas);
         if is_supported(file.points, file.commas) || is_us_export {
             return Ok(Some('.'));
         }
@@ -249,23 +275,27 @@ fn decimal_mark(counts: &Counts, file: FileEvidence) -> Result<Option<char>, Unr
 }
 
 fn date_order(counts: &Counts, ordered: u64) -> Result<Option<(usize, Order)>, UnresolvedSetting> {
-    let with = |row| counts.sum(|class| matches!(class, Class::OrderedDate(own, _) if own == row));
-    let row = usize::from(with(1) > with(0));
-    let count = |order| counts[Class::OrderedDate(row, order)];
-    let (days, months) = (count(Order::DayFirst), count(Order::MonthFirst));
+    let dates_with_separator = |separator_index| {
+        counts.sum(|class| matches!(class, Class::OrderedDate(own, _) if own == separator_index))
+    };
+    let separator_index = usize::from(dates_with_separator(1) > dates_with_separator(0));
+    let count = |order| counts[Class::OrderedDate(separator_index, order)];
+    let (day_first, month_first) = (count(Order::DayFirst), count(Order::MonthFirst));
     let ambiguous = count(Order::Ambiguous);
     for (order, own, contrary) in
-        [(Order::DayFirst, days, months), (Order::MonthFirst, months, days)]
+        [(Order::DayFirst, day_first, month_first), (Order::MonthFirst, month_first, day_first)]
     {
-        if agree(own, contrary) && (ambiguous == 0 || is_enough(own, ambiguous)) {
-            return Ok(Some((row, order)));
+        if has_consensus(own, contrary) && (ambiguous == 0 || is_enough_evidence(own, ambiguous)) {
+            return Ok(Some((separator_index, order)));
         }
     }
-    match (days + months + ambiguous, days.min(months)) {
-        (0, _) => Ok((ordered > 0).then_some((row, Order::Same))),
+    match (day_first + month_first + ambiguous, day_first.min(month_first)) {
+        (0, _) => Ok((ordered > 0).then_some((separator_index, Order::Same))),
         _ if is_rare(ordered, counts[Class::StandardDate]) => Ok(None),
-        (_, fewer) if is_enough(fewer, days + months) => Err(UnresolvedSetting::MixedDates(row)),
-        _ => Err(UnresolvedSetting::DateOrder(row)),
+        (_, fewer) if is_enough_evidence(fewer, day_first + month_first) => {
+            Err(UnresolvedSetting::MixedDates(separator_index))
+        }
+        _ => Err(UnresolvedSetting::DateOrder(separator_index)),
     }
 }
 
@@ -276,7 +306,7 @@ impl UnresolvedSetting {
             Class::AmbiguousPoint | Class::AmbiguousComma | Class::Comma | Class::CommaZero => {
                 Self::Decimal
             }
-            Class::OrderedDate(row, _) => Self::DateOrder(row),
+            Class::OrderedDate(separator_index, _) => Self::DateOrder(separator_index),
             Class::True | Class::False => Self::Truth,
             _ => Self::Type,
         }
@@ -284,13 +314,14 @@ impl UnresolvedSetting {
 }
 
 impl Inferred {
-    /// The format that reads the column without the help of a stored type.
+    /// Returns the column format that parses the cells correctly even without a stored column type.
     pub(super) fn format(self) -> Option<ColumnFormat> {
         let mut format = ColumnFormat::default();
         match self {
             Self::Numbers(Some(mark)) => format.decimal = Some(mark),
-            Self::Dates(Some((row, order))) => {
-                let pattern = DATE_ORDERS.get(row)?.get(usize::from(order != Order::DayFirst))?;
+            Self::Dates(Some((separator_index, order))) => {
+                let pattern =
+                    DATE_ORDERS.get(separator_index)?.get(usize::from(order != Order::DayFirst))?;
                 format.date = Some((*pattern).to_owned());
             }
             Self::Truth => format.truth = true,
@@ -299,21 +330,24 @@ impl Inferred {
         Some(format)
     }
 
-    /// Returns the format that registration stores. A mark or an order that only a few cells show is left out if no
-    /// cell needs it: the column's type is enough to read those cells, and they should not decide how ambiguous cells
-    /// are read that arrive later.
+    /// Returns the format that registration stores. A decimal mark or date order that only a few cells support is
+    /// omitted if no ambiguous cell needs it: the column's type suffices to parse those few cells, and they should not
+    /// decide how ambiguous cells of later exports are parsed.
     pub(super) fn stored(self, counts: &Counts) -> Self {
         match self {
             Self::Numbers(Some(','))
                 if counts.ambiguous_numbers() == 0
-                    && !is_enough(counts.commas(), counts.numbers()) =>
+                    && !is_enough_evidence(counts.commas(), counts.numbers()) =>
             {
                 Self::Numbers(None)
             }
-            Self::Dates(Some((row, order)))
-                if counts[Class::OrderedDate(row, Order::Ambiguous)] == 0
+            Self::Dates(Some((separator_index, order)))
+                if counts[Class::OrderedDate(separator_index, Order::Ambiguous)] == 0
                     && (order == Order::Same
-                        || !is_enough(counts[Class::OrderedDate(row, order)], counts.total())) =>
+                        || !is_enough_evidence(
+                            counts[Class::OrderedDate(separator_index, order)],
+                            counts.total(),
+                        )) =>
             {
                 Self::Dates(None)
             }
@@ -330,9 +364,9 @@ impl Inferred {
         }
     }
 
-    /// A label for how cells of a class are read: two results read them alike if their labels are equal. This mirrors
-    /// `restored.rs` and `ColumnFormat::apply`.
-    fn reading(self, class: Class) -> Option<char> {
+    /// Returns an arbitrary tag for the way in which this format parses cells of `class`. Two formats parse them
+    /// identically if their tags are equal. This mirrors `restored.rs` and `ColumnFormat::apply`.
+    fn interpretation_tag(self, class: Class) -> Option<char> {
         match (self, class) {
             (Self::Numbers(_), Class::PointZero | Class::CommaZero | Class::Comma) => Some('n'),
             (Self::Numbers(Some(',')), Class::AmbiguousPoint) => Some(','),
@@ -342,13 +376,14 @@ impl Inferred {
             (Self::Dates(None), Class::OrderedDate(_, order)) => {
                 (order != Order::Ambiguous).then_some('d')
             }
-            (Self::Dates(Some((row, pattern))), Class::OrderedDate(own, order)) if own == row => {
-                match order {
-                    Order::Ambiguous if pattern == Order::DayFirst => Some('D'),
-                    Order::Ambiguous => Some('M'),
-                    _ => (order == pattern || order == Order::Same).then_some('d'),
-                }
-            }
+            (
+                Self::Dates(Some((separator_index, pattern))),
+                Class::OrderedDate(cell_separator_index, order),
+            ) if cell_separator_index == separator_index => match order {
+                Order::Ambiguous if pattern == Order::DayFirst => Some('D'),
+                Order::Ambiguous => Some('M'),
+                _ => (order == pattern || order == Order::Same).then_some('d'),
+            },
             (Self::Truth, Class::True | Class::False) => Some('t'),
             _ => None,
         }

@@ -1,7 +1,8 @@
-//! Examines every cell of a table once and proposes the formats of its columns.
+//! A *survey* examines every cell of a table once and proposes the formats of its columns.
 //!
-//! A survey runs when a dataset is registered, and when the operator is told that an export has changed. Reading never uses
-//! one. It always counts all cells, so that its result does not depend on the order of the rows.
+//! A survey runs when a dataset is registered, and when a data file is checked for format changes. Reading data for a
+//! job never runs a survey. A survey always counts all cells, so that its result does not depend on the order of the
+//! rows.
 
 mod classes;
 mod column_stats;
@@ -137,8 +138,8 @@ impl ColumnSurvey {
     /// Derives the findings from all rows and the table's notes.
     pub fn finish(self, notes: Notes) -> Findings {
         let Self { names, columns, long_numbers, rows, non_utf8_rows, is_dos_text } = self;
-        let long = names.iter().zip(long_numbers).filter(|(_, is_long)| *is_long);
-        let long_numbers = long.map(|(name, _)| name.clone()).collect();
+        let long_number_columns = names.iter().zip(long_numbers).filter(|(_, is_long)| *is_long);
+        let long_numbers = long_number_columns.map(|(name, _)| name.clone()).collect();
         let Notes { dialect, mut structure, lost_texts, types, instants, .. } = notes;
         let semicolons = dialect.is_some_and(|dialect| dialect.delimiter == Some(b';'));
         let mut findings = Findings::from_columns(&columns, &names, semicolons);
@@ -164,8 +165,10 @@ impl ColumnSurvey {
 /// Like [`survey`], for a format without fixed columns.
 fn survey_texts(table: &mut dyn Table, missing: &[String]) -> Result<Findings, DataError> {
     let (mut keys, mut rows) = (KeySurvey::default(), Some(0));
-    while let Some(whole) = table.next_texts(&mut |name, text| keys.add(name, text, missing))? {
-        rows = rows.filter(|_| whole).map(|rows| rows + 1);
+    while let Some(is_valid_row) =
+        table.next_texts(&mut |name, text| keys.add(name, text, missing))?
+    {
+        rows = rows.filter(|_| is_valid_row).map(|rows| rows + 1);
         keys.row += 1;
     }
     Ok(Findings {
@@ -192,7 +195,7 @@ impl KeySurvey {
     fn add(&mut self, name: &str, text: &[u8], missing: &[String]) {
         let is_full = self.names.len() >= MAX_KEYS;
         let at = match self.positions.get_mut(name) {
-            // A row that repeats a key must not count more than one row does.
+            // A key that is repeated within a row counts only once, which bounds the influence of a single row.
             Some((_, row)) if *row == self.row => return,
             Some((at, row)) => {
                 *row = self.row;

@@ -1,4 +1,5 @@
-//! Tests of the survey: what it infers, what it leaves open, and that no single row decides.
+//! Tests of the format survey: which formats it infers, which it reports as ambiguous, and that no single row decides a
+//! format.
 
 use super::*;
 use crate::mapping::Mapping;
@@ -9,8 +10,8 @@ fn from_csv(text: &str) -> Findings {
     survey(&mut table.unwrap(), &["-99,0".to_owned()]).unwrap()
 }
 
-/// Surveys a column of `(cell, count)` pairs. Returns the inferred settings, or `ambiguity` followed by the setting
-/// that must be declared.
+/// Surveys a column of `(cell, count)` pairs. Returns the inferred settings or, for an ambiguous column, `open`
+/// followed by the setting that must be declared.
 fn inferred(cells: &[(&str, usize)]) -> String {
     let rows: String = cells.iter().map(|(cell, n)| format!("\"{cell}\",a\n").repeat(*n)).collect();
     let found = from_csv(&format!("x,y\n{rows}"));
@@ -114,8 +115,8 @@ fn findings_round_trip_through_a_mapping() {
     let found = from_csv("\"height\n(\"\"m\"\")\";born\n1,5;6/15/1960\n1,6;6/16/1960\n");
     assert_eq!(found.column_formats["height\n(\"m\")"].decimal, Some(','));
     assert_eq!(Mapping::parse(&found.to_toml()).unwrap().column_formats(), &found.column_formats);
-    let foreign = CsvTable::new(&b"a,b\n1,x\n2,\xfc\n3,\xe4\n"[..], b',');
-    assert_eq!(survey(&mut foreign.unwrap(), &[]).unwrap().non_utf8_rows, Some((2, 3)));
+    let non_utf8_table = CsvTable::new(&b"a,b\n1,x\n2,\xfc\n3,\xe4\n"[..], b',');
+    assert_eq!(survey(&mut non_utf8_table.unwrap(), &[]).unwrap().non_utf8_rows, Some((2, 3)));
     let moments = from_csv("a,b\n2024-07-01 08:00:00-04,2024-07-01T12:00:00\n");
     assert_eq!(moments.instants, ["a"]);
 }
@@ -141,8 +142,9 @@ fn json_lines_are_surveyed_by_key_and_each_row_counts_once() {
     // Both spellings of a key would share one format.
     let shared = from_json(&(ph + &"{\"PH\": \"7,4\"}\n".repeat(2))).unwrap();
     assert_eq!((shared.column_formats.len(), shared.ambiguous.len()), (0, 2));
-    let many: String = (0..=MAX_KEYS).map(|i| format!("{{\"{i}\": \"1.234\"}}\n")).collect();
-    assert!(from_json(&many).unwrap().has_untracked_columns);
+    let too_many_keys: String =
+        (0..=MAX_KEYS).map(|i| format!("{{\"{i}\": \"1.234\"}}\n")).collect();
+    assert!(from_json(&too_many_keys).unwrap().has_untracked_columns);
 }
 
 #[test]

@@ -5,7 +5,8 @@ use serde_json::json;
 use super::super::grant::total_rdp;
 use super::*;
 
-/// A ledger as version 0.1 wrote it: reservations without prices, charges with an operation, no unit.
+/// Returns a ledger as version 0.1 wrote it: reservations have no cost per release, charges have an `operation` field,
+/// and limits have no privacy unit.
 fn version_0_1_entries() -> Vec<Entry> {
     let mut chain = Chain::new();
     let limit = json!({"epsilon": 8.0, "delta": 1e-6, "order": 6, "rdp": 5.5});
@@ -38,15 +39,19 @@ fn ledger_of_version_0_1_can_be_read_and_extended() {
     assert!((account.charged().rdp - 0.3).abs() < 1e-9 && account.committed().rdp >= 0.5);
     assert!(account.limit.gaussian.is_none());
     assert_eq!(account.limit.unit, ProtectedUnit::Record);
-    let left = account.open["a"].remaining_releases().unwrap();
-    assert_eq!((left[&Operation::Statistics], left[&Operation::Training]), (0, 2));
+    let remaining = account.open["a"].remaining_releases().unwrap();
+    assert_eq!((remaining[&Operation::Statistics], remaining[&Operation::Training]), (0, 2));
     // The ledger's open job continues with its original reservation.
     let order = account.limit.order;
-    let small = gaussian(20.0);
-    assert!(small.at(order).unwrap() < 0.1);
-    entries.push(ledger.charge("d", charge("a", 2), Some(&small), AT, &identity).unwrap());
-    let again = ledger.charge("d", charge("a", 1), Some(&small), AT, &identity).unwrap_err();
-    assert!(matches!(again, BudgetError::AlreadyCharged { round: 1, .. }), "{again}");
+    let cheap_curve = gaussian(20.0);
+    assert!(cheap_curve.at(order).unwrap() < 0.1);
+    entries.push(ledger.charge("d", charge("a", 2), Some(&cheap_curve), AT, &identity).unwrap());
+    let duplicate_error =
+        ledger.charge("d", charge("a", 1), Some(&cheap_curve), AT, &identity).unwrap_err();
+    assert!(
+        matches!(duplicate_error, BudgetError::AlreadyCharged { round: 1, .. }),
+        "{duplicate_error}"
+    );
     let too_expensive =
         ledger.charge("d", charge("a", 3), Some(&gaussian(2.0)), AT, &identity).unwrap_err();
     assert_eq!(too_expensive, BudgetError::NotReserved("a".into()));
@@ -57,9 +62,9 @@ fn ledger_of_version_0_1_can_be_read_and_extended() {
     // The accounting method and the fields of new entries are unchanged.
     let grant = &entries.last().unwrap().body["grant"];
     assert!(grant["lines"]["training"].get("gaussian").is_none(), "{grant}");
-    let two = 2.0 * gaussian(9.0).at(order).unwrap();
+    let two_release_rdp = 2.0 * gaussian(9.0).at(order).unwrap();
     let committed = ledger.account("d").unwrap().committed().rdp - before;
-    assert!((committed / two - 1.0).abs() < 1e-9, "{committed} {two}");
+    assert!((committed / two_release_rdp - 1.0).abs() < 1e-9, "{committed} {two_release_rdp}");
 }
 
 /// Accounts that predate Gaussian accounting keep using Renyi accounting alone.
@@ -70,27 +75,29 @@ fn renyi_only_account_keeps_renyi_accounting() {
     let registered = &entries[0].body["limit"];
     assert!(registered["rdp"].is_number() && registered.get("gaussian").is_none(), "{registered}");
     let limit = ledger.account("d").unwrap().limit;
-    let each = gaussian(9.0).at(limit.order).unwrap();
-    let mut paid = 0;
-    while let Ok(entry) = ledger.reserve("d", &format!("job {paid}"), &cost(9.0, 1), AT, &identity)
+    let rdp_per_release = gaussian(9.0).at(limit.order).unwrap();
+    let mut charged_jobs = 0;
+    while let Ok(entry) =
+        ledger.reserve("d", &format!("job {charged_jobs}"), &cost(9.0, 1), AT, &identity)
     {
         entries.extend(entry);
-        let charge = charge(&format!("job {paid}"), 0);
+        let charge = charge(&format!("job {charged_jobs}"), 0);
         entries.push(ledger.charge("d", charge, Some(&gaussian(9.0)), AT, &identity).unwrap());
-        entries.extend(ledger.close(&format!("job {paid}"), AT, &identity).unwrap());
-        paid += 1;
-        let epsilon = f64::from(paid) * each + conversion_cost(limit.order, 1e-6 * 0.999);
-        assert!((ledger.status("d").unwrap().spent - epsilon).abs() < 1e-9, "{paid}");
+        entries.extend(ledger.close(&format!("job {charged_jobs}"), AT, &identity).unwrap());
+        charged_jobs += 1;
+        let epsilon =
+            f64::from(charged_jobs) * rdp_per_release + conversion_cost(limit.order, 1e-6 * 0.999);
+        assert!((ledger.status("d").unwrap().spent - epsilon).abs() < 1e-9, "{charged_jobs}");
     }
-    assert_eq!(paid, (limit.rdp / each) as u32);
+    assert_eq!(charged_jobs, (limit.rdp / rdp_per_release) as u32);
     let status = BudgetLedger::replay(&entries).unwrap().status("d");
     assert_eq!(status, ledger.status("d"));
     ledger.tighten("d", 3.9, AT, &identity).unwrap();
     assert!(ledger.account("d").unwrap().limit.gaussian.is_none());
 }
 
-/// Checks a grant written by the first release. Each addition is rounded up, so the sum matches for only one ordering
-/// of the kinds.
+/// Checks a grant written by version 0.1.0. Each addition is rounded up, so the total matches only if the kinds of
+/// release are summed in the same order.
 #[test]
 fn grant_of_the_first_release_has_a_bit_identical_total() {
     let grant: Grant = serde_json::from_value(json!({

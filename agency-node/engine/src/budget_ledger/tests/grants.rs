@@ -1,15 +1,16 @@
-//! Tests of grants. Every kind of release is charged: at a fixed price in static plans, and at one Renyi order in
-//! adaptive plans. Other terms are deducted from delta, and exhaustion errors suggest settings that fit.
+//! Tests of grants, the terms of a job's budget reservation. Every kind of release is charged: at a fixed cost in
+//! static plans, and at one Renyi order in adaptive plans. Failure probabilities and statistical distances are deducted
+//! from delta, and exhaustion errors suggest settings that fit.
 
 use tributary_dp::{JobPrivacy, NoiseScope, Release, ReleaseParameters};
 
 use super::*;
 
-fn privacy(z: f64, rounds: u32) -> JobPrivacy {
+fn privacy(noise_multiplier: f64, rounds: u32) -> JobPrivacy {
     let release = Release::derive(&ReleaseParameters {
         clip_norm: 1.0,
         dimension: 100,
-        noise_multiplier: z,
+        noise_multiplier: noise_multiplier,
         sampling_rate: 0.1,
         cohort: 10,
         min_survivors: 8,
@@ -42,14 +43,15 @@ fn each_operation_is_charged_only_against_its_own_grant_line() {
         let (mut ledger, mut entries) = new_ledger(&identity, 8.0);
         let charge_of_kind = |kind, round| ChargeEntry { kind, ..charge("a", round) };
         entries.extend(ledger.reserve("d", "a", &plan(&[(kind, 20.0, 1)]), AT, &identity).unwrap());
-        let unit = gaussian(20.0);
+        let curve = gaussian(20.0);
         for other in Operation::ALL.into_iter().filter(|other| *other != kind) {
-            let refused = ledger.charge("d", charge_of_kind(other, 0), Some(&unit), AT, &identity);
+            let refused = ledger.charge("d", charge_of_kind(other, 0), Some(&curve), AT, &identity);
             assert_eq!(refused.unwrap_err(), BudgetError::NotReserved("a".into()), "{other:?}");
         }
-        entries
-            .push(ledger.charge("d", charge_of_kind(kind, 0), Some(&unit), AT, &identity).unwrap());
-        let second = ledger.charge("d", charge_of_kind(kind, 1), Some(&unit), AT, &identity);
+        entries.push(
+            ledger.charge("d", charge_of_kind(kind, 0), Some(&curve), AT, &identity).unwrap(),
+        );
+        let second = ledger.charge("d", charge_of_kind(kind, 1), Some(&curve), AT, &identity);
         assert_eq!(second.unwrap_err(), BudgetError::NotReserved("a".into()));
         let spent = ledger.status("d").unwrap().spent;
         assert!(spent > 0.0);
@@ -68,9 +70,9 @@ fn static_plan_has_a_fixed_price_below_its_stated_epsilon() {
     ledger.reserve("d", "a", &cost, AT, &identity).unwrap();
     let order = ledger.account("d").unwrap().limit.order;
     let grant = ledger.account("d").unwrap().open["a"].grant.clone().unwrap();
-    let one = privacy.main.release.rdp().unwrap().at(order).unwrap();
+    let rdp_per_release = privacy.main.release.rdp().unwrap().at(order).unwrap();
     let line = grant.lines[&Operation::Training];
-    assert_eq!((line.releases, line.each), (50, one));
+    assert_eq!((line.releases, line.each), (50, rdp_per_release));
     let stated = grant.stated.unwrap();
     assert_eq!(stated.epsilon, privacy.epsilon().unwrap().epsilon);
     // Privacy loss distribution accounting gives a lower cost than the best Renyi order, which the privacy statement
@@ -82,7 +84,7 @@ fn static_plan_has_a_fixed_price_below_its_stated_epsilon() {
     assert_eq!(too_expensive.unwrap_err(), BudgetError::NotReserved("a".into()));
     ledger.charge("d", charge("a", 0), Some(&gaussian(1e4)), AT, &identity).unwrap();
     let charged = ledger.account("d").unwrap().charged();
-    assert!(charged.rdp >= one && charged.gaussian > 0.0);
+    assert!(charged.rdp >= rdp_per_release && charged.gaussian > 0.0);
 }
 
 #[test]
@@ -94,24 +96,27 @@ fn early_end_refunds_the_unused_releases() {
     let curve = privacy.main.release.rdp().unwrap();
     entries.extend(ledger.reserve("d", "a", &cost, AT, &identity).unwrap());
     let reserved = ledger.account("d").unwrap().committed();
-    let mut last = 0.0;
+    let mut last_spent = 0.0;
     for round in 0..100 {
         entries.push(ledger.charge("d", charge("a", round), Some(&curve), AT, &identity).unwrap());
         let spent = ledger.status("d").unwrap().spent;
-        assert!(spent >= last && spent > 0.0);
-        last = spent;
+        assert!(spent >= last_spent && spent > 0.0);
+        last_spent = spent;
     }
     entries.extend(ledger.close("a", AT, &identity).unwrap());
     let share = ledger.account("d").unwrap().charged().gaussian / reserved.gaussian;
     assert!((0.49..0.6).contains(&share), "{share}");
-    // Never less than the composition of what was released.
+    // The spent epsilon is never less than that of composing the releases that were made.
     let continuous = privacy.main.release.continuous().unwrap();
     let mechanism = tributary_dp::LossMechanism::SampledGaussian {
         sampling_rate: continuous.sampling_rate,
         noise_multiplier: continuous.noise_multiplier,
     };
-    let needed = tributary_dp::pld_epsilon(&[(mechanism, 100)], 1e-6).unwrap();
-    assert!(last > 0.998 * needed && last < 1.1 * needed, "{last} {needed}");
+    let composed_epsilon = tributary_dp::pld_epsilon(&[(mechanism, 100)], 1e-6).unwrap();
+    assert!(
+        last_spent > 0.998 * composed_epsilon && last_spent < 1.1 * composed_epsilon,
+        "{last_spent} {composed_epsilon}"
+    );
     assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), ledger.status("d"));
 }
 
@@ -135,7 +140,7 @@ fn jobs_fit_while_either_accounting_method_has_budget() {
         jobs_within_gaussian_limit +=
             u32::from(ledger.account("d").unwrap().charged().gaussian <= gaussian_limit);
         assert!(ledger.status("d").unwrap().spent <= 4.0 + 1e-6);
-        assert!(jobs < 1000, "nothing adds up");
+        assert!(jobs < 1000, "the charges never exhaust the budget");
     }
     assert!(
         jobs_within_gaussian_limit > 0 && jobs_within_gaussian_limit < jobs,
@@ -149,23 +154,29 @@ fn adaptive_plan_is_charged_per_release_at_the_accounts_order() {
     let identity = identity();
     let (mut ledger, mut entries) = new_ledger(&identity, 8.0);
     let cost = JobCost {
-        adaptive: Some(gaussian(5.0).times(2)),
+        adaptive_total: Some(gaussian(5.0).times(2)),
         ..plan(&[(Operation::Training, 5.0, 100)])
     };
     entries.extend(ledger.reserve("d", "a", &cost, AT, &identity).unwrap());
     let order = ledger.account("d").unwrap().limit.order;
     let stated = ledger.account("d").unwrap().open["a"].grant.as_ref().unwrap().stated.unwrap();
-    assert_eq!(stated.order, order, "no order is chosen afterwards");
+    assert_eq!(stated.order, order, "an adaptive plan must use the account's Renyi order");
     // One expensive release and many cheap ones, chosen adaptively until the grant is exhausted.
-    let mut release = |z: f64, round| {
-        let entry = ledger.charge("d", charge("a", round), Some(&gaussian(z)), AT, &identity)?;
+    let mut release = |noise_multiplier: f64, round| {
+        let entry = ledger.charge(
+            "d",
+            charge("a", round),
+            Some(&gaussian(noise_multiplier)),
+            AT,
+            &identity,
+        )?;
         entries.push(entry);
         Ok::<_, BudgetError>(())
     };
     release(5.0, 0).unwrap();
     assert_eq!(release(4.0, 1).unwrap_err(), BudgetError::NotReserved("a".into()));
-    let cheap = (1..100).take_while(|round| release(10.0, *round).is_ok()).count();
-    assert!((3..=4).contains(&cheap), "{cheap}");
+    let cheap_release_count = (1..100).take_while(|round| release(10.0, *round).is_ok()).count();
+    assert!((3..=4).contains(&cheap_release_count), "{cheap_release_count}");
     let replayed = BudgetLedger::replay(&entries).unwrap();
     let job = &replayed.account("d").unwrap().open["a"];
     assert!(job.charged().rdp <= job.reserved().rdp);
@@ -177,7 +188,8 @@ fn non_noise_delta_terms_accumulate_and_stay_within_the_limit() {
     let identity = identity();
     let (mut ledger, _) = new_ledger(&identity, 4.0);
     let limit = ledger.account("d").unwrap().limit;
-    // Beta and the distance are deliberately large: each job uses a tenth of the delta that is set aside.
+    // The failure probability (beta) and the statistical distance are deliberately large: each job uses a tenth of the
+    // delta that is reserved for them.
     let reserved_delta = limit.delta * limit.kept;
     let factor = 1.0 + limit.epsilon.exp();
     for (name, delta) in [
@@ -186,25 +198,25 @@ fn non_noise_delta_terms_accumulate_and_stay_within_the_limit() {
     ] {
         let dataset = name;
         ledger.register(dataset, limit, AT, &identity).unwrap();
-        let one = JobCost { delta, ..cost(200.0, 1) };
+        let job_cost = JobCost { delta, ..cost(200.0, 1) };
         let mut jobs = 0;
         let refused = loop {
             let job = format!("{name}-{jobs}");
-            if let Err(error) = ledger.reserve(dataset, &job, &one, AT, &identity) {
+            if let Err(error) = ledger.reserve(dataset, &job, &job_cost, AT, &identity) {
                 break error;
             }
             ledger.charge(dataset, charge(&job, 0), Some(&gaussian(200.0)), AT, &identity).unwrap();
             ledger.close(&job, AT, &identity).unwrap();
             jobs += 1;
-            assert!(jobs < 20, "nothing adds up");
+            assert!(jobs < 20, "the delta terms never exhaust the budget");
         };
         assert!((9..=10).contains(&jobs), "{name}: {jobs}");
         assert!(matches!(refused, BudgetError::DeltaExhausted { .. }), "{refused}");
         let account = ledger.account(dataset).unwrap();
-        assert!(account.status().share < 0.5, "it is delta that is used up");
+        assert!(account.status().share < 0.5, "delta must be exhausted before epsilon");
         let terms = account.delta_terms();
         assert!(factor * terms.distance + terms.additive <= reserved_delta);
-        // A job's unused reservation is freed, including its share of delta.
+        // Closing a job that has no reservation writes no entry.
         let unused = ledger.close(&format!("{name}-none"), AT, &identity).unwrap();
         assert!(unused.is_none());
     }
@@ -221,8 +233,8 @@ fn an_unused_reservation_gives_its_part_of_delta_back() {
     assert_eq!(ledger.status("d").unwrap().delta_share, before.delta_share);
     // A job's delta terms are those of its guarantee, without its own factor 1 + e^epsilon.
     let terms = JobCost::from_privacy(&privacy(2.0, 50), ProtectedUnit::Record, 0).unwrap().delta;
-    // With a complete graph, masking has no failure probability.
-    let min_distance = DeltaCost::JOB.distance;
+    // With a complete masking graph, masking has no failure probability.
+    let min_distance = DeltaCost::DEFAULT_PER_JOB.distance;
     assert!(
         terms.additive == 0.0
             && terms.distance >= min_distance
@@ -234,8 +246,10 @@ fn an_unused_reservation_gives_its_part_of_delta_back() {
 fn exhaustion_says_how_many_rounds_or_how_much_noise_would_fit() {
     let identity = identity();
     let (mut ledger, _) = new_ledger(&identity, 2.0);
-    let job =
-        |z, rounds| JobCost::from_privacy(&privacy(z, rounds), ProtectedUnit::Record, 10).unwrap();
+    let job = |noise_multiplier, rounds| {
+        JobCost::from_privacy(&privacy(noise_multiplier, rounds), ProtectedUnit::Record, 10)
+            .unwrap()
+    };
     let refused = ledger.reserve("d", "a", &job(3.0, 300), AT, &identity).unwrap_err();
     let text = refused.to_string();
     let advice = advice(refused);
@@ -256,8 +270,8 @@ fn exhaustion_says_how_many_rounds_or_how_much_noise_would_fit() {
 fn exhaustion_error_states_when_no_settings_would_fit() {
     let identity = identity();
     let (mut ledger, _) = new_ledger(&identity, 2.0);
-    let lone = cost(3.4, 1);
-    ledger.reserve("d", "a", &lone, AT, &identity).unwrap();
+    let single_release = cost(3.4, 1);
+    ledger.reserve("d", "a", &single_release, AT, &identity).unwrap();
     ledger.charge("d", charge("a", 0), Some(&gaussian(3.4)), AT, &identity).unwrap();
     ledger.close("a", AT, &identity).unwrap();
     let statistics = (Operation::Statistics, 1.0, 1);
@@ -274,11 +288,14 @@ fn open_job_stops_at_a_lowered_limit() {
     let cost = plan(&[(Operation::Training, 5.0, 50)]);
     ledger.reserve("d", "a", &cost, AT, &identity).unwrap();
     ledger.tighten("d", 4.0, AT, &identity).unwrap();
-    let mut paid = 0;
-    while ledger.charge("d", charge("a", paid), Some(&gaussian(5.0)), AT, &identity).is_ok() {
-        paid += 1;
+    let mut charged_rounds = 0;
+    while ledger
+        .charge("d", charge("a", charged_rounds), Some(&gaussian(5.0)), AT, &identity)
+        .is_ok()
+    {
+        charged_rounds += 1;
     }
-    assert!((1..50).contains(&paid), "{paid}");
+    assert!((1..50).contains(&charged_rounds), "{charged_rounds}");
     assert!(ledger.status("d").unwrap().spent <= 4.0 + 1e-6);
 }
 
@@ -293,11 +310,11 @@ fn open_jobs_over_a_lowered_limit_wait_until_one_remains() {
         entries.extend(ledger.reserve("d", job, &cost, AT, &identity).unwrap());
     }
     entries.push(ledger.tighten("d", 4.0, AT, &identity).unwrap());
-    let unit = gaussian(5.0);
-    let refused = ledger.charge("d", charge("a", 0), Some(&unit), AT, &identity).unwrap_err();
+    let curve = gaussian(5.0);
+    let refused = ledger.charge("d", charge("a", 0), Some(&curve), AT, &identity).unwrap_err();
     assert!(matches!(refused, BudgetError::Exhausted(_)), "{refused}");
     entries.extend(ledger.close("b", AT, &identity).unwrap());
-    entries.push(ledger.charge("d", charge("a", 0), Some(&unit), AT, &identity).unwrap());
+    entries.push(ledger.charge("d", charge("a", 0), Some(&curve), AT, &identity).unwrap());
     assert_eq!(BudgetLedger::replay(&entries).unwrap().status("d"), ledger.status("d"));
 }
 
@@ -314,8 +331,8 @@ fn job_fits_a_new_budget_equal_to_its_target_epsilon() {
         let plan = tributary_job::Plan::expected(&spec, &declared, false).unwrap();
         let cost = JobCost::from_privacy(&plan.privacy.unwrap(), ProtectedUnit::Record, 0).unwrap();
         let target = spec.privacy.epsilon.unwrap();
-        let holds =
+        let fits_limit =
             |epsilon| BudgetLimit::new(epsilon, spec.privacy.delta).unwrap().fits_job(&cost);
-        assert!(holds(target) && !holds(0.97 * target), "{}", spec.name);
+        assert!(fits_limit(target) && !fits_limit(0.97 * target), "{}", spec.name);
     }
 }

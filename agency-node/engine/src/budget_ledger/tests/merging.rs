@@ -25,13 +25,15 @@ fn limit(epsilon: f64) -> BudgetLimit {
 fn spend(
     ledger: &mut BudgetLedger,
     (dataset, job): (&str, &str),
-    z: f64,
+    noise_multiplier: f64,
     identity: &Identity,
 ) -> Vec<Entry> {
-    let reserved = ledger.reserve(dataset, job, &cost(z, 2), AT, identity).unwrap();
-    let paid = ledger.charge(dataset, charge(job, 0), Some(&gaussian(z)), AT, identity).unwrap();
+    let reserved = ledger.reserve(dataset, job, &cost(noise_multiplier, 2), AT, identity).unwrap();
+    let charge_entry = ledger
+        .charge(dataset, charge(job, 0), Some(&gaussian(noise_multiplier)), AT, identity)
+        .unwrap();
     let closed = ledger.close(job, AT, identity).unwrap();
-    reserved.into_iter().chain([paid]).chain(closed).collect()
+    reserved.into_iter().chain([charge_entry]).chain(closed).collect()
 }
 
 #[test]
@@ -50,16 +52,20 @@ fn merge_sums_both_accounts_under_the_tighter_terms() {
         entries.extend(spend(&mut ledger, ("f", "two"), 9.0, &identity));
         let before = ["d", "e"].map(|name| ledger.account(name).unwrap().clone());
         entries.push(ledger.merge_accounts("e", "d", AT, &identity).unwrap());
-        let joint = ledger.account("e").unwrap();
+        let merged = ledger.account("e").unwrap();
         let [d, e] = &before;
-        let (sum, distance) = (joint.charged(), d.delta_terms().distance);
+        let (sum, distance) = (merged.charged(), d.delta_terms().distance);
         assert!(sum.rdp >= d.charged().rdp + e.charged().rdp);
         assert!(sum.gaussian >= d.charged().gaussian + e.charged().gaussian);
-        assert!(joint.delta_terms().distance >= distance + e.delta_terms().distance);
-        assert_eq!((joint.limit.epsilon, joint.limit.order), (3.0, d.limit.order));
+        assert!(merged.delta_terms().distance >= distance + e.delta_terms().distance);
+        assert_eq!((merged.limit.epsilon, merged.limit.order), (3.0, d.limit.order));
         // Gaussian differential privacy is used as long as every charge has a Gaussian cost.
-        let fits = joint.limit.terms().method_with_room(&sum, &Default::default());
-        assert_eq!(fits == Some(AccountingMethod::Gaussian), keeps_gaussian_accounting, "{fits:?}");
+        let fitting_method = merged.limit.terms().method_with_room(&sum, &Default::default());
+        assert_eq!(
+            fitting_method == Some(AccountingMethod::Gaussian),
+            keeps_gaussian_accounting,
+            "{fitting_method:?}"
+        );
         let status = ledger.status("d").unwrap();
         for account in &before {
             let old = account.status();
@@ -94,16 +100,16 @@ fn merge_with_an_unused_account_keeps_the_accounting_method() {
         (renyi_limit(4.0), limit(4.0), renyi_limit(4.0)),
     ] {
         let (mut ledger, _) = ledger_with_two_accounts(&identity, first, second);
-        // Reserved, and given back.
+        // A reservation that is freed without a charge leaves the account unused.
         ledger.reserve("e", "unused", &cost(20.0, 1), AT, &identity).unwrap();
         ledger.close("unused", AT, &identity).unwrap();
         spend(&mut ledger, ("d", "one"), 8.0, &identity);
         let before = ledger.status("d").unwrap();
         ledger.merge_accounts("d", "e", AT, &identity).unwrap();
-        let joint = ledger.account("e").unwrap();
-        assert_eq!(joint.limit.gaussian, expected.gaussian);
-        assert!((joint.limit.rdp / expected.rdp - 1.0).abs() < 1e-9);
-        assert!((joint.status().spent - before.spent).abs() < 1e-9);
+        let merged = ledger.account("e").unwrap();
+        assert_eq!(merged.limit.gaussian, expected.gaussian);
+        assert!((merged.limit.rdp / expected.rdp - 1.0).abs() < 1e-9);
+        assert!((merged.status().spent - before.spent).abs() < 1e-9);
     }
     // Without a charge the terms are those of a new account.
     let (mut ledger, _) = ledger_with_two_accounts(&identity, renyi_limit(8.0), renyi_limit(2.0));
@@ -122,7 +128,7 @@ fn merged_account_is_exhausted_if_spending_or_terms_require_it() {
     assert_eq!((status.limit, status.left, status.share), (2.0, 0.0, 1.0));
     let refused = ledger.reserve("e", "two", &cost(1e4, 1), AT, &identity).unwrap_err();
     assert!(matches!(refused, BudgetError::Exhausted(_)), "{refused}");
-    // Each has spent more than half.
+    // Each account has spent more than half of its limit.
     let (mut ledger, _) = ledger_with_two_accounts(&identity, limit(4.0), limit(4.0));
     for (dataset, job) in [("d", "one"), ("e", "two")] {
         ledger.reserve(dataset, job, &cost(1.6, 1), AT, &identity).unwrap();
@@ -132,7 +138,7 @@ fn merged_account_is_exhausted_if_spending_or_terms_require_it() {
     }
     ledger.merge_accounts("d", "e", AT, &identity).unwrap();
     assert!(ledger.status("e").unwrap().share >= 1.0);
-    // Entries of one of them were lost.
+    // One account is written off because ledger entries were lost.
     let (mut ledger, _) = ledger_with_two_accounts(&identity, limit(4.0), limit(4.0));
     ledger.write_off(&Head::default(), AT, &identity).unwrap();
     ledger.register("f", limit(4.0), AT, &identity).unwrap();
@@ -149,8 +155,8 @@ fn merge_is_rejected_for_open_jobs_looser_terms_or_other_units() {
         other => panic!("{other}"),
     };
     ledger.reserve("e", "job", &cost(20.0, 1), AT, &identity).unwrap();
-    for (one, two) in [("d", "e"), ("e", "d")] {
-        let why = merge_error(ledger.merge_accounts(one, two, AT, &identity).unwrap_err());
+    for (source, target) in [("d", "e"), ("e", "d")] {
+        let why = merge_error(ledger.merge_accounts(source, target, AT, &identity).unwrap_err());
         assert_eq!(why, MergeError::JobOpen { dataset: "e".into(), job: "job".into() });
     }
     ledger.close("job", AT, &identity).unwrap();
@@ -158,15 +164,15 @@ fn merge_is_rejected_for_open_jobs_looser_terms_or_other_units() {
     assert_eq!(unknown, BudgetError::UnknownDataset("none".into()));
     // A forged entry cannot create budget.
     spend(&mut ledger, ("d", "paid"), 20.0, &identity);
-    let four = limit(4.0);
+    let limit_of_four = limit(4.0);
     for limit in [
         limit(5.0),
-        BudgetLimit { delta: 1e-5, ..four },
-        BudgetLimit { rdp: 2.0 * four.rdp, ..four },
-        // As if the second accounting method could use all of delta.
+        BudgetLimit { delta: 1e-5, ..limit_of_four },
+        BudgetLimit { rdp: 2.0 * limit_of_four.rdp, ..limit_of_four },
+        // These terms would let Renyi accounting use all of delta, although Gaussian accounting also needs a part.
         renyi_limit(4.0),
-        // The account's spending is meaningless under another account's conversion rates.
-        BudgetLimit { gaussian: limit(3.0).gaussian, ..four },
+        // The account's Gaussian costs are not valid under the Gaussian limit of another epsilon.
+        BudgetLimit { gaussian: limit(3.0).gaussian, ..limit_of_four },
     ] {
         let (dataset, with) = ("e".to_owned(), "d".to_owned());
         let entry = BudgetEntry::Joined { dataset, with, limit };
@@ -175,17 +181,21 @@ fn merge_is_rejected_for_open_jobs_looser_terms_or_other_units() {
     ledger.merge_accounts("e", "d", AT, &identity).unwrap();
     let again = merge_error(ledger.merge_accounts("e", "d", AT, &identity).unwrap_err());
     assert_eq!(again, MergeError::AlreadyShared("e".into(), "d".into()));
-    let (mut ledger, _) =
-        ledger_with_two_accounts(&identity, four, four.for_unit(ProtectedUnit::Person));
+    let (mut ledger, _) = ledger_with_two_accounts(
+        &identity,
+        limit_of_four,
+        limit_of_four.for_unit(ProtectedUnit::Person),
+    );
     let why = merge_error(ledger.merge_accounts("e", "d", AT, &identity).unwrap_err());
     assert_eq!(why, MergeError::DifferentUnits(ProtectedUnit::Person, ProtectedUnit::Record));
 }
 
-/// If a copy of the node directory merged two budgets and kept spending, that spending counts once in each budget here.
+/// If a copy of the node directory merged two budgets and kept spending, that spending counts once in each of the
+/// original ledger's budgets.
 #[test]
 fn absorbed_spending_of_a_merged_account_counts_in_each_original() {
     let identity = identity();
-    for joined_here in [false, true] {
+    for merged_locally in [false, true] {
         let (mut local, mut entries) = ledger_with_two_accounts(&identity, limit(8.0), limit(8.0));
         entries.extend(spend(&mut local, ("d", "one"), 5.0, &identity));
         entries.extend(spend(&mut local, ("e", "two"), 5.0, &identity));
@@ -193,18 +203,18 @@ fn absorbed_spending_of_a_merged_account_counts_in_each_original() {
             (BudgetLedger::replay(&entries).unwrap(), entries.clone());
         copy_entries.push(copy.merge_accounts("d", "e", AT, &identity).unwrap());
         copy_entries.extend(spend(&mut copy, ("d", "three"), 20.0, &identity));
-        if joined_here {
+        if merged_locally {
             entries.push(local.merge_accounts("e", "d", AT, &identity).unwrap());
         }
         let charged =
             |ledger: &BudgetLedger| ["d", "e"].map(|name| ledger.account(name).unwrap().charged());
         let before = charged(&local);
         let absorbed = local.absorb(&entries, &copy_entries, AT, &identity).unwrap();
-        assert_eq!(absorbed.len(), if joined_here { 1 } else { 2 });
-        let three = gaussian(20.0).at(local.account("e").unwrap().limit.order).unwrap();
-        for (now, before) in charged(&local).into_iter().zip(before) {
-            let (rdp, mu_squared) = (now.rdp - before.rdp, now.gaussian - before.gaussian);
-            assert!(rdp >= three * (1.0 - 1e-12) && rdp < three + 1e-9);
+        assert_eq!(absorbed.len(), if merged_locally { 1 } else { 2 });
+        let third_job_rdp = gaussian(20.0).at(local.account("e").unwrap().limit.order).unwrap();
+        for (after, before) in charged(&local).into_iter().zip(before) {
+            let (rdp, mu_squared) = (after.rdp - before.rdp, after.gaussian - before.gaussian);
+            assert!(rdp >= third_job_rdp * (1.0 - 1e-12) && rdp < third_job_rdp + 1e-9);
             assert!((mu_squared * 400.0 - 1.0).abs() < 1e-9, "{mu_squared}");
         }
         entries.extend(absorbed);

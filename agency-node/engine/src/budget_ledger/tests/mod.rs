@@ -27,8 +27,8 @@ pub(super) fn new_ledger(identity: &Identity, epsilon: f64) -> (BudgetLedger, Ve
     (ledger, vec![entry])
 }
 
-pub(super) fn gaussian(z: f64) -> RdpCurve {
-    tributary_dp::subsampled_gaussian(1.0, z).unwrap()
+pub(super) fn gaussian(noise_multiplier: f64) -> RdpCurve {
+    tributary_dp::subsampled_gaussian(1.0, noise_multiplier).unwrap()
 }
 
 /// Returns the terms of an account that predates Gaussian accounting.
@@ -44,9 +44,9 @@ pub(super) fn renyi_ledger(identity: &Identity, epsilon: f64) -> (BudgetLedger, 
     (ledger, vec![entry])
 }
 
-/// Returns the cost of a job with `training` attempts.
-pub(super) fn cost(z: f64, training: u32) -> JobCost {
-    plan(&[(Operation::Training, z, training)])
+/// Returns the cost of a job with `training` Gaussian releases at the given noise multiplier.
+pub(super) fn cost(noise_multiplier: f64, training: u32) -> JobCost {
+    plan(&[(Operation::Training, noise_multiplier, training)])
 }
 
 #[test]
@@ -69,33 +69,33 @@ fn exhaustion_error_states_the_remaining_budget() {
 fn an_attempt_beyond_the_reservation_is_refused() {
     let identity = identity();
     let (mut ledger, _) = new_ledger(&identity, 8.0);
-    let unit = gaussian(20.0);
+    let curve = gaussian(20.0);
     ledger.reserve("d", "a", &cost(20.0, 2), AT, &identity).unwrap();
     for round in 0..2 {
-        ledger.charge("d", charge("a", round), Some(&unit), AT, &identity).unwrap();
+        ledger.charge("d", charge("a", round), Some(&curve), AT, &identity).unwrap();
     }
-    let third = ledger.charge("d", charge("a", 2), Some(&unit), AT, &identity);
+    let third = ledger.charge("d", charge("a", 2), Some(&curve), AT, &identity);
     assert_eq!(third.unwrap_err(), BudgetError::NotReserved("a".into()));
-    let foreign = ledger.charge("d", charge("z", 0), Some(&unit), AT, &identity);
-    assert_eq!(foreign.unwrap_err(), BudgetError::NotReserved("z".into()));
+    let unknown_job_charge = ledger.charge("d", charge("z", 0), Some(&curve), AT, &identity);
+    assert_eq!(unknown_job_charge.unwrap_err(), BudgetError::NotReserved("z".into()));
 }
 
 #[test]
 fn more_attempts_of_an_operation_than_planned_are_refused_whatever_they_cost() {
     let identity = identity();
     let (mut ledger, _) = new_ledger(&identity, 8.0);
-    let cheap = gaussian(1000.0);
+    let cheap_curve = gaussian(1000.0);
     let cost = plan(&[(Operation::Statistics, 10.0, 1), (Operation::Training, 10.0, 2)]);
     ledger.reserve("d", "a", &cost, AT, &identity).unwrap();
     let statistics =
         |attempt| ChargeEntry { kind: Operation::Statistics, attempt, ..charge("a", 0) };
-    ledger.charge("d", statistics(0), Some(&cheap), AT, &identity).unwrap();
-    let second = ledger.charge("d", statistics(1), Some(&cheap), AT, &identity);
+    ledger.charge("d", statistics(0), Some(&cheap_curve), AT, &identity).unwrap();
+    let second = ledger.charge("d", statistics(1), Some(&cheap_curve), AT, &identity);
     assert_eq!(second.unwrap_err(), BudgetError::NotReserved("a".into()));
     for round in 1..3 {
-        ledger.charge("d", charge("a", round), Some(&cheap), AT, &identity).unwrap();
+        ledger.charge("d", charge("a", round), Some(&cheap_curve), AT, &identity).unwrap();
     }
-    let third = ledger.charge("d", charge("a", 3), Some(&cheap), AT, &identity);
+    let third = ledger.charge("d", charge("a", 3), Some(&cheap_curve), AT, &identity);
     assert_eq!(third.unwrap_err(), BudgetError::NotReserved("a".into()));
 }
 
@@ -103,17 +103,17 @@ fn more_attempts_of_an_operation_than_planned_are_refused_whatever_they_cost() {
 fn one_attempt_is_charged_once_also_after_a_restart() {
     let identity = identity();
     let (mut ledger, mut entries) = new_ledger(&identity, 8.0);
-    let unit = gaussian(20.0);
+    let curve = gaussian(20.0);
     entries.extend(ledger.reserve("d", "a", &cost(20.0, 9), AT, &identity).unwrap());
-    entries.push(ledger.charge("d", charge("a", 4), Some(&unit), AT, &identity).unwrap());
+    entries.push(ledger.charge("d", charge("a", 4), Some(&curve), AT, &identity).unwrap());
     let mut ledger = BudgetLedger::replay(&entries).unwrap();
-    let again = ledger.charge("d", charge("a", 4), Some(&unit), AT, &identity).unwrap_err();
-    assert_eq!(again, BudgetError::AlreadyCharged { job: "a".into(), round: 4, attempt: 0 });
+    let repeated = ledger.charge("d", charge("a", 4), Some(&curve), AT, &identity).unwrap_err();
+    assert_eq!(repeated, BudgetError::AlreadyCharged { job: "a".into(), round: 4, attempt: 0 });
     let retry = ChargeEntry { attempt: 1, ..charge("a", 4) };
-    ledger.charge("d", retry, Some(&unit), AT, &identity).unwrap();
+    ledger.charge("d", retry, Some(&curve), AT, &identity).unwrap();
     // A noisy release without a cost is an error.
-    let free = ledger.charge("d", charge("a", 5), None, AT, &identity);
-    assert_eq!(free.unwrap_err(), BudgetError::BadCost);
+    let charge_without_cost = ledger.charge("d", charge("a", 5), None, AT, &identity);
+    assert_eq!(charge_without_cost.unwrap_err(), BudgetError::BadCost);
 }
 
 #[test]
@@ -123,16 +123,16 @@ fn an_open_reservation_counts_and_a_closed_job_stays_closed() {
     entries.extend(ledger.reserve("d", "a", &cost(10.0, 2), AT, &identity).unwrap());
     let before = ledger.status("d").unwrap();
     assert!(ledger.reserve("d", "a", &cost(10.0, 2), AT, &identity).unwrap().is_none());
-    assert_eq!(ledger.status("d").unwrap(), before, "reserved twice");
+    assert_eq!(ledger.status("d").unwrap(), before, "a repeated reservation must not count twice");
     entries.extend(ledger.close("a", AT, &identity).unwrap());
     assert!(ledger.close("a", AT, &identity).unwrap().is_none());
     let mut ledger = BudgetLedger::replay(&entries).unwrap();
     assert!(ledger.is_closed("a") && !ledger.is_closed("b"));
-    for again in [
+    for repeated in [
         ledger.reserve("d", "a", &cost(10.0, 2), AT, &identity),
         ledger.accept_unprotected("d", "a", AT, &identity),
     ] {
-        assert_eq!(again.unwrap_err(), BudgetError::Ended("a".into()));
+        assert_eq!(repeated.unwrap_err(), BudgetError::Ended("a".into()));
     }
 }
 
@@ -145,8 +145,8 @@ fn noise_free_job_marks_account_unprotected_and_uploads_once_per_round() {
     assert!(ledger.accept_unprotected("d", "a", AT, &identity).unwrap().is_none());
     assert_eq!(entries.last().unwrap().kind, "budget-unprotected");
     // Such a job must not make a noisy release, which would go uncharged.
-    let private = ledger.charge("d", charge("a", 0), Some(&gaussian(9.0)), AT, &identity);
-    assert_eq!(private.unwrap_err(), BudgetError::BadCost);
+    let noisy_charge = ledger.charge("d", charge("a", 0), Some(&gaussian(9.0)), AT, &identity);
+    assert_eq!(noisy_charge.unwrap_err(), BudgetError::BadCost);
     entries.push(ledger.charge("d", charge("a", 0), None, AT, &identity).unwrap());
     let mut ledger = BudgetLedger::replay(&entries).unwrap();
     assert!(ledger.is_round_charged("a", 0) && !ledger.is_round_charged("a", 1));
@@ -177,29 +177,44 @@ fn only_charged_attempts_are_marked_sent_and_only_once() {
     let identity = identity();
     let (mut ledger, mut entries) = new_ledger(&identity, 8.0);
     entries.extend(ledger.reserve("d", "a", &cost(10.0, 3), AT, &identity).unwrap());
-    assert!(ledger.mark_sent("a", (0, 0), AT, &identity).unwrap().is_none(), "nothing is paid for");
-    let paid = ChargeEntry { payload: "ab".into(), ..charge("a", 0) };
-    entries.push(ledger.charge("d", paid, Some(&gaussian(10.0)), AT, &identity).unwrap());
+    assert!(
+        ledger.mark_sent("a", (0, 0), AT, &identity).unwrap().is_none(),
+        "no attempt is charged yet"
+    );
+    let charge_entry = ChargeEntry { payload: "ab".into(), ..charge("a", 0) };
+    entries.push(ledger.charge("d", charge_entry, Some(&gaussian(10.0)), AT, &identity).unwrap());
     let before = ledger.status("d").unwrap();
     let sent = ledger.mark_sent("a", (0, 0), AT, &identity).unwrap().unwrap();
     assert_eq!((sent.kind.as_str(), &sent.body["payload"]), ("budget-sent", &"ab".into()));
     assert!(ledger.mark_sent("a", (0, 0), AT, &identity).unwrap().is_none());
-    assert_eq!(ledger.status("d").unwrap(), before, "noting costs nothing and gives nothing back");
-    let mut twice = entries.clone();
+    assert_eq!(
+        ledger.status("d").unwrap(),
+        before,
+        "marking an attempt as sent must not change the budget"
+    );
+    let mut forged_entries = entries.clone();
     entries.push(sent);
     let replayed = BudgetLedger::replay(&entries).unwrap();
     assert!(replayed.account("d").unwrap().open["a"].attempts[&(0, 0)].sent);
-    // An entry for an attempt that was never charged locks the ledger.
-    let mut forged = BudgetLedger::replay(&twice).unwrap();
-    let what = BudgetEntry::Sent {
+    // A `Sent` entry for an attempt that was never charged makes the ledger invalid.
+    let mut forged = BudgetLedger::replay(&forged_entries).unwrap();
+    let forged_entry = BudgetEntry::Sent {
         dataset: "d".into(),
         job: "a".into(),
         round: 1,
         attempt: 0,
         payload: "ab".into(),
     };
-    twice.push(forged.chain.append(AT, what.kind(), what.to_body().unwrap(), |_| [0; 64]).unwrap());
-    assert!(matches!(BudgetLedger::replay(&twice), Err(BudgetError::Damaged { at: 3, .. })));
+    forged_entries.push(
+        forged
+            .chain
+            .append(AT, forged_entry.kind(), forged_entry.to_body().unwrap(), |_| [0; 64])
+            .unwrap(),
+    );
+    assert!(matches!(
+        BudgetLedger::replay(&forged_entries),
+        Err(BudgetError::Damaged { at: 3, .. })
+    ));
 }
 
 #[test]
@@ -207,27 +222,28 @@ fn replay_rejects_modified_or_missing_entries() {
     let identity = identity();
     let (mut ledger, mut entries) = new_ledger(&identity, 8.0);
     entries.push(ledger.reserve("d", "a", &cost(10.0, 1), AT, &identity).unwrap().unwrap());
-    let unit = gaussian(10.0);
-    entries.push(ledger.charge("d", charge("a", 0), Some(&unit), AT, &identity).unwrap());
+    let curve = gaussian(10.0);
+    entries.push(ledger.charge("d", charge("a", 0), Some(&curve), AT, &identity).unwrap());
     assert!(BudgetLedger::replay(&entries).is_ok());
-    let damaged = |entries: &[Entry], expected_index: u64| match BudgetLedger::replay(entries) {
-        Err(BudgetError::Damaged { at, .. }) => assert_eq!(at, expected_index),
-        other => panic!("{other:?}"),
-    };
+    let assert_damaged_at =
+        |entries: &[Entry], expected_index: u64| match BudgetLedger::replay(entries) {
+            Err(BudgetError::Damaged { at, .. }) => assert_eq!(at, expected_index),
+            other => panic!("{other:?}"),
+        };
     let mut missing = entries.clone();
     missing.remove(1);
-    damaged(&missing, 1);
+    assert_damaged_at(&missing, 1);
     let mut reordered = entries.clone();
     reordered.swap(1, 2);
-    damaged(&reordered, 1);
+    assert_damaged_at(&reordered, 1);
     let mut renamed = entries.clone();
     renamed[1].kind = "budget-closed".into();
-    damaged(&renamed, 1);
+    assert_damaged_at(&renamed, 1);
     let mut doubled = entries.clone();
     doubled.push(entries[2].clone());
-    damaged(&doubled, 3);
+    assert_damaged_at(&doubled, 3);
     entries[2].body["rdp"] = 0.0.into();
-    damaged(&entries, 2);
+    assert_damaged_at(&entries, 2);
 }
 
 #[test]
@@ -237,10 +253,11 @@ fn replay_rejects_a_forged_price_despite_valid_hashes() {
     entries.push(ledger.reserve("d", "a", &cost(10.0, 2), AT, &identity).unwrap().unwrap());
     let charge = charge("a", 0);
     for rdp in [0.0, 1e-9, 1e9, f64::NAN] {
-        let what = BudgetEntry::Charged { dataset: "d".into(), rdp, charge: charge.clone() };
+        let forged_entry =
+            BudgetEntry::Charged { dataset: "d".into(), rdp, charge: charge.clone() };
         let mut chain = Chain::resume(ledger.head().clone());
-        let body = what.to_body().unwrap();
-        let forged = chain.append(AT, what.kind(), body, |_| [0; 64]).unwrap();
+        let body = forged_entry.to_body().unwrap();
+        let forged = chain.append(AT, forged_entry.kind(), body, |_| [0; 64]).unwrap();
         let all = [entries.clone(), vec![forged]].concat();
         assert!(
             matches!(BudgetLedger::replay(&all), Err(BudgetError::Damaged { at: 2, .. })),

@@ -52,20 +52,28 @@ fn query_costs_its_quoted_share_and_refusal_suggests_more_noise() {
         let quoted_share = ledger.account("d").unwrap().limit.terms().share_of(&planned).unwrap();
         let reserved = ledger.share_of_budget("d", &query_cost(&planned, 3)).unwrap();
         assert!((reserved / quoted_share / 3.0 - 1.0).abs() < 1e-6, "{reserved} {quoted_share}");
-        let fits = ledger.account("d").unwrap().count_affordable_runs(&query_cost(&planned, 1));
-        assert_eq!(fits, (1.0 / quoted_share) as u32);
-        let mut asked = 0;
+        let affordable_queries =
+            ledger.account("d").unwrap().count_affordable_runs(&query_cost(&planned, 1));
+        assert_eq!(affordable_queries, (1.0 / quoted_share) as u32);
+        let mut completed_queries = 0;
         let refused = loop {
-            if let Err(refused) = run_query(&mut ledger, &format!("q{asked}"), &planned, &identity)
+            if let Err(refused) =
+                run_query(&mut ledger, &format!("q{completed_queries}"), &planned, &identity)
             {
                 break refused;
             }
-            asked += 1;
+            completed_queries += 1;
             let status = ledger.status("d").unwrap();
-            assert!((status.share / quoted_share / f64::from(asked) - 1.0).abs() < 1e-6, "{asked}");
+            assert!(
+                (status.share / quoted_share / f64::from(completed_queries) - 1.0).abs() < 1e-6,
+                "{completed_queries}"
+            );
         };
-        // The last queries are refused because their spare attempts do not fit.
-        assert!((fits - 2..=fits).contains(&asked), "{asked} of {fits}");
+        // The last queries are refused because the attempts that they reserve for retries do not fit.
+        assert!(
+            (affordable_queries - 2..=affordable_queries).contains(&completed_queries),
+            "{completed_queries} of {affordable_queries}"
+        );
         let BudgetError::Exhausted(exhausted) = refused else { panic!("{refused}") };
         let advice = exhausted.advice.unwrap();
         assert!(advice.rounds.is_none() && advice.planned_noise == Some(5.0));
@@ -84,14 +92,14 @@ fn query_costs_its_quoted_share_and_refusal_suggests_more_noise() {
 fn budget_share_falls_back_to_renyi_accounting() {
     let identity = identity();
     let (mut ledger, _) = new_ledger(&identity, 4.0);
-    let asked = release(20.0);
-    let (curve, cost) = (asked.rdp().unwrap(), query_cost(&asked, 1));
+    let query_release = release(20.0);
+    let (curve, cost) = (query_release.rdp().unwrap(), query_cost(&query_release, 1));
     let before = ledger.share_of_budget("d", &cost).unwrap();
-    let (mut old, others) = renyi_ledger(&identity, 4.0);
-    let mut entries = others.clone();
-    entries.extend(old.reserve("d", "a", &cost, AT, &identity).unwrap());
+    let (mut renyi_only_ledger, initial_entries) = renyi_ledger(&identity, 4.0);
+    let mut entries = initial_entries.clone();
+    entries.extend(renyi_only_ledger.reserve("d", "a", &cost, AT, &identity).unwrap());
     let charge = ChargeEntry { kind: Operation::Query, ..charge("a", 0) };
-    entries.push(old.charge("d", charge, Some(&curve), AT, &identity).unwrap());
+    entries.push(renyi_only_ledger.charge("d", charge, Some(&curve), AT, &identity).unwrap());
     ledger.absorb(&[], &entries, AT, &identity).unwrap();
     let limit = ledger.account("d").unwrap().limit;
     let renyi = curve.at(limit.order).unwrap() / limit.rdp;

@@ -13,14 +13,16 @@ fn datasets_that_share_a_budget_add_up_in_one_account() {
     entries.extend(ledger.reserve("d", "a", &cost(4.0, 1), AT, &identity).unwrap());
     let original = ledger.status("copy").unwrap();
     assert!(original.committed > 0.0 && Some(original) == ledger.status("d"));
-    let both = ledger.reserve("copy", "b", &cost(1.6, 1), AT, &identity).unwrap_err();
-    assert!(matches!(both, BudgetError::Exhausted(_)), "{both}");
-    let alone = new_ledger(&identity, 3.0).0.reserve("d", "b", &cost(1.6, 1), AT, &identity);
-    assert!(alone.is_ok(), "apart they would both have fitted");
+    let shared_account_error =
+        ledger.reserve("copy", "b", &cost(1.6, 1), AT, &identity).unwrap_err();
+    assert!(matches!(shared_account_error, BudgetError::Exhausted(_)), "{shared_account_error}");
+    let separate_account_result =
+        new_ledger(&identity, 3.0).0.reserve("d", "b", &cost(1.6, 1), AT, &identity);
+    assert!(separate_account_result.is_ok(), "the job would fit a separate account");
     entries.extend(ledger.reserve("extract", "b", &cost(8.0, 1), AT, &identity).unwrap());
-    let paid =
+    let charge_entry =
         ledger.charge("extract", charge("b", 0), Some(&gaussian(8.0)), AT, &identity).unwrap();
-    entries.push(paid);
+    entries.push(charge_entry);
     entries.extend(ledger.mark_sent("b", (0, 0), AT, &identity).unwrap());
     entries.extend(ledger.close("b", AT, &identity).unwrap());
     let replayed = BudgetLedger::replay(&entries).unwrap();
@@ -44,8 +46,8 @@ fn dataset_cannot_be_registered_or_shared_twice() {
     assert_eq!(ledger.share("f", "e", AT, &identity).unwrap_err(), already_registered("f"));
     let unknown = ledger.share("g", "none", AT, &identity).unwrap_err();
     assert_eq!(unknown, BudgetError::UnknownDataset("none".into()));
-    let none = ledger.reserve("g", "a", &cost(9.0, 1), AT, &identity).unwrap_err();
-    assert_eq!(none, BudgetError::UnknownDataset("g".into()));
+    let unregistered_error = ledger.reserve("g", "a", &cost(9.0, 1), AT, &identity).unwrap_err();
+    assert_eq!(unregistered_error, BudgetError::UnknownDataset("g".into()));
 }
 
 #[test]
@@ -65,9 +67,9 @@ fn privacy_unit_mismatch_is_rejected_and_names_both_units() {
         let mut ledger = BudgetLedger::replay(&entries).unwrap();
         assert_eq!(ledger.status("d").unwrap().unit, registered);
         let cost = JobCost { unit: job, ..cost(9.0, 1) };
-        let answer = ledger.reserve("d", "a", &cost, AT, &identity);
-        assert_eq!(answer.is_ok(), fits, "{job} for {registered}");
-        if let Err(error) = answer {
+        let result = ledger.reserve("d", "a", &cost, AT, &identity);
+        assert_eq!(result.is_ok(), fits, "{job} for {registered}");
+        if let Err(error) = result {
             let text = error.to_string();
             for phrase in [format!("kept per {registered}"), format!("protects per {job}:")] {
                 assert!(text.contains(&phrase), "{text}");
@@ -82,9 +84,9 @@ fn spending_of_a_copied_ledger_is_absorbed_exactly_once() {
     let identity = identity();
     let (mut original, mut entries) = new_ledger(&identity, 8.0);
     let spend = |ledger: &mut BudgetLedger, job: &str, entries: &mut Vec<Entry>| {
-        let unit = gaussian(20.0);
+        let curve = gaussian(20.0);
         entries.extend(ledger.reserve("d", job, &cost(20.0, 2), AT, &identity).unwrap());
-        entries.push(ledger.charge("d", charge(job, 0), Some(&unit), AT, &identity).unwrap());
+        entries.push(ledger.charge("d", charge(job, 0), Some(&curve), AT, &identity).unwrap());
         entries.extend(ledger.close(job, AT, &identity).unwrap());
     };
     spend(&mut original, "before", &mut entries);
@@ -106,22 +108,22 @@ fn spending_of_a_copied_ledger_is_absorbed_exactly_once() {
     assert!((charged(&original) - 4.0).abs() < 1e-9);
     // The directory is copied during a job. The charges of both copies count.
     entries.extend(original.reserve("d", "open", &cost(20.0, 4), AT, &identity).unwrap());
-    let both = |ledger: &mut BudgetLedger, round: u32, entries: &mut Vec<Entry>| {
-        let unit = gaussian(20.0);
+    let charge_round = |ledger: &mut BudgetLedger, round: u32, entries: &mut Vec<Entry>| {
+        let curve = gaussian(20.0);
         entries
-            .push(ledger.charge("d", charge("open", round), Some(&unit), AT, &identity).unwrap());
+            .push(ledger.charge("d", charge("open", round), Some(&curve), AT, &identity).unwrap());
     };
-    both(&mut original, 0, &mut entries);
+    charge_round(&mut original, 0, &mut entries);
     let (mut copy, mut other_entries) = (BudgetLedger::replay(&entries).unwrap(), entries.clone());
     assert!(original.absorb(&entries, &other_entries, AT, &identity).unwrap().is_empty());
-    (1..3).for_each(|round| both(&mut copy, round, &mut other_entries));
+    (1..3).for_each(|round| charge_round(&mut copy, round, &mut other_entries));
     other_entries.extend(copy.close("open", AT, &identity).unwrap());
     let before = charged(&original);
     assert_eq!(original.absorb(&entries, &other_entries, AT, &identity).unwrap().len(), 1);
     assert!((charged(&original) - before - 2.0).abs() < 1e-9);
-    let (mut new, first) = new_ledger(&identity, 2.0);
+    let (mut new, initial_entries) = new_ledger(&identity, 2.0);
     assert!(matches!(
-        new.absorb(&first, &other_entries, AT, &identity),
+        new.absorb(&initial_entries, &other_entries, AT, &identity),
         Err(BudgetError::IncompatibleTerms(_))
     ));
 }
@@ -151,7 +153,7 @@ fn evaluation_that_runs_in_both_copies_is_charged_twice() {
     }
     original.absorb(&entries, &other_entries, AT, &identity).unwrap();
     let charged = original.account("d").unwrap().charged().rdp;
-    assert!(charged >= 2.0 * release_rdp, "{charged} for {release_rdp}");
+    assert!(charged >= 2.0 * release_rdp, "charged {charged}, but one release costs {release_rdp}");
 }
 
 /// A refund for one job may exceed the charges of the next job, whose delta terms must still count.
@@ -160,7 +162,7 @@ fn delta_is_absorbed_also_where_less_was_charged_than_before() {
     let identity = identity();
     let (mut original, mut entries) = new_ledger(&identity, 8.0);
     let (mut copy, mut other_entries) = (BudgetLedger::replay(&entries).unwrap(), entries.clone());
-    let open =
+    let start_job =
         |ledger: &mut BudgetLedger, job: &str, count: u32, other_entries: &mut Vec<Entry>| {
             other_entries
                 .extend(ledger.reserve("d", job, &cost(20.0, count), AT, &identity).unwrap());
@@ -168,12 +170,12 @@ fn delta_is_absorbed_also_where_less_was_charged_than_before() {
                 ledger.charge("d", charge(job, 0), Some(&gaussian(20.0)), AT, &identity).unwrap(),
             );
         };
-    open(&mut copy, "long", 9, &mut other_entries);
+    start_job(&mut copy, "long", 9, &mut other_entries);
     entries.extend(original.absorb(&entries, &other_entries, AT, &identity).unwrap());
     let delta = |ledger: &BudgetLedger| ledger.account("d").unwrap().delta_terms().additive;
     let before = delta(&original);
     other_entries.extend(copy.close("long", AT, &identity).unwrap());
-    open(&mut copy, "short", 1, &mut other_entries);
+    start_job(&mut copy, "short", 1, &mut other_entries);
     assert_eq!(original.absorb(&entries, &other_entries, AT, &identity).unwrap().len(), 1);
     assert!(before > 0.0 && delta(&original) >= 2.0 * before);
 }
@@ -193,9 +195,9 @@ fn absorbing_a_renyi_only_ledger_switches_to_renyi_accounting() {
     };
     spend(&mut new, "here", &mut entries);
     spend(&mut old, "there", &mut other_entries);
-    let there = old.account("d").unwrap().charged().rdp;
+    let other_ledger_rdp = old.account("d").unwrap().charged().rdp;
     entries.extend(new.absorb(&entries, &other_entries, AT, &identity).unwrap());
-    assert!(new.account("d").unwrap().charged().rdp >= 2.0 * there);
+    assert!(new.account("d").unwrap().charged().rdp >= 2.0 * other_ledger_rdp);
     // Both the reported spending and the limit check use only Renyi accounting.
     assert!(new.status("d").unwrap().spent > old.status("d").unwrap().spent);
     spend(&mut new, "later", &mut entries);
@@ -206,13 +208,13 @@ fn absorbing_a_renyi_only_ledger_switches_to_renyi_accounting() {
 #[test]
 fn absorbing_a_written_off_ledger_exhausts_the_budget() {
     let identity = identity();
-    let (mut here, entries) = new_ledger(&identity, 8.0);
-    let (mut there, mut other_entries) = (BudgetLedger::replay(&entries).unwrap(), entries.clone());
-    other_entries.push(there.tighten("d", 1.0, AT, &identity).unwrap());
-    other_entries.push(there.write_off(&Head::default(), AT, &identity).unwrap());
-    let absorbed = here.absorb(&entries, &other_entries, AT, &identity).unwrap();
+    let (mut original, entries) = new_ledger(&identity, 8.0);
+    let (mut copy, mut other_entries) = (BudgetLedger::replay(&entries).unwrap(), entries.clone());
+    other_entries.push(copy.tighten("d", 1.0, AT, &identity).unwrap());
+    other_entries.push(copy.write_off(&Head::default(), AT, &identity).unwrap());
+    let absorbed = original.absorb(&entries, &other_entries, AT, &identity).unwrap();
     let all = [entries, absorbed].concat();
-    for mut ledger in [BudgetLedger::replay(&all).unwrap(), here] {
+    for mut ledger in [BudgetLedger::replay(&all).unwrap(), original] {
         let status = ledger.status("d").unwrap();
         assert_eq!((status.left, status.share), (0.0, 1.0));
         let refused = ledger.reserve("d", "a", &cost(1e4, 1), AT, &identity).unwrap_err();

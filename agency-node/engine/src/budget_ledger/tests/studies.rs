@@ -1,4 +1,5 @@
-//! Tests that a study's committed budget is never underestimated, whatever happens to the account.
+//! Tests that the budget committed by a study (a data access request) is never underestimated, even after accounts are
+//! merged or another ledger's spending is absorbed.
 
 use super::*;
 
@@ -13,9 +14,10 @@ fn spend(
     let cost = cost(20.0, 2);
     let reserved =
         ledger.reserve_for(dataset, (job, Some(STUDY), None), &cost, AT, identity).unwrap();
-    let paid = ledger.charge(dataset, charge(job, 0), Some(&gaussian(20.0)), AT, identity).unwrap();
+    let charge_entry =
+        ledger.charge(dataset, charge(job, 0), Some(&gaussian(20.0)), AT, identity).unwrap();
     let closed = ledger.close(job, AT, identity).unwrap();
-    reserved.into_iter().chain([paid]).chain(closed).collect()
+    reserved.into_iter().chain([charge_entry]).chain(closed).collect()
 }
 
 fn committed(ledger: &BudgetLedger, dataset: &str) -> f64 {
@@ -28,30 +30,37 @@ fn jobs_of_a_study_add_up_and_no_others_count() {
     let (mut ledger, mut entries) = new_ledger(&identity, 8.0);
     assert_eq!(committed(&ledger, "d"), 0.0);
     let cost = cost(20.0, 2);
-    let mut last = 0.0;
+    let mut last_committed = 0.0;
     for job in ["a", "b", "c"] {
         let forecast = ledger.study_epsilon_with_job("d", STUDY, job, &cost).unwrap();
-        assert!(forecast > last, "{job}");
+        assert!(forecast > last_committed, "{job}");
         let reserved =
             ledger.reserve_for("d", (job, Some(STUDY), None), &cost, AT, &identity).unwrap();
         entries.extend(reserved);
-        last = committed(&ledger, "d");
-        assert!((last / forecast - 1.0).abs() < 1e-9, "{last} {forecast}");
-        assert_eq!(ledger.study_epsilon_with_job("d", STUDY, job, &cost), None, "it has its part");
+        last_committed = committed(&ledger, "d");
+        assert!((last_committed / forecast - 1.0).abs() < 1e-9, "{last_committed} {forecast}");
+        assert_eq!(
+            ledger.study_epsilon_with_job("d", STUDY, job, &cost),
+            None,
+            "the job already has a reservation"
+        );
     }
     for (job, study) in [("e", None), ("f", Some("88cd"))] {
         entries.extend(ledger.reserve_for("d", (job, study, None), &cost, AT, &identity).unwrap());
-        assert_eq!(committed(&ledger, "d"), last, "{job}");
+        assert_eq!(committed(&ledger, "d"), last_committed, "{job}");
     }
     // Unused reservations are freed, but charges remain.
     entries.push(ledger.charge("d", charge("a", 0), Some(&gaussian(20.0)), AT, &identity).unwrap());
     for job in ["a", "b", "c"] {
         entries.extend(ledger.close(job, AT, &identity).unwrap());
     }
-    let left = committed(&ledger, "d");
-    assert!(left > 0.0 && left < 0.6 * last, "{left} {last}");
+    let committed_after_close = committed(&ledger, "d");
+    assert!(
+        committed_after_close > 0.0 && committed_after_close < 0.6 * last_committed,
+        "{committed_after_close} {last_committed}"
+    );
     let replayed = BudgetLedger::replay(&entries).unwrap();
-    assert_eq!(committed(&replayed, "d"), left);
+    assert_eq!(committed(&replayed, "d"), committed_after_close);
     assert_eq!(ledger.committed_by_study("none", STUDY), None);
 }
 
@@ -63,8 +72,8 @@ fn grant_entry_omits_the_study_field_if_there_is_none() {
     let entry = ledger.reserve("d", "a", &cost(20.0, 2), AT, &identity).unwrap().unwrap();
     let fields = entry.body.as_object().unwrap();
     assert!(fields.len() == 4 && !fields.contains_key("study"), "{fields:?}");
-    let read = BudgetEntry::from_body(&entry.body).unwrap();
-    assert!(matches!(read, BudgetEntry::Granted { study: None, .. }));
+    let parsed = BudgetEntry::from_body(&entry.body).unwrap();
+    assert!(matches!(parsed, BudgetEntry::Granted { study: None, .. }));
     let study_entry =
         ledger.reserve_for("d", ("b", Some(STUDY), None), &cost(20.0, 2), AT, &identity);
     assert_eq!(study_entry.unwrap().unwrap().body["study"], STUDY);
@@ -80,9 +89,12 @@ fn merged_account_sums_a_studys_spending_from_both() {
         entries.extend(spend(&mut ledger, ("e", "two"), &identity));
         let before = ["d", "e"].map(|dataset| committed(&ledger, dataset));
         entries.push(ledger.merge_accounts(from, into, AT, &identity).unwrap());
-        let joint = committed(&ledger, "d");
-        assert!(before.iter().all(|before| joint > *before), "{joint} {before:?}");
-        assert_eq!(committed(&BudgetLedger::replay(&entries).unwrap(), "e"), joint);
+        let merged_epsilon = committed(&ledger, "d");
+        assert!(
+            before.iter().all(|before| merged_epsilon > *before),
+            "{merged_epsilon} {before:?}"
+        );
+        assert_eq!(committed(&BudgetLedger::replay(&entries).unwrap(), "e"), merged_epsilon);
     }
 }
 

@@ -9,7 +9,7 @@ fn time(text: &str) -> Option<OffsetDateTime> {
     Some(OffsetDateTime::parse(text, &Rfc3339).unwrap())
 }
 
-fn year(ledger: &BudgetLedger, now: &str) -> YearlySpending {
+fn yearly_spending_at(ledger: &BudgetLedger, now: &str) -> YearlySpending {
     ledger.yearly_spending("d", "next", Some(&cost(20.0, 2)), time(now)).unwrap()
 }
 
@@ -17,21 +17,23 @@ fn year(ledger: &BudgetLedger, now: &str) -> YearlySpending {
 fn yearly_spending_counts_recent_charges_and_all_reservations() {
     let identity = identity();
     let (mut ledger, mut entries) = new_ledger(&identity, 8.0);
-    let unit = gaussian(20.0);
-    assert_eq!(year(&ledger, AT).committed, 0.0);
-    let one = year(&ledger, AT).committed_with_job;
-    assert!(one > 0.0);
+    let curve = gaussian(20.0);
+    assert_eq!(yearly_spending_at(&ledger, AT).committed, 0.0);
+    let epsilon_of_one_job = yearly_spending_at(&ledger, AT).committed_with_job;
+    assert!(epsilon_of_one_job > 0.0);
     // Two of ten releases are charged at the beginning of 2026; all ten count while the job is open.
     entries.extend(ledger.reserve("d", "a", &cost(20.0, 10), AT, &identity).unwrap());
     for round in 0..2 {
         let charge = charge("a", round);
-        entries.push(ledger.charge("d", charge, Some(&unit), AT, &identity).unwrap());
+        entries.push(ledger.charge("d", charge, Some(&curve), AT, &identity).unwrap());
     }
-    let open = year(&ledger, AT).committed;
-    assert!((open - ledger.status("d").unwrap().committed).abs() < 1e-9);
+    let committed_while_open = yearly_spending_at(&ledger, AT).committed;
+    assert!((committed_while_open - ledger.status("d").unwrap().committed).abs() < 1e-9);
     assert!(
-        (year(&ledger, "2030-01-01T00:00:00Z").committed - open).abs() < 1e-12,
-        "reserved is due"
+        (yearly_spending_at(&ledger, "2030-01-01T00:00:00Z").committed - committed_while_open)
+            .abs()
+            < 1e-12,
+        "an open reservation counts in every year"
     );
     entries.extend(ledger.close("a", AT, &identity).unwrap());
     let spent = ledger.status("d").unwrap().spent;
@@ -41,16 +43,16 @@ fn yearly_spending_counts_recent_charges_and_all_reservations() {
         ("2027-01-01T00:00:00Z", 0.0),
         ("2030-01-01T00:00:00Z", 0.0),
     ] {
-        let committed = year(&ledger, now).committed;
+        let committed = yearly_spending_at(&ledger, now).committed;
         assert!((committed - expected).abs() < 1e-9, "{now}: {committed}");
     }
     // All charges still count against the permanent limit, also after the ledger is replayed.
     assert!(ledger.status("d").unwrap().spent > 0.0);
-    let again = BudgetLedger::replay(&entries).unwrap();
-    assert_eq!(year(&again, AT), year(&ledger, AT));
+    let replayed = BudgetLedger::replay(&entries).unwrap();
+    assert_eq!(yearly_spending_at(&replayed, AT), yearly_spending_at(&ledger, AT));
     // Without a clock, all charges count.
-    let unknown = ledger.yearly_spending("d", "next", None, None).unwrap();
-    assert!((unknown.committed - spent).abs() < 1e-9);
+    let without_clock = ledger.yearly_spending("d", "next", None, None).unwrap();
+    assert!((without_clock.committed - spent).abs() < 1e-9);
 }
 
 #[test]
@@ -58,11 +60,11 @@ fn a_job_that_is_open_is_not_counted_twice() {
     let identity = identity();
     let (mut ledger, _) = new_ledger(&identity, 8.0);
     ledger.reserve("d", "a", &cost(20.0, 10), AT, &identity).unwrap();
-    let same = ledger.yearly_spending("d", "a", Some(&cost(20.0, 10)), time(AT)).unwrap();
-    assert!((same.committed_with_job - same.committed).abs() < 1e-9);
+    let with_open_job = ledger.yearly_spending("d", "a", Some(&cost(20.0, 10)), time(AT)).unwrap();
+    assert!((with_open_job.committed_with_job - with_open_job.committed).abs() < 1e-9);
     let after = ledger.epsilon_after_job("d", "a", &cost(20.0, 10)).unwrap();
     assert!((after - ledger.status("d").unwrap().committed).abs() < 1e-9);
-    assert!(year(&ledger, AT).committed_with_job > same.committed_with_job);
+    assert!(yearly_spending_at(&ledger, AT).committed_with_job > with_open_job.committed_with_job);
 }
 
 #[test]

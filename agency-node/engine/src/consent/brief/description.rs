@@ -13,12 +13,11 @@ use tributary_job::spec::{FeatureSpec, FeatureUse, GroupSpec, LabelValues, print
 const TARGET_NOTE: &str = "; the target";
 
 /// Warning for any model that learns numeric targets without noise.
-const EXACT_TARGET_WARNING: &str =
-    "without noise a column that singles one record out puts the record's numbers into the sum";
+const EXACT_TARGET_WARNING: &str = "without noise, a column that singles out one record exposes that record's target values in the sum";
 
 /// Warning for a model that learns other labels without noise.
 const EXACT_LABEL_WARNING: &str =
-    "without noise a column that singles one record out shows how that record is labelled";
+    "without noise, a column that singles out one record reveals that record's label";
 
 /// Describes the model.
 pub(super) fn describe_model(spec: &JobSpec) -> String {
@@ -33,17 +32,15 @@ pub(super) fn describe_model(spec: &JobSpec) -> String {
 /// Returns one line for each of the author's statements in the model card.
 pub(super) fn describe_card_texts(spec: &JobSpec) -> Vec<String> {
     let Some(CardSpec { intended_use, limits, .. }) = &spec.card else { return Vec::new() };
-    let texts = [("it is meant for this", intended_use), ("these are its limits", limits)];
-    let line = |(what, text): (&str, &Option<String>)| {
+    let texts = [("intended use", intended_use), ("limitations", limits)];
+    let line = |(topic, text): (&str, &Option<String>)| {
         let text = printable(text.as_deref()?);
-        Some(format!(
-            "the documents that go with its model say in its author's words that {what}: \"{text}\""
-        ))
+        Some(format!("the model card quotes the job's author on the model's {topic}: \"{text}\""))
     };
     texts.into_iter().filter_map(line).collect()
 }
 
-/// The columns that are read, with what they are used for.
+/// Describes each column that the job reads and its use.
 pub(super) fn describe_columns(spec: &JobSpec) -> Vec<String> {
     let columns =
         spec.query.as_ref().map_or_else(|| describe_training_columns(spec), describe_query_columns);
@@ -57,7 +54,7 @@ pub(super) fn describe_gate(spec: &JobSpec) -> Option<String> {
         let metric = line.metric.name().replace('_', " ");
         match (line.difference, line.ratio) {
             (_, Some(min_ratio)) => {
-                format!("{metric} by {}, at least {min_ratio} of any other's", line.by)
+                format!("{metric} by {}, a ratio between groups of at least {min_ratio}", line.by)
             }
             (max_difference, None) => {
                 format!(
@@ -90,9 +87,10 @@ fn describe_query_columns(query: &QuerySpec) -> Vec<String> {
 
 fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
     let data = &spec.data;
-    let feature = |part: FeatureUse<'_>| {
-        let (name, target_note) = (part.name(), if part.is_target { TARGET_NOTE } else { "" });
-        match part.feature {
+    let feature = |feature_use: FeatureUse<'_>| {
+        let (name, target_note) =
+            (feature_use.name(), if feature_use.is_target { TARGET_NOTE } else { "" });
+        match feature_use.feature {
             FeatureSpec::Numeric { min, max, .. } => {
                 format!("{name} (a number, clamped to {min} to {max}{target_note})")
             }
@@ -106,12 +104,11 @@ fn describe_training_columns(spec: &JobSpec) -> Vec<String> {
     };
     let text = data.text.iter();
     let text = text.flat_map(|text| {
-        let prompts =
-            text.prompt_columns().map(|column| format!("{column} (read before each answer)"));
+        let prompts = text.prompt_columns().map(|column| format!("{column} (part of the prompt)"));
         let kind = if text.conversation.is_some() { "a conversation in each row" } else { "text" };
         let text_column = format!("{} ({kind}, {} tokens at a time)", text.column, text.context);
         let pair =
-            text.pair.iter().map(|column| format!("{column} (text that is compared with it)"));
+            text.pair.iter().map(|column| format!("{column} (the second text of each pair)"));
         std::iter::once(text_column).chain(pair).chain(prompts)
     });
     // Language models and models that predict their own numeric columns have no separate label.
@@ -148,11 +145,11 @@ fn describe_group_column(spec: &JobSpec, groups: &GroupSpec) -> String {
         }
         _ => "",
     };
-    let read = match spec.fairness {
+    let purpose = match spec.fairness {
         Some(_) => "read to count records by group",
         None => "read to tell groups apart",
     };
-    format!("{column} ({read}: {names}{input}{repair})")
+    format!("{column} ({purpose}: {names}{input}{repair})")
 }
 
 #[cfg(test)]
@@ -160,12 +157,15 @@ mod tests {
     use super::*;
     use tributary_job::spec::ModelSpec;
 
-    const GAPS: &str = include_str!("../../../../../simulations/scenarios/gaps-job.toml");
-    const BABBLE: &str = include_str!("../../../../../simulations/scenarios/babble-job.toml");
+    const MASKED_LM_JOB: &str = include_str!("../../../../../simulations/scenarios/gaps-job.toml");
+    const CAUSAL_LM_JOB: &str =
+        include_str!("../../../../../simulations/scenarios/babble-job.toml");
 
     #[test]
     fn text_job_brief_lists_columns_and_warns_of_memorisation() {
-        for (job, expected_warning) in [(BABBLE, "can repeat texts"), (GAPS, "can reveal texts")] {
+        for (job, expected_warning) in
+            [(CAUSAL_LM_JOB, "can repeat texts"), (MASKED_LM_JOB, "can reveal texts")]
+        {
             let spec = JobSpec::from_toml(job).unwrap();
             let description = describe_model(&spec);
             assert!(
@@ -173,10 +173,10 @@ mod tests {
                     && description.contains(expected_warning),
                 "{description}"
             );
-            let wanted = ["text (text, 32 tokens at a time)", "speaker (the person identifier)"];
-            assert_eq!(describe_columns(&spec), wanted);
+            let expected = ["text (text, 32 tokens at a time)", "speaker (the person identifier)"];
+            assert_eq!(describe_columns(&spec), expected);
         }
-        let mut spec = JobSpec::from_toml(GAPS).unwrap();
+        let mut spec = JobSpec::from_toml(MASKED_LM_JOB).unwrap();
         if let ModelSpec::Encoder(model) = &mut spec.model {
             model.masking = None;
         }
@@ -185,8 +185,8 @@ mod tests {
         assert_eq!(describe_columns(&spec)[1], "topic (the target)");
     }
 
-    /// A regression job, which becomes an autoencoder if one word is replaced.
-    const NUMBERS: &str = r#"
+    /// A regression job, which becomes an autoencoder if `"features"` is replaced by `"inputs"`.
+    const REGRESSION_JOB: &str = r#"
         name = "stay"
         description = "How long a stay will be."
         agencies = ["a", "b", "c"]
@@ -211,27 +211,29 @@ mod tests {
 
     #[test]
     fn target_columns_are_distinguished_from_input_columns() {
-        let spec = JobSpec::from_toml(NUMBERS).unwrap();
+        let spec = JobSpec::from_toml(REGRESSION_JOB).unwrap();
         assert!(
             describe_model(&spec).contains("it learns to predict numbers, and can repeat those")
         );
         assert!(describe_model(&spec).ends_with(EXACT_TARGET_WARNING), "{}", describe_model(&spec));
         let private =
             "mode = \"record\"\nepsilon = 2.0\ndelta = 1e-6\nclip_norm = 1.0\nsampling_rate = 0.1";
-        let hidden = JobSpec::from_toml(&NUMBERS.replace("mode = \"none\"", private)).unwrap();
+        let private_spec =
+            JobSpec::from_toml(&REGRESSION_JOB.replace("mode = \"none\"", private)).unwrap();
         assert!(
-            !describe_model(&hidden).contains(EXACT_TARGET_WARNING),
+            !describe_model(&private_spec).contains(EXACT_TARGET_WARNING),
             "{}",
-            describe_model(&hidden)
+            describe_model(&private_spec)
         );
-        let wanted = [
+        let expected = [
             "age (a number, clamped to 0 to 110)",
             "d0 to d0 (numbers, clamped to 0 to 60)",
             "d1 to d2 (numbers, clamped to 0 to 60; the target)",
         ];
-        assert_eq!(describe_columns(&spec), wanted);
-        let copy = NUMBERS.replace("\"features\"", "\"inputs\"").replace("[1, 2]", "[1, 4]");
-        let spec = JobSpec::from_toml(&copy.replace("[2, 2]", "[4, 4]")).unwrap();
+        assert_eq!(describe_columns(&spec), expected);
+        let autoencoder_job =
+            REGRESSION_JOB.replace("\"features\"", "\"inputs\"").replace("[1, 2]", "[1, 4]");
+        let spec = JobSpec::from_toml(&autoencoder_job.replace("[2, 2]", "[4, 4]")).unwrap();
         assert!(
             describe_model(&spec).contains("it learns to reconstruct its inputs, and can repeat")
         );
@@ -254,24 +256,25 @@ mod tests {
         );
         let repair = "\n[repair]\nby = \"sex\"\nkeep = [[0.5, 1.0], [1.0, 0.5]]\nshare = 0.7\n";
         assert!(columns(&(text.clone() + repair)).contains("training leaves some records out"));
-        let alone = text.split("\n[fairness]").next().unwrap().to_owned() + repair;
-        assert!(columns(&alone).contains("sex (read to tell groups apart: f, m"));
+        let repair_without_fairness =
+            text.split("\n[fairness]").next().unwrap().to_owned() + repair;
+        assert!(columns(&repair_without_fairness).contains("sex (read to tell groups apart: f, m"));
     }
 
     #[test]
     fn gate_description_lists_metrics_limits_and_threshold() {
-        let more = "threshold = 0.7\n";
-        let text = crate::fixtures::groups::job(more);
+        let threshold_setting = "threshold = 0.7\n";
+        let text = crate::fixtures::groups::job(threshold_setting);
         let ratio = "gate = [{ metric = \"true_positive_rate\", by = \"sex\", ratio = 0.8 }, ";
         let spec = JobSpec::from_toml(&text.replace("gate = [", ratio)).unwrap();
         let description = describe_gate(&spec).unwrap();
         for part in [
-            "true positive rate by sex, at least 0.8 of any other's",
+            "true positive rate by sex, a ratio between groups of at least 0.8",
             "; selection rate by sex, at most 0.5 apart (",
             "from probability 0.7)",
         ] {
             assert!(description.contains(part), "{part}: {description}");
         }
-        assert_eq!(describe_gate(&JobSpec::from_toml(GAPS).unwrap()), None);
+        assert_eq!(describe_gate(&JobSpec::from_toml(MASKED_LM_JOB).unwrap()), None);
     }
 }

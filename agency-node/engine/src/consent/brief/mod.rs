@@ -25,7 +25,7 @@ pub use study::{StudyBrief, StudyBudget, TermFit};
 /// The summary of a job for a data steward.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct JobBrief {
-    /// `job`; a study's brief says `study`.
+    /// Always `job`, which distinguishes this brief from that of a study.
     pub kind: &'static str,
     /// The job's hash, hex.
     pub job: String,
@@ -59,7 +59,7 @@ pub struct JobBrief {
     pub roster: Vec<RosterMember>,
     /// Minimum number of agencies in a sum that can be unmasked.
     pub least_survivors: u16,
-    /// Colluding agencies that the noise allows for.
+    /// Maximum number of colluding agencies for which the noise is calibrated.
     pub colluders: u16,
     /// Descriptions of everything that leaves this node.
     pub leaves: Vec<String>,
@@ -76,7 +76,7 @@ pub struct JobBrief {
     pub people: u32,
 }
 
-/// The study that a job names.
+/// The study (data access request) that a job names.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct NamedStudy {
     /// The study's hash, hex.
@@ -98,11 +98,11 @@ pub struct WorkSummary {
     /// Hash of the job whose model is the starting point. Absent if training starts from scratch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from_job: Option<String>,
-    /// Secure rounds of training.
+    /// Number of training rounds.
     pub training_rounds: u32,
-    /// Whether a round of statistics comes first.
+    /// Whether a round that computes feature statistics precedes training.
     pub statistics: bool,
-    /// Passes over the records between two rounds; 0 for one step a round.
+    /// Local epochs per round, or 0 for one gradient step per round.
     pub local_epochs: u32,
     /// With SCAFFOLD, the number of local steps, which replace local epochs.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -110,10 +110,10 @@ pub struct WorkSummary {
     /// Description of the fairness gate, if the job has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gate: Option<String>,
-    /// The author's statements in the model card.
+    /// The job author's free text for the model card: the intended use and the limitations.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub papers: Vec<String>,
-    /// Estimate of memory, MiB.
+    /// Estimated memory use, in MiB.
     pub memory_mib: u64,
     /// Estimated seconds per round on one processor core. Absent if the model allows no estimate.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -127,7 +127,7 @@ pub struct DataSummary {
     pub dataset: String,
     /// The current version of the dataset's file, or the error in determining it.
     pub version: Result<String, VersionError>,
-    /// Rows of the file now, if it can be read.
+    /// Current number of rows in the dataset's file, if the file is readable.
     pub rows: Option<u64>,
     /// The rounded, public record count.
     pub declared_records: u64,
@@ -136,7 +136,7 @@ pub struct DataSummary {
     /// The columns that are read but not shown on the dataset card.
     #[serde(flatten)]
     pub unshown: UnpublishedColumns,
-    /// Whether there is a card.
+    /// Whether the dataset has a dataset card.
     #[serde(skip)]
     pub has_card: bool,
 }
@@ -144,7 +144,7 @@ pub struct DataSummary {
 /// The privacy guarantee of a job.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct PrivacySummary {
-    /// The mode.
+    /// The privacy mode.
     pub mode: String,
     /// Description of who is protected against which adversary.
     pub promise: String,
@@ -157,7 +157,8 @@ pub struct PrivacySummary {
     /// A warning if delta is too large.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remark: Option<String>,
-    /// A warning that epsilon does not cover the job's bounds and values, if they were read from a table.
+    /// A warning that epsilon does not cover the job's feature bounds and category values, if they were read from a
+    /// data table.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub not_covered: Option<String>,
 }
@@ -165,7 +166,7 @@ pub struct PrivacySummary {
 /// The effect of a job on the privacy budget.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct BudgetImpact {
-    /// Epsilon committed over all jobs now.
+    /// Epsilon that all jobs have spent or reserved (committed) so far.
     pub committed: f64,
     /// Epsilon committed over all jobs, including this one.
     pub would_be: f64,
@@ -191,7 +192,8 @@ pub struct RosterMember {
     pub agency: String,
     /// Fingerprint of its key in this job.
     pub fingerprint: String,
-    /// `own`, `pinned`, `unknown`, or the other fingerprint that is pinned.
+    /// The status of the key: `own`, `pinned` or `unknown`. On a mismatch, the fingerprint of the key that is pinned
+    /// instead.
     pub pin: String,
 }
 
@@ -223,8 +225,8 @@ impl JobBrief {
     /// Builds the brief of a job.
     pub fn new(job: &Job, inputs: &BriefInputs<'_>) -> Self {
         let (manifest, spec, plan) = (job.manifest(), job.spec(), job.plan());
-        let declared = manifest.roster.iter().find(|entry| entry.agency == inputs.agency);
-        let declared = declared.map_or(0, |entry| entry.declared_records);
+        let declared_records = manifest.roster.iter().find(|entry| entry.agency == inputs.agency);
+        let declared_records = declared_records.map_or(0, |entry| entry.declared_records);
         let member = |entry: &tributary_job::RosterEntry| RosterMember {
             agency: entry.agency.clone(),
             fingerprint: fingerprint_of(entry),
@@ -247,12 +249,12 @@ impl JobBrief {
             study: spec.study.as_ref().map(study),
             project: spec.project.clone(),
             question: spec.describe_query(),
-            work: summarise_work(job, declared, inputs.policy),
+            work: summarise_work(job, declared_records, inputs.policy),
             data: DataSummary {
                 dataset: spec.dataset.clone(),
                 version: inputs.version.clone(),
                 rows: inputs.rows,
-                declared_records: declared,
+                declared_records: declared_records,
                 columns: description::describe_columns(spec),
                 unshown: unshown_columns(inputs.policy, spec, card),
                 has_card: card.is_some(),
@@ -273,7 +275,7 @@ impl JobBrief {
     }
 }
 
-fn summarise_work(job: &Job, declared: u64, policy: &Policy) -> WorkSummary {
+fn summarise_work(job: &Job, declared_records: u64, policy: &Policy) -> WorkSummary {
     let (spec, plan) = (job.spec(), job.plan());
     WorkSummary {
         model: description::describe_model(spec),
@@ -286,8 +288,8 @@ fn summarise_work(job: &Job, declared: u64, policy: &Policy) -> WorkSummary {
         local_steps: plan.main().local_steps,
         gate: description::describe_gate(spec),
         papers: description::describe_card_texts(spec),
-        memory_mib: resources::memory_mib(job, declared, policy),
-        seconds_a_round: resources::seconds_per_round(job, declared),
+        memory_mib: resources::memory_mib(job, declared_records, policy),
+        seconds_a_round: resources::seconds_per_round(job, declared_records),
     }
 }
 
@@ -311,10 +313,13 @@ fn summarise_privacy(job: &Job) -> PrivacySummary {
 fn budget_impact(job: &Job, inputs: &BriefInputs<'_>) -> Option<BudgetImpact> {
     let (spec, plan, hash) = (job.spec(), job.plan(), job.hash().to_string());
     let privacy = plan.privacy.as_ref()?;
-    let spare = plan.reserved_spare_attempts();
-    let cost =
-        JobCost::from_privacy(privacy, ProtectedUnit::from_job(spec, plan.main().version)?, spare)
-            .ok()?;
+    let spare_attempts = plan.reserved_spare_attempts();
+    let cost = JobCost::from_privacy(
+        privacy,
+        ProtectedUnit::from_job(spec, plan.main().version)?,
+        spare_attempts,
+    )
+    .ok()?;
     let status = inputs.ledger.status(&spec.dataset)?;
     let year = inputs.ledger.yearly_spending(&spec.dataset, &hash, Some(&cost), inputs.now)?;
     Some(BudgetImpact {
@@ -339,23 +344,23 @@ fn describe_disclosures(job: &Job) -> Vec<String> {
     };
     let mut disclosures: Vec<String> = plan.releases().map(describe_release).collect();
     let noise = match plan.privacy {
-        Some(_) => "with this node's share of noise in it",
-        None => "without any noise: only the sum hides it",
+        Some(_) => "with this node's share of noise added",
+        None => "without any noise: only secure aggregation hides it",
     };
     disclosures.push(format!(
-        "each of them {noise}; only sums over at least {} agencies are opened, and those are public in \
-         the federation",
+        "each of them {noise}; only sums over at least {} agencies are unmasked, and those are public in the \
+         federation",
         plan.thresholds.u_min
     ));
     let by_group = plan.releases().any(|planned| planned.operation.is_by_agency());
-    let noisy = match (by_group, job.spec().query.is_some()) {
-        (true, _) => " and the noisy ones by group above",
-        (false, true) => " and the noisy ones above",
+    let noisy_counts_note = match (by_group, job.spec().query.is_some()) {
+        (true, _) => " and the noisy counts by group above",
+        (false, true) => " and the noisy counts above",
         (false, false) => "",
     };
     disclosures.push(format!(
-        "keys, signatures, shares of random seeds, codes and times; no record, no cell, no count of \
-         rows but the declared one{noisy}"
+        "keys, signatures, shares of random seeds, status codes and timings; no record, no cell value, and no row \
+         count except the declared one{noisy_counts_note}"
     ));
     if job.spec().card.as_ref().is_some_and(|card| card.name_agencies) {
         disclosures.push(

@@ -1,4 +1,4 @@
-//! A plain-language summary of a study, for the data steward who approves it.
+//! A plain-language summary (brief) of a study, which is a data access request, for the data steward who approves it.
 //!
 //! The author supplies the title and purpose. The aggregator names the requester, which the node cannot verify.
 //! Everything else is derived from the study, the dataset's terms of use and the budget.
@@ -13,25 +13,26 @@ use crate::consent::{ApprovalSummary, Decision};
 /// The brief of a study.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct StudyBrief {
-    /// `study` or `project`; a job's brief says `job`.
+    /// `study` or `project`, which distinguishes this brief from that of a job.
     pub kind: &'static str,
     /// The study's hash, hex.
     pub study: String,
-    /// The study, including its requester and time.
+    /// The requested access, including its requester and time.
     #[serde(flatten)]
     pub asks: Study,
     /// The aggregator's address and the fingerprint of its pinned key.
     pub aggregator: [String; 2],
-    /// The effect on the privacy budget. Absent if the dataset has none.
+    /// The effect on the privacy budget. Absent if the dataset has no budget.
     pub budget: Option<StudyBudget>,
     /// Columns that the study's jobs may read: those that the study lists, or else those that the dataset card shows.
     pub readable: Vec<String>,
     /// The readable columns that the dataset card does not show.
     #[serde(flatten)]
     pub unshown: UnpublishedColumns,
-    /// Each code of the dataset's terms, and how the purpose fits it; empty without a card.
+    /// Whether the study's purpose complies with each Data Use Ontology code in the dataset's terms of use. Empty
+    /// without a dataset card.
     pub terms: Vec<TermFit>,
-    /// Why the terms cannot be read, if that is so.
+    /// The error if the dataset's terms of use cannot be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub terms_problem: Option<String>,
     /// The latest decision about the study.
@@ -45,10 +46,10 @@ pub struct StudyBrief {
     pub people: u32,
 }
 
-/// A study's budget figures, in epsilon under the terms of the dataset's account.
+/// A study's use of the dataset's privacy budget, in epsilon.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct StudyBudget {
-    /// Epsilon that the study's jobs have committed.
+    /// Epsilon that the study's jobs have spent or reserved.
     pub taken: f64,
     /// Epsilon remaining for all jobs.
     pub left: f64,
@@ -56,10 +57,10 @@ pub struct StudyBudget {
     pub limit: f64,
 }
 
-/// How a study fits one code of a dataset's terms.
+/// Whether a study complies with one code of a dataset's terms of use.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct TermFit {
-    /// The code, as in `NCU`.
+    /// The Data Use Ontology code, such as `NCU` (non-commercial use only).
     pub code: String,
     /// The meaning of the code.
     pub words: String,
@@ -74,7 +75,7 @@ impl StudyBrief {
         aggregator: [String; 2],
         (card, ledger): (&CardLookup, &BudgetLedger),
         decision: Option<Decision>,
-        (approvals, people): (Vec<ApprovalSummary>, u32),
+        (approvals, required_approvals): (Vec<ApprovalSummary>, u32),
     ) -> Self {
         let key = study.charter_project().map_or_else(|| hash.to_owned(), project_key);
         let budget = ledger.status(&study.dataset).map(|status| StudyBudget {
@@ -85,7 +86,7 @@ impl StudyBrief {
         // Columns and terms of use apply to the work within a project, not to its charter.
         let applicable_card =
             card.as_ref().ok().and_then(Option::as_ref).filter(|_| !study.charter);
-        let shown = applicable_card
+        let visible_columns = applicable_card
             .iter()
             .flat_map(|card| &card.columns)
             .filter(|(_, column)| !column.hidden);
@@ -96,7 +97,7 @@ impl StudyBrief {
             aggregator,
             budget,
             readable: if study.columns.is_empty() {
-                shown.map(|(name, _)| name.clone()).collect()
+                visible_columns.map(|(name, _)| name.clone()).collect()
             } else {
                 study.columns.clone()
             },
@@ -106,7 +107,7 @@ impl StudyBrief {
             decision,
             approvals,
             requester: None,
-            people,
+            people: required_approvals,
         }
     }
 
@@ -118,13 +119,13 @@ impl StudyBrief {
 
 /// Evaluates a study against each code of the terms separately.
 fn fit_by_code(terms: &Terms, study: &Study) -> Vec<TermFit> {
-    let single_code_terms = |at: usize, code: &str| match at {
+    let single_code_terms = |index: usize, code: &str| match index {
         0 => Terms { permission: code.to_owned(), modifiers: Vec::new() },
-        // Permits everything.
+        // `NRES` (no restriction) permits everything, so only the modifier is evaluated.
         _ => Terms { permission: "NRES".to_owned(), modifiers: vec![code.to_owned()] },
     };
-    let evaluate_code = |(at, UseTerm { code, words, .. }): (usize, UseTerm)| {
-        let fit = match fit(&single_code_terms(at, &code), study) {
+    let evaluate_code = |(index, UseTerm { code, words, .. }): (usize, UseTerm)| {
+        let fit = match fit(&single_code_terms(index, &code), study) {
             Fit::Fits => "fits",
             Fit::NeedsReview(_) => "person",
             Fit::Excluded(_) => "excluded",

@@ -1,5 +1,5 @@
 //! Finds the columns that a job reads but the dataset card does not show. Neither a study's approval nor the policy's
-//! automatic bounds cover them, because no steward has reviewed the job.
+//! automatic approval covers them, because no steward has reviewed the job.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,11 +33,11 @@ pub fn with_derived_columns(card: CardLookup, derived: Option<&DerivedColumns>) 
 fn hide_derived_columns(mut card: DatasetCard, derived: &DerivedColumns) -> DatasetCard {
     let hidden = card.columns.iter().filter(|(_, column)| column.hidden);
     let hidden: BTreeSet<String> = hidden.map(|(name, _)| column_key(name)).collect();
-    let named: BTreeSet<String> = card.columns.keys().map(|name| column_key(name)).collect();
+    let listed: BTreeSet<String> = card.columns.keys().map(|name| column_key(name)).collect();
     let reads_hidden =
         |inputs: &[String]| inputs.iter().any(|input| hidden.contains(&column_key(input)));
     let derived = derived.iter().filter(|(name, inputs)| {
-        !hidden.is_empty() && reads_hidden(inputs) && !named.contains(&column_key(name))
+        !hidden.is_empty() && reads_hidden(inputs) && !listed.contains(&column_key(name))
     });
     let hide = |(name, _): (&String, _)| {
         (name.clone(), ColumnCard { hidden: true, ..ColumnCard::default() })
@@ -46,7 +46,7 @@ fn hide_derived_columns(mut card: DatasetCard, derived: &DerivedColumns) -> Data
     card
 }
 
-/// The columns of a job that its dataset's card does not show.
+/// Returns the job's columns that the dataset card hides or does not list.
 pub fn unshown_columns(
     policy: &Policy,
     spec: &JobSpec,
@@ -75,23 +75,23 @@ impl ColumnCheck<'_> {
             return Some(problem.to_string());
         }
         let hidden = self.hidden_names();
-        let why = format!("which the card of {} hides", self.spec.dataset);
-        describe_reads(&hidden, &why)
+        let reason = format!("which the card of {} hides", self.spec.dataset);
+        describe_reads(&hidden, &reason)
     }
 
-    /// Describes the job's columns that no card shows.
-    pub(super) fn describe_unshown(self) -> Option<String> {
+    /// Describes the job's columns that the dataset card does not list.
+    pub(super) fn describe_unlisted(self) -> Option<String> {
         let (card, dataset) = (self.card.as_ref().ok()?.as_ref(), &self.spec.dataset);
-        let why = match card {
+        let reason = match card {
             Some(_) => format!("which the card of {dataset} does not show"),
             None => format!("and {dataset} has no card that shows it"),
         };
-        describe_reads(&unshown_columns(self.policy, self.spec, card).not_on_card, &why)
+        describe_reads(&unshown_columns(self.policy, self.spec, card).not_on_card, &reason)
     }
 
     /// Returns the reason why a steward must review the job, if any.
     pub(super) fn review_reason(self) -> Option<String> {
-        self.describe_hidden().or_else(|| self.describe_unshown())
+        self.describe_hidden().or_else(|| self.describe_unlisted())
     }
 
     /// Describes the job's columns that its study does not list, if the study lists any.
@@ -112,8 +112,8 @@ impl ColumnCheck<'_> {
     }
 }
 
-fn describe_reads(columns: &[String], why: &str) -> Option<String> {
-    (!columns.is_empty()).then(|| format!("it reads {}, {why}", columns.join(", ")))
+fn describe_reads(columns: &[String], reason: &str) -> Option<String> {
+    (!columns.is_empty()).then(|| format!("it reads {}, {reason}", columns.join(", ")))
 }
 
 #[cfg(test)]

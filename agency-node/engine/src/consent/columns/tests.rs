@@ -11,7 +11,7 @@ use tributary_job::spec::{
 };
 
 use super::*;
-use crate::fixtures::questions::{QUESTION, card_for};
+use crate::fixtures::queries::{QUESTION, card_for};
 use crate::fixtures::{JOB, policy};
 
 /// An empty table that has every column and records which ones are selected.
@@ -73,11 +73,12 @@ fn jobs() -> Vec<JobSpec> {
         groups,
         bounds_from: BoundsFrom::Public,
     };
-    let toy = JobSpec::from_toml(JOB).unwrap();
-    let mut question = JobSpec::from_toml(QUESTION).unwrap();
-    question.query.as_mut().unwrap().person = Some(Person { column: "patient".into(), records: 2 });
-    let job = |data: DataSpec| JobSpec { data, ..toy.clone() };
-    vec![job(table), job(text), question]
+    let base_job = JobSpec::from_toml(JOB).unwrap();
+    let mut query_job = JobSpec::from_toml(QUESTION).unwrap();
+    query_job.query.as_mut().unwrap().person =
+        Some(Person { column: "patient".into(), records: 2 });
+    let job = |data: DataSpec| JobSpec { data, ..base_job.clone() };
+    vec![job(table), job(text), query_job]
 }
 
 #[test]
@@ -97,7 +98,11 @@ fn columns_read_lists_exactly_the_columns_that_readers_select() {
         }
         let listed = spec.columns_read().into_iter().flat_map(|read| read.names());
         let listed: BTreeSet<String> = listed.map(|name| name.into_owned()).collect();
-        assert!(listed.len() > 2 && table.0 == listed, "{listed:?}, asked for {:?}", table.0);
+        assert!(
+            listed.len() > 2 && table.0 == listed,
+            "listed {listed:?}, but the reader selected {:?}",
+            table.0
+        );
     }
 }
 
@@ -111,16 +116,19 @@ fn card_lookup_folds_column_names_like_table_lookup() {
         for name in full_card.columns.keys() {
             let mut card = full_card.clone();
             let mut column = card.columns.remove(name).unwrap();
-            let found = unshown_columns(&rules, &spec, Some(&card));
-            assert_eq!((found.hidden.len(), found.not_on_card.len()), (0, 1), "{name}");
+            let unpublished = unshown_columns(&rules, &spec, Some(&card));
+            assert_eq!((unpublished.hidden.len(), unpublished.not_on_card.len()), (0, 1), "{name}");
             column.hidden = true;
             card.columns.insert(format!("{} ", name.to_uppercase()), column);
-            let found = unshown_columns(&rules, &spec, Some(&card));
-            assert_eq!((found.hidden.len(), found.not_on_card.len()), (1, 0), "{name}");
+            let unpublished = unshown_columns(&rules, &spec, Some(&card));
+            assert_eq!((unpublished.hidden.len(), unpublished.not_on_card.len()), (1, 0), "{name}");
             // A job may use the person column that the policy names, but only to identify persons.
-            let mut named = policy();
-            named.person_columns.insert("d".into(), name.clone());
-            assert_eq!(unshown_columns(&named, &spec, Some(&card)).is_empty(), name == "patient");
+            let mut policy_with_person_column = policy();
+            policy_with_person_column.person_columns.insert("d".into(), name.clone());
+            assert_eq!(
+                unshown_columns(&policy_with_person_column, &spec, Some(&card)).is_empty(),
+                name == "patient"
+            );
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Decides whether a job may run now: by a steward's decision, by the policy's automatic bounds, or because no approval
-//! is required.
+//! Decides whether a job may run now: by a steward's decision, by the policy's bounds for automatic approval, or
+//! because no approval is required.
 //!
 //! The verdict is a pure function of its inputs. Any refusal ends a job, and an approval that fails any check is
 //! treated as absent.
@@ -51,17 +51,17 @@ pub enum Verdict {
     Granted(ApprovalBasis),
     /// The job needs approval.
     Pending(String),
-    /// The job is approved, but its dataset is currently unreadable. No decision is needed.
+    /// The job is approved, but its dataset is currently unreadable. No data steward has to act.
     Unreadable(String),
     /// The job was denied, or its approval was revoked.
     Refused(String),
     /// The dataset's terms of use exclude the purpose of the job's study.
     Excluded(String),
-    /// The job's study is unknown or does not cover it.
+    /// The job's study (data access request) is unknown or does not cover the job.
     NotCovered(String),
     /// This agency has not joined the job's project, or the project does not cover the job.
     OutsideProject(String),
-    /// The job reads a column that is hidden from it. Other parties are told that the column is missing.
+    /// The job reads a column that the dataset card hides. Other parties are told that the column is missing.
     HiddenColumn(String),
 }
 
@@ -70,7 +70,7 @@ pub enum Verdict {
 pub enum ApprovalBasis {
     /// The policy asks for no approval.
     Policy,
-    /// The policy's automatic bounds cover it.
+    /// The job is within the policy's bounds for automatic approval.
     Automatic,
     /// The required number of stewards approved the job.
     Steward {
@@ -145,7 +145,7 @@ impl JobCase<'_> {
             hash: self.job,
             dataset: &self.spec.dataset,
             now: self.now,
-            hidden,
+            hidden_columns: hidden,
             dataset_version: self.dataset_version,
         }
     }
@@ -187,7 +187,7 @@ impl JobCase<'_> {
 
 /// Decides whether a job may run.
 pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verdict {
-    let mut why = None;
+    let mut withheld_verdict = None;
     // A refusal overrides later approvals: the job has ended, or ends as soon as the daemon sees the refusal.
     if let Some(refusal) = consent.refusal(case.job) {
         return Verdict::Refused(refusal);
@@ -214,9 +214,9 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
             // A steward, if there is one, may still approve this specific job.
             Some(hidden) if subject.has_stewards(rules, consent) => {
                 let awaited_stewards = subject.describe_awaited_stewards(rules, consent);
-                why = Some(Verdict::Pending(format!("{awaited_stewards}; {hidden}")));
+                withheld_verdict = Some(Verdict::Pending(format!("{awaited_stewards}; {hidden}")));
             }
-            Some(hidden) => why = Some(Verdict::HiddenColumn(hidden)),
+            Some(hidden) => withheld_verdict = Some(Verdict::HiddenColumn(hidden)),
         }
     }
     if consent.approvals_of(case.job).next().is_some() {
@@ -228,32 +228,32 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
                     dataset_version,
                 });
             }
-            Err(ApprovalLapse::Void(problem)) => why = Some(Verdict::Pending(problem)),
+            Err(ApprovalLapse::Void(problem)) => withheld_verdict = Some(Verdict::Pending(problem)),
             Err(ApprovalLapse::Unreadable { why: problem, .. }) => {
-                why = Some(Verdict::Unreadable(problem))
+                withheld_verdict = Some(Verdict::Unreadable(problem))
             }
         }
     }
     match by_steward {
-        Some(Ok(grounds)) => return Verdict::Granted(grounds),
-        Some(Err(problem)) => why = why.or(Some(problem)),
+        Some(Ok(basis)) => return Verdict::Granted(basis),
+        Some(Err(problem)) => withheld_verdict = withheld_verdict.or(Some(problem)),
         None => {}
     }
     let planned = (case.releases, case.rounds);
-    let automatic = |auto: &&policy::Automatic| auto.covers(case.spec, case.epsilon, planned);
-    if let Some(auto) = rules.auto.as_ref().filter(automatic).filter(|_| by_policy) {
+    let covers_job = |auto: &&policy::Automatic| auto.covers(case.spec, case.epsilon, planned);
+    if let Some(auto) = rules.auto.as_ref().filter(covers_job).filter(|_| by_policy) {
         if let Some(objection) =
             review::find_review_reason(case.spec, policy.lists_network(case.spec))
         {
             let awaited_stewards = subject.describe_awaited_stewards(rules, consent);
-            return why
+            return withheld_verdict
                 .unwrap_or_else(|| Verdict::Pending(format!("{awaited_stewards}; {objection}")));
         }
         if let Some(unshown) = columns.review_reason() {
             let awaited_stewards = subject.describe_awaited_stewards(rules, consent);
-            return why.unwrap_or_else(|| {
+            return withheld_verdict.unwrap_or_else(|| {
                 if is_query {
-                    // An honest researcher would not know of such a column.
+                    // The dataset card does not show this column, so an honest researcher would not query it.
                     Verdict::HiddenColumn(unshown)
                 } else {
                     Verdict::Pending(format!("{awaited_stewards}; {unshown}"))
@@ -261,18 +261,19 @@ pub fn judge_job(policy: &Policy, consent: &Consent, case: &JobCase<'_>) -> Verd
             });
         }
         let max_epsilon = auto.max_epsilon_per_year;
-        let Some(max_epsilon) = max_epsilon
-            .filter(|max_epsilon| (case.yearly_epsilon)().is_some_and(|year| year > *max_epsilon))
-        else {
+        let Some(max_epsilon) = max_epsilon.filter(|max_epsilon| {
+            (case.yearly_epsilon)().is_some_and(|yearly_epsilon| yearly_epsilon > *max_epsilon)
+        }) else {
             return Verdict::Granted(ApprovalBasis::Automatic);
         };
         let awaited_stewards = subject.describe_awaited_stewards(rules, consent);
-        why = why.or(Some(Verdict::Pending(format!(
+        withheld_verdict = withheld_verdict.or(Some(Verdict::Pending(format!(
             "{awaited_stewards}; with this job {} would spend more than epsilon {max_epsilon} a year, the limit for automatic approval",
             case.spec.dataset
         ))));
     }
-    why.unwrap_or_else(|| Verdict::Pending(subject.describe_awaited_stewards(rules, consent)))
+    withheld_verdict
+        .unwrap_or_else(|| Verdict::Pending(subject.describe_awaited_stewards(rules, consent)))
 }
 
 #[cfg(test)]

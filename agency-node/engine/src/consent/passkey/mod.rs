@@ -1,7 +1,7 @@
-//! A data steward's passkey, and the verification of what it signs (Web Authentication Level 2, sections 7.1 and 7.2).
+//! A data steward's passkey, and the verification of its assertions (Web Authentication Level 2, sections 7.1 and 7.2).
 //!
-//! No IO. The signature counter is ignored: a stored approval is verified many times, and synced passkeys count nothing.
-//! The caller prevents replays by a fresh challenge.
+//! This module performs no I/O. The signature counter is ignored, because a stored approval is verified many times and
+//! synced passkeys do not increment the counter. The caller prevents replays with a fresh challenge.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::signature::{self, ParsedPublicKey, VerificationAlgorithm};
@@ -20,14 +20,16 @@ const RS256: i32 = -257;
 const USER_PRESENT: u8 = 0x01;
 const USER_VERIFIED: u8 = 0x04;
 
-/// Longest field from a browser, bytes. An RSA key of 8192 bits has 1062, and a credential ID at most 1023.
+/// Maximum size of a field from a browser, in bytes. An 8192-bit RSA key takes 1062 bytes, and a credential ID at
+/// most 1023.
 const MAX_FIELD_BYTES: usize = 4096;
 
-/// The public half of a passkey, with the only site for which it signs.
+/// A passkey's public key and the web origin to which it is bound.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Passkey {
-    /// The desk's address, as in `https://desk.example.gov`. Its host is the relying party ID.
+    /// The origin of the desk (the stewards' web interface), such as `https://desk.example.gov`. Its host is the
+    /// relying party ID.
     pub origin: String,
     /// The credential ID that the authenticator assigned, hex.
     pub credential_id: String,
@@ -51,9 +53,9 @@ pub struct SignedData {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PasskeyError {
     /// A field cannot be parsed or is too long.
-    #[error("the browser's answer cannot be read")]
+    #[error("the browser's response cannot be read")]
     Malformed,
-    /// The key is of another kind, or is no valid key.
+    /// The key is invalid or uses an unsupported algorithm.
     #[error("the passkey has no valid ES256, Ed25519 or RS256 key")]
     Key,
     /// The response is for a different challenge or ceremony.
@@ -65,7 +67,7 @@ pub enum PasskeyError {
     /// The flag for user presence or user verification is missing.
     #[error("the authenticator has not verified the person by PIN, fingerprint or face")]
     UserVerification,
-    /// The signature is not this key's.
+    /// The signature does not verify under this key.
     #[error("the signature is not that of the registered passkey")]
     Signature,
 }
@@ -98,7 +100,7 @@ impl Passkey {
         self.check_data("webauthn.create", challenge, data).map(drop)
     }
 
-    /// Verifies that this passkey has signed `challenge` on its own site, after verifying the person. `signature` is
+    /// Verifies that this passkey signed `challenge` on its registered origin, with user verification. `signature` is
     /// hex.
     ///
     /// # Errors
@@ -115,7 +117,7 @@ impl Passkey {
         verified.map_err(|_| PasskeyError::Signature)
     }
 
-    /// Eight groups of four hexadecimal digits that cover all fields, for people to compare.
+    /// Returns a hash of all fields as eight groups of four hexadecimal digits, for people to compare.
     pub fn fingerprint(&self) -> String {
         let algorithm = self.algorithm.to_be_bytes();
         let fields = [&self.origin, &self.credential_id, &self.public_key].map(String::as_bytes);
@@ -142,15 +144,16 @@ impl Passkey {
         if client.r#type != ceremony || client.challenge != encode_challenge(challenge) {
             return Err(PasskeyError::Challenge);
         }
-        // The hash of the relying party ID, the flags, a counter of four bytes, and optional parts.
+        // Layout: the hash of the relying party ID, one byte of flags, a four-byte counter, and optional fields.
         let authenticator_data = decode(&data.authenticator_data)?;
-        let Some((site, &[flags, _, _, _, _, ..])) = authenticator_data.split_first_chunk::<32>()
+        let Some((rp_id_hash, &[flags, _, _, _, _, ..])) =
+            authenticator_data.split_first_chunk::<32>()
         else {
             return Err(PasskeyError::Malformed);
         };
         let is_framed = client.cross_origin || client.top_origin.is_some();
-        let own_site = digest(&SHA256, relying_party_id(&self.origin).as_bytes());
-        if client.origin != self.origin || is_framed || site != own_site.as_ref() {
+        let expected_rp_id_hash = digest(&SHA256, relying_party_id(&self.origin).as_bytes());
+        if client.origin != self.origin || is_framed || rp_id_hash != expected_rp_id_hash.as_ref() {
             return Err(PasskeyError::Origin);
         }
         if flags & USER_PRESENT == 0 || flags & USER_VERIFIED == 0 {
@@ -176,7 +179,7 @@ pub fn relying_party_id(origin: &str) -> &str {
     authority.split_once(':').map_or(authority, |(host, _)| host)
 }
 
-/// A challenge as browsers write it into the client data.
+/// Encodes a challenge as it appears in the client data: base64url without padding.
 pub fn encode_challenge(challenge: &[u8; 32]) -> String {
     URL_SAFE_NO_PAD.encode(challenge)
 }

@@ -1,4 +1,4 @@
-//! Each check of an assertion fails by itself, with a signature that is otherwise valid.
+//! Tests each check of a WebAuthn assertion in isolation, using assertions that are otherwise valid.
 
 use serde_json::json;
 
@@ -35,15 +35,27 @@ fn each_algorithm_accepts_only_the_matching_signature() {
 fn site_ceremony_and_user_verification_are_checked() {
     type Change = fn(&mut Authenticator);
     let cases: [(Change, PasskeyError); 9] = [
-        (|it| it.flags = USER_PRESENT, PasskeyError::UserVerification),
-        (|it| it.flags = USER_VERIFIED, PasskeyError::UserVerification),
-        (|it| it.relying_party = "example.gov".into(), PasskeyError::Origin),
-        (|it| it.client["origin"] = json!("https://desk.example.gov"), PasskeyError::Origin),
-        (|it| it.client["origin"] = json!("https://a.desk.example.gov:8445"), PasskeyError::Origin),
-        (|it| it.client["crossOrigin"] = json!(true), PasskeyError::Origin),
-        (|it| it.client["topOrigin"] = json!("https://login.example.gov"), PasskeyError::Origin),
-        (|it| it.client["type"] = json!("webauthn.create"), PasskeyError::Challenge),
-        (|it| it.client["padding"] = json!("a".repeat(MAX_FIELD_BYTES)), PasskeyError::Malformed),
+        (|signer| signer.flags = USER_PRESENT, PasskeyError::UserVerification),
+        (|signer| signer.flags = USER_VERIFIED, PasskeyError::UserVerification),
+        (|signer| signer.relying_party = "example.gov".into(), PasskeyError::Origin),
+        (
+            |signer| signer.client["origin"] = json!("https://desk.example.gov"),
+            PasskeyError::Origin,
+        ),
+        (
+            |signer| signer.client["origin"] = json!("https://a.desk.example.gov:8445"),
+            PasskeyError::Origin,
+        ),
+        (|signer| signer.client["crossOrigin"] = json!(true), PasskeyError::Origin),
+        (
+            |signer| signer.client["topOrigin"] = json!("https://login.example.gov"),
+            PasskeyError::Origin,
+        ),
+        (|signer| signer.client["type"] = json!("webauthn.create"), PasskeyError::Challenge),
+        (
+            |signer| signer.client["padding"] = json!("a".repeat(MAX_FIELD_BYTES)),
+            PasskeyError::Malformed,
+        ),
     ];
     for (index, (change, expected)) in cases.into_iter().enumerate() {
         let mut authenticator = Authenticator::new(ORIGIN);
@@ -55,24 +67,27 @@ fn site_ceremony_and_user_verification_are_checked() {
 }
 
 #[test]
-fn truncated_fields_and_unfit_keys_are_refused() {
+fn truncated_fields_and_invalid_keys_are_refused() {
     let signer = Authenticator::new(ORIGIN);
     let (data, signature) = signer.sign(&CHALLENGE);
     for length in 0..data.authenticator_data.len() {
         let authenticator_data = data.authenticator_data[..length].to_owned();
-        let cut = SignedData { authenticator_data, ..data.clone() };
+        let truncated = SignedData { authenticator_data, ..data.clone() };
         assert_eq!(
-            signer.passkey.verify(&CHALLENGE, &cut, &signature),
+            signer.passkey.verify(&CHALLENGE, &truncated, &signature),
             Err(PasskeyError::Malformed)
         );
     }
-    let created = signer.data("webauthn.create", &CHALLENGE);
-    for unfit in [
+    let creation_data = signer.data("webauthn.create", &CHALLENGE);
+    for invalid_passkey in [
         Passkey { algorithm: RS256, ..signer.passkey.clone() },
         Passkey { algorithm: -65535, ..signer.passkey.clone() },
         Passkey { public_key: "00".into(), ..signer.passkey.clone() },
     ] {
-        assert_eq!(unfit.check_creation(&CHALLENGE, &created), Err(PasskeyError::Key));
-        assert_ne!(unfit.fingerprint(), signer.passkey.fingerprint());
+        assert_eq!(
+            invalid_passkey.check_creation(&CHALLENGE, &creation_data),
+            Err(PasskeyError::Key)
+        );
+        assert_ne!(invalid_passkey.fingerprint(), signer.passkey.fingerprint());
     }
 }

@@ -1,8 +1,8 @@
-//! Decides the status of a study at this agency and whether it covers a job. Also applies a dataset's terms of use to
-//! jobs without a study.
+//! Decides the status of a study (a data access request) at this agency and whether it covers a job. Also applies a
+//! dataset's terms of use to jobs without a study. A project's charter is stored and approved as a study.
 //!
-//! These functions are pure, like their caller [`judge_job`](super::judge::judge_job). `tributary_job` defines the meaning
-//! of the terms' codes.
+//! These functions are pure, like their caller [`judge_job`](super::judge::judge_job). `tributary_job` defines the Data
+//! Use Ontology codes of the terms, such as `NRES` (no restriction) and `GRU` (general research use).
 
 use std::collections::BTreeMap;
 
@@ -29,11 +29,11 @@ pub struct StudyCase<'a> {
     pub hash: &'a str,
     /// The study.
     pub study: &'a Study,
-    /// Terms of its dataset.
+    /// The terms of use of the study's dataset.
     pub terms: &'a CardTerms,
-    /// As [`JobCase::now`].
+    /// The current time; see [`JobCase::now`].
     pub now: Option<OffsetDateTime>,
-    /// As [`JobCase::dataset_version`].
+    /// Returns the dataset's current version; see [`JobCase::dataset_version`].
     pub dataset_version: &'a dyn Fn() -> Result<String, VersionError>,
     /// Whether to count only approvals that cover custom networks.
     pub with_networks: bool,
@@ -47,12 +47,12 @@ impl StudyCase<'_> {
             hash: self.hash,
             dataset: &self.study.dataset,
             now: self.now,
-            hidden: Vec::new(),
+            hidden_columns: Vec::new(),
             dataset_version: self.dataset_version,
         }
     }
 
-    /// As [`JobCase::check_approval`].
+    /// Validates one approval of the study, regardless of whether more are required.
     ///
     /// # Errors
     /// As [`JobCase::check_approval`].
@@ -85,7 +85,7 @@ pub enum StudyStatus {
     Pending(String),
     /// The study is approved, but its jobs wait until the dataset is readable. No decision is needed.
     Unreadable {
-        /// Why it cannot be read.
+        /// The reason why the dataset cannot be read.
         why: String,
         /// The expiry time, as for `Approved`.
         until: OffsetDateTime,
@@ -100,13 +100,13 @@ pub enum StudyStatus {
 
 /// The ways in which a job may be authorised when neither its study nor the terms of use refuse it.
 pub(super) struct JobAccess {
-    /// Whether the policy alone may let the job pass.
+    /// Whether the policy may authorise the job without a steward's approval.
     pub(super) by_policy: bool,
     /// The basis on which the study's approval authorises the job, or the verdict with which the job waits.
     pub(super) by_steward: Option<Result<ApprovalBasis, Verdict>>,
 }
 
-/// Reads the terms on a dataset's card. `cards` has the published ones, canonical text by dataset.
+/// Reads the terms of use from a dataset card. `cards` maps each dataset to the canonical text of its published card.
 ///
 /// # Errors
 /// If the card cannot be read.
@@ -114,7 +114,7 @@ pub fn read_terms(cards: &BTreeMap<String, String>, dataset: &str) -> CardTerms 
     Ok(read_card(cards, dataset)?.map(|card| card.terms))
 }
 
-/// Reads a dataset's card, as [`read_terms`] does.
+/// Parses a dataset card. `cards` is the same map as in [`read_terms`].
 ///
 /// # Errors
 /// If it cannot be read.
@@ -170,13 +170,15 @@ pub fn study_status(
                 },
             }
         }
-        // The study's jobs need no approval either.
+        // If the policy requires no approval of jobs, a study that complies with the terms of use needs none either.
         Err(_) if needs_no_approval && fit == Fit::Fits && !was_refused => {
             StudyStatus::Approved { grounds: ApprovalBasis::Policy, until: end }
         }
-        Err(ApprovalLapse::Void(why)) => StudyStatus::Pending(consent.with_refusal(case.hash, why)),
-        Err(ApprovalLapse::Unreadable { why, expires }) => {
-            StudyStatus::Unreadable { why, until: until(&expires) }
+        Err(ApprovalLapse::Void(reason)) => {
+            StudyStatus::Pending(consent.with_refusal(case.hash, reason))
+        }
+        Err(ApprovalLapse::Unreadable { why: reason, expires }) => {
+            StudyStatus::Unreadable { why: reason, until: until(&expires) }
         }
     }
 }
@@ -197,20 +199,21 @@ pub(super) fn check_access(
         Err(problem) => Err(problem.clone()),
     };
     let Some(hash) = &case.spec.study else {
-        let why = match policy.terms {
+        let reason = match policy.terms {
             TermsRule::Enforce => terms_restriction(&terms, dataset),
             TermsRule::Advise => None,
         };
-        let (by_policy, by_steward) = (why.is_none(), why.map(|why| Err(Verdict::Pending(why))));
+        let (by_policy, by_steward) =
+            (reason.is_none(), reason.map(|reason| Err(Verdict::Pending(reason))));
         return Ok(JobAccess { by_policy, by_steward });
     };
     let short_hash = hash.get(..12).unwrap_or(hash);
     let study = consent.studies.get(hash).ok_or_else(|| {
-        let why = "is not known here: the aggregator has not offered it, or it ended long ago";
-        Verdict::NotCovered(format!("the job's study {short_hash} {why}"))
+        let reason = "is not known here: the aggregator has not offered it, or it ended long ago";
+        Verdict::NotCovered(format!("the job's study {short_hash} {reason}"))
     })?;
     let not_covered =
-        |why: String| Err(Verdict::NotCovered(format!("the job's study {short_hash} {why}")));
+        |reason: String| Err(Verdict::NotCovered(format!("the job's study {short_hash} {reason}")));
     if study.dataset != *dataset {
         return not_covered(format!("is about the dataset {}, not {dataset}", study.dataset));
     }
@@ -243,36 +246,38 @@ pub(super) fn check_access(
                 }
                 _ => columns.describe_hidden().or_else(|| columns.describe_outside_study(study)),
             };
-            let waiting = uncovered_reason.map(|uncovered_reason| {
-                let waiting =
+            let awaiting_approval = uncovered_reason.map(|uncovered_reason| {
+                let awaiting_approval =
                     case.subject(Vec::new()).describe_awaited_stewards(&policy.approval, consent);
                 Verdict::Pending(format!(
-                    "{waiting}; {uncovered_reason}, so that its study {short_hash} does not cover it"
+                    "{awaiting_approval}; {uncovered_reason}, so that its study {short_hash} does not cover it"
                 ))
             });
-            waiting.map_or(Ok(grounds), Err)
+            awaiting_approval.map_or(Ok(grounds), Err)
         }
-        StudyStatus::Pending(why) => Err(Verdict::Pending(format!("study {short_hash}: {why}"))),
-        StudyStatus::Unreadable { why, .. } => Err(Verdict::Unreadable(why)),
-        StudyStatus::Refused(why) => {
-            return Err(Verdict::Refused(format!("study {short_hash}: {why}")));
+        StudyStatus::Pending(reason) => {
+            Err(Verdict::Pending(format!("study {short_hash}: {reason}")))
         }
-        StudyStatus::Excluded(why) => {
-            return Err(Verdict::Excluded(format!("study {short_hash}: {why}")));
+        StudyStatus::Unreadable { why: reason, .. } => Err(Verdict::Unreadable(reason)),
+        StudyStatus::Refused(reason) => {
+            return Err(Verdict::Refused(format!("study {short_hash}: {reason}")));
         }
-        StudyStatus::Expired(why) => return not_covered(format!("is over: {why}")),
+        StudyStatus::Excluded(reason) => {
+            return Err(Verdict::Excluded(format!("study {short_hash}: {reason}")));
+        }
+        StudyStatus::Expired(reason) => return not_covered(format!("is over: {reason}")),
     };
     if let Some(kind) = case.releases.iter().find(|kind| !study.operations.contains(kind)) {
         return not_covered(format!("does not cover {}", kind.name()));
     }
     if !case.spec.privacy.mode.is_private() {
-        let why = "has an epsilon limit, which a job without differential privacy cannot meet";
-        return not_covered(why.to_owned());
+        let reason = "has an epsilon limit, which a job without differential privacy cannot meet";
+        return not_covered(reason.to_owned());
     }
     let committed = (case.study_epsilon)(hash);
     if let Some(committed) = committed.filter(|committed| *committed > study.epsilon) {
         return not_covered(format!(
-            "may spend epsilon {} of the budget of {dataset}; with this job it would come to {committed:.3}",
+            "may spend epsilon {} of the budget of {dataset}; with this job the total would come to {committed:.3}",
             study.epsilon
         ));
     }

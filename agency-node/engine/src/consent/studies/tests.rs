@@ -1,4 +1,4 @@
-//! Tests which jobs may run with and without a study, for each way in which the two cases differ.
+//! Tests the verdicts on jobs that name a study (a data access request) and on jobs that do not.
 
 use tributary_job::card::CardSpec;
 use tributary_job::catalogue::StudyRequester;
@@ -9,20 +9,20 @@ use tributary_secagg::Identity;
 use super::*;
 use crate::consent::{Approval, Decision, judge_job};
 use crate::fixtures::JOB;
-use crate::fixtures::questions::{card_for, card_with};
+use crate::fixtures::queries::{card_for, card_with};
 use crate::policy::Approval as Rules;
 
 const STUDY: &str = "77ab77ab77ab77ab";
 
-/// All that a verdict depends on.
-struct Scene {
+/// All inputs of a verdict.
+struct StudyFixture {
     policy: Policy,
     consent: Consent,
     spec: JobSpec,
     terms: CardTerms,
-    /// Columns of the card; `None`: those that the job reads.
-    shown: Option<&'static str>,
-    committed: Option<f64>,
+    /// The dataset card's columns as TOML. With `None`, the card shows exactly the columns that the job reads.
+    card_columns: Option<&'static str>,
+    study_epsilon: Option<f64>,
     now: &'static str,
     version: &'static str,
     jane: Identity,
@@ -40,8 +40,8 @@ fn terms(permission: &str, modifiers: &[&str]) -> CardTerms {
     Ok(Some(Terms { permission: permission.to_owned(), modifiers }))
 }
 
-/// Returns a job whose study is undecided, at an agency that requires a steward's approval.
-fn scene() -> Scene {
+/// Returns a fixture whose study is undecided, at an agency that requires a steward's approval.
+fn new_fixture() -> StudyFixture {
     let jane = Identity::generate().unwrap();
     let stewards = [("jane".to_owned(), vec!["d".to_owned()])].into();
     let approval = Rules { stewards, ..Rules::default() };
@@ -52,40 +52,40 @@ fn scene() -> Scene {
     };
     let mut spec = JobSpec::from_toml(JOB).unwrap();
     spec.study = Some(STUDY.to_owned());
-    Scene {
+    StudyFixture {
         policy: Policy { approval, ..crate::fixtures::policy() },
         consent,
         spec,
         terms: terms("GRU", &["NCU"]),
-        shown: None,
-        committed: Some(1.0),
+        card_columns: None,
+        study_epsilon: Some(1.0),
         now: "2026-03-01T12:00:00Z",
         version: "v1",
         jane,
     }
 }
 
-impl Scene {
+impl StudyFixture {
     /// Approves the job or study with this hash for one version of a dataset.
     fn approve(&mut self, hash: &str, (dataset, version): (&str, &str)) {
-        let times = ("2026-03-01T11:00:00Z", "2026-04-01T00:00:00Z");
-        let approval = Approval::new(("a", hash), (dataset, version), "jane", times);
+        let validity_period = ("2026-03-01T11:00:00Z", "2026-04-01T00:00:00Z");
+        let approval = Approval::new(("a", hash), (dataset, version), "jane", validity_period);
         let approval = approval.sign(&self.jane).unwrap();
         self.consent.decide(hash, Decision::Approved { approval });
     }
 
     fn approved() -> Self {
-        let mut scene = scene();
-        scene.approve(STUDY, ("d", "v1"));
-        assert!(matches!(scene.verdict(), Verdict::Granted(ApprovalBasis::Study { .. })));
-        scene
+        let mut fixture = new_fixture();
+        fixture.approve(STUDY, ("d", "v1"));
+        assert!(matches!(fixture.verdict(), Verdict::Granted(ApprovalBasis::Study { .. })));
+        fixture
     }
 
-    /// Returns a scene whose policy requires no approval.
+    /// Returns a fixture whose policy requires no approval.
     fn without_required_approval() -> Self {
-        let mut scene = scene();
-        scene.policy.approval = Rules::not_required();
-        scene
+        let mut fixture = new_fixture();
+        fixture.policy.approval = Rules::not_required();
+        fixture
     }
 
     fn verdict(&self) -> Verdict {
@@ -100,15 +100,15 @@ impl Scene {
             now: parse_time(self.now),
             dataset_version: &|| Ok(self.version.to_owned()),
             card: &|| self.card(),
-            study_epsilon: &|_| self.committed,
+            study_epsilon: &|_| self.study_epsilon,
         };
         judge_job(&self.policy, &self.consent, &case)
     }
 
-    /// The card that has these terms, and shows what the job reads.
+    /// Returns a dataset card with the fixture's terms of use and columns.
     fn card(&self) -> CardLookup {
         let terms = self.terms.clone()?;
-        let card = self.shown.map_or_else(|| card_for(&self.spec), card_with);
+        let card = self.card_columns.map_or_else(|| card_for(&self.spec), card_with);
         Ok(terms.map(|terms| DatasetCard { terms, ..card }))
     }
 
@@ -126,7 +126,7 @@ impl Scene {
         study_status(&self.policy.approval, &self.consent, &case)
     }
 
-    /// The verdict in a word, and its reason.
+    /// Returns a short label for the verdict, and its reason.
     fn verdict_summary(&self) -> (&'static str, String) {
         match self.verdict() {
             Verdict::Granted(grounds) => ("granted", grounds.to_string()),
@@ -140,7 +140,7 @@ impl Scene {
         }
     }
 
-    fn expect(&self, expected_verdict: &str, reason_part: &str) {
+    fn assert_verdict(&self, expected_verdict: &str, reason_part: &str) {
         let (verdict, why) = self.verdict_summary();
         assert!(
             verdict == expected_verdict && why.contains(reason_part),
@@ -150,27 +150,31 @@ impl Scene {
 }
 
 /// A change to the fixture, the expected verdict, and a substring of its reason.
-type Expected = (fn(&mut Scene), &'static str, &'static str);
+type VerdictCase = (fn(&mut StudyFixture), &'static str, &'static str);
 
 #[test]
-fn an_approved_study_covers_its_own_jobs_alone() {
-    let change: [Expected; 11] = [
+fn an_approved_study_covers_only_jobs_within_its_scope() {
+    let change: [VerdictCase; 11] = [
         (|_| {}, "granted", "its study 77ab77ab77ab is approved by jane"),
         (|s| s.spec.study = Some("88cd".into()), "not covered", "not known here"),
         (|s| s.consent.studies.clear(), "not covered", "not known here"),
         (|s| s.spec.dataset = "e".into(), "not covered", "about the dataset d, not e"),
-        (|s| study_of(s).operations.truncate(1), "not covered", "does not cover training"),
+        (|s| study_mut(s).operations.truncate(1), "not covered", "does not cover training"),
         (|s| s.spec.privacy.mode = PrivacyMode::None, "not covered", "without differential"),
-        (|s| s.committed = Some(1.001), "not covered", "may spend epsilon 1 of the budget of d"),
-        (|s| s.committed = None, "granted", "jane"),
-        (|s| study_of(s).until = "2026-02-28".into(), "not covered", "last day was 2026-02-28"),
-        (|s| study_of(s).commercial = true, "excluded", "NCU: no commercial use"),
+        (
+            |s| s.study_epsilon = Some(1.001),
+            "not covered",
+            "may spend epsilon 1 of the budget of d",
+        ),
+        (|s| s.study_epsilon = None, "granted", "jane"),
+        (|s| study_mut(s).until = "2026-02-28".into(), "not covered", "last day was 2026-02-28"),
+        (|s| study_mut(s).commercial = true, "excluded", "NCU: no commercial use"),
         (|s| s.version = "v2", "waits", "approve the study again"),
     ];
     for (change, expected_verdict, reason_part) in change {
-        let mut scene = Scene::approved();
-        change(&mut scene);
-        scene.expect(expected_verdict, reason_part);
+        let mut fixture = StudyFixture::approved();
+        change(&mut fixture);
+        fixture.assert_verdict(expected_verdict, reason_part);
     }
 }
 
@@ -181,53 +185,60 @@ fn custom_network_waits_unless_the_study_approval_covers_it() {
         include_str!("../../../../../proto/job/src/family/graph/samples/table-transformer.toml");
     let (dataset, study) = ("d".to_owned(), Some(STUDY.to_owned()));
     let spec = JobSpec { dataset, study, ..JobSpec::from_toml(text).unwrap() };
-    let mut scene = Scene { spec: spec.clone(), ..Scene::approved() };
-    scene.expect("waits", "waits for jane: `agency-node study show j`; the job uses");
-    scene.approve("j", ("d", "v1"));
-    scene.expect("granted", "approved by jane");
-    // The same as without a study, if the policy requires no approval.
-    Scene { spec, ..Scene::without_required_approval() }.expect("granted", "requires no approval");
+    let mut fixture = StudyFixture { spec: spec.clone(), ..StudyFixture::approved() };
+    fixture.assert_verdict("waits", "waits for jane: `agency-node study show j`; the job uses");
+    fixture.approve("j", ("d", "v1"));
+    fixture.assert_verdict("granted", "approved by jane");
+    // If the policy requires no approval, the job runs, as it would without a study.
+    StudyFixture { spec, ..StudyFixture::without_required_approval() }
+        .assert_verdict("granted", "requires no approval");
 
-    scene.consent.approvals.remove("j");
-    let approval = scene.consent.approvals_of(STUDY).next().unwrap().clone();
-    assert!(!approval.statement.contains("own_networks"), "earlier software cannot read it");
+    fixture.consent.approvals.remove("j");
+    let approval = fixture.consent.approvals_of(STUDY).next().unwrap().clone();
+    assert!(
+        !approval.statement.contains("own_networks"),
+        "earlier versions cannot parse the own_networks field"
+    );
     // A second steward has also approved, with an earlier expiry.
     let joe = Identity::generate().unwrap();
-    scene.consent.stewards.insert("joe".into(), joe.verifying_key());
-    scene.policy.approval.stewards.insert("joe".into(), vec!["d".to_owned()]);
+    fixture.consent.stewards.insert("joe".into(), joe.verifying_key());
+    fixture.policy.approval.stewards.insert("joe".into(), vec!["d".to_owned()]);
     let (steward, expires) = ("joe".to_owned(), "2026-03-02T00:00:00Z".to_owned());
-    let covers = Approval { own_networks: true, steward, expires, ..approval.read().unwrap() };
-    scene.consent.decide(STUDY, Decision::Approved { approval: covers.sign(&joe).unwrap() });
-    scene.expect("granted", "including its jobs' custom networks");
+    let network_approval =
+        Approval { own_networks: true, steward, expires, ..approval.read().unwrap() };
+    fixture
+        .consent
+        .decide(STUDY, Decision::Approved { approval: network_approval.sign(&joe).unwrap() });
+    fixture.assert_verdict("granted", "including its jobs' custom networks");
 }
 
-fn study_of(scene: &mut Scene) -> &mut Study {
-    scene.consent.studies.get_mut(STUDY).unwrap()
+fn study_mut(fixture: &mut StudyFixture) -> &mut Study {
+    fixture.consent.studies.get_mut(STUDY).unwrap()
 }
 
 #[test]
 fn an_approval_is_for_one_study_one_dataset_and_one_version_unless_it_says_any() {
-    let mut scene = scene();
-    scene.expect("waits", "waits for jane: `agency-node study show 77ab77ab77ab`");
-    // Another study's approval, put in the place of this one's.
-    scene.approve("88cd", ("d", "v1"));
-    scene.expect("waits", "waits for jane");
-    let other = scene.consent.decisions.remove("88cd").unwrap();
-    scene.consent.decide(STUDY, other);
-    scene.expect("waits", "for study 88cd, not for 77ab");
-    scene.approve(STUDY, ("e", "v1"));
-    scene.expect("waits", "for dataset e, not for d");
-    scene.approve(STUDY, ("d", "v0"));
-    scene.expect("waits", "it was version v0, and is now version v1");
-    scene.approve(STUDY, ("d", ANY_VERSION));
+    let mut fixture = new_fixture();
+    fixture.assert_verdict("waits", "waits for jane: `agency-node study show 77ab77ab77ab`");
+    // Another study's approval is invalid, even if it is stored under this study's hash.
+    fixture.approve("88cd", ("d", "v1"));
+    fixture.assert_verdict("waits", "waits for jane");
+    let other = fixture.consent.decisions.remove("88cd").unwrap();
+    fixture.consent.decide(STUDY, other);
+    fixture.assert_verdict("waits", "for study 88cd, not for 77ab");
+    fixture.approve(STUDY, ("e", "v1"));
+    fixture.assert_verdict("waits", "for dataset e, not for d");
+    fixture.approve(STUDY, ("d", "v0"));
+    fixture.assert_verdict("waits", "it was version v0, and is now version v1");
+    fixture.approve(STUDY, ("d", ANY_VERSION));
     for version in ["v1", "v2"] {
-        scene.version = version;
-        scene.expect("granted", "jane");
+        fixture.version = version;
+        fixture.assert_verdict("granted", "jane");
     }
     // A job cannot be approved for all dataset versions.
-    scene.consent.approvals.clear();
-    scene.approve("j", ("d", ANY_VERSION));
-    scene.expect("waits", "it was version any, and is now version v2");
+    fixture.consent.approvals.clear();
+    fixture.approve("j", ("d", ANY_VERSION));
+    fixture.assert_verdict("waits", "it was version any, and is now version v2");
 }
 
 #[test]
@@ -237,12 +248,12 @@ fn refusal_of_job_or_study_overrides_all_approvals() {
         Decision::Denied { by: by.clone(), at: at.clone(), reason: reason.clone(), message: None };
     for refusal in [denied, Decision::Revoked { by, at, reason, message: None }] {
         for refused in [STUDY, "j"] {
-            for mut scene in [scene(), Scene::without_required_approval()] {
-                scene.terms = Ok(None);
-                scene.approve(STUDY, ("d", "v1"));
-                scene.approve("j", ("d", "v1"));
-                scene.consent.decide(refused, refusal.clone());
-                scene.expect("refused", "not this year");
+            for mut fixture in [new_fixture(), StudyFixture::without_required_approval()] {
+                fixture.terms = Ok(None);
+                fixture.approve(STUDY, ("d", "v1"));
+                fixture.approve("j", ("d", "v1"));
+                fixture.consent.decide(refused, refusal.clone());
+                fixture.assert_verdict("refused", "not this year");
             }
         }
     }
@@ -252,42 +263,43 @@ fn refusal_of_job_or_study_overrides_all_approvals() {
 #[test]
 fn a_refused_study_covers_nothing_until_enough_people_have_approved_it_since() {
     let (by, at, reason) = ("joe".to_owned(), String::new(), "not this year".to_owned());
-    let mut scene = Scene::without_required_approval();
-    scene.policy.approval = Rules { people: 2, ..scene.policy.approval.clone() };
+    let mut fixture = StudyFixture::without_required_approval();
+    fixture.policy.approval = Rules { people: 2, ..fixture.policy.approval.clone() };
     let joe = Identity::generate().unwrap();
-    scene.consent.stewards.insert("joe".into(), joe.verifying_key());
+    fixture.consent.stewards.insert("joe".into(), joe.verifying_key());
     for name in ["jane", "joe"] {
-        scene.policy.approval.stewards.insert(name.into(), vec!["d".to_owned()]);
+        fixture.policy.approval.stewards.insert(name.into(), vec!["d".to_owned()]);
     }
-    scene.expect("granted", "requires no approval");
-    scene.consent.decide(STUDY, Decision::Denied { by, at, reason, message: None });
-    scene.approve(STUDY, ("d", "v1"));
-    assert!(matches!(scene.status(), StudyStatus::Pending(why) if why.contains("not this year")));
-    scene.expect("waits", "not this year");
-    let janes = scene.consent.approvals_of(STUDY).next().unwrap().read().unwrap();
-    let joes = Approval { steward: "joe".into(), ..janes }.sign(&joe).unwrap();
-    scene.consent.decide(STUDY, Decision::Approved { approval: joes });
-    scene.expect("granted", "");
+    fixture.assert_verdict("granted", "requires no approval");
+    fixture.consent.decide(STUDY, Decision::Denied { by, at, reason, message: None });
+    fixture.approve(STUDY, ("d", "v1"));
+    assert!(matches!(fixture.status(), StudyStatus::Pending(why) if why.contains("not this year")));
+    fixture.assert_verdict("waits", "not this year");
+    let janes_approval = fixture.consent.approvals_of(STUDY).next().unwrap().read().unwrap();
+    let joes_approval = Approval { steward: "joe".into(), ..janes_approval }.sign(&joe).unwrap();
+    fixture.consent.decide(STUDY, Decision::Approved { approval: joes_approval });
+    fixture.assert_verdict("granted", "");
 }
 
 /// An individually approved job must still respect its study's bounds.
 #[test]
 fn individually_approved_job_must_stay_within_its_study() {
-    let mut scene = scene();
-    scene.approve("j", ("d", "v1"));
-    scene.expect("granted", "approved by jane");
-    scene.committed = Some(2.0);
-    scene.expect("not covered", "would come to 2.000");
-    scene.committed = None;
-    scene.now = "2026-07-01T00:00:00Z";
-    scene.expect("not covered", "is over");
+    let mut fixture = new_fixture();
+    fixture.approve("j", ("d", "v1"));
+    fixture.assert_verdict("granted", "approved by jane");
+    fixture.study_epsilon = Some(2.0);
+    fixture.assert_verdict("not covered", "would come to 2.000");
+    fixture.study_epsilon = None;
+    fixture.now = "2026-07-01T00:00:00Z";
+    fixture.assert_verdict("not covered", "is over");
 }
 
 /// If the policy requires no approval, the terms of use decide whether one is needed.
 #[test]
 fn without_required_approval_the_terms_of_use_decide() {
     type Row<'a> = (&'a str, &'a [&'a str], &'a str, &'a str);
-    // Permission, modifiers, the verdict with a study and the one without.
+    // Each row has the Data Use Ontology permission and modifiers, the verdict with a study, and the verdict without
+    // one.
     let rows: [Row<'_>; 10] = [
         ("NRES", &[], "granted", "granted"),
         ("GRU", &[], "granted", "granted"),
@@ -300,48 +312,57 @@ fn without_required_approval_the_terms_of_use_decide() {
         ("HMB", &[], "excluded", "waits"),
         ("POA", &[], "excluded", "waits"),
     ];
-    for (permission, modifiers, with, without) in rows {
-        let mut scene = Scene::without_required_approval();
-        scene.terms = terms(permission, modifiers);
-        assert_eq!(scene.verdict_summary().0, with, "{permission} {modifiers:?} with a study");
-        scene.spec.study = None;
-        assert_eq!(scene.verdict_summary().0, without, "{permission} {modifiers:?} without one");
-        scene.policy.terms = TermsRule::Advise;
-        scene.expect("granted", "requires no approval");
+    for (permission, modifiers, verdict_with_study, verdict_without_study) in rows {
+        let mut fixture = StudyFixture::without_required_approval();
+        fixture.terms = terms(permission, modifiers);
+        assert_eq!(
+            fixture.verdict_summary().0,
+            verdict_with_study,
+            "{permission} {modifiers:?} with a study"
+        );
+        fixture.spec.study = None;
+        assert_eq!(
+            fixture.verdict_summary().0,
+            verdict_without_study,
+            "{permission} {modifiers:?} without one"
+        );
+        fixture.policy.terms = TermsRule::Advise;
+        fixture.assert_verdict("granted", "requires no approval");
     }
     let damaged = read_terms(&[("d".to_owned(), "no card".to_owned())].into(), "d");
     for (terms, expected_verdict) in [(Ok(None), "granted"), (damaged, "waits")] {
         for study in [Some(STUDY.to_owned()), None] {
-            let mut scene = Scene { terms: terms.clone(), ..Scene::without_required_approval() };
-            scene.spec.study = study;
-            assert_eq!(scene.verdict_summary().0, expected_verdict, "{terms:?}");
+            let mut fixture =
+                StudyFixture { terms: terms.clone(), ..StudyFixture::without_required_approval() };
+            fixture.spec.study = study;
+            assert_eq!(fixture.verdict_summary().0, expected_verdict, "{terms:?}");
         }
     }
 }
 
 #[test]
 fn a_job_without_a_study_on_restricted_data_needs_its_own_approval() {
-    let mut scene = Scene::without_required_approval();
-    scene.spec.study = None;
-    scene.expect(
+    let mut fixture = StudyFixture::without_required_approval();
+    fixture.spec.study = None;
+    fixture.assert_verdict(
         "waits",
         "can name a study that fits them, or a data steward can approve this job individually",
     );
-    scene.policy.approval.stewards = [("jane".to_owned(), vec!["d".to_owned()])].into();
+    fixture.policy.approval.stewards = [("jane".to_owned(), vec!["d".to_owned()])].into();
     // A study's approval does not count as an approval of the job.
-    scene.approve(STUDY, ("d", "v1"));
-    scene.expect("waits", "no commercial use");
-    scene.approve("j", ("d", "v1"));
-    scene.expect("granted", "approved by jane");
+    fixture.approve(STUDY, ("d", "v1"));
+    fixture.assert_verdict("waits", "no commercial use");
+    fixture.approve("j", ("d", "v1"));
+    fixture.assert_verdict("granted", "approved by jane");
 }
 
 /// If jobs need no approval, neither do studies that fit the terms of use.
 #[test]
 fn a_study_needs_no_steward_where_its_jobs_need_none() {
     for (modifiers, waits) in [(vec!["NCU"], false), (vec!["COL"], true)] {
-        let mut scene = Scene::without_required_approval();
-        scene.terms = terms("GRU", &modifiers);
-        let status = scene.status();
+        let mut fixture = StudyFixture::without_required_approval();
+        fixture.terms = terms("GRU", &modifiers);
+        let status = fixture.status();
         assert_eq!(matches!(status, StudyStatus::Pending(_)), waits, "{status:?}");
         let policy = ApprovalBasis::Policy;
         let approved = matches!(status, StudyStatus::Approved { grounds, .. } if grounds == policy);
@@ -351,45 +372,51 @@ fn a_study_needs_no_steward_where_its_jobs_need_none() {
 
 #[test]
 fn an_approval_ends_with_its_study() {
-    let mut scene = Scene::approved();
-    let until = |scene: &Scene| match scene.status() {
+    let mut fixture = StudyFixture::approved();
+    let until = |fixture: &StudyFixture| match fixture.status() {
         StudyStatus::Approved { until, .. } => until,
         other => panic!("{other:?}"),
     };
-    assert_eq!(Some(until(&scene)), parse_time("2026-04-01T00:00:00Z"));
-    study_of(&mut scene).until = "2026-03-01".into();
-    assert_eq!(Some(until(&scene)), parse_time("2026-03-02T00:00:00Z"), "its last day counts");
+    assert_eq!(Some(until(&fixture)), parse_time("2026-04-01T00:00:00Z"));
+    study_mut(&mut fixture).until = "2026-03-01".into();
+    assert_eq!(
+        Some(until(&fixture)),
+        parse_time("2026-03-02T00:00:00Z"),
+        "the study includes its last day"
+    );
 }
 
-/// The card counts only where the study names no columns; what it hides stays hidden.
+/// The dataset card determines the covered columns only if the study lists none. Columns that the card hides are never
+/// covered.
 #[test]
-fn a_study_that_names_its_columns_covers_these_alone() {
-    let named = |scene: &mut Scene, names: &[&str]| {
-        study_of(scene).columns = names.iter().map(|name| (*name).to_owned()).collect();
+fn a_study_that_lists_columns_covers_only_those_columns() {
+    let set_study_columns = |fixture: &mut StudyFixture, names: &[&str]| {
+        study_mut(fixture).columns = names.iter().map(|name| (*name).to_owned()).collect();
     };
-    for make in [Scene::approved, Scene::without_required_approval] {
-        let mut scene = make();
-        named(&mut scene, &["Y", "x "]);
-        assert_eq!(scene.verdict_summary().0, "granted");
-        named(&mut scene, &["y"]);
-        scene.expect("waits", "it reads x, which its study does not name");
+    for make in [StudyFixture::approved, StudyFixture::without_required_approval] {
+        let mut fixture = make();
+        set_study_columns(&mut fixture, &["Y", "x "]);
+        assert_eq!(fixture.verdict_summary().0, "granted");
+        set_study_columns(&mut fixture, &["y"]);
+        fixture.assert_verdict("waits", "it reads x, which its study does not name");
     }
-    let mut scene = Scene::approved();
-    scene.shown = Some("");
-    scene.expect("waits", "it reads x, y, which the card of d does not show");
-    named(&mut scene, &["y", "x"]);
-    scene.expect("granted", "approved by jane");
-    scene.shown = Some("X = { hidden = true }");
-    scene.expect("waits", "it reads x, which the card of d hides");
-    scene.approve("j", ("d", "v1"));
-    scene.expect("granted", "approved by jane");
+    let mut fixture = StudyFixture::approved();
+    fixture.card_columns = Some("");
+    fixture.assert_verdict("waits", "it reads x, y, which the card of d does not show");
+    set_study_columns(&mut fixture, &["y", "x"]);
+    fixture.assert_verdict("granted", "approved by jane");
+    fixture.card_columns = Some("X = { hidden = true }");
+    fixture.assert_verdict("waits", "it reads x, which the card of d hides");
+    fixture.approve("j", ("d", "v1"));
+    fixture.assert_verdict("granted", "approved by jane");
 }
 
 #[test]
 fn study_approval_does_not_cover_a_card_that_names_agencies() {
-    let mut scene = Scene::approved();
-    scene.spec.card = Some(CardSpec { name_agencies: true, ..CardSpec::default() });
-    scene.expect("waits", "the documents of its model name this agency, so that its study");
-    scene.approve("j", ("d", "v1"));
-    scene.expect("granted", "approved by jane");
+    let mut fixture = StudyFixture::approved();
+    fixture.spec.card = Some(CardSpec { name_agencies: true, ..CardSpec::default() });
+    fixture
+        .assert_verdict("waits", "the documents of its model name this agency, so that its study");
+    fixture.approve("j", ("d", "v1"));
+    fixture.assert_verdict("granted", "approved by jane");
 }

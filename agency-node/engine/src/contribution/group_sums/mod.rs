@@ -1,5 +1,5 @@
-//! The summation that all rounds comparing groups share. It evaluates the model that would be released on each record,
-//! and each round defines a record's contribution.
+//! The summation that the fairness, direction and attribution rounds share. It applies the final model to each record,
+//! and the calling round defines a record's contribution.
 
 use tributary_training::{LastLayer, Rows, Trainer, TrainerError};
 
@@ -15,7 +15,7 @@ pub(super) struct PredictedRecord<'a> {
     /// The inputs of the last layer, if the round needs them.
     pub(super) inputs: &'a [f32],
     /// The predicted probability.
-    pub(super) p: f64,
+    pub(super) probability: f64,
     /// Whether a training sample would keep the record; [`Repair`] excludes some.
     pub(super) is_kept: bool,
 }
@@ -24,8 +24,8 @@ pub(super) struct PredictedRecord<'a> {
 ///
 /// A unit with several records contributes their mean, so it counts once. Clipping their sum instead would underweight
 /// people with a high predicted probability and bias every rate. `add` must itself keep a record within the release's
-/// norm: single-record units are not clipped, because the vector may be a thousand times longer than a record. Chunks
-/// of records are summed separately, as the rounding bound assumes.
+/// clip norm: single-record units are not clipped, which would be slow because the vector may have a thousand times
+/// more elements than a record. Chunks of records are summed separately, as the rounding bound assumes.
 ///
 /// # Errors
 /// From `predict`.
@@ -38,34 +38,34 @@ pub(super) fn sum_units(
     let RoundInput { operation, data, persons, state, job, .. } = *input;
     let repair = job.and_then(|(job, _)| Repair::from_spec(job.spec()));
     let zeros = vec![0.0; operation.vector_len as usize];
-    let (mut total, mut sum, mut unit_sum) = (zeros.clone(), zeros.clone(), zeros);
+    let (mut total, mut chunk_sum, mut unit_sum) = (zeros.clone(), zeros.clone(), zeros);
     let mut features = Vec::new();
     for UnitChunk { rows, lengths } in chunk_units(persons, units) {
         data.features(&rows, &state.normalisation, &mut features);
         let features = Rows::new(&features, data.input_width())?;
         let predictions = predict(input.trainer, features)?;
         let row_probabilities = rows.iter().zip(&predictions.probabilities).enumerate();
-        let mut records = row_probabilities.map(|(i, (row, p))| PredictedRecord {
+        let mut records = row_probabilities.map(|(i, (row, probability))| PredictedRecord {
             groups: data.groups(*row),
             label: is_positive(data, *row),
             inputs: predictions.inputs_of(i),
-            p: f64::from(*p),
+            probability: f64::from(*probability),
             is_kept: repair.is_none_or(|repair| repair.keeps(data, *row, input.rng)),
         });
-        sum.fill(0.0);
+        chunk_sum.fill(0.0);
         match lengths {
-            None => records.for_each(|record| add(&record, &mut sum)),
+            None => records.for_each(|record| add(&record, &mut chunk_sum)),
             Some(lengths) => {
                 for length in lengths {
                     unit_sum.fill(0.0);
                     let unit_records = records.by_ref().take(length as usize);
                     unit_records.for_each(|record| add(&record, &mut unit_sum));
                     unit_sum.iter_mut().for_each(|value| *value /= f64::from(length.max(1)));
-                    tributary_dp::add_clipped(&unit_sum, operation.clip_norm(), &mut sum)?;
+                    tributary_dp::add_clipped(&unit_sum, operation.clip_norm(), &mut chunk_sum)?;
                 }
             }
         }
-        total.iter_mut().zip(&sum).for_each(|(total, value)| *total += value);
+        total.iter_mut().zip(&chunk_sum).for_each(|(total, value)| *total += value);
     }
     Ok(LocalSum { values: total, ..LocalSum::default() })
 }

@@ -1,4 +1,5 @@
-//! Compares the group comparison rounds with a plain loop over the records, and checks their sensitivity to one unit.
+//! Compares the fairness, direction and attribution rounds with a plain loop over the records, and checks their
+//! sensitivity to one privacy unit.
 
 use tributary_data::Dataset;
 use tributary_dp::SecretRng;
@@ -22,11 +23,13 @@ fn state_before(job: &Job, states: &[ModelState], kind: &str) -> ModelState {
     states.iter().find(is_next).unwrap().clone()
 }
 
-/// A record's only input, and its probability, in plain f64.
+/// Returns a record's single input feature and its predicted probability, computed independently in f64.
 fn input_and_probability(data: &Dataset, row: u32, state: &ModelState) -> ([f32; 1], f64) {
     let mut x = Vec::new();
     data.features(&[row], &state.normalisation, &mut x);
-    let [weight, bias] = state.released() else { panic!("a weight and a bias") };
+    let [weight, bias] = state.released_parameters() else {
+        panic!("expected one weight and one bias")
+    };
     let logit = f64::from(*weight) * f64::from(x[0]) + f64::from(*bias);
     ([x[0]], 1.0 / (1.0 + (-logit).exp()))
 }
@@ -35,37 +38,37 @@ fn input_and_probability(data: &Dataset, row: u32, state: &ModelState) -> ([f32;
 fn group_sums_match_a_reference_loop() {
     let federation = federation(&job(ATTRIBUTION), TABLES);
     let (job, states) = (&federation.job, states(&federation));
-    let (own, data) = (3, data(&federation, 3));
+    let (roster_index, data) = (3, data(&federation, 3));
     for kind in ["fairness", "direction", "attribution"] {
         let state = state_before(job, &states, kind);
         let planned = job.plan().next(&state).unwrap();
-        let mut wanted = vec![0.0; planned.vector_len as usize];
+        let mut expected = vec![0.0; planned.vector_len as usize];
         for row in 0..data.len() as u32 {
             let (groups, label) = (data.groups(row), data.label(row) > 0.5);
             let (x, p) = input_and_probability(&data, row, &state);
             match (kind, data.is_held_out(row, 0.5)) {
                 ("fairness", true) => {
-                    Cells::from_spec(job.spec()).add(groups, label, p, &mut wanted)
+                    Cells::from_spec(job.spec()).add(groups, label, p, &mut expected)
                 }
                 ("direction", _) => {
                     let direction = Direction::from_job(job, &state).unwrap();
-                    direction.add_training(label, &x, p, &mut wanted);
-                    direction.add_held_out(groups, label, &x, p, &mut wanted);
+                    direction.add_training(label, &x, p, &mut expected);
+                    direction.add_held_out(groups, label, &x, p, &mut expected);
                 }
                 ("attribution", false) => {
                     let scores = Scores::from_job(job, &state).unwrap();
-                    scores.add(own, groups, label, &x, p, &mut wanted);
+                    scores.add(roster_index, groups, label, &x, p, &mut expected);
                 }
                 _ => {}
             }
         }
         let mut rng = SecretRng::danger_deterministic([1; 32]);
-        let found = vector(job, (own, &data), &state, &mut rng);
-        assert!(wanted.iter().any(|value| value.abs() > 10.0), "{kind}: {wanted:?}");
-        for (found, wanted) in found.iter().zip(&wanted) {
-            let wanted = wanted * planned.scale();
+        let actual = vector(job, (roster_index, &data), &state, &mut rng);
+        assert!(expected.iter().any(|value| value.abs() > 10.0), "{kind}: {expected:?}");
+        for (actual, expected) in actual.iter().zip(&expected) {
+            let expected = expected * planned.scale();
             // The tolerance covers integer rounding and the model's f32 arithmetic.
-            assert!((*found as f64 - wanted).abs() < 1.5 + 1e-5 * wanted.abs(), "{kind}");
+            assert!((*actual as f64 - expected).abs() < 1.5 + 1e-5 * expected.abs(), "{kind}");
         }
     }
 }
@@ -77,34 +80,40 @@ fn each_person_has_weight_one_in_group_sums() {
     let (job, states, data) = (&federation.job, states(&federation), data(&federation, 0));
     let state = state_before(job, &states, "fairness");
     let planned = job.plan().next(&state).unwrap();
-    let (persons, mut wanted) = (data.persons().unwrap(), vec![0.0; planned.vector_len as usize]);
-    let (mut one, mut trained) = (wanted.clone(), 0.0);
+    let (persons, mut expected) = (data.persons().unwrap(), vec![0.0; planned.vector_len as usize]);
+    let (mut person_sum, mut training_persons) = (expected.clone(), 0.0);
     for rows in (0..persons.len() as u32).map(|person| persons.rows_of(person)) {
         if !data.is_held_out(rows[0], 0.5) {
-            trained += 1.0;
+            training_persons += 1.0;
             continue;
         }
-        one.fill(0.0);
+        person_sum.fill(0.0);
         for row in rows {
             let (_, p) = input_and_probability(&data, *row, &state);
             Cells::from_spec(job.spec()).add(
                 data.groups(*row),
                 data.label(*row) > 0.5,
                 p,
-                &mut one,
+                &mut person_sum,
             );
         }
-        wanted.iter_mut().zip(&one).for_each(|(sum, one)| *sum += one / rows.len() as f64);
+        expected
+            .iter_mut()
+            .zip(&person_sum)
+            .for_each(|(sum, person_sum)| *sum += person_sum / rows.len() as f64);
     }
     let mut rng = SecretRng::danger_deterministic([3; 32]);
-    for (found, wanted) in vector(job, (0, &data), &state, &mut rng).iter().zip(&wanted) {
-        let wanted = wanted * planned.scale();
-        assert!((*found as f64 - wanted).abs() < 1.5 + 1e-5 * wanted.abs(), "{found} {wanted}");
+    for (actual, expected) in vector(job, (0, &data), &state, &mut rng).iter().zip(&expected) {
+        let expected = expected * planned.scale();
+        assert!(
+            (*actual as f64 - expected).abs() < 1.5 + 1e-5 * expected.abs(),
+            "{actual} {expected}"
+        );
     }
     // The per-record scores that a steward sees pass the same check.
     let scores = score_records(job, &state_before(job, &states, "attribution"), &data).unwrap();
-    let counted: f64 = scores.iter().map(|scored| scored.weight).sum();
-    assert!((counted - trained).abs() < 1e-9, "{counted} {trained}");
+    let total_weight: f64 = scores.iter().map(|scored| scored.weight).sum();
+    assert!((total_weight - training_persons).abs() < 1e-9, "{total_weight} {training_persons}");
 }
 
 /// Prepends one record, or all records of one person, to the table.
@@ -121,12 +130,12 @@ fn one_unit_changes_group_sums_by_at_most_the_sensitivity() {
             let text = format!("who,sex,x,y\n{rows}");
             Dataset::read_csv(text.as_bytes(), spec).unwrap()
         };
-        let others = "p1,f,2,0\np1,m,8,1\np2,m,2,1\np2,f,8,0\n".repeat(20);
+        let base_rows = "p1,f,2,0\np1,m,8,1\np2,m,2,1\np2,f,8,0\n".repeat(20);
         for kind in ["fairness", "direction", "attribution"] {
             let state = state_before(job, &states, kind);
             let release = job.plan().next(&state).unwrap().release().cloned().unwrap();
-            let mut largest = 0.0_f64;
-            // Some of them are held out.
+            let mut max_distance = 0.0_f64;
+            // Tries several added units, so that some are held out and others are trained on.
             for i in 0..12 {
                 let x = if i == 7 { String::new() } else { i.to_string() };
                 let unit = format!("n{i},{},{x},{}\n", ["f", "m", "x"][i % 3], i % 2);
@@ -134,13 +143,17 @@ fn one_unit_changes_group_sums_by_at_most_the_sensitivity() {
                     let mut rng = SecretRng::danger_deterministic([2; 32]);
                     vector(job, (0, data), &state, &mut rng)
                 };
-                let with = sum(&read(&format!("{}{others}", unit.repeat(unit_records))));
-                let pairs = with.into_iter().zip(sum(&read(&others)));
+                let sum_with_unit =
+                    sum(&read(&format!("{}{base_rows}", unit.repeat(unit_records))));
+                let pairs = sum_with_unit.into_iter().zip(sum(&read(&base_rows)));
                 let distance = pairs.map(|(a, b)| ((a - b) as f64).powi(2)).sum::<f64>().sqrt();
                 assert!(distance <= release.sensitivity, "{kind} {i}: {distance}");
-                largest = largest.max(distance);
+                max_distance = max_distance.max(distance);
             }
-            assert!(largest > 0.4 * release.sensitivity, "{kind}: nobody took part, {largest}");
+            assert!(
+                max_distance > 0.4 * release.sensitivity,
+                "{kind}: no added unit contributed; the largest change is {max_distance}"
+            );
         }
     }
 }
@@ -152,15 +165,21 @@ fn records_add_up_to_the_agencys_own_score() {
         let federation = federation(&text, TABLES);
         let (job, states) = (&federation.job, states(&federation));
         let last = states.last().unwrap();
-        let (found, (mean, all)) = (job.attribution(last).unwrap(), job.mean_score(last).unwrap());
-        assert_eq!(found.agencies.last().unwrap().agency, "c", "its labels are turned");
-        for part in &found.agencies {
-            let agency = job.spec().agencies.iter().position(|agency| *agency == part.agency);
+        let (actual, (mean, total_records)) =
+            (job.attribution(last).unwrap(), job.mean_score(last).unwrap());
+        assert_eq!(actual.agencies.last().unwrap().agency, "c", "agency c has inverted labels");
+        for agency_result in &actual.agencies {
+            let agency =
+                job.spec().agencies.iter().position(|agency| *agency == agency_result.agency);
             let scores = score_records(job, last, &data(&federation, agency.unwrap())).unwrap();
-            let own: f64 = scores.iter().map(|scored| scored.weight * (scored.score - mean)).sum();
-            let change = own / (1.0 - scores.len() as f64 / all);
-            let reported = part.change.unwrap().value;
-            assert!((change - reported).abs() < 0.01 * reported.abs() + 1e-4, "{part:?} {change}");
+            let agency_score: f64 =
+                scores.iter().map(|scored| scored.weight * (scored.score - mean)).sum();
+            let change = agency_score / (1.0 - scores.len() as f64 / total_records);
+            let reported = agency_result.change.unwrap().value;
+            assert!(
+                (change - reported).abs() < 0.01 * reported.abs() + 1e-4,
+                "{agency_result:?} {change}"
+            );
         }
         assert!(score_records(job, &states[0], &data(&federation, 0)).is_err());
     }

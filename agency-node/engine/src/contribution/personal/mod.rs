@@ -1,5 +1,6 @@
 //! Personalised tensors (`training.personal`). The agency trains the full model, but only the shared part enters its
-//! vector. This module does only the arithmetic; `client_state` decides whether a round takes effect.
+//! vector. This module does only the arithmetic; the `client_state` module decides whether a round's update of these
+//! tensors is committed.
 
 use std::borrow::Cow;
 

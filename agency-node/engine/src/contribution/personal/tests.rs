@@ -43,10 +43,10 @@ fn vector_contains_only_the_update_of_shared_tensors() {
     let (plan, state) = (job.plan(), job.initial_state());
     let personal = plan.personal.as_ref().unwrap();
     let operation = OperationPlan { holdout: 0.0, max_records: 40, ..plan.main().clone() };
-    assert_eq!((operation.vector_len, personal.own().total()), (6, 4));
+    assert_eq!((operation.vector_len, personal.personalised().total()), (6, 4));
     let mut sizes = Vec::new();
     for personal_parameters in
-        [personal.own().initial_parameters(0), vec![0.0; 4], vec![-3.0, 5.0, 0.5, 2.0]]
+        [personal.personalised().initial_parameters(0), vec![0.0; 4], vec![-3.0, 5.0, 0.5, 2.0]]
     {
         let seeded = || SecretRng::danger_deterministic([3; 32]);
         let contribution = compute_lanes(
@@ -107,15 +107,22 @@ fn evaluation_uses_the_personalised_model() {
             &mut rng,
         )
         .unwrap();
-        assert_eq!(contribution.client_state, None, "it measures and changes nothing");
+        assert_eq!(contribution.client_state, None, "evaluation must not change the client state");
         let sum = operation.from_lanes(&contribution.lanes);
-        // Without the loss at the end.
+        // The last element is the loss, which is not a count.
         let counts = &sum[..sum.len() - 1];
         (0..counts.len()).filter(|i| counts[*i] != 0).collect::<Vec<_>>()
     };
-    let (yes, no) = (bins(30.0), bins(-30.0));
-    assert_eq!((yes.len(), no.len()), (2, 2), "one bin, with records of both labels");
-    assert!(yes.iter().all(|bin| !no.contains(bin)), "{yes:?} {no:?}");
+    let (positive_bins, negative_bins) = (bins(30.0), bins(-30.0));
+    assert_eq!(
+        (positive_bins.len(), negative_bins.len()),
+        (2, 2),
+        "one bin, with records of both labels"
+    );
+    assert!(
+        positive_bins.iter().all(|bin| !negative_bins.contains(bin)),
+        "{positive_bins:?} {negative_bins:?}"
+    );
 }
 
 #[test]
@@ -123,7 +130,7 @@ fn divergence_leaves_personalised_tensors_unchanged() {
     let Silo { job, data, mut trainer } = silo();
     let (plan, state) = (job.plan(), job.initial_state());
     let personal = plan.personal.as_ref().unwrap();
-    let personal_parameters = personal.own().initial_parameters(0);
+    let personal_parameters = personal.personalised().initial_parameters(0);
     let mut rng = SecretRng::danger_deterministic([5; 32]);
     let local = plan.main().local.unwrap();
     let local = LocalSpec { learning_rate: f32::MAX, momentum: 0.9, ..local };

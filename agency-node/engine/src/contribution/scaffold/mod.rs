@@ -1,21 +1,22 @@
 //! The agency's side of SCAFFOLD (Karimireddy et al. 2020, "SCAFFOLD: Stochastic controlled averaging for federated
 //! learning", Algorithm 1, option II): the correction of local steps and the update of the control variate. This module
-//! does only the arithmetic; `client_state` decides whether a round takes effect.
+//! does only the arithmetic; the `client_state` module decides whether a round's update is committed. As in the paper,
+//! `x` is the global model, `y` the locally trained model, and `eta` the local learning rate.
 
 use tributary_job::{ModelState, OperationPlan};
 
 use super::ContributionError;
 
-/// The control variates that a round starts from, and its steps.
+/// The control variates at the start of a round, with the number and size of its local steps.
 pub(super) struct ControlVariates<'a> {
     /// The shared control variate c, from the state.
     shared: &'a [f32],
     /// The agency's control variate c_i.
-    own: &'a [f32],
+    client: &'a [f32],
     /// The number of local steps K.
     pub(super) steps: u32,
-    /// K times the agencies' learning rate.
-    distance: f64,
+    /// `K eta`: the number of local steps times the local learning rate.
+    total_step_size: f64,
 }
 
 impl<'a> ControlVariates<'a> {
@@ -24,17 +25,18 @@ impl<'a> ControlVariates<'a> {
         operation: &OperationPlan,
         round: u32,
         state: &'a ModelState,
-        own: Option<&'a [f32]>,
+        client: Option<&'a [f32]>,
     ) -> Result<Option<Self>, ContributionError> {
-        let Some((steps, distance)) = operation.local_steps.zip(operation.local_distance(round))
+        let Some((steps, total_step_size)) =
+            operation.local_steps.zip(operation.total_local_step_size(round))
         else {
             return Ok(None);
         };
-        match (state.control.as_deref(), own) {
-            (Some(shared), Some(own))
-                if shared.len() == state.parameters.len() && own.len() == shared.len() =>
+        match (state.control.as_deref(), client) {
+            (Some(shared), Some(client))
+                if shared.len() == state.parameters.len() && client.len() == shared.len() =>
             {
-                Ok(Some(Self { shared, own, steps, distance }))
+                Ok(Some(Self { shared, client, steps, total_step_size }))
             }
             _ => Err(ContributionError::MissingControlVariates),
         }
@@ -42,24 +44,24 @@ impl<'a> ControlVariates<'a> {
 
     /// Returns the correction `c - c_i` that is added to each step's mean gradient (line 10).
     pub(super) fn shift(&self) -> Vec<f64> {
-        let pairs = self.shared.iter().zip(self.own);
-        pairs.map(|(c, own)| f64::from(*c) - f64::from(*own)).collect()
+        let pairs = self.shared.iter().zip(self.client);
+        pairs.map(|(c, client)| f64::from(*c) - f64::from(*client)).collect()
     }
 
-    /// The change `x - y` of an agency without a record to learn from: its gradient is zero, its steps
-    /// are the correction alone.
+    /// Returns the update `x - y` of an agency without training records. Its gradient is zero, so each step applies
+    /// only the correction.
     pub(super) fn update_without_records(&self) -> Vec<f64> {
-        self.shift().iter().map(|shift| self.distance * shift).collect()
+        self.shift().iter().map(|shift| self.total_step_size * shift).collect()
     }
 
     /// Returns the c_i that applies once the vector is in a certified sum: `c_i + (x - y) / (K eta) - c` (line 12,
     /// option II). It uses the quantised `x - y`, so that rounding and clipping keep the mean of all c_i equal to c.
     pub(super) fn updated_variate(&self, change: &[i64], scale: f64) -> Vec<f32> {
-        let divisor = scale * self.distance;
-        let update = |((c, own), quantised_change): ((&f32, &f32), &i64)| {
-            (f64::from(*own) - f64::from(*c) + *quantised_change as f64 / divisor) as f32
+        let divisor = scale * self.total_step_size;
+        let update = |((c, client), quantised_change): ((&f32, &f32), &i64)| {
+            (f64::from(*client) - f64::from(*c) + *quantised_change as f64 / divisor) as f32
         };
-        self.shared.iter().zip(self.own).zip(change).map(update).collect()
+        self.shared.iter().zip(self.client).zip(change).map(update).collect()
     }
 }
 

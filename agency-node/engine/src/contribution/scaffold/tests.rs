@@ -10,15 +10,23 @@ use super::super::{ContributionError, compute_lanes};
 use crate::fixtures::{Federation, job_without_noise};
 
 /// The probability of y rises with x at every agency, but around different values of x.
-const LOW: [(u8, u8); 8] = [(1, 0), (2, 0), (3, 1), (4, 0), (5, 1), (6, 1), (2, 1), (5, 0)];
-const HIGH: [(u8, u8); 8] = [(4, 0), (5, 0), (6, 0), (7, 0), (8, 1), (9, 1), (6, 1), (9, 0)];
+const LOW_X_RECORDS: [(u8, u8); 8] =
+    [(1, 0), (2, 0), (3, 1), (4, 0), (5, 1), (6, 1), (2, 1), (5, 0)];
+const HIGH_X_RECORDS: [(u8, u8); 8] =
+    [(4, 0), (5, 0), (6, 0), (7, 0), (8, 1), (9, 1), (6, 1), (9, 0)];
 
 fn tables() -> [Vec<(u8, u8)>; 5] {
-    let mixed = [&LOW[..4], &HIGH[4..]].concat();
-    [LOW.to_vec(), LOW.to_vec(), HIGH.to_vec(), HIGH.to_vec(), mixed]
+    let mixed = [&LOW_X_RECORDS[..4], &HIGH_X_RECORDS[4..]].concat();
+    [
+        LOW_X_RECORDS.to_vec(),
+        LOW_X_RECORDS.to_vec(),
+        HIGH_X_RECORDS.to_vec(),
+        HIGH_X_RECORDS.to_vec(),
+        mixed,
+    ]
 }
 
-/// Twenty steps of the whole table in each of sixty rounds.
+/// Returns a job of sixty rounds, each with twenty full-batch local steps.
 fn job(scaffold: bool) -> String {
     let local = format!(
         "[training.local]\nepochs = 20\nbatch_size = 10\nlearning_rate = 0.5\nscaffold = \
@@ -59,21 +67,21 @@ impl Silos {
         }
     }
 
-    /// A round in which these agencies' vectors are in the sum.
-    fn round(&mut self, survivors: &[usize]) {
+    /// Runs a round whose sum contains the vectors of `survivors`.
+    fn run_round(&mut self, survivors: &[usize]) {
         let plan = self.job.plan();
         let operation = plan.operation(self.state.completed).unwrap();
-        let round = plan.schedule.trained_in(self.state.completed);
+        let round = plan.schedule.training_rounds_in(self.state.completed);
         let mut sum = vec![0; operation.vector_len as usize];
         for i in survivors {
-            let (data, own) = (&self.data[*i], self.client_variates[*i].as_deref());
+            let (data, client_variate) = (&self.data[*i], self.client_variates[*i].as_deref());
             let trainer = self.trainer.as_mut();
             let contribution = compute_lanes(
                 (operation, round),
                 data,
                 trainer,
                 &self.state,
-                own,
+                client_variate,
                 None,
                 &mut self.rng,
             );
@@ -86,11 +94,14 @@ impl Silos {
         self.state = next.unwrap();
     }
 
-    /// How far c is from the mean of all c_i.
+    /// Returns the largest difference between the shared control variate c and the mean of the agencies' c_i.
     fn variate_gap(&self) -> f32 {
         let shared = self.state.control.as_ref().unwrap();
         let mean = |j: usize| {
-            let all = self.client_variates.iter().map(|own| own.as_ref().unwrap()[j]);
+            let all = self
+                .client_variates
+                .iter()
+                .map(|client_variate| client_variate.as_ref().unwrap()[j]);
             all.sum::<f32>() / self.client_variates.len() as f32
         };
         (0..shared.len()).map(|j| (shared[j] - mean(j)).abs()).fold(0.0, f32::max)
@@ -102,7 +113,7 @@ impl Silos {
     }
 }
 
-/// Gradient descent on all records, in plain f64 and with no code of the crate.
+/// Computes the optimum by gradient descent on all records in f64, independently of the code under test.
 fn pooled_optimum() -> [f64; 2] {
     let rows: Vec<(u8, u8)> = tables().concat();
     let mut w = [0.0; 2];
@@ -125,19 +136,19 @@ fn fedavg_settles_off_the_pooled_optimum_and_scaffold_on_it() {
     let optimum = pooled_optimum();
     let final_distance = |scaffold, survivors: &dyn Fn(usize) -> Vec<usize>| {
         let mut silos = Silos::new(scaffold, &tables());
-        (0..60).for_each(|round| silos.round(&survivors(round)));
+        (0..60).for_each(|round| silos.run_round(&survivors(round)));
         silos.distance(optimum)
     };
-    let everybody = |_: usize| vec![0, 1, 2, 3, 4];
-    let fedavg = final_distance(false, &everybody);
+    let no_dropouts = |_: usize| vec![0, 1, 2, 3, 4];
+    let fedavg = final_distance(false, &no_dropouts);
     assert!(fedavg > 0.4, "{fedavg} from {optimum:?}");
-    let scaffold = final_distance(true, &everybody);
+    let scaffold = final_distance(true, &no_dropouts);
     assert!(scaffold < 0.03, "{scaffold} from {optimum:?}");
     // This also holds if an agency drops out of every second round.
-    let lossy = |round: usize| -> Vec<usize> {
+    let with_dropouts = |round: usize| -> Vec<usize> {
         (0..5).filter(|i| round.is_multiple_of(2) || *i != round / 2 % 5).collect()
     };
-    let scaffold = final_distance(true, &lossy);
+    let scaffold = final_distance(true, &with_dropouts);
     assert!(scaffold < 0.05, "{scaffold} from {optimum:?}");
 }
 
@@ -149,15 +160,15 @@ fn the_shared_control_variate_is_the_mean_of_the_agencies() {
     let mut silos = Silos::new(true, &tables);
     let mut max_variate = 0.0f32;
     for round in 0..40usize {
-        let lost = [round % 7, round % 3 + 2];
-        let survivors: Vec<usize> = (0..5).filter(|i| !lost.contains(i)).collect();
-        silos.round(&survivors);
+        let dropouts = [round % 7, round % 3 + 2];
+        let survivors: Vec<usize> = (0..5).filter(|i| !dropouts.contains(i)).collect();
+        silos.run_round(&survivors);
         assert!(silos.variate_gap() < 1e-5, "round {round}: {}", silos.variate_gap());
         max_variate = max_variate.max(silos.state.control.as_ref().unwrap()[0].abs());
     }
-    assert!(max_variate > 0.01, "it never moved");
+    assert!(max_variate > 0.01, "the shared control variate stayed at zero");
     // An agency without records has a zero gradient, and therefore a zero control variate.
-    silos.round(&[0, 1, 2, 3, 4]);
+    silos.run_round(&[0, 1, 2, 3, 4]);
     let empty_agency_variate = silos.client_variates[4].as_ref().unwrap();
     assert!(empty_agency_variate.iter().all(|v| v.abs() < 0.01), "{empty_agency_variate:?}");
 }
@@ -166,8 +177,8 @@ fn the_shared_control_variate_is_the_mean_of_the_agencies() {
 fn first_round_sets_the_control_variate_to_the_mean_gradient() {
     let mut silos = Silos::new(true, &tables());
     let before = silos.state.clone();
-    silos.round(&[0, 1, 2, 3, 4]);
-    // (x - y) / (K eta), by plain training of the same steps: c and c_i are still zero.
+    silos.run_round(&[0, 1, 2, 3, 4]);
+    // Computes (x - y) / (K eta) by uncorrected local training, which is equivalent because c and c_i are still zero.
     let settings = tributary_training::local::LocalTraining {
         epochs: 20,
         batch_size: 10,
@@ -176,17 +187,18 @@ fn first_round_sets_the_control_variate_to_the_mean_gradient() {
         proximal: 0.0,
     };
     let rows: Vec<u32> = (0..8).collect();
-    for (own, dataset) in silos.client_variates.iter().zip(&silos.data) {
+    for (client_variate, dataset) in silos.client_variates.iter().zip(&silos.data) {
         let source = [tributary_training::local::Source { dataset, rows: &rows }];
         let start = before.parameters.clone();
         let trainer = silos.trainer.as_mut();
-        let norm = &before.normalisation;
+        let normalisation = &before.normalisation;
         let after =
-            tributary_training::local::train(trainer, &source, norm, start, &settings).unwrap();
+            tributary_training::local::train(trainer, &source, normalisation, start, &settings)
+                .unwrap();
         let mean_gradients = before.parameters.iter().zip(&after).map(|(x, y)| (x - y) / 10.0);
         // The tolerance corresponds to one quantisation step of the vector, which is 1/35.
-        for (own, mean) in own.as_ref().unwrap().iter().zip(mean_gradients) {
-            assert!((own - mean).abs() < 0.004, "{own} {mean}");
+        for (client_variate, mean) in client_variate.as_ref().unwrap().iter().zip(mean_gradients) {
+            assert!((client_variate - mean).abs() < 0.004, "{client_variate} {mean}");
         }
     }
 }
@@ -196,9 +208,10 @@ fn a_round_without_control_variates_is_an_error() {
     let mut silos = Silos::new(true, &tables());
     let operation = silos.job.plan().main().clone();
     let (data, trainer, state) = (&silos.data[0], silos.trainer.as_mut(), &silos.state);
-    let none = compute_lanes((&operation, 0), data, trainer, state, None, None, &mut silos.rng);
-    assert!(matches!(none, Err(ContributionError::MissingControlVariates)));
-    let short =
+    let without_variate =
+        compute_lanes((&operation, 0), data, trainer, state, None, None, &mut silos.rng);
+    assert!(matches!(without_variate, Err(ContributionError::MissingControlVariates)));
+    let with_short_variate =
         compute_lanes((&operation, 0), data, trainer, state, Some(&[0.0]), None, &mut silos.rng);
-    assert!(matches!(short, Err(ContributionError::MissingControlVariates)));
+    assert!(matches!(with_short_variate, Err(ContributionError::MissingControlVariates)));
 }

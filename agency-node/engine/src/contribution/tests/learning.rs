@@ -1,4 +1,5 @@
-//! Whole jobs with default settings, from records to a model: what the models predict, and what one unit can do to any round.
+//! Tests of complete jobs with default settings, from records to a model. They check the models' predictions and each
+//! round's sensitivity to one privacy unit.
 
 use rand_core::RngCore as _;
 use tributary_data::Assets;
@@ -10,24 +11,26 @@ use super::*;
 use crate::engine::unmasked::{Agency, UnmaskedJob};
 
 const AGENCIES: usize = 3;
-const PRIVATE: &str = "mode = \"record\", epsilon = 2.0, delta = 1e-6";
-const EXACT: &str = "mode = \"none\"";
+const RECORD_PRIVACY: &str = "mode = \"record\", epsilon = 2.0, delta = 1e-6";
+const NO_PRIVACY: &str = "mode = \"none\"";
 const TREES: &str = "family = \"trees\"";
 const NETWORK: &str = "family = \"mlp\", hidden = [8]";
-const BINARY: &str = "column = \"rare\", positive = \"1\", negative = \"0\"";
-const CLASSES: &str = "column = \"grade\", classes = [\"0\", \"1\", \"2\", \"3\"]";
-const NUMBER: &str = "column = \"cost\", min = 0, max = 40";
-const COUNT: &str = "column = \"visits\", counts = true, max = 30";
-const TIME: &str = "column = \"event\", positive = \"1\", negative = \"0\", duration = \"days\"";
+const BINARY_LABEL: &str = "column = \"rare\", positive = \"1\", negative = \"0\"";
+const MULTICLASS_LABEL: &str = "column = \"grade\", classes = [\"0\", \"1\", \"2\", \"3\"]";
+const CONTINUOUS_LABEL: &str = "column = \"cost\", min = 0, max = 40";
+const COUNT_LABEL: &str = "column = \"visits\", counts = true, max = 30";
+const SURVIVAL_LABEL: &str =
+    "column = \"event\", positive = \"1\", negative = \"0\", duration = \"days\"";
 const INTERVALS: &str = "intervals = [1, 2, 3, 4, 5]";
 
-/// Every label has its own column; each depends on `a`, `b` and `ward`, and `xor` on `a` and `b` together.
+/// The table has one column for each type of label. The label `xor` depends on the interaction of `a` and `b`; the
+/// others depend on `a`, `b` and `ward`.
 const HEADER: &str = "who,a,b,c,ward,rare,grade,cost,visits,event,days,xor\n";
 
 fn rows(count: usize, seed: u8) -> String {
     let mut rng = SecretRng::danger_deterministic([seed; 32]);
     let mut uniform = move || (f64::from(rng.next_u32()) + 0.5) / 4_294_967_296.0;
-    let row = |at: usize| {
+    let row = |index: usize| {
         let (a, b, c, ward) = (uniform(), uniform(), uniform(), (uniform() * 5.0) as usize);
         let score = 3.0 * (a - 0.5) + 2.0 * (b - 0.5) + f64::from(ward == 2);
         let logistic = score + (1.0 / uniform() - 1.0).ln();
@@ -39,7 +42,7 @@ fn rows(count: usize, seed: u8) -> String {
             (u8::from(logistic > 3.0), u8::from(days < 5.0), u8::from((a > 0.4) != (b > 0.7)));
         format!(
             "{},{a},{b},{c},w{ward},{rare},{grade},{cost},{},{event},{},{xor}\n",
-            at / 3,
+            index / 3,
             visits.floor(),
             days.min(5.0)
         )
@@ -47,19 +50,20 @@ fn rows(count: usize, seed: u8) -> String {
     (0..count).map(row).collect()
 }
 
-fn job(model: &str, label: &str, privacy: &str, rest: &str, records: usize) -> Job {
-    let number = |name| format!("{{ kind = \"numeric\", column = \"{name}\", min = 0, max = 1 }}");
+fn job(model: &str, label: &str, privacy: &str, extra_settings: &str, records: usize) -> Job {
+    let numeric_feature =
+        |name| format!("{{ kind = \"numeric\", column = \"{name}\", min = 0, max = 1 }}");
     let text = format!(
         "name = \"j\"\ndescription = \"d\"\nagencies = [\"x\", \"y\", \"z\"]\ndataset = \"d\"\nmodel = {{ {model} }}\n\
          privacy = {{ {privacy} }}\n[data]\nlabel = {{ {label} }}\nfeatures = [{}, {{ kind = \"category\", column = \"ward\", \
-         values = [\"w0\", \"w1\", \"w2\", \"w3\", \"w4\"] }}]\n{rest}",
-        ["a", "b", "c"].map(number).join(", ")
+         values = [\"w0\", \"w1\", \"w2\", \"w3\", \"w4\"] }}]\n{extra_settings}",
+        ["a", "b", "c"].map(numeric_feature).join(", ")
     );
     let spec =
         JobSpec::from_toml(&text).unwrap().with_resolved_defaults(&[records as u64; AGENCIES]);
-    let entry = |(at, agency): (usize, &String)| RosterEntry {
+    let entry = |(index, agency): (usize, &String)| RosterEntry {
         agency: agency.clone(),
-        signing_key: format!("{:02x}", at + 1).repeat(32),
+        signing_key: format!("{:02x}", index + 1).repeat(32),
         declared_records: records as u64,
     };
     let roster = spec.agencies.iter().enumerate().map(entry).collect();
@@ -72,7 +76,9 @@ fn table(job: &Job, rows: &str) -> Dataset {
 }
 
 fn trainer(job: &Job) -> Box<dyn Trainer> {
-    let (model, program) = ((&job.spec().model, &job.spec().data), || panic!("needs no program"));
+    let (model, program) = ((&job.spec().model, &job.spec().data), || {
+        panic!("the reference trainer needs no external program")
+    });
     trainers::make_trainer(
         TrainerKind::Reference,
         model,
@@ -86,7 +92,7 @@ fn trainer(job: &Job) -> Box<dyn Trainer> {
 /// Runs a job on tables of `records` records each. `watch` receives the state before every round.
 fn run(job: &Job, records: usize, mut watch: impl FnMut(&ModelState)) -> ModelState {
     let tables: Vec<Dataset> =
-        (0..AGENCIES).map(|at| table(job, &rows(records, at as u8))).collect();
+        (0..AGENCIES).map(|index| table(job, &rows(records, index as u8))).collect();
     let (unmasked, identity) =
         (UnmaskedJob::new(job.clone()).unwrap(), crate::fixtures::identity(0));
     let (mut trainer, mut state, mut seeds) =
@@ -112,21 +118,22 @@ fn run(job: &Job, records: usize, mut watch: impl FnMut(&ModelState)) -> ModelSt
     state
 }
 
-/// The mean prediction over the mean outcome on new records: for the last class, and for the event by the last interval.
+/// Returns the ratio of the mean prediction to the mean outcome on fresh records. A multiclass model is checked on its
+/// last class, and a survival model on the event probability up to the last interval.
 fn mean_ratio(job: &Job, state: &ModelState) -> f64 {
     let (text, data) = (rows(20_000, 77), &job.spec().data);
-    let all: Vec<u32> = (0..20_000).collect();
-    let found = predict(
+    let all_rows: Vec<u32> = (0..20_000).collect();
+    let predictions = predict(
         trainer(job).as_mut(),
-        state.released(),
+        state.released_parameters(),
         &table(job, &text),
-        &all,
+        &all_rows,
         &state.normalisation,
     )
     .unwrap();
     let scale = LabelScale::from_data(data, &state.normalisation);
-    let last = found.chunks(data.output_width()).map(|row| row[row.len() - 1]);
-    let predicted: f64 = last
+    let last_outputs = predictions.chunks(data.output_width()).map(|row| row[row.len() - 1]);
+    let predicted: f64 = last_outputs
         .map(|output| scale.map_or(f64::from(output), |scale| scale.prediction(output, None)))
         .sum();
     let column = HEADER.split(',').position(|name| name == data.label.column).unwrap();
@@ -139,17 +146,20 @@ fn mean_ratio(job: &Job, state: &ModelState) -> f64 {
 }
 
 fn tasks() -> Vec<(String, &'static str)> {
-    let labels = [BINARY, CLASSES, NUMBER, COUNT].into_iter();
+    let labels = [BINARY_LABEL, MULTICLASS_LABEL, CONTINUOUS_LABEL, COUNT_LABEL].into_iter();
     let tables = labels.flat_map(|label| [TREES, NETWORK].map(|model| (model.to_owned(), label)));
     tables
-        .chain([TREES, "family = \"cox\""].map(|model| (format!("{model}, {INTERVALS}"), TIME)))
+        .chain(
+            [TREES, "family = \"cox\""]
+                .map(|model| (format!("{model}, {INTERVALS}"), SURVIVAL_LABEL)),
+        )
         .collect()
 }
 
 #[test]
 fn private_models_predict_the_right_mean() {
     for (model, label) in tasks() {
-        let job = job(&model, label, PRIVATE, "", 3000);
+        let job = job(&model, label, RECORD_PRIVACY, "", 3000);
         let ratio = mean_ratio(&job, &run(&job, 3000, |_| {}));
         assert!((0.88..1.12).contains(&ratio), "{model}, {label}: {ratio}");
     }
@@ -157,19 +167,24 @@ fn private_models_predict_the_right_mean() {
 
 #[test]
 fn calibration_rounds_remove_the_bias_of_a_narrow_clip_norm() {
-    let privacy = format!("{PRIVATE}, clip_norm = 0.5");
+    let privacy = format!("{RECORD_PRIVACY}, clip_norm = 0.5");
     let [(biased, biased_auc), (calibrated, calibrated_auc)] = [0, 10].map(|rounds| {
         let job = job(
             NETWORK,
-            BINARY,
+            BINARY_LABEL,
             &privacy,
             &format!("[training]\ncalibration_rounds = {rounds}"),
             3000,
         );
-        let (state, all) = (run(&job, 3000, |_| {}), (0..5000).collect::<Vec<u32>>());
+        let (state, all_rows) = (run(&job, 3000, |_| {}), (0..5000).collect::<Vec<u32>>());
         let test = table(&job, &rows(5000, 78));
-        let quality =
-            evaluate(trainer(&job).as_mut(), &state.parameters, &test, &all, &state.normalisation);
+        let quality = evaluate(
+            trainer(&job).as_mut(),
+            &state.parameters,
+            &test,
+            &all_rows,
+            &state.normalisation,
+        );
         (mean_ratio(&job, &state), quality.unwrap().auc.unwrap())
     });
     assert!(biased < 0.5 && (0.88..1.12).contains(&calibrated), "{biased} became {calibrated}");
@@ -182,40 +197,53 @@ fn calibration_rounds_remove_the_bias_of_a_narrow_clip_norm() {
 #[test]
 fn greedy_trees_predict_the_right_mean_and_find_an_interaction() {
     for (model, label) in tasks().into_iter().filter(|(model, _)| model.starts_with(TREES)) {
-        let job = job(&model, label, EXACT, "[training]\nrounds = 30", 2000);
+        let job = job(&model, label, NO_PRIVACY, "[training]\nrounds = 30", 2000);
         let ratio = mean_ratio(&job, &run(&job, 2000, |_| {}));
         assert!((0.88..1.12).contains(&ratio), "{model}, {label}: {ratio}");
     }
-    let job = job(TREES, &BINARY.replace("rare", "xor"), EXACT, "[training]\nrounds = 30", 500);
-    let (state, all) = (run(&job, 500, |_| {}), (0..2000).collect::<Vec<u32>>());
+    let job = job(
+        TREES,
+        &BINARY_LABEL.replace("rare", "xor"),
+        NO_PRIVACY,
+        "[training]\nrounds = 30",
+        500,
+    );
+    let (state, all_rows) = (run(&job, 500, |_| {}), (0..2000).collect::<Vec<u32>>());
     let test = table(&job, &rows(2000, 78));
     let quality =
-        evaluate(trainer(&job).as_mut(), &state.parameters, &test, &all, &state.normalisation);
+        evaluate(trainer(&job).as_mut(), &state.parameters, &test, &all_rows, &state.normalisation);
     assert!(quality.as_ref().unwrap().accuracy.unwrap() > 0.98, "{quality:?}");
 }
 
-/// Neighbouring tables in every round of a job: the first, those that train and those that calibrate.
+/// Compares neighbouring tables in every round of a job: statistics, training and calibration.
 #[test]
 fn no_unit_moves_a_sum_by_more_than_the_clip_norm() {
     let outliers = ["p,1,1,0,w2,0,0,0,0,0,5,0\n", "p,0,0,,other,1,3,40,30,1,0,1\n"];
-    let persons = (PRIVATE.replace("record", "person"), "person_column = \"who\"\n", 4);
-    for (privacy, person_column, copies) in [(PRIVATE.to_owned(), "", 1), persons] {
+    let persons = (RECORD_PRIVACY.replace("record", "person"), "person_column = \"who\"\n", 4);
+    for (privacy, person_column, copies) in [(RECORD_PRIVACY.to_owned(), "", 1), persons] {
         for (model, label) in tasks() {
             let training =
                 format!("{person_column}[training]\nrounds = 12\ncalibration_rounds = 6");
             let job = job(&model, label, &format!("{privacy}, sampling_rate = 1.0"), &training, 60);
             let neighbours = ["", outliers[0], outliers[1]]
                 .map(|row| table(&job, &(rows(60, 5) + &row.repeat(copies))));
-            let (mut trainer, mut largest) = (trainer(&job), 0.0f64);
+            let (mut trainer, mut max_relative_change) = (trainer(&job), 0.0f64);
             run(&job, 60, |state| {
-                let planned = job.plan().next(state).unwrap();
-                // A fine scale, so that rounding to integers, which the accountant counts separately, hides nothing.
-                let (clip_norm, scale) = (planned.clip_norm(), 1e7);
-                let mechanism =
-                    Mechanism::Plain(Encoding { clip_norm, scale, clamp: 1 << 40, ..PLAIN });
-                let operation = &OperationPlan { max_records: 100, mechanism, ..planned.clone() };
+                let operation_plan = job.plan().next(state).unwrap();
+                // A large quantisation scale makes rounding negligible. The privacy accountant bounds rounding
+                // separately.
+                let (clip_norm, scale) = (operation_plan.clip_norm(), 1e7);
+                let mechanism = Mechanism::Plain(Encoding {
+                    clip_norm,
+                    scale,
+                    clamp: 1 << 40,
+                    ..NOISE_FREE_ENCODING
+                });
+                let operation =
+                    &OperationPlan { max_records: 100, mechanism, ..operation_plan.clone() };
                 let [base, neighbours @ ..] = neighbours.each_ref().map(|data| {
-                    let training_rounds_before = job.plan().schedule.trained_in(state.completed);
+                    let training_rounds_before =
+                        job.plan().schedule.training_rounds_in(state.completed);
                     let attempt = AttemptContext {
                         job: Some((&job, 0)),
                         ..(operation, training_rounds_before).into()
@@ -234,12 +262,12 @@ fn no_unit_moves_a_sum_by_more_than_the_clip_norm() {
                         "{model}, {label}, round {}: {relative_change}",
                         state.completed
                     );
-                    largest = largest.max(relative_change);
+                    max_relative_change = max_relative_change.max(relative_change);
                 }
             });
             assert!(
-                largest > 0.9,
-                "{model}, {label}: no outlier came near the bound, only {largest}"
+                max_relative_change > 0.9,
+                "{model}, {label}: no outlier came near the bound, only {max_relative_change}"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! Sampling, grouping and clipping of records and persons.
+//! Tests of the sampling, grouping and clipping of records and persons.
 
 mod learning;
 
@@ -21,7 +21,7 @@ fn planned_float_error_covers_every_summation_order() {
     let records = MAX_RECORDS_PER_NODE as usize;
     assert!(tributary_training::table_float_error(records) <= FLOAT_ERROR);
     assert!(records <= tributary_training::trainer::MAX_RECORDS);
-    // Windows of text are summed one by one within a group, then over groups.
+    // Text windows are summed one by one within a chunk, and then over chunks.
     let windows = MAX_WINDOWS_PER_NODE as f64;
     let depth =
         (SUM_GROUP_ROWS as f64 + windows / SUM_GROUP_ROWS as f64 + 16.0) * f64::EPSILON / 2.0;
@@ -34,9 +34,9 @@ fn chunked_summation_does_not_increase_addition_depth() {
     let additions = |parts: usize| parts.saturating_sub(1);
     for records in (1..40 * SUM_GROUP_ROWS).step_by(37).chain([MAX_RECORDS_PER_NODE as usize]) {
         let microbatches = records.div_ceil(MICROBATCH);
-        let within = additions(microbatches.min(SUM_GROUP_ROWS / MICROBATCH));
-        let over = additions(records.div_ceil(SUM_GROUP_ROWS));
-        assert!(within + over <= additions(microbatches), "{records}");
+        let depth_within_chunk = additions(microbatches.min(SUM_GROUP_ROWS / MICROBATCH));
+        let depth_across_chunks = additions(records.div_ceil(SUM_GROUP_ROWS));
+        assert!(depth_within_chunk + depth_across_chunks <= additions(microbatches), "{records}");
     }
 }
 
@@ -70,7 +70,7 @@ impl Trainer for RecordingTrainer {
     }
 }
 
-const PLAIN: Encoding = Encoding {
+const NOISE_FREE_ENCODING: Encoding = Encoding {
     sampling_rate: 1.0,
     clip_norm: 0.5,
     scale: 1000.0,
@@ -83,7 +83,7 @@ fn operation(layout: &ParameterLayout) -> OperationPlan {
     OperationPlan {
         operation: Operation::Training,
         vector_len: layout.total() as u32,
-        mechanism: Mechanism::Plain(PLAIN),
+        mechanism: Mechanism::Plain(NOISE_FREE_ENCODING),
         max_records: MAX_RECORDS_PER_NODE,
         unit: Unit::Record,
         local: None,
@@ -112,14 +112,14 @@ fn a_text_is_clipped_as_one_whatever_its_length() {
     let private = Federation::new(JOB).job.plan().main().clone();
     let texts = unit_grouping(&private, &data).unwrap().unwrap();
     assert_eq!((texts.len(), data.len()), (2, texts.rows_of(0).len() + 1));
-    let [group] = &chunk_units(Some(texts), &[0, 1])[..] else { panic!("one group") };
-    assert_eq!(group.lengths, Some(vec![data.len() as u32 - 1, 1]));
+    let [chunk] = &chunk_units(Some(texts), &[0, 1])[..] else { panic!("expected one chunk") };
+    assert_eq!(chunk.lengths, Some(vec![data.len() as u32 - 1, 1]));
     assert!(data.len() > 2);
-    let first = OperationPlan { version: Version::new(1).unwrap(), ..private.clone() };
-    let exact = private.without_noise();
+    let version_1_plan = OperationPlan { version: Version::new(1).unwrap(), ..private.clone() };
+    let noise_free = private.without_noise();
     assert!(
-        unit_grouping(&first, &data).unwrap().is_none()
-            && unit_grouping(&exact, &data).unwrap().is_none()
+        unit_grouping(&version_1_plan, &data).unwrap().is_none()
+            && unit_grouping(&noise_free, &data).unwrap().is_none()
     );
 }
 
@@ -137,22 +137,27 @@ fn large_batch_is_chunked_and_gives_the_same_sum() {
     let state = ModelState::initial(&layout, 1, 7);
     let operation = operation(&layout);
     let mut trainer = RecordingTrainer(ReferenceTrainer::new(&model, 1, 1), Vec::new());
-    let all: Vec<u32> = (0..data.len() as u32).collect();
-    let sum =
-        clipped_gradients(&operation, None, &data, &mut trainer, &state, &all).unwrap().values;
+    let all_units: Vec<u32> = (0..data.len() as u32).collect();
+    let sum = clipped_gradients(&operation, None, &data, &mut trainer, &state, &all_units)
+        .unwrap()
+        .values;
     assert_eq!(trainer.1, [SUM_GROUP_ROWS, SUM_GROUP_ROWS, 5]);
     let mut features = Vec::new();
-    data.features(&all, &state.normalisation, &mut features);
-    let labels = data.labels(&all);
+    data.features(&all_units, &state.normalisation, &mut features);
+    let labels = data.labels(&all_units);
     let batch = Batch::new(Rows::new(&features, 1).unwrap(), &labels).unwrap();
-    let whole = trainer.0.clipped_gradient_sum(&state.parameters, &batch, 0.5).unwrap();
-    assert!(sum.iter().zip(&whole.sum).all(|(a, b)| (a - b).abs() < 1e-8));
+    let single_batch_sum = trainer.0.clipped_gradient_sum(&state.parameters, &batch, 0.5).unwrap();
+    assert!(sum.iter().zip(&single_batch_sum.sum).all(|(a, b)| (a - b).abs() < 1e-8));
     // An empty sample gives a full-length zero vector, not an error.
-    let none = clipped_gradients(&operation, None, &data, &mut trainer, &state, &[]).unwrap();
-    assert_eq!((none.values, none.centred_unclipped_count), (vec![0.0; layout.total()], 0.0));
+    let empty_sum = clipped_gradients(&operation, None, &data, &mut trainer, &state, &[]).unwrap();
+    assert_eq!(
+        (empty_sum.values, empty_sum.centred_unclipped_count),
+        (vec![0.0; layout.total()], 0.0)
+    );
 }
 
-/// 600 persons with 1 to 16 records; one value apiece, so that their gradients add up.
+/// Returns a table of 600 persons with 1 to 16 records each. A person's records are identical, so their gradients do
+/// not cancel.
 fn table_of_persons() -> (Dataset, DataSpec) {
     let numeric = FeatureSpec::numeric("x", 0.0, 600.0, Transform::Identity);
     let mut spec = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![numeric]);
@@ -177,11 +182,11 @@ fn with_persons_as_units_each_is_clipped_as_a_whole() {
     let layout = ParameterLayout::from_model(&model, 1, 1);
     let state = ModelState::initial(&layout, 1, 7);
     let operation = OperationPlan {
-        mechanism: Mechanism::Plain(Encoding { clip_norm: 1e-3, ..PLAIN }),
+        mechanism: Mechanism::Plain(Encoding { clip_norm: 1e-3, ..NOISE_FREE_ENCODING }),
         ..operation(&layout)
     };
     let mut trainer = RecordingTrainer(ReferenceTrainer::new(&model, 1, 1), Vec::new());
-    let all: Vec<u32> = (0..600).collect();
+    let all_units: Vec<u32> = (0..600).collect();
     let mut run = |sample: &[u32]| {
         clipped_gradients(&operation, Some(persons), &data, &mut trainer, &state, sample)
             .unwrap()
@@ -189,21 +194,21 @@ fn with_persons_as_units_each_is_clipped_as_a_whole() {
     };
     let norm = |v: &[f64]| v.iter().map(|v| v * v).sum::<f64>().sqrt();
     let mut expected = vec![0.0; layout.total()];
-    for person in &all {
+    for person in &all_units {
         let person_sum = run(&[*person]);
         assert!(
             norm(&person_sum) <= 1e-3 && norm(&person_sum) > 0.99e-3,
-            "a person weighs one clip norm"
+            "each person's gradient must be clipped to the clip norm"
         );
         expected.iter_mut().zip(&person_sum).for_each(|(e, v)| *e += v);
     }
-    let found = run(&all);
+    let found = run(&all_units);
     assert!(found.iter().zip(&expected).all(|(a, b)| (a - b).abs() < 1e-12));
     trainer.1.clear();
-    let groups = chunk_units(Some(persons), &all);
-    assert!(groups.len() > 1 && groups.iter().all(|g| g.rows.len() <= SUM_GROUP_ROWS));
-    let rows: usize = groups.iter().map(|g| g.rows.len()).sum();
-    assert_eq!(rows, data.len(), "nobody is lost");
+    let chunks = chunk_units(Some(persons), &all_units);
+    assert!(chunks.len() > 1 && chunks.iter().all(|chunk| chunk.rows.len() <= SUM_GROUP_ROWS));
+    let rows: usize = chunks.iter().map(|chunk| chunk.rows.len()).sum();
+    assert_eq!(rows, data.len(), "chunking must keep every record");
 }
 
 #[test]
@@ -216,7 +221,7 @@ fn the_unit_decides_what_is_summed_and_persons_need_a_column() {
     let statistics = OperationPlan {
         operation: Operation::Statistics,
         vector_len: 3,
-        mechanism: Mechanism::Plain(Encoding { clip_norm: 3f64.sqrt(), ..PLAIN }),
+        mechanism: Mechanism::Plain(Encoding { clip_norm: 3f64.sqrt(), ..NOISE_FREE_ENCODING }),
         ..operation(&layout)
     };
     let mut rng = SecretRng::danger_deterministic([1; 32]);
@@ -232,12 +237,15 @@ fn the_unit_decides_what_is_summed_and_persons_need_a_column() {
     assert!((records - data.len() as f64).abs() < 1.0);
     let persons = count(Unit::Person, &data, &statistics).unwrap();
     assert!(persons > 600.0 && persons < 600.0 * 3f64.sqrt() + 1.0, "{persons}");
-    let fewer = OperationPlan { max_records: 10, ..statistics.clone() };
-    assert!(count(Unit::Person, &data, &fewer).unwrap() < 18.0, "ten persons, not ten records");
-    spec.person_column = None;
-    let without = Dataset::read_csv(&b"who,x,y\np,1,0\n"[..], &spec).unwrap();
+    let capped_plan = OperationPlan { max_records: 10, ..statistics.clone() };
     assert!(
-        count(Unit::Person, &without, &statistics)
+        count(Unit::Person, &data, &capped_plan).unwrap() < 18.0,
+        "the limit must count persons, not records"
+    );
+    spec.person_column = None;
+    let ungrouped_data = Dataset::read_csv(&b"who,x,y\np,1,0\n"[..], &spec).unwrap();
+    assert!(
+        count(Unit::Person, &ungrouped_data, &statistics)
             .unwrap_err()
             .to_string()
             .contains("person_column")
@@ -284,12 +292,15 @@ fn record_level_release_rejects_a_table_grouped_by_person() {
 
 #[test]
 fn person_chunks_keep_addition_depth_within_the_bound() {
-    // Any two adjacent microbatches, or groups, together hold more than one full one.
+    // Any two adjacent microbatches, or chunks, together hold more rows than one full microbatch or chunk.
     for records in [1, 255, 5000, 100_000, MAX_RECORDS_PER_NODE as usize] {
-        let within = 2 * SUM_GROUP_ROWS.min(records).div_ceil(MICROBATCH) + 1;
-        let over = 2 * records.div_ceil(SUM_GROUP_ROWS) + 1;
+        let depth_within_chunk = 2 * SUM_GROUP_ROWS.min(records).div_ceil(MICROBATCH) + 1;
+        let depth_across_chunks = 2 * records.div_ceil(SUM_GROUP_ROWS) + 1;
         let allowed = 2 * records.div_ceil(MICROBATCH) + 64;
-        assert!(within + over <= allowed + 1, "{records}: {within} + {over}, {allowed}");
+        assert!(
+            depth_within_chunk + depth_across_chunks <= allowed + 1,
+            "{records}: {depth_within_chunk} + {depth_across_chunks}, {allowed}"
+        );
     }
 }
 
@@ -314,9 +325,9 @@ fn silo_level_update_is_clipped_as_one_unit() {
         proximal: 0.0,
         scaffold: false,
     };
-    let mut change = |local: LocalSpec, clip_norm: f64| {
+    let mut update_norm = |local: LocalSpec, clip_norm: f64| {
         let operation = OperationPlan {
-            mechanism: Mechanism::Plain(Encoding { clip_norm, scale: 1e6, ..PLAIN }),
+            mechanism: Mechanism::Plain(Encoding { clip_norm, scale: 1e6, ..NOISE_FREE_ENCODING }),
             unit: Unit::Silo,
             local: Some(local),
             ..operation(&layout)
@@ -328,33 +339,33 @@ fn silo_level_update_is_clipped_as_one_unit() {
         let sum: Vec<f64> = sum.iter().map(|v| *v as f64 / operation.scale()).collect();
         (sum.iter().map(|v| v * v).sum::<f64>().sqrt(), contribution.non_finite)
     };
-    let (unclipped_norm, _) = change(local, 1000.0);
+    let (unclipped_norm, _) = update_norm(local, 1000.0);
     assert!(unclipped_norm > 0.05 && unclipped_norm < 100.0, "{unclipped_norm}");
-    let (clipped, _) = change(local, unclipped_norm / 10.0);
+    let (clipped, _) = update_norm(local, unclipped_norm / 10.0);
     assert!((clipped / (unclipped_norm / 10.0) - 1.0).abs() < 1e-2, "{clipped}");
     let adam = LocalSpec { momentum: 0.0, optimiser: OptimiserKind::Adam, ..local };
-    let (change_norm, _) = change(adam, 1000.0);
+    let (change_norm, _) = update_norm(adam, 1000.0);
     assert!(change_norm > 0.05 && (change_norm - unclipped_norm).abs() > 1e-3, "{change_norm}");
     // If local training diverges, the node contributes zeros and reports it to the operator.
     let diverging = LocalSpec { learning_rate: f32::MAX, momentum: 0.9, ..local };
-    assert_eq!(change(diverging, 1.0), (0.0, 1));
-    // The moments of an agency are means, within the norm of one record's.
+    assert_eq!(update_norm(diverging, 1.0), (0.0, 1));
+    // With the agency as privacy unit, the moments are means, so they have at most the norm of one record's moments.
     let statistics = OperationPlan {
         operation: Operation::Statistics,
         vector_len: 3,
-        mechanism: Mechanism::Plain(Encoding { clip_norm: 3f64.sqrt(), ..PLAIN }),
+        mechanism: Mechanism::Plain(Encoding { clip_norm: 3f64.sqrt(), ..NOISE_FREE_ENCODING }),
         unit: Unit::Silo,
         ..operation(&layout)
     };
     let contribution =
         compute_lanes((&statistics, 0), &data, &mut trainer, &state, None, None, &mut rng).unwrap();
     let sum = statistics.from_lanes(&contribution.lanes);
-    assert_eq!(sum[0], statistics.scale() as i64, "every cell present: one");
+    assert_eq!(sum[0], statistics.scale() as i64, "with no missing values, the mean count is one");
     assert!(sum.iter().all(|v| v.unsigned_abs() <= statistics.scale() as u64 + 1));
 }
 
-/// The integer scale follows the clip norm, so a unit's weight in integers never changes. The count reports how many
-/// units were within the norm.
+/// The quantisation scale varies inversely with the clip norm, so a clipped unit always has the same integer norm. The
+/// count reports how many units were within the clip norm.
 #[test]
 fn adaptive_clipping_scales_with_the_clip_norm_and_counts_units() {
     let numeric = FeatureSpec::numeric("x", 0.0, 1000.0, Transform::Identity);
@@ -371,7 +382,7 @@ fn adaptive_clipping_scales_with_the_clip_norm_and_counts_units() {
             clip_norm: 1e-4,
             scale: 1e7,
             count_scale: Some(100.0),
-            ..PLAIN
+            ..NOISE_FREE_ENCODING
         }),
         vector_len: layout.total() as u32 + 1,
         ..operation(&layout)
@@ -382,24 +393,27 @@ fn adaptive_clipping_scales_with_the_clip_norm_and_counts_units() {
                 .unwrap();
         operation.from_lanes(&contribution.lanes)
     };
-    let narrow = contribution(&state);
-    assert_eq!(narrow.len(), layout.total() + 1);
-    assert_eq!(narrow[2], -450 * 100, "all 900 were clipped");
-    // Every unit still clipped: the integers stay what they were, up to rounding.
+    let small_clip_vector = contribution(&state);
+    assert_eq!(small_clip_vector.len(), layout.total() + 1);
+    assert_eq!(small_clip_vector[2], -450 * 100, "all 900 were clipped");
+    // Every unit is still clipped, so the integers are unchanged up to rounding.
     state.clip_factor = Some(3.0);
-    let wider = contribution(&state);
-    assert!(narrow.iter().zip(&wider).all(|(a, b)| (a - b).abs() <= 1), "{narrow:?} {wider:?}");
+    let medium_clip_vector = contribution(&state);
+    assert!(
+        small_clip_vector.iter().zip(&medium_clip_vector).all(|(a, b)| (a - b).abs() <= 1),
+        "{small_clip_vector:?} {medium_clip_vector:?}"
+    );
     // With a clip norm far above every gradient norm, no unit is clipped and the integers are small.
     state.clip_factor = Some(1e5);
-    let widest = contribution(&state);
-    assert_eq!(widest[2], 450 * 100);
+    let large_clip_vector = contribution(&state);
+    assert_eq!(large_clip_vector[2], 450 * 100);
     let mut features = Vec::new();
-    let all: Vec<u32> = (0..900).collect();
-    data.features(&all, &state.normalisation, &mut features);
-    let labels = data.labels(&all);
+    let all_units: Vec<u32> = (0..900).collect();
+    data.features(&all_units, &state.normalisation, &mut features);
+    let labels = data.labels(&all_units);
     let batch = Batch::new(Rows::new(&features, 1).unwrap(), &labels).unwrap();
-    let whole = trainer.gradient_sum(&state.parameters, &batch).unwrap();
-    for (found, sum) in widest.iter().zip(&whole) {
+    let single_batch_sum = trainer.gradient_sum(&state.parameters, &batch).unwrap();
+    for (found, sum) in large_clip_vector.iter().zip(&single_batch_sum) {
         assert!((*found as f64 - sum * operation.scale() / 1e5).abs() <= 1.0, "{found} {sum}");
     }
 }
@@ -438,8 +452,8 @@ fn added_unit_displaces_no_other_from_a_private_sum() {
         let mut spec = DataSpec::new(LabelSpec::binary("y", "1", "0"), vec![numeric]);
         spec.person_column = persons.then(|| "who".into());
         let rows: String = (0..40).map(|i| format!("p{i},{},1\n", i * 25)).collect();
-        let data = |first: &str| {
-            let text = format!("who,x,y\n{first}{rows}");
+        let data = |prepended_row: &str| {
+            let text = format!("who,x,y\n{prepended_row}{rows}");
             Dataset::read_csv(text.as_bytes(), &spec).unwrap()
         };
         let operation = OperationPlan {
@@ -449,7 +463,7 @@ fn added_unit_displaces_no_other_from_a_private_sum() {
             ..operation(&layout)
         };
         let mut sum = |data: &Dataset| {
-            // The same rounding and noise on both sides: what differs is the unit.
+            // Both sums use the same rounding and noise, so they differ only by the added unit.
             let mut rng = SecretRng::danger_deterministic([6; 32]);
             let noise = DiscreteGaussian::new(release.sigma_local).unwrap();
             let noise = noise.prepare(operation.vector_len as usize, &mut rng);
@@ -465,10 +479,14 @@ fn added_unit_displaces_no_other_from_a_private_sum() {
             );
             operation.from_lanes(&contribution.unwrap().lanes)
         };
-        let (without, with) = (sum(&data("")), sum(&data("new,1000,0\n")));
+        let (sum_without_unit, sum_with_unit) = (sum(&data("")), sum(&data("new,1000,0\n")));
         let squared = |(a, b): (&i64, &i64)| ((a - b) as f64).powi(2);
-        let change_norm = without.iter().zip(&with).map(squared).sum::<f64>().sqrt();
+        let change_norm =
+            sum_without_unit.iter().zip(&sum_with_unit).map(squared).sum::<f64>().sqrt();
         assert!(change_norm <= release.sensitivity, "{change_norm} of {}", release.sensitivity);
-        assert!(change_norm > 0.9 * release.scale * clip, "the new one is in: {change_norm}");
+        assert!(
+            change_norm > 0.9 * release.scale * clip,
+            "the added unit must contribute: {change_norm}"
+        );
     }
 }

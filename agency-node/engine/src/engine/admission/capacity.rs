@@ -61,7 +61,7 @@ impl Engine {
     }
 
     /// Turns a refusal that may be due to the budget of a dataset, study or project into *busy* while another training
-    /// job may hold a reservation there, since its unused part will be freed.
+    /// job may hold a reservation on that budget, since its unused part will be freed.
     ///
     /// The decision depends only on the refusal code and the manifests, so it reveals neither which datasets share an
     /// account nor the cause behind the code.
@@ -77,7 +77,8 @@ impl Engine {
         {
             return refusal;
         }
-        let local = format!("{}. This is decided when the job in progress ends", refusal.local);
+        let local =
+            format!("{}. The offer is checked again when the job in progress ends", refusal.local);
         Deferral { local, ..self.busy_refusal().into() }
     }
 

@@ -16,14 +16,14 @@ pub(crate) struct Obstacles {
     pub(crate) paused: Option<Deferral>,
     /// The job's violation of the current policy, if any.
     pub(crate) policy_violation: Option<String>,
-    /// The approved version of its dataset, if that could not be read.
+    /// The approved version of the job's dataset, if reading that version failed.
     pub(crate) unreadable: Option<UnreadableVersion>,
 }
 
 impl Obstacles {
     /// Returns whether the job is already paused for this reason.
     pub(crate) fn is_paused_for(&self, deferral: &Deferral) -> bool {
-        self.paused.as_ref().is_some_and(|paused| deferral.repeats(paused))
+        self.paused.as_ref().is_some_and(|paused| deferral.is_equivalent_to(paused))
     }
 }
 
@@ -42,9 +42,9 @@ pub(crate) struct Deferral {
 #[derive(Debug)]
 pub(crate) struct UnreadableVersion {
     pub(crate) version: String,
-    pub(crate) pause: Duration,
+    pub(crate) retry_delay: Duration,
     /// Time of the next retry. The delay starts at the first check after the failure, because reading may take long.
-    pub(crate) due: Option<OffsetDateTime>,
+    pub(crate) retry_at: Option<OffsetDateTime>,
 }
 
 impl From<Refusal> for Deferral {
@@ -57,7 +57,8 @@ impl From<Refusal> for Deferral {
 /// Formats the message for the operator.
 impl fmt::Display for Deferral {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // These details are sent with codes for a missing approval or a schema mismatch, which would mislead.
+        // Omit the code if the detail replaces it. Such details are sent with the code for a missing approval or a
+        // schema mismatch, which would mislead the operator.
         if !self.detail.is_some_and(RefusalDetail::replaces_code) {
             write!(f, "{}: ", self.code)?;
         }
@@ -66,21 +67,21 @@ impl fmt::Display for Deferral {
 }
 
 impl Deferral {
-    /// Defers a job whose dataset is unreadable. The code makes the job wait, and the detail shows that no decision is
-    /// needed.
+    /// Defers a job whose dataset is unreadable. The code `NotApproved` makes the aggregator wait, and the detail shows
+    /// that no data steward has to act.
     pub(crate) fn unreadable(local: String) -> Self {
         let public =
             Refusal::with_detail(RefusalCode::NotApproved, RefusalDetail::DatasetUnreadable);
         Self { local, ..public.into() }
     }
 
-    /// The job waits until the operator has fetched a public file that it names.
+    /// Defers a job until the operator has fetched a public file that it needs, such as a base model.
     pub(crate) fn model_missing(local: String) -> Self {
         let public = Refusal::with_detail(RefusalCode::NotApproved, RefusalDetail::ModelMissing);
         Self { local, ..public.into() }
     }
 
-    /// Whether the dataset cannot be read now, whatever the job.
+    /// Returns whether the reason is that the dataset is currently unreadable for every job.
     pub(crate) fn is_unreadable(&self) -> bool {
         self.detail == Some(RefusalDetail::DatasetUnreadable)
     }
@@ -91,12 +92,12 @@ impl Deferral {
     }
 
     /// Returns whether this is equivalent to `other`: the aggregator gets the same reply, and the same people must act.
-    pub(crate) fn repeats(&self, other: &Self) -> bool {
+    pub(crate) fn is_equivalent_to(&self, other: &Self) -> bool {
         let key = (self.code, &self.public, self.needs_steward);
         key == (other.code, &other.public, other.needs_steward)
     }
 
-    pub(crate) fn answer(&self) -> JobDecision {
+    pub(crate) fn to_job_decision(&self) -> JobDecision {
         JobDecision::Refused {
             code: self.code,
             detail: self.detail,

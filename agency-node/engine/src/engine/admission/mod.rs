@@ -1,4 +1,4 @@
-//! Whether the node accepts, defers or refuses a job that the aggregator offers.
+//! Admission control, which decides whether the node accepts, defers or refuses a job that the aggregator offers.
 
 mod capacity;
 pub(crate) mod deferral;

@@ -19,7 +19,7 @@ use crate::consent::pins::{self, NewPin};
 use crate::consent::{ApprovalBasis, PeerRow};
 use crate::engine::job::start;
 use crate::engine::job::{ActiveJob, job_cost, planned_epsilon, resolve_participation};
-use crate::engine::permission::{ApprovalQuery, job_event, persist_request};
+use crate::engine::permission::{ApprovalCheck, job_event, persist_request};
 use crate::engine::{Engine, Now, Output, StateChange, reply};
 use crate::policy::{Refusal, hours};
 
@@ -29,7 +29,8 @@ struct ParsedOffer {
     job: Job,
     /// The job whose model is the starting point.
     origin: Option<Predecessor>,
-    /// The job's position in the reservation order. `None` for a query, or if the aggregator sends no rank.
+    /// The job's position in the order in which all nodes reserve privacy budget. `None` for a query, or if the
+    /// aggregator sends no rank.
     precedence: Option<Precedence>,
 }
 
@@ -57,7 +58,7 @@ impl PendingOffer {
     }
 }
 
-/// An offer that may be accepted.
+/// The result of admitting an offer: the basis of its approval, and the agencies' keys to pin.
 struct Admission {
     grounds: ApprovalBasis,
     new_pins: Vec<NewPin>,
@@ -74,7 +75,7 @@ impl Engine {
         let hash = JobHash::from_canonical(&offer.manifest).0;
         self.earlier_requests.remove(&hash);
         let offered = match self.read_offer(offer) {
-            Ok(read) => read,
+            Ok(parsed) => parsed,
             Err(refusal) => return self.refuse(now, hash, &refusal.into(), out),
         };
         let seen_event = self.offer_limiter.mark_seen(hash).then(|| Event::OfferSeen {
@@ -86,13 +87,13 @@ impl Engine {
             out.extend(seen_event.map(Output::Audit));
             return self.decide_offer(now, offered, out);
         }
-        let before = out.len();
+        let first_output_index = out.len();
         self.with_job_in_slot(&hash, |engine| engine.decide_offer(now, offered, out));
-        // An automatically accepted query needs only its acceptance event.
+        // A query that is accepted immediately gets only a `JobAccepted` audit event, without `OfferSeen`.
         if let Some(seen_event) = seen_event.filter(|_| self.jobs.get(&hash).is_none())
             && self.offer_limiter.admit_event(now)
         {
-            out.insert(before, Output::Audit(seen_event));
+            out.insert(first_output_index, Output::Audit(seen_event));
         }
     }
 
@@ -112,8 +113,9 @@ impl Engine {
             let text = format!("in job {}", super::capacity::public_job_name(&job.job));
             return self.refuse(now, hash, &Refusal::new(RefusalCode::Busy, text).into(), out);
         }
-        let younger = self.younger_jobs(offered.precedence);
-        if let Err(refusal) = self.without_jobs(&younger, |engine| engine.check_slots(&offered.job))
+        let preemptible = self.younger_jobs(offered.precedence);
+        if let Err(refusal) =
+            self.without_jobs(&preemptible, |engine| engine.check_slots(&offered.job))
         {
             return self.refuse(now, hash, &refusal.into(), out);
         }
@@ -134,14 +136,15 @@ impl Engine {
             return self.refuse_surplus(now, out);
         } else if slot == Slot::Training {
             // Keep the newest offers, up to the number of slots.
-            let others = self.waiting.len() - queries;
-            let mut surplus = (others + 1).saturating_sub(self.max_training_jobs() as usize);
+            let training_offers = self.waiting.len() - queries;
+            let mut surplus =
+                (training_offers + 1).saturating_sub(self.max_training_jobs() as usize);
             self.waiting.retain(|other| {
                 let stays = other.is_query() || surplus == 0;
                 surplus -= usize::from(!stays);
                 stays
             });
-        } else if self.postponed.len() + queries > MAX_WAITING_QUERIES + 1 {
+        } else if self.postponed_queries.len() + queries > MAX_WAITING_QUERIES + 1 {
             // An aggregator that respects the limit never receives this refusal.
             let text = "too many queries wait for agencies";
             return self.refuse(now, hash, &Refusal::new(RefusalCode::Busy, text).into(), out);
@@ -156,8 +159,9 @@ impl Engine {
     /// never be accepted.
     fn refuse_surplus(&mut self, now: &Now, out: &mut Vec<Output>) {
         let training = self.waiting.iter().filter(|waiting| !waiting.is_query());
-        let mut surplus: Vec<_> =
-            training.map(|one| (one.offered.precedence, one.hash, one.lacks_trainer())).collect();
+        let mut surplus: Vec<_> = training
+            .map(|pending| (pending.offered.precedence, pending.hash, pending.lacks_trainer()))
+            .collect();
         surplus.sort_unstable();
         surplus.drain(..surplus.len().min(self.max_training_jobs() as usize));
         if let Some(loading) = surplus.iter().position(|&(.., lacks_trainer)| lacks_trainer) {
@@ -165,18 +169,19 @@ impl Engine {
         }
         for (_, hash, _) in surplus {
             self.waiting.retain(|waiting| waiting.hash != hash);
-            let busy = Refusal::new(RefusalCode::Busy, "older jobs wait here");
+            let busy = Refusal::new(RefusalCode::Busy, "older jobs are waiting at this node");
             self.refuse(now, hash, &busy.into(), out);
         }
     }
 
-    /// Considers waiting offers again for which an approval, a permitted hour or the trainer has come.
+    /// Reconsiders the pending offers that have been approved, have reached a permitted hour, or whose trainer is
+    /// ready.
     pub(crate) fn reconsider_offers(&mut self, now: &Now, out: &mut Vec<Output>) {
         for mut waiting in std::mem::take(&mut self.waiting) {
             let is_due = waiting.retry.as_mut().is_none_or(|retry| retry.is_due(now.time()));
-            let younger = self.younger_jobs(waiting.offered.precedence);
+            let preemptible = self.younger_jobs(waiting.offered.precedence);
             if !is_due
-                || self.without_jobs(&younger, |engine| engine.is_still_blocked(now, &waiting))
+                || self.without_jobs(&preemptible, |engine| engine.is_still_blocked(now, &waiting))
             {
                 // The audit event may have been rate-limited, and the aggregator might not repeat the offer.
                 if let Some(deferral) =
@@ -199,11 +204,13 @@ impl Engine {
         if waiting.is_query() && self.is_answering_query() {
             return true;
         }
-        let Some(before) = &waiting.deferral else { return self.is_loading_trainer() };
+        let Some(previous_deferral) = &waiting.deferral else { return self.is_loading_trainer() };
         let (job, epsilon) = (&waiting.offered.job, waiting.epsilon);
-        let query = ApprovalQuery { job, epsilon, cost: waiting.cost.as_ref(), loaded: None };
-        let deferral = self.check_approval(now, &query).err().or_else(|| self.outside_hours(now));
-        deferral.is_some_and(|deferral| deferral.repeats(before))
+        let approval_check =
+            ApprovalCheck { job, epsilon, cost: waiting.cost.as_ref(), loaded_version: None };
+        let deferral =
+            self.check_approval(now, &approval_check).err().or_else(|| self.outside_hours(now));
+        deferral.is_some_and(|deferral| deferral.is_equivalent_to(previous_deferral))
     }
 
     /// Accepts, defers or refuses an offer. `retry` holds the backoff after earlier failures to read its dataset.
@@ -222,7 +229,7 @@ impl Engine {
             })
         });
         let (admitted, preempted) = match checked {
-            Ok(passed) => passed,
+            Ok(admission) => admission,
             Err(deferral) if deferral.is_temporary() => {
                 self.defer_offer(now, &offered.job, &deferral, out);
                 let (deferral, epsilon) = (Some(deferral), planned_epsilon(offered.job.plan()));
@@ -258,7 +265,7 @@ impl Engine {
                 let spec = &job.manifest().spec;
                 out.push(Output::Note(format!("accepted job {}: {}", spec.name, spec.purpose())));
                 out.push(job.acceptance());
-                self.postponed.extend(self.jobs.add(job));
+                self.postponed_queries.extend(self.jobs.add(job));
             }
             Err(deferral) => self.handle_load_failure(now, offer_for_retry, (deferral, retry), out),
         }
@@ -274,12 +281,12 @@ impl Engine {
     ) {
         let hash = offered.job.hash().0;
         // A query is not retried, because it proceeds immediately without this agency.
-        let is_tried_again = deferral.is_unreadable() && !offered.job.spec().is_query();
+        let is_retried = deferral.is_unreadable() && !offered.job.spec().is_query();
         let lacks_model = deferral.detail == Some(RefusalDetail::ModelMissing);
-        let next = ReadRetry::after_failure(retry)
-            .filter(|_| is_tried_again)
+        let next_retry = ReadRetry::after_failure(retry)
+            .filter(|_| is_retried)
             .or(lacks_model.then(ReadRetry::polling));
-        let (deferral, cost) = match next {
+        let (deferral, cost) = match next_retry {
             Some(_) if lacks_model => (deferral, None),
             Some(_) => (Deferral::unreadable(deferral.local), None),
             None if deferral.needs_steward => (deferral, job_cost(&offered.job).ok().flatten()),
@@ -289,7 +296,14 @@ impl Engine {
             self.defer_offer(now, &offered.job, &deferral, out);
         }
         let (epsilon, deferral) = (planned_epsilon(offered.job.plan()), Some(deferral));
-        self.waiting.push(PendingOffer { hash, offered, epsilon, cost, deferral, retry: next });
+        self.waiting.push(PendingOffer {
+            hash,
+            offered,
+            epsilon,
+            cost,
+            deferral,
+            retry: next_retry,
+        });
     }
 
     /// Persists the request so that a data steward is notified, and then sends the deferral.
@@ -301,7 +315,7 @@ impl Engine {
         }
         out.push(Output::Note(format!("job {name} waits: {deferral}")));
         self.audit_request(now, hash.0, deferral, out);
-        out.push(reply(hash.0, deferral.answer()));
+        out.push(reply(hash.0, deferral.to_job_decision()));
     }
 
     /// Emits the audit event that triggers the notification to data stewards.
@@ -325,10 +339,10 @@ impl Engine {
             return Err(deferral);
         }
         let ParsedOffer { job, origin, .. } = offered;
-        // Reject the thresholds of unmasked simulations, which give no protection.
+        // Reject the secure aggregation thresholds that unmasked simulations use, because they give no protection.
         let threshold_check = job.roster().thresholds.check();
         threshold_check.map_err(|e| Refusal::new(RefusalCode::Unsupported, e.to_string()))?;
-        // Jobs that were accepted before this check existed continue.
+        // The manifest version is checked only for new offers, so jobs that earlier versions accepted can continue.
         let (manifest_version, required_version) =
             (job.manifest().version, Version::minimum_for(job.spec()).number());
         if manifest_version < required_version {
@@ -347,7 +361,8 @@ impl Engine {
             return Err(Refusal::new(RefusalCode::UnknownDataset, text).into());
         }
         if let Some(origin) = origin {
-            // The origin job's final state is transferred too, including the sums of all its evaluations.
+            // The final state of the job to continue from is transferred too, including the sums of all its
+            // evaluations, so its size is checked.
             let checked = self.setup.policy.check_size(origin.job());
             checked.map_err(|Refusal { code, text, .. }| {
                 Refusal::new(code, format!("the job to continue from: {text}"))
@@ -363,8 +378,9 @@ impl Engine {
         let cost = job_cost(job)?;
         self.check_budget(now, job, cost.as_ref())?;
         let epsilon = planned_epsilon(job.plan());
-        let query = ApprovalQuery { job, epsilon, cost: cost.as_ref(), loaded: None };
-        let grounds = self.check_approval(now, &query)?;
+        let approval_check =
+            ApprovalCheck { job, epsilon, cost: cost.as_ref(), loaded_version: None };
+        let grounds = self.check_approval(now, &approval_check)?;
         match self.outside_hours(now) {
             Some(deferral) => Err(deferral),
             None => Ok(Admission { grounds, new_pins }),
@@ -377,19 +393,19 @@ impl Engine {
             self.ledger.check_reservation(dataset, &job, cost).map_err(budget_refusal)?;
         }
         let yearly_limit = self.setup.policy.max_epsilon_per_year;
-        let year = self.ledger.yearly_spending(dataset, &job, cost, now.time());
-        match year.filter(|year| cost.is_some() && year.committed_with_job > yearly_limit) {
-            Some(year) if year.min_epsilon >= yearly_limit => Err(budget_spent(format!(
+        let yearly = self.ledger.yearly_spending(dataset, &job, cost, now.time());
+        match yearly.filter(|yearly| cost.is_some() && yearly.committed_with_job > yearly_limit) {
+            Some(yearly) if yearly.min_epsilon >= yearly_limit => Err(budget_spent(format!(
                 "dataset {dataset}: the policy allows epsilon {yearly_limit} a year, and with this budget's terms \
                  even the smallest release counts as {:.3}: raise max_epsilon_per_year above that, or lower the \
                  budget's limit (`agency-node budget tighten`)",
-                year.min_epsilon
+                yearly.min_epsilon
             ))),
-            Some(year) => Err(budget_spent(format!(
-                "dataset {dataset}: this job would bring the last 365 days to epsilon {:.3} (delta \
-                 {:e}), the policy allows {yearly_limit} a year: {:.3} is spent or reserved in them. It fits \
-                 again when older charges are a year old",
-                year.committed_with_job, year.delta, year.committed
+            Some(yearly) => Err(budget_spent(format!(
+                "dataset {dataset}: this job would bring the last 365 days to epsilon {:.3} (delta {:e}), the policy \
+                 allows {yearly_limit} a year: {:.3} is spent or reserved in that period. The job fits again when \
+                 older charges are a year old",
+                yearly.committed_with_job, yearly.delta, yearly.committed
             ))),
             None => Ok(()),
         }
@@ -407,24 +423,27 @@ impl Engine {
         if hours::is_permitted(windows, time) {
             return None;
         }
-        let next = hours::next_opening(windows, time).map_or_else(String::new, |next| {
-            let format = &time::format_description::well_known::Rfc3339;
-            next.format(format).map_or_else(|_| String::new(), |next| format!("until {next}"))
-        });
-        Some(Refusal::new(RefusalCode::OutsideHours, next).into())
+        let next_opening =
+            hours::next_opening(windows, time).map_or_else(String::new, |next_opening| {
+                let format = &time::format_description::well_known::Rfc3339;
+                next_opening
+                    .format(format)
+                    .map_or_else(|_| String::new(), |next_opening| format!("until {next_opening}"))
+            });
+        Some(Refusal::new(RefusalCode::OutsideHours, next_opening).into())
     }
 
-    /// Refuses a job that has already ended here, or that a stuck job blocks.
+    /// Refuses a job that has already ended at this node, or that is blocked by a stored job that cannot be resumed.
     fn check_not_ended_or_blocked(&self, hash: &[u8; 32], slot: Slot) -> Result<(), Refusal> {
         let refuse = |code, text: &str| Err(Refusal::new(code, text));
-        if self.stuck.iter().any(|stuck| stuck.job == *hash) {
-            // The refusal is temporary, because the data may be back at the next start.
+        if self.unresumable_jobs.iter().any(|stuck| stuck.job == *hash) {
+            // The refusal is temporary, because the dataset may be readable again at the next restart.
             return refuse(
                 RefusalCode::Busy,
                 "the stored state of this job cannot be resumed here",
             );
         }
-        if slot == Slot::Training && !self.stuck.is_empty() {
+        if slot == Slot::Training && !self.unresumable_jobs.is_empty() {
             return refuse(RefusalCode::Busy, "an earlier job waits for the agency's operator");
         }
         // A finished job never runs again.
@@ -438,8 +457,8 @@ impl Engine {
     }
 
     fn read_offer(&self, offer: &JobOffer) -> Result<ParsedOffer, Refusal> {
-        let signed = offer_digest(&offer.manifest);
-        self.setup.aggregator.verify(&signed.0, &offer.signature).map_err(|_| {
+        let digest = offer_digest(&offer.manifest);
+        self.setup.aggregator.verify(&digest.0, &offer.signature).map_err(|_| {
             let text = "not signed by the pinned aggregator key";
             Refusal::new(RefusalCode::BadSignature, text)
         })?;
@@ -454,8 +473,8 @@ impl Engine {
                 "is marked as a simulation, but this agency is not simulated".into(),
             ));
         }
-        let origin =
-            start::origin(job.manifest(), offer).map_err(|e| bad_manifest(e.to_string()))?;
+        let origin = start::verify_predecessor(job.manifest(), offer)
+            .map_err(|e| bad_manifest(e.to_string()))?;
         let rank = offer.rank.filter(|_| !job.spec().is_query());
         Ok(ParsedOffer { precedence: rank.map(|rank| (rank, job.hash().0)), job, origin })
     }
@@ -467,10 +486,10 @@ impl Engine {
         (admitted, preempted): (Admission, &[[u8; 32]]),
         out: &mut Vec<Output>,
     ) -> Result<ActiveJob, Deferral> {
-        let hidden = self.hidden_columns(job.spec())?;
+        let hidden_columns = self.hidden_columns(job.spec())?;
         let is_unreviewed = admitted.grounds.is_unreviewed();
         let trainer = self.take_trainer(&job);
-        let mut active = ActiveJob::prepare(&self.setup, job, trainer, &hidden)?;
+        let mut active = ActiveJob::prepare(&self.setup, job, trainer, &hidden_columns)?;
         active.expect_start(origin);
         active.rank = precedence.map(|(rank, _)| rank);
         if let Some((name, version)) = admitted.grounds.approved_version()
@@ -487,10 +506,11 @@ impl Engine {
         let entry = self.reserve(now, &active).map_err(budget_refusal)?;
         let is_query = active.job.spec().query.is_some();
         if is_unreviewed || (is_query && admitted.grounds == ApprovalBasis::Policy) {
-            // Store a request although no steward was asked, so that one can still deny the job or review it later.
+            // Store an approval request although none was needed, so that a data steward can still deny the job or
+            // review it later.
             out.push(persist_request(&active.job, now));
         }
-        self.pin_peers(now, &active.hex(), admitted.new_pins, out);
+        self.pin_peers(now, &active.hash_hex(), admitted.new_pins, out);
         let source = self.sign_source_statement(&active, &admitted.grounds, out);
         out.push(Output::Audit(Event::JobAccepted {
             job: job_event(&active.job),
@@ -498,21 +518,25 @@ impl Engine {
             dataset_version: active.dataset_version.clone(),
             source: active.update_source(source),
         }));
-        let (job, manifest) = (active.hex(), active.job.text().to_owned());
+        let (job, manifest) = (active.hash_hex(), active.job.text().to_owned());
         out.push(Output::Persist(StateChange::Accepted { entry, job, manifest }));
         Ok(active)
     }
 
     /// Pins keys on first use. The pins are persisted before the job.
-    fn pin_peers(&mut self, now: &Now, job: &str, new: Vec<NewPin>, out: &mut Vec<Output>) {
-        for NewPin { agency, fingerprint } in new {
+    fn pin_peers(&mut self, now: &Now, job: &str, new_pins: Vec<NewPin>, out: &mut Vec<Output>) {
+        for NewPin { agency, fingerprint } in new_pins {
             let pin_origin = format!("first use in job {job}");
             let (what, by) = ("pinned".to_owned(), pin_origin.clone());
             self.consent.peers.insert(agency.clone(), fingerprint.clone());
             let added = now.0.clone();
-            let (agency_, fingerprint_) = (agency.clone(), fingerprint.clone());
-            let row =
-                PeerRow { agency: agency_, fingerprint: fingerprint_, origin: pin_origin, added };
+            let (row_agency, row_fingerprint) = (agency.clone(), fingerprint.clone());
+            let row = PeerRow {
+                agency: row_agency,
+                fingerprint: row_fingerprint,
+                origin: pin_origin,
+                added,
+            };
             out.push(Output::Persist(StateChange::Pinned(row)));
             out.push(Output::Audit(Event::Peer { what, agency, fingerprint, by }));
         }
@@ -520,15 +544,15 @@ impl Engine {
 
     /// Records the job's maximum cost in the budget ledger, or that its cost is unbounded.
     fn reserve(&mut self, now: &Now, active: &ActiveJob) -> Result<Option<Entry>, BudgetError> {
-        let (spec, hex) = (active.job.spec(), active.hex());
+        let (spec, job_hash) = (active.job.spec(), active.hash_hex());
         let dataset = &spec.dataset;
         let identity = &self.setup.identity;
         match &active.cost {
             Some(cost) => {
-                let job = (&*hex, spec.study.as_deref(), spec.project.as_deref());
+                let job = (&*job_hash, spec.study.as_deref(), spec.project.as_deref());
                 self.ledger.reserve_for(dataset, job, cost, &now.0, identity)
             }
-            None => self.ledger.accept_unprotected(dataset, &hex, &now.0, identity),
+            None => self.ledger.accept_unprotected(dataset, &job_hash, &now.0, identity),
         }
     }
 
@@ -548,7 +572,8 @@ impl Engine {
             let (job, code) = (hex::encode(hash), deferral.code.to_string());
             out.push(Output::Audit(Event::JobRefused { job, code, why }));
         }
-        // A busy node is asked again; any other refusal ends the job, or this agency's part in it.
+        // The aggregator repeats an offer that a busy node refused. Any other refusal ends the job, or this agency's
+        // part in it.
         if deferral.code != RefusalCode::Busy {
             self.close_request(
                 hash,
@@ -556,7 +581,7 @@ impl Engine {
                 out,
             );
         }
-        out.push(reply(hash, deferral.answer()));
+        out.push(reply(hash, deferral.to_job_decision()));
     }
 
     /// Closes a request that no longer needs a decision. An accepted job closes its own request when it ends, and that
@@ -564,8 +589,8 @@ impl Engine {
     pub(crate) fn close_request(&self, hash: [u8; 32], outcome: String, out: &mut Vec<Output>) {
         let job = hex::encode(hash);
         let in_progress = self.jobs.get(&hash).is_some()
-            || self.postponed.iter().any(|postponed_query| postponed_query.hash() == hash)
-            || self.stuck.iter().any(|stuck| stuck.job == hash);
+            || self.postponed_queries.iter().any(|postponed_query| postponed_query.hash() == hash)
+            || self.unresumable_jobs.iter().any(|stuck| stuck.job == hash);
         if !in_progress {
             out.push(Output::Persist(StateChange::RequestClosed { job, outcome }));
         }
@@ -578,7 +603,9 @@ fn budget_refusal(error: BudgetError) -> Deferral {
     match error {
         // The privacy units do not depend on past spending, so they may be sent.
         BudgetError::UnitMismatch { registered, job, .. } => {
-            let text = format!("protects a {job}, the dataset needs a {registered}");
+            let text = format!(
+                "the job's privacy unit is the {job}, but the dataset's is the {registered}"
+            );
             Deferral { local, ..Refusal::new(RefusalCode::PolicyMode, text).into() }
         }
         _ => budget_spent(local),

@@ -1,6 +1,7 @@
 //! Accepted queries that wait for other agencies while another query is answered. They are not charged while they wait.
 //!
-//! The aggregator chooses the next query: the one for which it starts an attempt or a key agreement gets the slot.
+//! The aggregator chooses the next query: the one for which it starts an attempt or a key agreement gets the node's
+//! single query slot.
 
 use crate::engine::Engine;
 
@@ -12,22 +13,23 @@ impl Engine {
 
     /// Runs `act` with a job in its slot. A postponed query is swapped in for the duration.
     pub(crate) fn with_job_in_slot(&mut self, job: &[u8; 32], act: impl FnOnce(&mut Self)) {
-        let Some(at) = self.postponed.iter().position(|other| other.hash() == *job) else {
+        let Some(index) = self.postponed_queries.iter().position(|other| other.hash() == *job)
+        else {
             return act(self);
         };
-        let query = self.postponed.remove(at);
+        let query = self.postponed_queries.remove(index);
         let other = self.jobs.query.replace(query);
         act(self);
         let query = std::mem::replace(&mut self.jobs.query, other);
-        self.postponed.extend(query);
+        self.postponed_queries.extend(query);
     }
 
     /// Moves a postponed query into the slot, unless an attempt of another query is running.
     pub(crate) fn activate_query(&mut self, job: &[u8; 32]) {
-        let at = self.postponed.iter().position(|other| other.hash() == *job);
-        if let Some(at) = at.filter(|_| !self.is_answering_query()) {
-            let query = self.postponed.remove(at);
-            self.postponed.extend(self.jobs.query.replace(query));
+        let index = self.postponed_queries.iter().position(|other| other.hash() == *job);
+        if let Some(index) = index.filter(|_| !self.is_answering_query()) {
+            let query = self.postponed_queries.remove(index);
+            self.postponed_queries.extend(self.jobs.query.replace(query));
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Makes jobs reserve in the same order at all nodes: an older job preempts one that has not started if it needs its
-//! budget or slot.
+//! Makes jobs reserve privacy budget in the same order at all nodes. An older job preempts a younger one that has not
+//! started, if it needs the younger job's budget or slot.
 //!
 //! The aggregator sets the order with the rank in each offer. Without it, two jobs that agencies accept in opposite
 //! orders would deadlock. This is the wound-wait rule (Rosenkrantz, Stearns and Lewis 1978). A false rank gains the
@@ -21,14 +21,14 @@ impl Engine {
     /// Returns the accepted jobs that a job of this precedence may preempt, the oldest first.
     ///
     /// A job cannot be preempted once this node has answered one of its key agreements: forgetting the job would also
-    /// forget which epochs were answered, and each may be answered only once.
+    /// forget which key epochs were answered, and each may be answered only once.
     pub(super) fn younger_jobs(&self, precedence: Option<Precedence>) -> Vec<[u8; 32]> {
         let Some(precedence) = precedence else { return Vec::new() };
         let has_not_begun = |job: &&ActiveJob| {
             job.keys.answered.is_none()
                 && job.keys.ready.is_none()
                 && job.certificate.is_none()
-                && self.ledger.is_unused(&job.hex())
+                && self.ledger.is_unused(&job.hash_hex())
         };
         let others = self.jobs.training.iter().filter(has_not_begun);
         let others = others.filter_map(|job| Some((job.rank?, job.hash())));
@@ -47,12 +47,12 @@ impl Engine {
         let reservations = self.ledger.suspend_reservations(&hashes);
         let mut removed = Vec::new();
         for job in jobs {
-            let at = self.jobs.training.iter().position(|held| held.hash() == *job);
-            removed.extend(at.map(|at| (at, self.jobs.training.remove(at))));
+            let index = self.jobs.training.iter().position(|active| active.hash() == *job);
+            removed.extend(index.map(|index| (index, self.jobs.training.remove(index))));
         }
         let outcome = check(self);
-        for (at, job) in removed.into_iter().rev() {
-            self.jobs.training.insert(at, job);
+        for (index, job) in removed.into_iter().rev() {
+            self.jobs.training.insert(index, job);
         }
         self.ledger.restore_reservations(reservations);
         outcome
@@ -66,14 +66,14 @@ impl Engine {
         check: impl Fn(&Self) -> Result<T, Deferral>,
     ) -> Result<(T, Vec<[u8; 32]>), Deferral> {
         let mut preempted = self.younger_jobs(precedence);
-        let mut passed = self.without_jobs(&preempted, &check)?;
+        let mut admission = self.without_jobs(&preempted, &check)?;
         for job in preempted.clone() {
             let fewer: Vec<_> = preempted.iter().copied().filter(|other| *other != job).collect();
-            if let Ok(also_passed) = self.without_jobs(&fewer, &check) {
-                (passed, preempted) = (also_passed, fewer);
+            if let Ok(admission_with_fewer) = self.without_jobs(&fewer, &check) {
+                (admission, preempted) = (admission_with_fewer, fewer);
             }
         }
-        Ok((passed, preempted))
+        Ok((admission, preempted))
     }
 
     /// Releases these jobs' reservations for an older job. The aggregator is told that this node is busy, and offers
@@ -87,26 +87,27 @@ impl Engine {
     ) {
         for hash in jobs {
             let Some(job) = self.jobs.get(hash) else { continue };
-            let (hex, name) = (job.hex(), job.manifest().spec.name.clone());
+            let (job_hash, name) = (job.hash_hex(), job.manifest().spec.name.clone());
             let bytes = job.job.text().len() + JOB_ENTRY_BYTES;
-            let entry = match self.ledger.release_reservation(&hex, &now.0, &self.setup.identity) {
-                Ok(entry) => entry,
-                Err(error) => {
-                    out.push(Output::Note(error.to_string()));
-                    continue;
-                }
-            };
+            let entry =
+                match self.ledger.release_reservation(&job_hash, &now.0, &self.setup.identity) {
+                    Ok(entry) => entry,
+                    Err(error) => {
+                        out.push(Output::Note(error.to_string()));
+                        continue;
+                    }
+                };
             // An aggregator that keeps changing the order must not fill the disk.
             self.offer_limiter.record_uncharged_job(now, bytes);
             self.jobs.remove(hash);
             let why = format!("it gives way to the older job {}", older.spec().name);
             out.push(Output::Note(format!("job {name} waits: {why}")));
-            out.push(Output::Persist(StateChange::Released { entry, job: hex.clone() }));
+            out.push(Output::Persist(StateChange::Released { entry, job: job_hash.clone() }));
             let code = RefusalCode::Busy.to_string();
-            out.push(Output::Audit(Event::JobPaused { job: hex, code, why }));
+            out.push(Output::Audit(Event::JobPaused { job: job_hash, code, why }));
             let busy =
                 Refusal::new(RefusalCode::Busy, format!("in job {}", public_job_name(older)));
-            out.push(reply(*hash, Deferral::from(busy).answer()));
+            out.push(reply(*hash, Deferral::from(busy).to_job_decision()));
         }
     }
 }

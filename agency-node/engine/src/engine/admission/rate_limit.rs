@@ -1,4 +1,4 @@
-//! Deduplicates and rate-limits audit events about offers, so that an aggregator cannot fill the disk by repeating
+//! Deduplicates and rate-limits audit events about job offers, so that an aggregator cannot fill the disk by repeating
 //! them.
 
 use std::collections::BTreeMap;
@@ -9,8 +9,8 @@ use crate::engine::Now;
 /// Maximum number of audit events about offers per hour.
 const MAX_EVENTS_PER_HOUR: u32 = 100;
 
-/// Maximum bytes per hour that jobs without any release may leave on disk. Such jobs cost no budget, and may be
-/// approved automatically or by a study. The limit allows more than a thousand typical jobs.
+/// Maximum bytes per hour that jobs may leave on disk if they end without sending any vector. Such jobs cost no privacy
+/// budget, and may be approved automatically or by a study. The limit allows more than a thousand typical jobs.
 pub(crate) const MAX_UNCHARGED_BYTES_PER_HOUR: usize = 16 << 20;
 
 /// Maximum number of offers that are remembered.
@@ -19,24 +19,24 @@ const MAX_TRACKED_OFFERS: usize = 1000;
 /// The outcomes and rate limits of offers since the daemon started.
 #[derive(Debug, Default)]
 pub(crate) struct OfferLimiter {
-    /// The last logged outcome of each offer. `None` if it was only seen.
+    /// The last logged refusal or deferral of each offer. `None` if the offer was seen but has no logged outcome.
     outcomes: BTreeMap<[u8; 32], Option<String>>,
     hour: String,
     logged: u32,
     suppressed: u32,
-    /// Bytes of this hour's jobs that ended without having released anything.
+    /// Bytes stored in this hour for jobs that ended without any privacy budget charge.
     uncharged_bytes: usize,
 }
 
 impl OfferLimiter {
-    /// Whether an offer is seen for the first time.
+    /// Marks an offer as seen, and returns whether it was new.
     pub(crate) fn mark_seen(&mut self, job: [u8; 32]) -> bool {
         if self.outcomes.len() >= MAX_TRACKED_OFFERS {
             self.outcomes.clear();
         }
-        let new = !self.outcomes.contains_key(&job);
+        let is_new = !self.outcomes.contains_key(&job);
         self.outcomes.entry(job).or_default();
-        new
+        is_new
     }
 
     /// Returns whether this outcome differs from the last one logged for the offer.
@@ -70,10 +70,10 @@ impl OfferLimiter {
 
     /// Returns whether the rate limit allows an event, and counts it as written or suppressed.
     pub(crate) fn admit_event(&mut self, now: &Now) -> bool {
-        let room = self.has_room(now);
-        self.logged += u32::from(room);
-        self.suppressed = self.suppressed.saturating_add(u32::from(!room));
-        room
+        let is_admitted = self.has_room(now);
+        self.logged += u32::from(is_admitted);
+        self.suppressed = self.suppressed.saturating_add(u32::from(!is_admitted));
+        is_admitted
     }
 
     /// Records the bytes left by a job that ended without any release.
@@ -88,7 +88,7 @@ impl OfferLimiter {
         self.uncharged_bytes < MAX_UNCHARGED_BYTES_PER_HOUR
     }
 
-    /// Counts from 0 if another hour has begun.
+    /// Resets the hourly counters if a new hour has begun.
     fn begin_hour(&mut self, now: &Now) {
         // `2026-01-01T00`: the hour of an RFC 3339 time.
         let hour = now.0.get(..13).unwrap_or_default();

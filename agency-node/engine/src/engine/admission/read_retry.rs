@@ -3,7 +3,7 @@
 
 use time::{Duration, OffsetDateTime};
 
-/// Pause after the first failure; each further one doubles it.
+/// The delay after the first failure. Each further failure doubles the delay.
 const FIRST_RETRY_DELAY: Duration = Duration::seconds(5);
 
 /// Maximum retry delay. After that the job is refused, because the other agencies are waiting.
@@ -12,25 +12,25 @@ const MAX_RETRY_DELAY: Duration = Duration::seconds(20);
 /// The schedule for retrying to read an offer's dataset.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ReadRetry {
-    pause: Duration,
+    delay: Duration,
     /// Time of the next retry. The delay starts at the first check after the failure, because reading may take long.
-    due: Option<OffsetDateTime>,
+    retry_at: Option<OffsetDateTime>,
 }
 
 impl ReadRetry {
     /// Returns the schedule after another failure, or `None` if the retries are exhausted.
-    pub(crate) fn after_failure(before: Option<Self>) -> Option<Self> {
-        let pause = before.map_or(FIRST_RETRY_DELAY, |before| before.pause + before.pause);
-        (pause <= MAX_RETRY_DELAY).then_some(Self { pause, due: None })
+    pub(crate) fn after_failure(previous: Option<Self>) -> Option<Self> {
+        let delay = previous.map_or(FIRST_RETRY_DELAY, |previous| previous.delay + previous.delay);
+        (delay <= MAX_RETRY_DELAY).then_some(Self { delay, retry_at: None })
     }
 
-    /// Returns a schedule that polls for a missing public file for as long as the job waits.
+    /// Returns a schedule that polls for a missing public file, such as a base model, for as long as the job waits.
     pub(crate) fn polling() -> Self {
-        Self { pause: FIRST_RETRY_DELAY, due: None }
+        Self { delay: FIRST_RETRY_DELAY, retry_at: None }
     }
 
     /// Returns whether the next retry is due.
     pub(crate) fn is_due(&mut self, now: Option<OffsetDateTime>) -> bool {
-        now.is_none_or(|now| now >= *self.due.get_or_insert(now + self.pause))
+        now.is_none_or(|now| now >= *self.retry_at.get_or_insert(now + self.delay))
     }
 }

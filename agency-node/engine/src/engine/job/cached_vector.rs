@@ -14,8 +14,8 @@ pub(in crate::engine) struct CachedVector {
     pub(in crate::engine) round: u32,
     /// The dataset version from which the vector was computed. Another version would give a different vector, which
     /// must not be sent.
-    pub(in crate::engine) dataset: String,
-    /// The vector's packed lanes before masking.
+    pub(in crate::engine) dataset_version: String,
+    /// The vector's bit-packed elements before masking.
     pub(in crate::engine) lanes: Zeroizing<Vec<u8>>,
     /// The client state that applies if the vector is in a certified sum.
     pub(in crate::engine) client_state: Option<Vec<f32>>,
@@ -43,23 +43,24 @@ mod tests {
     #[test]
     fn repeated_round_resends_the_cached_vector() {
         let mut federation = Federation::new(&job_without_noise()).accepted();
-        let (facts, everybody) = (federation.agree(1), NodeSet::full(5));
-        federation.attempt(0, &facts, everybody.clone());
+        let (epoch_facts, full_cohort) = (federation.agree(1), NodeSet::full(5));
+        federation.attempt(0, &epoch_facts, full_cohort.clone());
         // Change the data so that a recomputation would give a different vector.
-        let other = Dataset::read_tolerant(&b"x,y\n8,1\n7,0\n"[..], &federation.job.spec().data);
+        let changed_data =
+            Dataset::read_tolerant(&b"x,y\n8,1\n7,0\n"[..], &federation.job.spec().data);
         let input = &mut federation.engines[0].jobs.training[0].input;
-        let JobInput::Records { data, .. } = input else { panic!("a job that trains") };
-        **data = other.unwrap().0;
-        federation.attempt(1, &facts, everybody.clone());
+        let JobInput::Records { data, .. } = input else { panic!("expected a training job") };
+        **data = changed_data.unwrap().0;
+        federation.attempt(1, &epoch_facts, full_cohort.clone());
         assert_eq!(federation.reports, []);
         let vectors = |federation: &Federation| -> Vec<String> {
             charges(&federation.ledger_entries(0)).into_iter().map(|charge| charge.vector).collect()
         };
-        let [first, second] = &vectors(&federation)[..] else { panic!("two uploads") };
+        let [first, second] = &vectors(&federation)[..] else { panic!("expected two uploads") };
         assert_eq!(first, second);
         // After a dataset change the cached vector is not reused, and no different vector may be sent in this round.
         federation.engines[0].jobs.training[0].dataset_version = "v2".into();
-        federation.attempt(2, &facts, everybody);
+        federation.attempt(2, &epoch_facts, full_cohort);
         assert!(federation.reports.contains(&(0, ReportCode::AttemptSpent)));
         assert!(federation.notes.iter().any(|note| note.contains("submitted again")));
         assert_eq!(vectors(&federation).len(), 2);

@@ -1,9 +1,9 @@
 //! Checkpoints: the aggregator's signatures on the head of a job log, which every agency stores.
 //!
-//! A stored checkpoint shows later whether a presented log contains it. A checkpoint that is shorter, or has a
-//! different entry at the same position, contradicts an earlier one: the log was rewritten or restored from a backup.
-//! This node then stops participating and reports why. It stops permanently if an entry was replaced, and otherwise
-//! until the log regains its length. Every conflict is stored.
+//! With a stored checkpoint, the agency can later check that a job log extends the history that the aggregator signed.
+//! A checkpoint that is shorter, or has a different entry at the same position, contradicts an earlier one: the log was
+//! rewritten or restored from a backup. This node then stops participating and reports why. It stops permanently if an
+//! entry was replaced, and otherwise until the log regains its length. Every conflict is stored.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ pub struct StoredCheckpoint {
 pub(in crate::engine) struct CheckpointHistory {
     newest: Option<(u64, [u8; 32])>,
     /// The heads of all consistent checkpoints, by log length.
-    signed: BTreeMap<u64, [u8; 32]>,
+    heads_by_length: BTreeMap<u64, [u8; 32]>,
     /// The reason why the log is permanently distrusted.
     permanent_conflict: Option<String>,
     /// The reason why the log is distrusted until it regains its length.
@@ -46,45 +46,46 @@ impl CheckpointHistory {
             .clone()
             .map(|checkpoint| (checkpoint.length, checkpoint.head))
             .max_by_key(|(length, _)| *length);
-        let signed: BTreeMap<_, _> =
+        let heads_by_length: BTreeMap<_, _> =
             consistent.map(|checkpoint| (checkpoint.length, checkpoint.head)).collect();
         let is_replaced = |checkpoint: &&StoredCheckpoint| {
-            signed.get(&checkpoint.length).is_some_and(|head| *head != checkpoint.head)
+            heads_by_length.get(&checkpoint.length).is_some_and(|head| *head != checkpoint.head)
         };
-        let found = |wants_replaced: bool| {
+        let latest_conflict = |wants_replaced: bool| {
             let mut conflicts = stored.iter().filter(|checkpoint| {
                 checkpoint.conflict.is_some() && is_replaced(checkpoint) == wants_replaced
             });
             conflicts.next_back().and_then(|checkpoint| checkpoint.conflict.clone())
         };
-        let (permanent_conflict, length_conflict) = (found(true), found(false));
-        Self { newest, signed, permanent_conflict, length_conflict }
+        let (permanent_conflict, length_conflict) = (latest_conflict(true), latest_conflict(false));
+        Self { newest, heads_by_length, permanent_conflict, length_conflict }
     }
 
-    /// Returns the reason why this node does not participate, if any.
-    pub(in crate::engine) fn objection(&self) -> Option<&String> {
+    /// Returns the conflict that stops this node from participating in the job, if any.
+    pub(in crate::engine) fn blocking_conflict(&self) -> Option<&String> {
         self.permanent_conflict.as_ref().or(self.length_conflict.as_ref())
     }
 
-    /// Whether `new` signs a different entry at the same position of the job log.
-    fn replaces_entry(&self, new: &Checkpoint) -> bool {
-        self.signed.get(&new.length).is_some_and(|head| *head != new.head)
+    /// Returns whether a checkpoint signs a different entry at an already signed position of the job log.
+    fn replaces_entry(&self, checkpoint: &Checkpoint) -> bool {
+        self.heads_by_length.get(&checkpoint.length).is_some_and(|head| *head != checkpoint.head)
     }
 
     /// Describes the conflict between a new checkpoint and earlier ones, if any.
-    fn conflict(&self, new: &Checkpoint) -> Option<String> {
+    fn conflict(&self, checkpoint: &Checkpoint) -> Option<String> {
         let (length, head) = self.newest?;
-        if new.length > length || (new.length == length && new.head == head) {
+        if checkpoint.length > length || (checkpoint.length == length && checkpoint.head == head) {
             return None;
         }
-        let at = if self.replaces_entry(new) { "another entry at" } else { "only" };
+        let conflict_kind =
+            if self.replaces_entry(checkpoint) { "another entry at" } else { "only" };
         Some(format!(
-            "the aggregator signed a job log of {length} entries ending in {}, and now {at} {}, ending in {}: its \
-             history was rewritten or restored from a backup. Keep both (`agency-node job checkpoints`) and ask the \
-             central team",
+            "the aggregator signed a job log of {length} entries ending in {}, and now {conflict_kind} {}, ending in \
+             {}: the log was rewritten or restored from a backup. Keep both checkpoints (`agency-node job \
+             checkpoints`) and ask the central team",
             hex::encode(head),
-            new.length,
-            hex::encode(new.head)
+            checkpoint.length,
+            hex::encode(checkpoint.head)
         ))
     }
 }
@@ -97,11 +98,16 @@ impl ActiveJob {
         ledger: &BudgetLedger,
         out: &mut Vec<Output>,
     ) {
-        if !self.certificate.as_ref().is_some_and(|qc| qc.survivors.contains(self.own_index)) {
+        if !self
+            .certificate
+            .as_ref()
+            .is_some_and(|certificate| certificate.survivors.contains(self.own_index))
+        {
             return;
         }
         let round = last_certified_round(self.state.completed);
-        if self.history.permanent_conflict.is_some() || ledger.is_round_charged(&self.hex(), round)
+        if self.checkpoints.permanent_conflict.is_some()
+            || ledger.is_round_charged(&self.hash_hex(), round)
         {
             return;
         }
@@ -112,7 +118,7 @@ impl ActiveJob {
              recover --export FILE`), or write off the budgets (`agency-node budget recover --write-off`)"
         );
         out.push(Output::Note(why.clone()));
-        self.history.permanent_conflict = Some(why);
+        self.checkpoints.permanent_conflict = Some(why);
     }
 }
 
@@ -125,7 +131,7 @@ impl Engine {
     /// Loads the stored checkpoints of a job in progress.
     pub fn load_checkpoints(&mut self, job: &[u8; 32], stored: Vec<StoredCheckpoint>) {
         if let Some(job) = self.jobs.get_mut(job) {
-            job.history = CheckpointHistory::from_stored(&stored);
+            job.checkpoints = CheckpointHistory::from_stored(&stored);
             let mut notes = Vec::new();
             job.compare_with_ledger(&self.ledger, &mut notes);
             for note in notes {
@@ -136,43 +142,48 @@ impl Engine {
         }
     }
 
-    pub(in crate::engine) fn handle_checkpoint(&mut self, new: &Checkpoint, out: &mut Vec<Output>) {
-        let mut jobs = self.jobs.iter_mut().chain(self.postponed.iter_mut().map(Box::as_mut));
-        let Some(job) = jobs.find(|job| job.hash() == new.job) else { return };
-        let signed = checkpoint_digest(&new.job, new.length, &new.head);
-        if self.setup.aggregator.verify(&signed.0, &new.signature).is_err() {
+    pub(in crate::engine) fn handle_checkpoint(
+        &mut self,
+        checkpoint: &Checkpoint,
+        out: &mut Vec<Output>,
+    ) {
+        let mut jobs =
+            self.jobs.iter_mut().chain(self.postponed_queries.iter_mut().map(Box::as_mut));
+        let Some(job) = jobs.find(|job| job.hash() == checkpoint.job) else { return };
+        let digest = checkpoint_digest(&checkpoint.job, checkpoint.length, &checkpoint.head);
+        if self.setup.aggregator.verify(&digest.0, &checkpoint.signature).is_err() {
             out.push(Output::Note(
-                "a checkpoint that the aggregator's key did not sign; ignored".into(),
+                "ignored a checkpoint that the aggregator's key did not sign".into(),
             ));
             return;
         }
-        if job.history.newest == Some((new.length, new.head)) {
-            job.history.length_conflict = None;
+        if job.checkpoints.newest == Some((checkpoint.length, checkpoint.head)) {
+            job.checkpoints.length_conflict = None;
             return;
         }
-        let conflict = job.history.conflict(new);
+        let conflict = job.checkpoints.conflict(checkpoint);
         match &conflict {
             Some(why) => {
-                let is_replaced = job.history.replaces_entry(new);
-                let history = &mut job.history;
-                let slot = if is_replaced {
+                let is_replaced = job.checkpoints.replaces_entry(checkpoint);
+                let history = &mut job.checkpoints;
+                let stored_conflict = if is_replaced {
                     &mut history.permanent_conflict
                 } else {
                     &mut history.length_conflict
                 };
-                slot.get_or_insert_with(|| why.clone());
+                stored_conflict.get_or_insert_with(|| why.clone());
             }
             None => {
-                job.history.newest = Some((new.length, new.head));
-                job.history.signed.insert(new.length, new.head);
-                job.history.length_conflict = None;
+                job.checkpoints.newest = Some((checkpoint.length, checkpoint.head));
+                job.checkpoints.heads_by_length.insert(checkpoint.length, checkpoint.head);
+                job.checkpoints.length_conflict = None;
             }
         }
         out.push(Output::Persist(StateChange::Checkpoint {
-            job: job.hex(),
-            length: new.length,
-            head: new.head,
-            signature: new.signature,
+            job: job.hash_hex(),
+            length: checkpoint.length,
+            head: checkpoint.head,
+            signature: checkpoint.signature,
             conflict,
         }));
     }
@@ -189,9 +200,10 @@ mod tests {
             StoredCheckpoint { length, head, signature, conflict: None }
         };
         let history = CheckpointHistory::from_stored(&[stored(3, 1), stored(5, 2)]);
-        let judged = |length, head| {
-            let new = Checkpoint { job: [0; 32], length, head: [head; 32], signature: [0; 64] };
-            (history.replaces_entry(&new), history.conflict(&new).unwrap_or_default())
+        let classify = |length, head| {
+            let checkpoint =
+                Checkpoint { job: [0; 32], length, head: [head; 32], signature: [0; 64] };
+            (history.replaces_entry(&checkpoint), history.conflict(&checkpoint).unwrap_or_default())
         };
         for (length, head, is_replaced, expected_message) in [
             (3, 9, true, "another entry at 3"),
@@ -201,7 +213,7 @@ mod tests {
             (5, 2, false, ""),
             (6, 9, false, ""),
         ] {
-            let (found, text) = judged(length, head);
+            let (found, text) = classify(length, head);
             assert!(
                 found == is_replaced && text.contains(expected_message),
                 "{length} {head}: {text}"

@@ -33,7 +33,7 @@ impl ClientState {
         Self { value, pending: None }
     }
 
-    /// The newest value.
+    /// Returns the value after the latest certified round.
     pub(in crate::engine) fn value(&self) -> &[f32] {
         &self.value
     }
@@ -51,15 +51,16 @@ impl ClientState {
         certificate: &ResultQc,
         own_index: NodeIndex,
     ) {
-        let due = |pending: &mut PendingUpdate| pending.round.checked_add(1) == Some(completed);
-        let Some(pending) = self.pending.take_if(due) else { return };
+        let is_just_certified =
+            |pending: &mut PendingUpdate| pending.round.checked_add(1) == Some(completed);
+        let Some(pending) = self.pending.take_if(is_just_certified) else { return };
         if certificate.context == pending.context && certificate.survivors.contains(own_index) {
             self.value = pending.value;
         }
     }
 
-    /// Returns the round of a pending update whose fate is unknown, because the job has advanced and that round's
-    /// certificate was never seen.
+    /// Returns the round of a pending update if it is unknown whether that round's sum included this node's vector.
+    /// That happens if the job has advanced and this node never saw the round's certificate.
     pub(in crate::engine) fn undecided_round(&self, completed: u32) -> Option<u32> {
         self.pending.as_ref().map(|pending| pending.round).filter(|round| *round < completed)
     }
@@ -69,14 +70,14 @@ impl ClientState {
         let vectors = 1 + usize::from(self.pending.is_some());
         let mut out = Vec::with_capacity(MAGIC.len() + 36 + self.value.len() * 4 * vectors);
         out.extend_from_slice(MAGIC);
-        let floats = |out: &mut Vec<u8>, values: &[f32]| {
+        let write_floats = |out: &mut Vec<u8>, values: &[f32]| {
             values.iter().for_each(|v| out.extend_from_slice(&v.to_le_bytes()));
         };
-        floats(&mut out, &self.value);
+        write_floats(&mut out, &self.value);
         if let Some(PendingUpdate { round, context, value }) = &self.pending {
             out.extend_from_slice(&round.to_le_bytes());
             out.extend_from_slice(&context.0);
-            floats(&mut out, value);
+            write_floats(&mut out, value);
         }
         Secret(Zeroizing::new(out))
     }
@@ -85,7 +86,7 @@ impl ClientState {
     pub(in crate::engine) fn decode(bytes: &[u8], parameters: usize) -> Option<Self> {
         let vector_bytes = parameters.checked_mul(4)?;
         let (value, rest) = bytes.strip_prefix(MAGIC)?.split_at_checked(vector_bytes)?;
-        let floats = |bytes: &[u8]| -> Vec<f32> {
+        let read_floats = |bytes: &[u8]| -> Vec<f32> {
             bytes.chunks_exact(4).map(|c| f32::from_le_bytes([c[0], c[1], c[2], c[3]])).collect()
         };
         let pending = if rest.is_empty() {
@@ -94,10 +95,10 @@ impl ClientState {
             let (round, rest) = rest.split_first_chunk()?;
             let (context, rest) = rest.split_first_chunk()?;
             let (round, context) = (u32::from_le_bytes(*round), Digest(*context));
-            let whole = Some(rest).filter(|rest| rest.len() == vector_bytes)?;
-            Some(PendingUpdate { round, context, value: floats(whole) })
+            let pending_bytes = Some(rest).filter(|rest| rest.len() == vector_bytes)?;
+            Some(PendingUpdate { round, context, value: read_floats(pending_bytes) })
         };
-        Some(Self { value: floats(value), pending })
+        Some(Self { value: read_floats(value), pending })
     }
 }
 
@@ -132,7 +133,8 @@ mod tests {
     fn update_applies_only_if_its_attempt_is_certified_with_this_node() {
         for (completed, context, survivors, expected, stays_pending) in [
             (8, 9, &[0, 1, 2][..], [3.0, 4.0], false),
-            // Not among the survivors; another attempt of the round; the round has not ended.
+            // The update is not applied if this node is not a survivor, if another attempt was certified, or if the
+            // round has not ended.
             (8, 9, &[1, 2, 3], [1.0, 2.0], false),
             (8, 5, &[0, 1, 2], [1.0, 2.0], false),
             (7, 9, &[0, 1, 2], [1.0, 2.0], true),
@@ -168,9 +170,13 @@ mod tests {
         for parameters in [0, 1, 3] {
             assert!(ClientState::decode(&bytes, parameters).is_none(), "{parameters}");
         }
-        for cut in 0..bytes.len() {
-            let whole = cut == MAGIC.len() + 8;
-            assert_eq!(ClientState::decode(&bytes[..cut], 2).is_some(), whole, "{cut}");
+        for length in 0..bytes.len() {
+            let is_valid_without_pending = length == MAGIC.len() + 8;
+            assert_eq!(
+                ClientState::decode(&bytes[..length], 2).is_some(),
+                is_valid_without_pending,
+                "{length}"
+            );
         }
         assert!(format!("{:?}", state_with_pending_update().encode()).contains("redacted"));
     }

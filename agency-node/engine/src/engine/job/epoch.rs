@@ -1,4 +1,5 @@
-//! Key agreement with all other agencies for a key epoch.
+//! Key agreement with all other agencies for a key epoch: the set of pairwise keys that secure aggregation uses. A key
+//! epoch is unrelated to a training epoch.
 //!
 //! The keys of the latest complete epoch stay in use until a newer agreement completes, so no forged, late or malformed
 //! message can remove them.
@@ -15,11 +16,11 @@ use crate::engine::{EngineSetup, Output, Secret, StateChange};
 /// The keys of a job.
 #[derive(Default)]
 pub(in crate::engine) struct JobKeys {
-    /// Keys with every peer of the newest complete epoch, confirmed.
+    /// The confirmed pairwise keys of the latest complete key epoch.
     pub(in crate::engine) ready: Option<Box<NodeEpoch>>,
     pending: Option<PendingAgreement>,
-    /// The latest epoch and restart that this node has answered, regardless of the outcome, so that it never flips two
-    /// coins for one number. It is persisted before the answer is sent.
+    /// The latest epoch number and restart count that this node has answered, regardless of the outcome. This ensures
+    /// that the node contributes only once to each epoch's joint coin flip. It is persisted before the answer is sent.
     pub(in crate::engine) answered: Option<(u32, u8)>,
 }
 
@@ -29,7 +30,7 @@ impl ActiveJob {
         self.keys.ready.is_some() && !self.is_under_way()
     }
 
-    /// Whether keys are being agreed on, an attempt runs or a state arrives.
+    /// Returns whether a key agreement, an attempt or a state transfer is in progress.
     pub(in crate::engine) fn is_under_way(&self) -> bool {
         self.keys.pending.is_some() || self.running.is_some() || self.transfer.is_some()
     }
@@ -37,18 +38,18 @@ impl ActiveJob {
 
 /// A key agreement in progress.
 struct PendingAgreement {
-    /// Context of its messages.
+    /// The context hash that identifies this agreement's messages.
     context: Digest,
     stage: Stage,
 }
 
 /// The stage of a key agreement.
 enum Stage {
-    /// This node has sent its keys.
+    /// This node has sent its public keys.
     Hello(Box<NodeEpochHello>),
     /// The epoch's members are known.
     Peers(Box<NodeEpochPeers>),
-    /// Ciphertexts are sent.
+    /// This node has sent its key encapsulation (KEM) ciphertexts.
     Kem(Box<NodeEpochKem>),
 }
 
@@ -69,30 +70,32 @@ impl ActiveJob {
         message: ServerMessage,
         out: &mut Vec<Output>,
     ) {
-        let done = match message {
-            ServerMessage::EpochStart(start) => self.epoch_start(setup, &start, out),
-            message => self.epoch_step(message, out),
+        let result = match message {
+            ServerMessage::EpochStart(start) => self.start_key_agreement(setup, &start, out),
+            message => self.advance_key_agreement(message, out),
         };
-        if let Err(fault) = done {
+        if let Err(fault) = result {
             self.report_failure(ReportCode::ProtocolFault, &fault.to_string(), out);
         }
     }
 
-    fn epoch_start(
+    fn start_key_agreement(
         &mut self,
         setup: &EngineSetup,
         start: &EpochStart,
         out: &mut Vec<Output>,
     ) -> Result<(), Fault> {
         // Verify first, so that a forged start cannot even cancel a pending agreement. Verification also limits epochs
-        // and restarts. Otherwise this node could be made to generate keys indefinitely, and the party that reveals
-        // its coin last could retry the coin flip at will.
+        // and restarts. Otherwise this node could be made to generate keys indefinitely, and the last party to reveal
+        // its share of the joint coin flip could bias the result by retrying.
         start.verify(self.job.roster())?;
         // Epoch and restart numbers must increase, since replaying an old one would restore old keys.
         let number = (start.epoch, start.restart);
-        let held = self.epoch_number().is_some_and(|held| held >= start.epoch);
-        if held || self.keys.answered.is_some_and(|newest| newest >= number) {
-            out.push(Output::Note("an epoch that is not newer; ignored".into()));
+        let held_epoch = self.epoch_number().is_some_and(|held_epoch| held_epoch >= start.epoch);
+        if held_epoch || self.keys.answered.is_some_and(|newest| newest >= number) {
+            out.push(Output::Note(
+                "ignored a key epoch that is not newer than the current one".into(),
+            ));
             return Ok(());
         }
         let mut rng = (setup.randomness)().map_err(|_| Fault::Crypto { what: "randomness" })?;
@@ -100,12 +103,16 @@ impl ActiveJob {
         let stage = Stage::Hello(Box::new(hello));
         self.keys.pending = Some(PendingAgreement { context: start.context, stage });
         self.keys.answered = Some(number);
-        out.push(Output::Persist(StateChange::EpochAnswered { job: self.hex(), number }));
+        out.push(Output::Persist(StateChange::EpochAnswered { job: self.hash_hex(), number }));
         self.send(&message, out);
         Ok(())
     }
 
-    fn epoch_step(&mut self, message: ServerMessage, out: &mut Vec<Output>) -> Result<(), Fault> {
+    fn advance_key_agreement(
+        &mut self,
+        message: ServerMessage,
+        out: &mut Vec<Output>,
+    ) -> Result<(), Fault> {
         let out_of_order_note =
             || Output::Note("a key-agreement message out of order; ignored".into());
         let context = message.context();
@@ -128,12 +135,12 @@ impl ActiveJob {
                 Stage::Kem(Box::new(kem))
             }
             (ServerMessage::EpochKems(kems), Stage::Kem(kem)) => {
-                let (keys, done) = kem.on_kems(&kems)?;
+                let (keys, confirmation) = kem.on_kems(&kems)?;
                 let secret = Secret(keys.to_secret_bytes());
-                out.push(Output::Persist(StateChange::Epoch { job: self.hex(), secret }));
+                out.push(Output::Persist(StateChange::Epoch { job: self.hash_hex(), secret }));
                 out.push(Output::Note(format!("keys of epoch {} are agreed", keys.epoch())));
                 self.keys.ready = Some(Box::new(keys));
-                self.send(&done, out);
+                self.send(&confirmation, out);
                 return Ok(());
             }
             (_, stage) => {

@@ -1,9 +1,10 @@
-//! Pins the table that defines a job's holdout split, from the first release that uses only one side of it.
+//! Pins the table that defines a job's holdout split, from the first release that uses only the training set or only
+//! the held-out set.
 //!
-//! Such a job costs the larger of its losses on held-out and on training units, not their sum
-//! (`dp/src/budget/part.rs`). That is valid only while no unit changes sides. A unit's side depends on its contents, so
-//! a reloaded table must be identical: the same bytes or database rows, read in the same way. Otherwise the job ends at
-//! this node. This module is independent of the budget.
+//! By parallel composition, such a job costs the larger of its privacy losses on the two sets, not their sum
+//! (`dp/src/budget/part.rs`). That is valid only while no privacy unit moves between the sets. A unit's set depends on
+//! its contents, so a reloaded table must be identical: the same bytes or database rows, read in the same way.
+//! Otherwise the job ends at this node. This module is independent of the budget.
 
 use tributary_wire::session::RefusalCode;
 
@@ -17,7 +18,7 @@ use crate::policy::Refusal;
 pub(in crate::engine) struct HoldoutPin {
     /// The table's fingerprint. `None` before the first release that depends on the split.
     table: Option<String>,
-    /// Whether the table has changed since.
+    /// Whether the table has changed since it was pinned.
     changed: bool,
 }
 
@@ -26,8 +27,8 @@ impl ActiveJob {
     /// occasion only.
     pub(in crate::engine) fn pin_table(&mut self) -> Option<String> {
         let kind = self.running.as_ref()?.kind();
-        let uses_one_side_of_split = !self.cost.as_ref()?.releases.get(&kind)?.part.is_all();
-        if !uses_one_side_of_split || self.is_table_pinned() {
+        let depends_on_split = !self.cost.as_ref()?.releases.get(&kind)?.part.is_all();
+        if !depends_on_split || self.is_table_pinned() {
             return None;
         }
         self.held_out.table = self.table_fingerprint();
@@ -65,9 +66,9 @@ impl ActiveJob {
         Err(Deferral { local, ..Refusal::new(RefusalCode::DatasetChanged, "").into() })
     }
 
-    /// Appends the consequence of approving a changed table to a deferral. `current_version` is the dataset's version
-    /// now.
-    pub(in crate::engine) fn warn_of_other_table(
+    /// Appends a warning to a deferral that approving the changed table would end the job. `current_version` is the
+    /// dataset's current version.
+    pub(in crate::engine) fn warn_of_changed_table(
         &self,
         deferral: Deferral,
         current_version: &str,

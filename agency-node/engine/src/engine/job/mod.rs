@@ -47,43 +47,44 @@ pub struct ActiveJob {
     pub(super) noise_pool: NoisePool,
     /// The agency's SCAFFOLD control variate or personalised tensors, if the job has them.
     pub(super) client_state: Option<ClientState>,
-    /// The maximum cost of the job and of each kind of attempt. `None` without noise.
+    /// The maximum privacy cost of the job and of each kind of attempt. `None` without noise.
     pub(super) cost: Option<JobCost>,
     /// Version of the dataset that was read.
     pub(super) dataset_version: String,
     pub(super) held_out: HoldoutPin,
-    /// The source statement that was last sent to the aggregator.
+    /// The agency's signed statement of its dataset and approval, as last sent to the aggregator.
     pub(super) source: Option<SignedStatement>,
     /// The planned epsilon. `None` in mode `none`.
     pub(super) epsilon: Option<f64>,
-    pub(super) history: CheckpointHistory,
+    pub(super) checkpoints: CheckpointHistory,
     pub(super) obstacles: Obstacles,
-    /// The job's rank in the reservation order, from its latest offer.
+    /// The job's rank in the order in which nodes reserve privacy budget, from its latest offer.
     pub(super) rank: Option<u64>,
 }
 
 /// Returns a job's planned epsilon: `None` in mode `none`, and infinite if it cannot be computed. Callers should cache
 /// the result.
 pub(super) fn planned_epsilon(plan: &Plan) -> Option<f64> {
-    plan.epsilon().map_or(Some(f64::INFINITY), |found| found.map(|e| e.epsilon))
+    plan.epsilon().map_or(Some(f64::INFINITY), |guarantee| guarantee.map(|e| e.epsilon))
 }
 
 impl ActiveJob {
-    /// Loads the dataset for a job that the policy allows. `hidden` lists the columns that no query may read. A trainer
-    /// is created if the job needs one and none is given.
+    /// Loads the dataset for a job that the policy allows. `hidden_columns` lists the columns that no query may read. A
+    /// trainer is created if the job needs one and none is given.
     pub(super) fn prepare(
         setup: &EngineSetup,
         job: Job,
         trainer: Option<TrainerHandle>,
-        hidden: &[String],
+        hidden_columns: &[String],
     ) -> Result<Self, Deferral> {
         let (spec, plan) = (job.spec(), job.plan());
         let (own_index, source) = resolve_participation(setup, &job)?;
-        let (input, dataset_version) = JobInput::read(setup, source, (&job, trainer), hidden)?;
+        let (input, dataset_version) =
+            JobInput::read(setup, source, (&job, trainer), hidden_columns)?;
         let (noise_pool, cost) = (NoisePool::new(samplers(plan)?), job_cost(&job)?);
         let (state, epsilon) = (job.initial_state(), planned_epsilon(plan));
         let client_state = match &plan.personal {
-            Some(personal) => Some(personal.own().initial_parameters(spec.training.seed)),
+            Some(personal) => Some(personal.personalised().initial_parameters(spec.training.seed)),
             None => state.control.as_ref().map(|shared| vec![0.0; shared.len()]),
         };
         Ok(Self {
@@ -103,7 +104,7 @@ impl ActiveJob {
             held_out: HoldoutPin::default(),
             source: None,
             epsilon,
-            history: CheckpointHistory::default(),
+            checkpoints: CheckpointHistory::default(),
             obstacles: Obstacles::default(),
             rank: None,
         })
@@ -113,10 +114,10 @@ impl ActiveJob {
     pub(super) fn reload_dataset(
         &mut self,
         setup: &EngineSetup,
-        hidden: &[String],
+        hidden_columns: &[String],
     ) -> Result<(), Deferral> {
         let (_, source) = resolve_participation(setup, &self.job)?;
-        self.dataset_version = self.input.reload(setup, source, &self.job, hidden)?;
+        self.dataset_version = self.input.reload(setup, source, &self.job, hidden_columns)?;
         Ok(())
     }
 
@@ -130,12 +131,12 @@ impl ActiveJob {
         job.compare_table(stored.held_out.clone());
         match (&stored.state, &stored.start) {
             (Some((state, certificate)), _) => job.adopt_state(state, certificate)?,
-            (None, Some(first)) => job.restore_start(first)?,
+            (None, Some(initial_state)) => job.restore_start(initial_state)?,
             (None, None) => {}
         }
         if let Some(client_state) = &mut job.client_state {
-            let found = stored.client_state.as_deref();
-            match found.map(|bytes| ClientState::decode(bytes, client_state.value().len())) {
+            let stored_bytes = stored.client_state.as_deref();
+            match stored_bytes.map(|bytes| ClientState::decode(bytes, client_state.value().len())) {
                 Some(Some(decoded)) => *client_state = decoded,
                 // The state and client state are written together. Continuing with a fresh client state would bias
                 // every later round.
@@ -151,7 +152,7 @@ impl ActiveJob {
         Ok(job)
     }
 
-    /// Adopts a state whose hash a result quorum has signed.
+    /// Adopts a model state whose hash a quorum of agencies has signed.
     pub(super) fn adopt_state(
         &mut self,
         state: &[u8],
@@ -160,9 +161,11 @@ impl ActiveJob {
         let (state, certificate) = self.job.read_certified_state(state, certificate)?;
         // Reject an older state, which would repeat rounds. Also reject a different state of the same round, since two
         // attempts may both have reached a quorum.
-        let same = certificate.state_hash == self.state.hash(&self.job.hash());
+        let is_same_state = certificate.state_hash == self.state.hash(&self.job.hash());
         if state.completed < self.state.completed
-            || (state.completed == self.state.completed && self.certificate.is_some() && !same)
+            || (state.completed == self.state.completed
+                && self.certificate.is_some()
+                && !is_same_state)
         {
             return Err(TransferError::NotNewer(state.completed));
         }
@@ -187,7 +190,7 @@ impl ActiveJob {
     }
 
     /// The job's hash in hex.
-    pub fn hex(&self) -> String {
+    pub fn hash_hex(&self) -> String {
         self.job.hash().to_string()
     }
 
@@ -214,18 +217,18 @@ impl ActiveJob {
         }
     }
 
-    /// Context of the running attempt if its vector is masked and nothing later has begun: then all
-    /// that is left to do is to send the same bytes, from wherever the aggregator's copy ends.
+    /// Returns the running attempt's context hash if its vector is masked and no later phase has begun. The upload can
+    /// then resume from the last byte that the aggregator received.
     pub(super) fn resumable_upload(&self) -> Option<[u8; 32]> {
         self.running.as_ref().and_then(RunningAttempt::resumable_upload)
     }
 
-    /// The epoch whose keys this node holds.
+    /// Returns the number of the key epoch whose keys this node holds.
     pub fn epoch_number(&self) -> Option<u32> {
         self.keys.ready.as_ref().map(|keys| keys.epoch())
     }
 
-    /// This node's configuration in the protocol.
+    /// Returns this node's configuration for the secure aggregation protocol.
     pub(super) fn config(&self, setup: &EngineSetup) -> Result<NodeConfig, Fault> {
         let config =
             NodeConfig::new(self.job.roster().clone(), self.own_index, setup.identity.clone())?;
@@ -238,7 +241,7 @@ impl ActiveJob {
         entry.map_or_else(|| format!("node {node}"), |entry| entry.agency.clone())
     }
 
-    pub(super) fn limits(&self) -> Limits {
+    pub(super) fn message_limits(&self) -> Limits {
         Limits::for_members(self.job.roster().size())
     }
 
@@ -259,23 +262,30 @@ impl ActiveJob {
     }
 
     /// Abandons the attempt, sending a code to the aggregator and the details to the local log.
-    pub(super) fn report_failure(&mut self, code: ReportCode, local: &str, out: &mut Vec<Output>) {
-        let number = match &self.running {
-            Some(running) => running.number(),
+    pub(super) fn report_failure(
+        &mut self,
+        code: ReportCode,
+        local_message: &str,
+        out: &mut Vec<Output>,
+    ) {
+        let round_and_attempt = match &self.running {
+            Some(running) => running.round_and_attempt(),
             None => (self.state.completed, 0),
         };
-        self.report_attempt_failure(number, code, local, out);
+        self.report_attempt_failure(round_and_attempt, code, local_message, out);
     }
 
-    /// Abandons the attempt with this number, even if it could not be opened.
+    /// Abandons the given round and attempt and reports the failure, even if the attempt could not be opened.
     pub(super) fn report_attempt_failure(
         &mut self,
         (round, attempt): (u32, u16),
         code: ReportCode,
-        local: &str,
+        local_message: &str,
         out: &mut Vec<Output>,
     ) {
-        out.push(Output::Note(format!("round {round}, attempt {attempt}: {code}: {local}")));
+        out.push(Output::Note(format!(
+            "round {round}, attempt {attempt}: {code}: {local_message}"
+        )));
         out.push(report(self.hash(), round, attempt, code));
         self.abandon_round();
     }
@@ -309,7 +319,7 @@ pub fn job_cost(job: &Job) -> Result<Option<JobCost>, Refusal> {
     let (spec, plan) = (job.spec(), job.plan());
     let Some(privacy) = &plan.privacy else { return Ok(None) };
     let unit = ProtectedUnit::from_job(spec, plan.main().version).ok_or_else(|| {
-        let text = "noise that protects no unit";
+        let text = "the job has noise but no privacy unit";
         Refusal::new(RefusalCode::Unsupported, text)
     })?;
     JobCost::from_privacy(privacy, unit, plan.reserved_spare_attempts())
@@ -317,8 +327,8 @@ pub fn job_cost(job: &Job) -> Result<Option<JobCost>, Refusal> {
         .map_err(unsupported)
 }
 
-/// The samplers of every kind of round, for the whole roster and for the fewest survivors. While they are kept, asking a
-/// release for its sampler builds no table.
+/// Creates the noise samplers of every kind of round, both for the full roster and for the minimum number of survivors.
+/// Keeping them alive keeps their precomputed tables cached, so later calls to `Release::sampler` are fast.
 pub(super) fn samplers(plan: &Plan) -> Result<Vec<DiscreteGaussian>, Refusal> {
     let releases = plan.releases().filter_map(OperationPlan::release);
     let sampler_pair = |release: &Release| {

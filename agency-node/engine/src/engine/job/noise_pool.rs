@@ -1,9 +1,10 @@
 //! The noise pool, which samples the next attempt's noise between rounds.
 //!
-//! Sampling time depends slightly on the sampled values, so sampling never happens between a node's commit and its
-//! `Ready`. The pool assumes the same number of survivors as in the last attempt. An attempt that needs different
-//! noise, or finds none after a resume, samples before its commit. Either way, the next message reveals only the time
-//! for the whole vector. For a single count that is one sample, a few nanoseconds beside the commit's cryptography.
+//! Sampling time depends slightly on the sampled values. To avoid a timing side channel, noise is never sampled between
+//! a node's commit message and its `Ready` message in secure aggregation. The pool assumes the same number of survivors
+//! as in the last attempt. An attempt that needs different noise, or finds none after a resume, samples before its
+//! commit. Either way, the next message reveals only the total sampling time of the whole vector. Even for a single
+//! count, that is a few nanoseconds, negligible beside the commit's cryptography.
 //!
 //! In a round without noise, the pool instead caches the vector until the round is over. This module is independent of
 //! records and masks.
@@ -21,9 +22,9 @@ pub(in crate::engine) struct NoisePool {
     noise: Option<(NoiseKey, PreparedNoise)>,
     /// The number of survivors for which the latest attempt with adjustable noise was calibrated.
     last_survivors: Option<u16>,
-    /// Held only so that the sampling tables for the job's usual noise shares stay in memory.
+    /// Held only so that the precomputed tables of the job's usual noise samplers stay cached.
     _usual_samplers: Vec<DiscreteGaussian>,
-    /// Keeps the table of the last noise share in memory.
+    /// Held only so that the precomputed table of the most recent sampler stays cached.
     last_sampler: Option<DiscreteGaussian>,
     /// The vector of a round without noise, which is resent unchanged.
     cached: Option<CachedVector>,
@@ -48,7 +49,7 @@ impl NoisePool {
         operation: &OperationPlan,
         randomness: impl Fn() -> Result<SecretRng, DpError>,
     ) -> Result<(), DpError> {
-        if self.fits(operation) {
+        if self.has_noise_for(operation) {
             return Ok(());
         }
         self.noise = None;
@@ -63,7 +64,7 @@ impl NoisePool {
         Ok(())
     }
 
-    fn fits(&self, operation: &OperationPlan) -> bool {
+    fn has_noise_for(&self, operation: &OperationPlan) -> bool {
         self.noise.as_ref().is_some_and(|(drawn_for, _)| *drawn_for == noise_key(operation))
     }
 
@@ -82,13 +83,15 @@ impl NoisePool {
         self.cached = Some(vector);
     }
 
-    /// The vector that was made of this seed and this version of the dataset, if there is one.
+    /// Returns the cached vector if it was computed from this seed and dataset version.
     pub(in crate::engine) fn cached(
         &self,
         seed: &[u8; 32],
-        dataset: &str,
+        dataset_version: &str,
     ) -> Option<&CachedVector> {
-        self.cached.as_ref().filter(|cached| cached.seed == *seed && cached.dataset == dataset)
+        self.cached
+            .as_ref()
+            .filter(|cached| cached.seed == *seed && cached.dataset_version == dataset_version)
     }
 
     /// Drops the cached vector once its round is completed.
@@ -139,20 +142,20 @@ mod tests {
     #[test]
     fn every_attempt_gets_noise_of_its_own() {
         let training = operation(Operation::Training, 50);
-        let drawn = Cell::new(0);
+        let draw_count = Cell::new(0);
         let randomness = || {
-            drawn.set(drawn.get() + 1);
+            draw_count.set(draw_count.get() + 1);
             SecretRng::from_os()
         };
         let mut noise_pool = NoisePool::default();
         noise_pool.fill(&training, randomness).unwrap();
         noise_pool.fill(&training, randomness).unwrap();
-        assert_eq!(drawn.get(), 1);
+        assert_eq!(draw_count.get(), 1);
         let first = noise_pool.take(&training, randomness).unwrap();
-        assert_eq!(drawn.get(), 1);
+        assert_eq!(draw_count.get(), 1);
         // The pool is empty, so new noise is sampled.
         let second = noise_pool.take(&training, randomness).unwrap();
-        assert_eq!(drawn.get(), 2);
+        assert_eq!(draw_count.get(), 2);
         assert_ne!(values(first, 50), values(second, 50));
     }
 
@@ -162,45 +165,48 @@ mod tests {
         let mut noise_pool = NoisePool::default();
         noise_pool.fill(&operation(Operation::Statistics, 4), randomness).unwrap();
         for (kind, len) in [(Operation::Training, 4), (Operation::Training, 9)] {
-            let wanted = operation(kind, len);
-            assert!(!noise_pool.fits(&wanted));
-            noise_pool.fill(&wanted, randomness).unwrap();
-            assert!(noise_pool.fits(&wanted));
+            let requested = operation(kind, len);
+            assert!(!noise_pool.has_noise_for(&requested));
+            noise_pool.fill(&requested, randomness).unwrap();
+            assert!(noise_pool.has_noise_for(&requested));
         }
-        let broken = || Err(DpError::Randomness("no entropy".to_owned()));
+        let failing_randomness = || Err(DpError::Randomness("no entropy".to_owned()));
         let statistics = operation(Operation::Statistics, 4);
-        assert!(noise_pool.take(&statistics, broken).is_err());
+        assert!(noise_pool.take(&statistics, failing_randomness).is_err());
         // Noise that does not fit the operation is discarded.
         assert!(noise_pool.noise.is_none());
-        assert!(noise_pool.take(&statistics.without_noise(), broken).unwrap().is_none());
+        assert!(
+            noise_pool.take(&statistics.without_noise(), failing_randomness).unwrap().is_none()
+        );
     }
 
     #[test]
     fn noise_for_the_whole_cohort_is_not_used_in_a_tolerant_attempt() {
-        let whole = operation(Operation::Training, 20_000);
-        let tolerant = whole.for_attempt(AttemptKind::Tolerant, 5);
+        let whole_cohort_plan = operation(Operation::Training, 20_000);
+        let dropout_tolerant_plan = whole_cohort_plan.for_attempt(AttemptKind::Tolerant, 5);
         let randomness = || Ok(SecretRng::danger_deterministic([3; 32]));
         let mut noise_pool = NoisePool::default();
-        noise_pool.fill(&whole, randomness).unwrap();
-        let drawn = values(noise_pool.take(&tolerant, randomness).unwrap(), 20_000);
-        let variance = drawn.iter().map(|v| (*v as f64).powi(2)).sum::<f64>() / 20_000.0;
-        // Five agencies and one colluder: three honest shares in the place of four.
-        let ratio = variance / whole.release().unwrap().sigma_local.powi(2);
+        noise_pool.fill(&whole_cohort_plan, randomness).unwrap();
+        let samples = values(noise_pool.take(&dropout_tolerant_plan, randomness).unwrap(), 20_000);
+        let variance = samples.iter().map(|v| (*v as f64).powi(2)).sum::<f64>() / 20_000.0;
+        // With five agencies and one colluder, a dropout-tolerant attempt spreads the noise over three honest shares
+        // instead of four.
+        let ratio = variance / whole_cohort_plan.release().unwrap().sigma_local.powi(2);
         assert!((ratio - 4.0 / 3.0).abs() < 0.05, "{ratio}");
     }
 
     #[test]
     fn a_vector_without_noise_is_kept_until_its_round_is_over() {
         let (seed, lanes) = ([7; 32], zeroize::Zeroizing::new(vec![1, 2]));
-        let (dataset, name) = ("v1".to_owned(), "n".to_owned());
+        let (dataset_version, digest) = ("v1".to_owned(), "n".to_owned());
         let mut noise_pool = NoisePool::default();
         noise_pool.cache(CachedVector {
             seed,
             round: 3,
-            dataset,
+            dataset_version,
             lanes,
             client_state: None,
-            digest: name,
+            digest: digest,
         });
         noise_pool.drop_stale_vector(3);
         assert!(noise_pool.cached(&seed, "v1").is_some());
@@ -220,14 +226,14 @@ mod tests {
     fn noise_is_sampled_before_a_round_and_consumed_by_it() {
         let mut federation = Federation::new(JOB).accepted();
         assert_eq!(has_pooled_noise(&federation), [true; 5]);
-        let facts = federation.agree(1);
+        let epoch_facts = federation.agree(1);
         assert_eq!(has_pooled_noise(&federation), [true; 5]);
         // The sum is unmasked but not certified, so the attempt is still running and its noise is consumed.
-        federation.attempt(0, &facts, NodeSet::full(5));
+        federation.attempt(0, &epoch_facts, NodeSet::full(5));
         assert_eq!(has_pooled_noise(&federation), [false; 5]);
         (0..5).for_each(|i| federation.restart(i));
         assert_eq!(has_pooled_noise(&federation), [true; 5]);
-        let exact = Federation::new(&job_without_noise()).accepted();
-        assert_eq!(has_pooled_noise(&exact), [false; 5]);
+        let noise_free = Federation::new(&job_without_noise()).accepted();
+        assert_eq!(has_pooled_noise(&noise_free), [false; 5]);
     }
 }

@@ -1,4 +1,6 @@
-//! One secure round at a node: commit, train, charge, upload, acknowledge, reveal, recompute.
+//! One secure aggregation round at a node. The node commits to the attempt, computes its vector, charges the privacy
+//! budget, uploads the masked vector, acknowledges the survivors, reveals its shares for unmasking, and recomputes the
+//! model state from the sum.
 
 use tributary_job::{AttemptKind, AttemptPlan, ModelState, Operation, OperationPlan, Summands};
 use tributary_secagg::{
@@ -19,15 +21,15 @@ use crate::engine::{EngineSetup, Now, Output, Secret, StateChange, constant_time
 
 /// The running attempt.
 pub(in crate::engine) struct RunningAttempt {
-    machine: NodeRound,
+    protocol: NodeRound,
     round: u32,
     attempt: u16,
     attempt_kind: AttemptKind,
     /// The round's plan, with the noise of this attempt.
     operation: OperationPlan,
     /// Hash of the round's parameters, for the budget ledger.
-    params: Digest,
-    /// The state after this round, with its hash, until a result quorum has signed it.
+    params_hash: Digest,
+    /// The state after this round, with its hash. It is provisional until a quorum has certified the round.
     provisional: Option<(ModelState, Digest)>,
     /// The client state that applies if this attempt's vector is in the certified sum.
     client_state: Option<Vec<f32>>,
@@ -54,29 +56,29 @@ fn training_failed(error: impl std::error::Error) -> AttemptFailure {
 
 impl RunningAttempt {
     pub(in crate::engine) fn phase(&self) -> String {
-        format!("round {}, attempt {}: {}", self.round, self.attempt, self.machine.phase())
+        format!("round {}, attempt {}: {}", self.round, self.attempt, self.protocol.phase())
     }
 
     pub(in crate::engine) fn resumable_upload(&self) -> Option<[u8; 32]> {
-        let masked = matches!(self.machine.phase(), NodePhase::Masked | NodePhase::Uploaded);
-        masked.then(|| self.machine.ctx().0)
+        let masked = matches!(self.protocol.phase(), NodePhase::Masked | NodePhase::Uploaded);
+        masked.then(|| self.protocol.ctx().0)
     }
 
     pub(in crate::engine) fn kind(&self) -> Operation {
         self.operation.operation
     }
 
-    pub(in crate::engine) fn number(&self) -> (u32, u16) {
+    pub(in crate::engine) fn round_and_attempt(&self) -> (u32, u16) {
         (self.round, self.attempt)
     }
 }
 
 impl ActiveJob {
     /// Returns whether the running attempt's vector is masked and its upload has not started.
-    pub(in crate::engine) fn awaits_turn(&self) -> bool {
+    pub(in crate::engine) fn awaits_upload(&self) -> bool {
         self.running
             .as_ref()
-            .is_some_and(|running| matches!(running.machine.phase(), NodePhase::Masked))
+            .is_some_and(|running| matches!(running.protocol.phase(), NodePhase::Masked))
     }
 
     pub(in crate::engine) fn start_round(
@@ -87,14 +89,14 @@ impl ActiveJob {
         out: &mut Vec<Output>,
     ) {
         // Ignore a duplicate start message.
-        if self.running.as_ref().is_some_and(|running| running.machine.ctx() == start.context) {
+        if self.running.as_ref().is_some_and(|running| running.protocol.ctx() == start.context) {
             return;
         }
-        let number = (start.view.round, start.view.attempt);
+        let round_and_attempt = (start.view.round, start.view.attempt);
         self.running = None;
         if let Err(AttemptFailure(code, text)) = self.open_round(setup, ledger, start, out) {
             // Use the aggregator's numbering, so that it can identify the abandoned attempt.
-            self.report_attempt_failure(number, code, &text, out);
+            self.report_attempt_failure(round_and_attempt, code, &text, out);
         }
     }
 
@@ -107,17 +109,20 @@ impl ActiveJob {
     ) -> Result<(), AttemptFailure> {
         let round = self.state.completed;
         if start.view.round > round {
-            let text = format!("asked for round {}, this node is at {round}", start.view.round);
+            let text = format!(
+                "the aggregator requested round {}, but this node is at round {round}",
+                start.view.round
+            );
             return Err(AttemptFailure(ReportCode::StateMissing, text));
         }
-        if let Some(why) = self.history.objection() {
+        if let Some(why) = self.checkpoints.blocking_conflict() {
             return Err(AttemptFailure(ReportCode::ProtocolFault, why.clone()));
         }
         // This node's own state decides: a job that has stopped early has no further round.
         let Some(operation) = self.plan().next(&self.state).cloned() else {
             let why = if self.plan().stops_early(&self.state) {
                 "the evaluations in the certified sums have ended this job"
-            } else if self.plan().is_settled(&self.state) {
+            } else if self.plan().is_ended_by_fairness_verdict(&self.state) {
                 "the fairness verdict in the certified sums has ended this job"
             } else {
                 "no round is left in the plan"
@@ -129,12 +134,12 @@ impl ActiveJob {
         }
         let undecided =
             self.client_state.as_ref().and_then(|client_state| client_state.undecided_round(round));
-        if let Some(earlier) = undecided.filter(|_| operation.local_steps.is_some()) {
+        if let Some(undecided_round) = undecided.filter(|_| operation.local_steps.is_some()) {
             // A wrong guess about the control variate would bias the shared model for the rest of the job.
             // Personalised tensors affect no other agency, so they continue from the last confirmed value.
             let text = format!(
-                "this node cannot tell whether its vector of round {earlier} is in the model, so its control variate \
-                 is unknown; it sits out until the job ends"
+                "this node cannot tell whether its vector of round {undecided_round} is in the model, so its control \
+                 variate is unknown; it does not participate until the job ends"
             );
             return Err(AttemptFailure(ReportCode::TrainingFailed, text));
         }
@@ -157,24 +162,27 @@ impl ActiveJob {
             AttemptFailure(ReportCode::TrainingFailed, format!("no randomness: {e}"))
         })?;
         let Some(keys) = &mut self.keys.ready else {
-            return Err(AttemptFailure(ReportCode::NoEpochState, "no keys for this epoch".into()));
+            return Err(AttemptFailure(
+                ReportCode::NoEpochState,
+                "no keys for this key epoch".into(),
+            ));
         };
-        let (machine, commit) =
+        let (protocol, commit) =
             NodeRound::open(&config, keys, max_attempts, start, &view, &mut rng)?;
         // Persist the attempt as used before its first message is sent.
         let secret = Secret(keys.to_secret_bytes());
-        out.push(Output::Persist(StateChange::Epoch { job: self.hex(), secret }));
+        out.push(Output::Persist(StateChange::Epoch { job: self.hash_hex(), secret }));
         if attempt_kind != AttemptKind::Empty {
             let filled = self.noise_pool.fill(&operation, &setup.randomness);
             filled.map_err(training_failed)?;
         }
         self.running = Some(RunningAttempt {
-            machine,
+            protocol,
             round,
             attempt,
             attempt_kind,
             operation,
-            params: params_hash,
+            params_hash: params_hash,
             provisional: None,
             client_state: None,
             vector_digest: String::new(),
@@ -197,8 +205,8 @@ impl ActiveJob {
         let attempt = plan.announced_attempt(operation, start.view.params_hash, start.cohort.len());
         let attempt =
             attempt.map_err(|e| AttemptFailure(ReportCode::ProtocolFault, e.to_string()))?;
-        let is_charged =
-            plan.pays_once(operation) && ledger.is_round_charged(&self.hex(), self.state.completed);
+        let is_charged = plan.pays_once(operation)
+            && ledger.is_round_charged(&self.hash_hex(), self.state.completed);
         if is_charged && attempt.kind != AttemptKind::Empty {
             let text =
                 "this node has already charged the round; it can only be closed as an empty round";
@@ -210,13 +218,13 @@ impl ActiveJob {
     /// Returns the state's hash, from the certificate if possible, because a state may be gigabytes in size. A
     /// certificate is kept only with the state that was verified against it.
     fn state_hash(&self) -> Digest {
-        let checked = self.certificate.as_ref().map(|certificate| certificate.state_hash);
-        checked.unwrap_or_else(|| self.state.hash(&self.job.hash()))
+        let certified_hash = self.certificate.as_ref().map(|certificate| certificate.state_hash);
+        certified_hash.unwrap_or_else(|| self.state.hash(&self.job.hash()))
     }
 
     /// Checks the rules for rounds without noise, where only the other vectors hide a vector. Exact sums over different
     /// cohorts would differ by an agency's vector, so the cohort must be the whole roster and each round has one
-    /// vector. It may be resent, and the budget ledger rejects a different one independently of this check.
+    /// vector. That vector may be resent, and the budget ledger rejects a different one independently of this check.
     fn check_exact_sum(
         &self,
         ledger: &BudgetLedger,
@@ -228,8 +236,8 @@ impl ActiveJob {
             let text = "mode none: only part of the roster is invited".to_owned();
             return Err(AttemptFailure(ReportCode::ProtocolFault, text));
         }
-        let repeats = self.plan().main().version.repeats_exact_rounds();
-        if !repeats && ledger.is_round_charged(&self.hex(), round) {
+        let allows_repeats = self.plan().main().version.repeats_exact_rounds();
+        if !allows_repeats && ledger.is_round_charged(&self.hash_hex(), round) {
             let text = "mode none: this node has uploaded in this round already".to_owned();
             return Err(AttemptFailure(ReportCode::AttemptSpent, text));
         }
@@ -246,13 +254,13 @@ impl ActiveJob {
     ) {
         let Some(running) = &mut self.running else { return };
         // Ignore late messages of a finished attempt; they are not errors.
-        if message.context() != running.machine.ctx() {
+        if message.context() != running.protocol.ctx() {
             return;
         }
-        let outputs = running.machine.handle(message).map_err(AttemptFailure::from);
-        let done =
+        let outputs = running.protocol.handle(message).map_err(AttemptFailure::from);
+        let result =
             outputs.and_then(|outputs| self.process_outputs(now, setup, ledger, outputs, out));
-        if let Err(AttemptFailure(code, text)) = done {
+        if let Err(AttemptFailure(code, text)) = result {
             self.report_failure(code, &text, out);
         }
     }
@@ -266,7 +274,7 @@ impl ActiveJob {
         out: &mut Vec<Output>,
     ) -> Result<(), AttemptFailure> {
         for output in outputs {
-            let next = match output {
+            let next_outputs = match output {
                 NodeOutput::Send(message) => {
                     self.send(&message, out);
                     continue;
@@ -284,14 +292,14 @@ impl ActiveJob {
                 NodeOutput::VectorNeeded => {
                     let lanes = self.compute_contribution(setup, out)?;
                     let Some(running) = &mut self.running else { continue };
-                    running.machine.provide_vector(lanes)?
+                    running.protocol.provide_vector(lanes)?
                 }
                 NodeOutput::ChargeNeeded { payload_hash } => {
                     self.charge(now, setup, ledger, payload_hash, out)?
                 }
                 NodeOutput::Opened { sum, survivors, .. } => self.apply_sum(&sum, survivors)?,
-                NodeOutput::Certified(qc) => {
-                    self.commit_certified_state(qc, out)?;
+                NodeOutput::Certified(result_certificate) => {
+                    self.commit_certified_state(result_certificate, out)?;
                     continue;
                 }
                 NodeOutput::Aborted(abort) => {
@@ -300,12 +308,12 @@ impl ActiveJob {
                     return Ok(());
                 }
             };
-            self.process_outputs(now, setup, ledger, next, out)?;
+            self.process_outputs(now, setup, ledger, next_outputs, out)?;
         }
         Ok(())
     }
 
-    /// Computes the lanes of this attempt's vector, before masking.
+    /// Computes this attempt's vector, encoded as modular integers (lanes), before masking.
     fn compute_contribution(
         &mut self,
         setup: &EngineSetup,
@@ -317,17 +325,17 @@ impl ActiveJob {
             out.push(Output::Note(format!("round {round} stays empty: this node sends zeros")));
             return Ok(running.operation.zero_lanes());
         }
-        let exact = running.operation.release().is_none()
+        let noise_free = running.operation.release().is_none()
             && running.operation.version.repeats_exact_rounds();
-        let exact =
-            exact.then(|| exact::round_seed(&setup.identity, &self.job.hash(), &self.state_hash()));
-        let mut rng = match exact {
+        let noise_free = noise_free
+            .then(|| exact::round_seed(&setup.identity, &self.job.hash(), &self.state_hash()));
+        let mut rng = match noise_free {
             Some(seed) => exact::randomness(seed),
             None => (setup.randomness)().map_err(training_failed)?,
         };
         let Some(running) = &mut self.running else { return Ok(Lanes::from(Vec::<u32>::new())) };
         if let Some(cached) =
-            exact.and_then(|seed| self.noise_pool.cached(&seed, &self.dataset_version))
+            noise_free.and_then(|seed| self.noise_pool.cached(&seed, &self.dataset_version))
             && let Some(lanes) = running.operation.unpack(&cached.lanes)
         {
             out.push(Output::Note("the round is repeated; the same vector is sent again".into()));
@@ -358,12 +366,13 @@ impl ActiveJob {
                     (self.job.spec(), contribution::for_operation(operation.operation));
                 let cached_rows = match kind.constant_time_rows(spec, operation, data.len() as u64)
                 {
-                    planned @ 1.. if setup.constant_time => cache
-                        .advance(planned, (operation, &self.state), data, trainer.as_mut())
+                    padded_rows @ 1.. if setup.constant_time => cache
+                        .advance(padded_rows, (operation, &self.state), data, trainer.as_mut())
                         .map_err(training_failed)?,
                     _ => data.len(),
                 };
-                let training_rounds_before = self.job.plan().schedule.trained_in(running.round);
+                let training_rounds_before =
+                    self.job.plan().schedule.training_rounds_in(running.round);
                 let job = Some((&self.job, usize::from(self.own_index.0)));
                 let vector = contribution::compute_lanes(
                     AttemptContext { operation, training_rounds_before, job, cached_rows },
@@ -396,19 +405,19 @@ impl ActiveJob {
             }
         };
         running.client_state = vector.client_state;
-        if let Some(seed) = exact {
+        if let Some(seed) = noise_free {
             let lanes = Zeroizing::new(operation.pack(&vector.lanes));
             let (round, dataset) = (running.round, self.dataset_version.clone());
-            let (name, client_state) =
+            let (digest, client_state) =
                 (exact::vector_digest(&seed, &lanes), running.client_state.clone());
-            running.vector_digest.clone_from(&name);
+            running.vector_digest.clone_from(&digest);
             self.noise_pool.cache(CachedVector {
                 seed,
                 round,
-                dataset,
+                dataset_version: dataset,
                 lanes,
                 client_state,
-                digest: name,
+                digest: digest,
             });
         }
         if vector.non_finite > 0 {
@@ -430,30 +439,30 @@ impl ActiveJob {
         payload: Digest,
         out: &mut Vec<Output>,
     ) -> Result<Vec<NodeOutput>, AttemptFailure> {
-        let (hex, dataset) = (self.hex(), self.manifest().spec.dataset.clone());
+        let (job_hash, dataset) = (self.hash_hex(), self.manifest().spec.dataset.clone());
         if let Some(table) = self.pin_table() {
-            out.push(Output::Persist(StateChange::HeldOut { job: hex.clone(), table }));
+            out.push(Output::Persist(StateChange::HeldOut { job: job_hash.clone(), table }));
         }
         let Some(running) = &mut self.running else { return Ok(Vec::new()) };
         let kind = running.operation.operation;
         let planned = self.cost.as_ref().and_then(|cost| cost.releases.get(&kind));
         let cost = planned.map(|planned| &planned.curve);
         if running.operation.release().is_some() && cost.is_none() {
-            let text = "a private release without its cost".to_owned();
+            let text = "a differentially private release has no planned privacy cost".to_owned();
             return Err(AttemptFailure(ReportCode::BudgetSpent, text));
         }
         let charge = ChargeEntry {
-            job: hex.clone(),
+            job: job_hash.clone(),
             round: running.round,
             attempt: running.attempt,
             kind,
-            params: running.params.to_string(),
-            ctx: running.machine.ctx().to_string(),
+            params: running.params_hash.to_string(),
+            ctx: running.protocol.ctx().to_string(),
             payload: payload.to_string(),
             vector: running.vector_digest.clone(),
             empty: running.attempt_kind == AttemptKind::Empty,
         };
-        // Charge even without a cost, because the budget ledger also records uploads.
+        // Write a charge entry even in a round without a privacy cost, because the budget ledger also records uploads.
         let is_exact = !running.vector_digest.is_empty();
         let entry = ledger.charge(&dataset, charge, cost, &now.0, &setup.identity).map_err(|e| {
             let code = match e {
@@ -474,15 +483,18 @@ impl ActiveJob {
         if let (Some(client_state), Some(value)) =
             (&mut self.client_state, running.client_state.take())
         {
-            client_state.propose(running.round, running.machine.ctx(), value);
+            client_state.propose(running.round, running.protocol.ctx(), value);
             let client_state = client_state.encode();
-            out.push(Output::Persist(StateChange::ClientState { job: hex.clone(), client_state }));
+            out.push(Output::Persist(StateChange::ClientState {
+                job: job_hash.clone(),
+                client_state,
+            }));
         }
         out.push(Output::Persist(StateChange::Ledger(entry)));
         let (rdp, epsilon_spent) =
-            ledger.latest_cost_and_epsilon(&dataset, &hex).unwrap_or((0.0, None));
+            ledger.latest_cost_and_epsilon(&dataset, &job_hash).unwrap_or((0.0, None));
         out.push(Output::Audit(Event::Release {
-            job: hex,
+            job: job_hash,
             round: running.round,
             attempt: running.attempt,
             operation: kind.name().to_owned(),
@@ -490,7 +502,7 @@ impl ActiveJob {
             rdp,
             epsilon_spent,
         }));
-        Ok(running.machine.release_upload()?)
+        Ok(running.protocol.release_upload()?)
     }
 
     /// Records that the running attempt's vector was sent completely.
@@ -502,7 +514,12 @@ impl ActiveJob {
         out: &mut Vec<Output>,
     ) {
         let Some(running) = &self.running else { return };
-        match ledger.mark_sent(&self.hex(), running.number(), &now.0, &setup.identity) {
+        match ledger.mark_sent(
+            &self.hash_hex(),
+            running.round_and_attempt(),
+            &now.0,
+            &setup.identity,
+        ) {
             Ok(entry) => out.extend(entry.map(|entry| Output::Persist(StateChange::Ledger(entry)))),
             // This is harmless, because the attempt is already charged.
             Err(error) => out.push(Output::Note(error.to_string())),
@@ -516,47 +533,49 @@ impl ActiveJob {
         survivors: NodeSet,
     ) -> Result<Vec<NodeOutput>, AttemptFailure> {
         let Some(running) = &self.running else { return Ok(Vec::new()) };
-        let signed = running.operation.from_lanes(sum);
+        let signed_sum = running.operation.from_lanes(sum);
         let summands = Summands { kind: running.attempt_kind, survivors: survivors.len() };
-        let next = self
+        let next_state = self
             .job
-            .apply(&self.state, &signed, summands)
+            .apply(&self.state, &signed_sum, summands)
             .map_err(|e| AttemptFailure(ReportCode::StateMismatch, e.to_string()))?;
-        if !next.is_finite() {
+        if !next_state.is_finite() {
             let text = "the model is no longer finite; lower the learning rate".to_owned();
             return Err(AttemptFailure(ReportCode::NonFinite, text));
         }
-        let hash = next.hash(&self.job.hash());
+        let hash = next_state.hash(&self.job.hash());
         let Some(running) = &mut self.running else { return Ok(Vec::new()) };
-        running.provisional = Some((next, hash));
+        running.provisional = Some((next_state, hash));
         running.survivors = Some(survivors);
-        Ok(running.machine.acknowledge_result(hash)?)
+        Ok(running.protocol.acknowledge_result(hash)?)
     }
 
-    /// A result quorum has signed: the provisional state becomes the state.
+    /// Adopts and persists the provisional state once a quorum has certified it.
     fn commit_certified_state(
         &mut self,
-        qc: ResultQc,
+        result_certificate: ResultQc,
         out: &mut Vec<Output>,
     ) -> Result<(), AttemptFailure> {
-        let number = self.running.as_ref().map(RunningAttempt::number);
+        let round_and_attempt = self.running.as_ref().map(RunningAttempt::round_and_attempt);
         let survivors = self.running.as_mut().and_then(|r| r.survivors.take());
         let provisional = self.running.as_mut().and_then(|r| r.provisional.take());
-        let Some((next, _)) = provisional.filter(|(_, hash)| *hash == qc.state_hash) else {
+        let Some((next_state, _)) =
+            provisional.filter(|(_, hash)| *hash == result_certificate.state_hash)
+        else {
             let text =
                 "the certified state differs from the one that this node computed".to_owned();
             return Err(AttemptFailure(ReportCode::StateMismatch, text));
         };
-        let (state, certificate) = (next.encode(), qc.encode());
-        self.state = next;
-        self.certificate = Some(qc);
+        let (state, certificate) = (next_state.encode(), result_certificate.encode());
+        self.state = next_state;
+        self.certificate = Some(result_certificate);
         self.running = None;
         let client_state = self.settle_client_state();
-        let job = self.hex();
+        let job = self.hash_hex();
         out.push(Output::Persist(StateChange::State { job, state, certificate, client_state }));
-        if let (Some((round, attempt)), Some(survivors)) = (number, survivors) {
+        if let (Some((round, attempt)), Some(survivors)) = (round_and_attempt, survivors) {
             let survivors = survivors.iter().map(|node| self.agency_name(node)).collect();
-            let job = self.hex();
+            let job = self.hash_hex();
             out.push(Output::Audit(Event::RoundCertified { job, round, attempt, survivors }));
         }
         Ok(())

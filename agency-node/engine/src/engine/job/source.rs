@@ -23,11 +23,11 @@ impl Engine {
     pub(in crate::engine) fn sign_source_statement(
         &self,
         job: &ActiveJob,
-        grounds: &ApprovalBasis,
+        basis: &ApprovalBasis,
         out: &mut Vec<Output>,
     ) -> Option<SignedStatement> {
         let spec = job.job.spec();
-        let (approval, study, until) = match grounds {
+        let (approval, study, until) = match basis {
             ApprovalBasis::Policy | ApprovalBasis::Automatic => (ApprovalKind::Policy, None, None),
             ApprovalBasis::Steward { expires, .. } => (ApprovalKind::Steward, None, Some(expires)),
             ApprovalBasis::Study { expires, .. } => {
@@ -36,7 +36,7 @@ impl Engine {
         };
         let statement = SourceStatement {
             version: SourceStatement::VERSION,
-            job: job.hex(),
+            job: job.hash_hex(),
             agency: self.setup.agency.clone(),
             dataset: spec.dataset.clone(),
             card: self.card_hash(&spec.dataset).map(hex::encode),
@@ -64,9 +64,9 @@ impl ActiveJob {
         &mut self,
         source: Option<SignedStatement>,
     ) -> Option<SignedSource> {
-        let before = std::mem::replace(&mut self.source, source);
+        let previous = std::mem::replace(&mut self.source, source);
         let source = self.source.as_ref()?;
-        if before.is_some_and(|before| before.text == source.text) {
+        if previous.is_some_and(|previous| previous.text == source.text) {
             return None;
         }
         Some(SignedSource {

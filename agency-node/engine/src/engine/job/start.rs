@@ -31,14 +31,15 @@ impl InitialState {
 ///
 /// # Errors
 /// Fails if that job is missing from the offer or does not match.
-pub(in crate::engine) fn origin(
+pub(in crate::engine) fn verify_predecessor(
     manifest: &Manifest,
     offer: &JobOffer,
 ) -> Result<Option<Predecessor>, StartError> {
     match (&manifest.start, &offer.start) {
         (None, _) => Ok(None),
-        (Some(_), Some(other)) => {
-            Predecessor::verify(manifest, &other.manifest, &other.certificate).map(Some)
+        (Some(_), Some(offered_start)) => {
+            Predecessor::verify(manifest, &offered_start.manifest, &offered_start.certificate)
+                .map(Some)
         }
         (Some(start), None) => {
             Err(StartError(format!("job {} did not come with the offer", start.job)))
@@ -47,12 +48,12 @@ pub(in crate::engine) fn origin(
 }
 
 impl ActiveJob {
-    /// Whether no round can begin here because the job's first state is still to come.
+    /// Returns whether the job's initial state has not arrived yet, so that no round can begin.
     pub(in crate::engine) fn lacks_initial_state(&self) -> bool {
         matches!(self.initial_state, InitialState::Awaited(_))
     }
 
-    /// Records the origin job from an offer.
+    /// Records the job that supplies the initial state, as named in an offer.
     pub(in crate::engine) fn expect_start(&mut self, origin: Option<Predecessor>) {
         if let (InitialState::Awaited(awaited), Some(origin)) = (&mut self.initial_state, origin) {
             *awaited = Some(Box::new(origin));
@@ -72,21 +73,21 @@ impl ActiveJob {
         out: &mut Vec<Output>,
     ) {
         let InitialState::Awaited(Some(origin)) = &self.initial_state else { return };
-        let arrived = match Transfer::receive_chunk(&mut self.transfer, chunk, origin.job()) {
+        let received = match Transfer::receive_chunk(&mut self.transfer, chunk, origin.job()) {
             Ok(None) => return,
-            Ok(Some(arrived)) => origin.model(&arrived.state),
+            Ok(Some(received)) => origin.model(&received.state),
             Err(error) => Err(StartError(error.to_string())),
         };
-        let first = arrived.and_then(|model| self.job.first_state(Some(model)));
-        match first {
-            Ok(first) => {
+        let initial_state = received.and_then(|model| self.job.first_state(Some(model)));
+        match initial_state {
+            Ok(initial_state) => {
                 let text = format!("the job begins with the model of job {}", origin.job().hash());
                 out.push(Output::Note(text));
                 out.push(Output::Persist(StateChange::Start {
-                    job: self.hex(),
-                    state: first.encode(),
+                    job: self.hash_hex(),
+                    state: initial_state.encode(),
                 }));
-                self.state = first;
+                self.state = initial_state;
                 self.initial_state = InitialState::Available;
             }
             Err(error) => {
@@ -100,7 +101,7 @@ impl ActiveJob {
     pub(in crate::engine) fn restore_start(&mut self, state: &[u8]) -> Result<(), RestoreError> {
         let state = self.job.plan().read_state(state)?;
         if state.completed != 0 {
-            return Err(RestoreError::FirstStateHasRounds);
+            return Err(RestoreError::InitialStateHasRounds);
         }
         self.state = state;
         self.initial_state = InitialState::Available;

@@ -9,12 +9,12 @@ use super::ActiveJob;
 use crate::engine::error::TransferError;
 use crate::engine::{Output, StateChange};
 
-/// A state that is arriving in pieces.
+/// A model state that is arriving in chunks.
 pub(in crate::engine) struct Transfer {
     /// Hash of the job to which the state belongs.
     job: [u8; 32],
-    count: u32,
-    next: u32,
+    chunk_count: u32,
+    next_index: u32,
     bytes: Vec<u8>,
     certificate: Vec<u8>,
 }
@@ -29,31 +29,44 @@ impl Transfer {
     /// Adds the next chunk, and returns the state once it is complete. The certificate comes first and is verified
     /// before any data is buffered. The plan limits the size, so chunks cannot exhaust memory.
     pub(in crate::engine) fn receive_chunk(
-        running: &mut Option<Self>,
+        current_transfer: &mut Option<Self>,
         chunk: &StateChunk,
         job: &Job,
     ) -> Result<Option<ReceivedState>, TransferError> {
         let (min_bytes, max_bytes) = job.state_bytes();
-        let pieces = |bytes: usize| bytes.div_ceil(MAX_STATE_CHUNK_BYTES);
+        let chunks_for = |bytes: usize| bytes.div_ceil(MAX_STATE_CHUNK_BYTES);
         if let Some(certificate) = &chunk.certificate {
             ResultQc::decode_verified(certificate, job.roster())?;
-            let fits = (pieces(min_bytes)..=pieces(max_bytes)).contains(&(chunk.count as usize));
-            if chunk.index != 0 || !fits {
-                return Err(TransferError::PieceCount { count: chunk.count, max_bytes });
+            let is_plausible_count =
+                (chunks_for(min_bytes)..=chunks_for(max_bytes)).contains(&(chunk.count as usize));
+            if chunk.index != 0 || !is_plausible_count {
+                return Err(TransferError::ChunkCount { count: chunk.count, max_bytes });
             }
             let (job, count, certificate) = (chunk.job, chunk.count, certificate.clone());
-            *running = Some(Self { job, count, next: 0, bytes: Vec::new(), certificate });
+            *current_transfer = Some(Self {
+                job,
+                chunk_count: count,
+                next_index: 0,
+                bytes: Vec::new(),
+                certificate,
+            });
         }
-        let Some(transfer) = running.as_mut().filter(|transfer| transfer.job == chunk.job) else {
+        let Some(transfer) = current_transfer.as_mut().filter(|transfer| transfer.job == chunk.job)
+        else {
             return Err(TransferError::MissingCertificate);
         };
-        if chunk.index != transfer.next || transfer.bytes.len() + chunk.data.len() > max_bytes {
+        if chunk.index != transfer.next_index || transfer.bytes.len() + chunk.data.len() > max_bytes
+        {
             return Err(TransferError::OutOfOrder(chunk.index));
         }
         transfer.bytes.extend_from_slice(&chunk.data);
-        transfer.next += 1;
-        let done = running.take_if(|transfer| transfer.next >= transfer.count);
-        Ok(done.map(|done| ReceivedState { state: done.bytes, certificate: done.certificate }))
+        transfer.next_index += 1;
+        let completed =
+            current_transfer.take_if(|transfer| transfer.next_index >= transfer.chunk_count);
+        Ok(completed.map(|completed| ReceivedState {
+            state: completed.bytes,
+            certificate: completed.certificate,
+        }))
     }
 }
 
@@ -68,9 +81,10 @@ impl ActiveJob {
             Ok(Some(ReceivedState { state, certificate })) => {
                 let round = self.state.completed;
                 out.push(Output::Note(format!("caught up with the job at round {round}")));
-                // A vector whose certificate this node missed may be in the sum all the same.
+                // This node's pending vector may be in the certified sum even though the node missed the end of that
+                // round.
                 let client_state = self.settle_client_state();
-                let job = self.hex();
+                let job = self.hash_hex();
                 out.push(Output::Persist(StateChange::State {
                     job,
                     state,
@@ -86,11 +100,11 @@ impl ActiveJob {
     }
 
     fn take_chunk(&mut self, chunk: &StateChunk) -> Result<Option<ReceivedState>, TransferError> {
-        let Some(done) = Transfer::receive_chunk(&mut self.transfer, chunk, &self.job)? else {
+        let Some(completed) = Transfer::receive_chunk(&mut self.transfer, chunk, &self.job)? else {
             return Ok(None);
         };
         self.abandon_round();
-        self.adopt_state(&done.state, &done.certificate)?;
-        Ok(Some(done))
+        self.adopt_state(&completed.state, &completed.certificate)?;
+        Ok(Some(completed))
     }
 }

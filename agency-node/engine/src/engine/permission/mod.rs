@@ -1,6 +1,6 @@
 //! Decides whether a job in progress may continue, by its approval, roster and the permitted hours. All are checked
-//! before every round. All but the hours are also checked before every charge, so a round that began in time may
-//! finish.
+//! before every round. All but the hours are also checked before every privacy budget charge, so a round that began in
+//! time may finish.
 
 mod reload;
 
@@ -30,14 +30,14 @@ pub(super) const JOB_ENTRY_BYTES: usize = 4096;
 
 /// A job whose approval is checked.
 #[derive(Clone, Copy)]
-pub(super) struct ApprovalQuery<'a> {
+pub(super) struct ApprovalCheck<'a> {
     pub(super) job: &'a Job,
     /// The planned epsilon. `None` in mode `none`.
     pub(super) epsilon: Option<f64>,
     /// The job's cached maximum cost. `None` without noise.
     pub(super) cost: Option<&'a JobCost>,
     /// The version of the dataset that is in memory.
-    pub(super) loaded: Option<&'a str>,
+    pub(super) loaded_version: Option<&'a str>,
 }
 
 impl Engine {
@@ -49,13 +49,14 @@ impl Engine {
         self.study_replies.invalidate();
     }
 
-    /// Returns whether the driver must reload the stewards' decisions before passing this frame. The final messages of
-    /// a charged attempt do not need them, because they start and charge nothing.
+    /// Returns whether the engine's caller must reload the stewards' decisions before passing this frame. The final
+    /// messages of a charged attempt do not need them, because they start and charge nothing.
     pub fn needs_decisions(&self, frame: &ToNode) -> bool {
         match frame {
             ToNode::Checkpoint(_) => false,
             ToNode::Secagg(frame) => !self.jobs.get(&frame.job).is_some_and(|job| {
-                let kind = || ServerMessage::decode(&frame.frame, &job.limits()).map(|m| m.kind());
+                let kind =
+                    || ServerMessage::decode(&frame.frame, &job.message_limits()).map(|m| m.kind());
                 job.is_charged() && kind().is_ok_and(|kind| POST_UPLOAD_MESSAGES.contains(&kind))
             }),
             _ => true,
@@ -79,24 +80,26 @@ impl Engine {
         out
     }
 
-    /// Whether a data steward or the policy has approved the job.
+    /// Returns the basis on which a data steward or the policy has approved the job, or the reason why the job may not
+    /// run.
     pub(super) fn check_approval(
         &self,
         now: &Now,
-        query: &ApprovalQuery<'_>,
+        check: &ApprovalCheck<'_>,
     ) -> Result<ApprovalBasis, Deferral> {
-        self.check_withdrawn(&query.job.spec().dataset)?;
+        self.check_withdrawn(&check.job.spec().dataset)?;
         if let Some(deferral) = self.missing_policy() {
             return Err(deferral);
         }
-        let ApprovalQuery { job, epsilon, cost, loaded } = *query;
+        let ApprovalCheck { job, epsilon, cost, loaded_version } = *check;
         let spec = job.spec();
         let version = || {
             let version = self.dataset_version(&spec.dataset);
             version.unwrap_or_else(|| Err(VersionError::UnknownDataset(spec.dataset.clone())))
         };
         let hash = job.hash().to_string();
-        let year = || self.ledger.yearly_epsilon_with_job(&spec.dataset, &hash, cost?, now.time());
+        let yearly_epsilon =
+            || self.ledger.yearly_epsilon_with_job(&spec.dataset, &hash, cost?, now.time());
         let study_epsilon =
             |key: &str| self.ledger.study_epsilon_with_job(&spec.dataset, key, &hash, cost?);
         let case = JobCase {
@@ -106,7 +109,7 @@ impl Engine {
             releases: &job.plan().kinds(),
             epsilon,
             rounds: job.plan().rounds,
-            yearly_epsilon: &year,
+            yearly_epsilon: &yearly_epsilon,
             now: now.time(),
             dataset_version: &version,
             card: &|| read_card(&self.cards, &spec.dataset),
@@ -114,10 +117,10 @@ impl Engine {
         };
         let deferral = |code, local| Deferral { local, ..Refusal::new(code, "").into() };
         Err(match judge_job(&self.setup.policy, &self.consent, &case) {
-            Verdict::Granted(grounds) => match (loaded, grounds.approved_version()) {
-                (Some(loaded), Some((_, version))) if loaded != version => {
+            Verdict::Granted(grounds) => match (loaded_version, grounds.approved_version()) {
+                (Some(loaded_version), Some((_, version))) if loaded_version != version => {
                     Deferral::unreadable(format!(
-                        "the dataset {} was read for this job when it was version {loaded}, and is approved as \
+                        "the dataset {} was read for this job when it was version {loaded_version}, and is approved as \
                          version {version}: the node reloads it automatically",
                         spec.dataset
                     ))
@@ -154,25 +157,27 @@ impl Engine {
         let check_pins =
             |trust| pins::check_roster(trust, &self.consent, &self.setup.agency, job.manifest());
         check_pins(self.setup.policy.roster).map_err(|problem| {
-            // A key that conflicts with a pin ends the job, whereas an unknown key can still be pinned.
+            // A key that differs from the pinned key ends the job. An unknown key only pauses it, because that key can
+            // still be pinned.
             let code = match check_pins(RosterTrust::Aggregator) {
                 Err(_) => RefusalCode::PolicyRoster,
                 Ok(_) => RefusalCode::NotApproved,
             };
             Deferral { local: problem.to_string(), ..Refusal::new(code, "").into() }
         })?;
-        let (loaded, cost) = (Some(&*job.dataset_version), job.cost.as_ref());
-        let query = ApprovalQuery { job: &job.job, epsilon: job.epsilon, cost, loaded };
+        let (loaded_version, cost) = (Some(&*job.dataset_version), job.cost.as_ref());
+        let check = ApprovalCheck { job: &job.job, epsilon: job.epsilon, cost, loaded_version };
         let is_query = job.job.spec().query.is_some();
-        self.check_approval(now, &query).map_err(|deferral| match deferral.code {
-            // The card has hidden a column since the job was accepted. A data steward may still approve this job.
+        self.check_approval(now, &check).map_err(|deferral| match deferral.code {
+            // The dataset card has hidden a column since the job was accepted. A data steward may still approve this
+            // job.
             RefusalCode::SchemaMismatch if !is_query => {
                 let not_approved = Refusal::new(RefusalCode::NotApproved, "").into();
                 Deferral { local: deferral.local, needs_steward: true, ..not_approved }
             }
             _ if deferral.needs_steward => match self.dataset_version(&job.manifest().spec.dataset)
             {
-                Some(Ok(now)) => job.warn_of_other_table(deferral, &now),
+                Some(Ok(now)) => job.warn_of_changed_table(deferral, &now),
                 _ => deferral,
             },
             _ => deferral,
@@ -190,10 +195,10 @@ impl Engine {
             self.study_replies.invalidate();
         }
         self.retired.clone_from(retired);
-        let jobs = self.jobs.iter().chain(self.postponed.iter().map(Box::as_ref));
-        let used = jobs.map(|job| job.manifest().spec.dataset.clone());
-        let (used, mut moved): (Vec<String>, _) = (used.collect(), false);
-        for name in retired.iter().filter(|name| !used.contains(name)) {
+        let jobs = self.jobs.iter().chain(self.postponed_queries.iter().map(Box::as_ref));
+        let datasets_in_use = jobs.map(|job| job.manifest().spec.dataset.clone());
+        let (datasets_in_use, mut moved): (Vec<String>, _) = (datasets_in_use.collect(), false);
+        for name in retired.iter().filter(|name| !datasets_in_use.contains(name)) {
             if let Some(source) = self.setup.datasets.remove(name) {
                 retired_datasets.insert(name.clone(), source);
                 moved = true;
@@ -215,7 +220,7 @@ impl Engine {
         let Some(job) = self.jobs.get(hash) else { return };
         match self
             .check_permission(now, job)
-            .and_then(|g| self.outside_hours(now).map_or(Ok(g), Err))
+            .and_then(|basis| self.outside_hours(now).map_or(Ok(basis), Err))
         {
             Ok(grounds) => self.continue_job(hash, &grounds, out),
             // The deferral is repeated in every session but audited only once.
@@ -224,16 +229,16 @@ impl Engine {
                     // An approval may have been given and have expired in the meantime.
                     out.push(persist_request(&job.job, now));
                 }
-                out.push(reply(job.hash(), deferral.answer()));
+                out.push(reply(job.hash(), deferral.to_job_decision()));
             }
-            Err(deferral) => self.defer(now, hash, &deferral, out),
+            Err(deferral) => self.pause_or_end_job(now, hash, &deferral, out),
         }
     }
 
-    /// Rechecks pending offers and jobs in progress. The driver calls this after decisions and periodically.
+    /// Rechecks pending offers and jobs in progress. The daemon calls this after stewards' decisions and periodically.
     pub fn reconsider(&mut self, now: &Now) -> Vec<Output> {
         let mut out = Vec::new();
-        self.end_stuck(now, &mut out);
+        self.end_unresumable_jobs(now, &mut out);
         self.reconsider_offers(now, &mut out);
         let active_jobs: Vec<_> = self.jobs.iter().map(ActiveJob::hash).collect();
         for hash in &active_jobs {
@@ -241,7 +246,7 @@ impl Engine {
             self.reconsider_job(now, hash, &mut out);
         }
         self.refresh_study_replies(now, &mut out);
-        let postponed: Vec<_> = self.postponed.iter().map(|job| job.hash()).collect();
+        let postponed: Vec<_> = self.postponed_queries.iter().map(|job| job.hash()).collect();
         for job in postponed {
             self.with_job_in_slot(&job, |engine| {
                 engine.reload_dataset(now, &job, &mut out);
@@ -256,11 +261,11 @@ impl Engine {
 
     fn reconsider_job(&mut self, now: &Now, hash: &[u8; 32], out: &mut Vec<Output>) {
         let Some(job) = self.jobs.get(hash) else { return };
-        let running = job.running.is_some();
+        let is_running = job.running.is_some();
         match self.check_permission(now, job) {
-            Err(deferral) => self.defer(now, hash, &deferral, out),
+            Err(deferral) => self.pause_or_end_job(now, hash, &deferral, out),
             Ok(grounds) => match self.outside_hours(now) {
-                Some(deferral) if !running => self.defer(now, hash, &deferral, out),
+                Some(deferral) if !is_running => self.pause_or_end_job(now, hash, &deferral, out),
                 Some(_) => {}
                 None if job.obstacles.paused.is_some() => self.continue_job(hash, &grounds, out),
                 None => {}
@@ -268,7 +273,7 @@ impl Engine {
         }
     }
 
-    /// Whether a round may begin, or an attempt may be charged; otherwise pauses the job.
+    /// Returns whether a round may begin or an attempt may be charged. If not, pauses or ends the job.
     pub(super) fn may_proceed(
         &mut self,
         now: &Now,
@@ -284,15 +289,21 @@ impl Engine {
         };
         match deferral {
             Some(deferral) => {
-                self.defer(now, hash, &deferral, out);
+                self.pause_or_end_job(now, hash, &deferral, out);
                 false
             }
             None => true,
         }
     }
 
-    /// Pauses the job until the reason goes away; ends it here if the refusal is final.
-    fn defer(&mut self, now: &Now, hash: &[u8; 32], deferral: &Deferral, out: &mut Vec<Output>) {
+    /// Pauses the job if the reason is temporary, and ends it at this node if the refusal is final.
+    fn pause_or_end_job(
+        &mut self,
+        now: &Now,
+        hash: &[u8; 32],
+        deferral: &Deferral,
+        out: &mut Vec<Output>,
+    ) {
         let Some(job) = self.jobs.get_mut(hash) else { return };
         job.abandon_round();
         if job.obstacles.is_paused_for(deferral) {
@@ -313,15 +324,15 @@ impl Engine {
             code: deferral.code.to_string(),
             why: deferral.local.clone(),
         }));
-        out.push(reply(hash, deferral.answer()));
+        out.push(reply(hash, deferral.to_job_decision()));
         if !deferral.is_temporary() {
             let outcome = format!("ended here: {}", deferral.local);
             self.end_job_locally(now, hash, &name, outcome, out);
         }
     }
 
-    /// Tells the aggregator that a job continues, with its source statement. An audit event precedes this if the job
-    /// was paused or the statement changed.
+    /// Tells the aggregator that a job continues, with its source statement (the signed declaration of its dataset and
+    /// approval). An audit event precedes this if the job was paused or the statement changed.
     fn continue_job(&mut self, hash: &[u8; 32], grounds: &ApprovalBasis, out: &mut Vec<Output>) {
         let Some(job) = self.jobs.get(hash) else { return };
         let source = self.sign_source_statement(job, grounds, out);
@@ -332,7 +343,7 @@ impl Engine {
             out.push(Output::Note(format!("job {} resumes: {grounds}", job.manifest().spec.name)));
         }
         if was_paused || source.is_some() {
-            let (job, grounds) = (job.hex(), grounds.to_string());
+            let (job, grounds) = (job.hash_hex(), grounds.to_string());
             out.push(Output::Audit(Event::JobResumed { job, grounds, source }));
         }
         out.push(job.acceptance());
@@ -347,13 +358,13 @@ impl Engine {
         outcome: String,
         out: &mut Vec<Output>,
     ) {
-        let hex = hex::encode(hash);
+        let job_hash = hex::encode(hash);
         let job = self.jobs.get(&hash);
-        if let Some(job) = job.filter(|_| !self.ledger.is_round_charged(&hex, 0)) {
+        if let Some(job) = job.filter(|_| !self.ledger.is_round_charged(&job_hash, 0)) {
             let bytes = job.job.text().len() + JOB_ENTRY_BYTES;
             self.offer_limiter.record_uncharged_job(now, bytes);
         }
-        let entry = match self.ledger.close(&hex, &now.0, &self.setup.identity) {
+        let entry = match self.ledger.close(&job_hash, &now.0, &self.setup.identity) {
             Ok(entry) => entry,
             Err(error) => {
                 out.push(Output::Note(error.to_string()));
@@ -361,15 +372,22 @@ impl Engine {
             }
         };
         out.push(Output::Note(format!("job {name} is over: {outcome}")));
-        let (job, audit_outcome) = (hex.clone(), outcome.clone());
+        let (job, audit_outcome) = (job_hash.clone(), outcome.clone());
         let keeps_tensors = match self.jobs.get(&hash) {
             Some(job) => job.plan().personal.is_some(),
-            None => self.stuck.iter().any(|stuck| stuck.job == hash && stuck.keeps_tensors),
+            None => {
+                self.unresumable_jobs.iter().any(|stuck| stuck.job == hash && stuck.keeps_tensors)
+            }
         };
-        out.push(Output::Persist(StateChange::Ended { entry, job: hex, outcome, keeps_tensors }));
+        out.push(Output::Persist(StateChange::Ended {
+            entry,
+            job: job_hash,
+            outcome,
+            keeps_tensors,
+        }));
         out.push(Output::Audit(Event::JobEnded { job, outcome: audit_outcome }));
         self.jobs.remove(&hash);
-        self.stuck.retain(|stuck| stuck.job != hash);
+        self.unresumable_jobs.retain(|stuck| stuck.job != hash);
     }
 }
 

@@ -5,12 +5,12 @@
 
 use time::Duration;
 
-use super::ApprovalQuery;
+use super::ApprovalCheck;
 use crate::audit::Event;
 use crate::engine::admission::deferral::{Deferral, UnreadableVersion};
 use crate::engine::{Engine, Now, Output};
 
-/// Pause after the first failure; each further one doubles it.
+/// The delay after the first failure. Each further failure doubles the delay.
 const FIRST_RETRY_DELAY: Duration = Duration::minutes(1);
 
 /// Maximum retry delay.
@@ -23,8 +23,9 @@ impl Engine {
         let job = self.jobs.get(hash).filter(|job| job.obstacles.paused.is_some());
         let (Some(job), Some(time)) = (job, now.time()) else { return };
         let cost = job.cost.as_ref();
-        let query = ApprovalQuery { job: &job.job, epsilon: job.epsilon, cost, loaded: None };
-        let Ok(grounds) = self.check_approval(now, &query) else { return };
+        let approval_check =
+            ApprovalCheck { job: &job.job, epsilon: job.epsilon, cost, loaded_version: None };
+        let Ok(grounds) = self.check_approval(now, &approval_check) else { return };
         let Some((_, version)) = grounds.approved_version() else { return };
         if version == job.dataset_version {
             return;
@@ -32,22 +33,24 @@ impl Engine {
         let version = version.to_owned();
         let (dataset, old_version) =
             (job.manifest().spec.dataset.clone(), job.dataset_version.clone());
-        let hidden = self.hidden_columns(&job.manifest().spec);
+        let hidden_columns = self.hidden_columns(&job.manifest().spec);
         let Some(job) = self.jobs.get_mut(hash) else { return };
         if job.mark_table_changed() {
             return;
         }
-        let failed =
+        let earlier_failure =
             job.obstacles.unreadable.as_mut().filter(|unreadable| unreadable.version == version);
-        let mut pause = FIRST_RETRY_DELAY;
-        if let Some(unreadable) = failed {
-            if time < *unreadable.due.get_or_insert(time + unreadable.pause) {
+        let mut retry_delay = FIRST_RETRY_DELAY;
+        if let Some(unreadable) = earlier_failure {
+            if time < *unreadable.retry_at.get_or_insert(time + unreadable.retry_delay) {
                 return;
             }
-            pause = MAX_RETRY_DELAY.min(unreadable.pause + unreadable.pause);
+            retry_delay = MAX_RETRY_DELAY.min(unreadable.retry_delay + unreadable.retry_delay);
         }
-        let hidden = hidden.map_err(Deferral::from);
-        match hidden.and_then(|hidden| job.reload_dataset(&self.setup, &hidden)) {
+        let hidden_columns = hidden_columns.map_err(Deferral::from);
+        match hidden_columns
+            .and_then(|hidden_columns| job.reload_dataset(&self.setup, &hidden_columns))
+        {
             Ok(()) => {
                 job.obstacles.unreadable = None;
                 let new_version = job.dataset_version.clone();
@@ -61,17 +64,18 @@ impl Engine {
                 }));
             }
             Err(refusal) => {
-                job.obstacles.unreadable = Some(UnreadableVersion { version, pause, due: None });
+                job.obstacles.unreadable =
+                    Some(UnreadableVersion { version, retry_delay, retry_at: None });
                 let problem = format!(
                     "the dataset {dataset} has changed and cannot be read again: {refusal}"
                 );
-                let minutes = pause.whole_minutes();
+                let minutes = retry_delay.whole_minutes();
                 out.push(Output::Note(format!("{problem}; the next try is in {minutes} min")));
                 let local = format!(
                     "{problem}. The node retries automatically, at intervals that grow from a minute to an hour"
                 );
-                // `status` shows this as the reason why the job is paused.
-                self.defer(now, hash, &Deferral::unreadable(local), out);
+                // `agency-node status` shows this as the reason why the job is paused.
+                self.pause_or_end_job(now, hash, &Deferral::unreadable(local), out);
             }
         }
     }

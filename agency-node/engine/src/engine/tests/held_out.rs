@@ -3,35 +3,36 @@
 use tributary_job::JobSpec;
 use tributary_wire::session::{FromNode, JobDecision, JobReply, RefusalCode};
 
-use super::consent::{Scene, code};
-use super::stopping::{Certified, outcomes};
+use super::consent::{ConsentFixture, refusal_code_of};
+use super::stopping::{CertifiedProgress, job_outcomes};
 use crate::fixtures::{Federation, JOB, TABLE};
 
 /// A job with a round of evaluation at its end.
-fn evaluated() -> String {
+fn job_with_evaluation() -> String {
     format!("{JOB}\n[evaluation]\nholdout = 0.5\n")
 }
 
 /// Returns a federation that has certified `rounds` rounds: one of statistics, then training.
 fn after_rounds(rounds: u32) -> Federation {
-    let mut f = Federation::new(&evaluated()).accepted();
-    run(&mut f, rounds);
-    f
+    let mut federation = Federation::new(&job_with_evaluation()).accepted();
+    run_rounds(&mut federation, rounds);
+    federation
 }
 
-fn run(f: &mut Federation, rounds: u32) {
-    let facts = f.agree(1);
-    Certified::first(f).run_until(f, &facts, |certified| certified.state.completed == rounds);
+fn run_rounds(federation: &mut Federation, rounds: u32) {
+    let facts = federation.agree(1);
+    CertifiedProgress::initial(federation)
+        .run_until(federation, &facts, |certified| certified.state.completed == rounds);
 }
 
-fn change(f: &mut Federation, version: &str, table: &str) {
-    f.change_table(0, table);
-    *f.versions[0].lock().unwrap() = Ok(version.to_owned());
+fn replace_table(federation: &mut Federation, version: &str, table: &str) {
+    federation.change_table(0, table);
+    *federation.versions[0].lock().unwrap() = Ok(version.to_owned());
 }
 
 /// Offers the job to agency 0 again, and returns the refusal code, if any.
-fn refusal(f: &mut Federation) -> Option<RefusalCode> {
-    match f.answer(0) {
+fn refusal_of_new_offer(federation: &mut Federation) -> Option<RefusalCode> {
+    match federation.answer(0) {
         JobDecision::Accepted => None,
         JobDecision::Refused { code, .. } => Some(code),
     }
@@ -43,73 +44,79 @@ fn job_ends_if_its_pinned_table_differs_after_a_restart() {
     let reordered = "x,y\n9,1\n3,0\n2,1\n1,0\n";
     for (version, table, expected) in [
         ("v1", TABLE, None),
-        // A database has no version of its own, and may give out its rows in any order.
+        // A database has no file version, and may return its rows in any order.
         ("v1", reordered, None),
         ("v1", &*with_extra_row, Some(RefusalCode::DatasetChanged)),
         ("v2", TABLE, Some(RefusalCode::DatasetChanged)),
     ] {
-        let mut f = after_rounds(2);
-        change(&mut f, version, table);
-        f.restart(0);
-        assert_eq!(refusal(&mut f), expected, "{version} {table}");
-        assert_eq!(f.engines[0].job().is_some(), expected.is_none());
+        let mut federation = after_rounds(2);
+        replace_table(&mut federation, version, table);
+        federation.restart(0);
+        assert_eq!(refusal_of_new_offer(&mut federation), expected, "{version} {table}");
+        assert_eq!(federation.engines[0].job().is_some(), expected.is_none());
         if expected.is_some() {
-            let message = outcomes(&f).remove(0);
+            let message = job_outcomes(&federation).remove(0);
             assert!(message.contains("the dataset d has changed since the job began"), "{message}");
-            assert_eq!(refusal(&mut f), Some(RefusalCode::Unsupported), "it is over for good");
+            assert_eq!(
+                refusal_of_new_offer(&mut federation),
+                Some(RefusalCode::Unsupported),
+                "the job has ended permanently"
+            );
         }
     }
 }
 
-/// Statistics use all records, so they are charged on both sides of the split.
+/// The statistics round uses all records, so its cost does not depend on the holdout split.
 #[test]
 fn table_may_change_before_any_release_uses_the_holdout_split() {
     for rounds in [0, 1] {
-        let mut f = after_rounds(rounds);
-        change(&mut f, "v2", &format!("{TABLE}4,1\n"));
-        f.restart(0);
-        assert_eq!(refusal(&mut f), None, "{rounds}");
+        let mut federation = after_rounds(rounds);
+        replace_table(&mut federation, "v2", &format!("{TABLE}4,1\n"));
+        federation.restart(0);
+        assert_eq!(refusal_of_new_offer(&mut federation), None, "{rounds}");
     }
 }
 
 #[test]
 fn table_may_change_if_the_cost_does_not_rely_on_the_split() {
-    for (job, version) in [(JOB.to_owned(), 12), (evaluated(), 11)] {
-        let mut f = Federation::of_version(&job, vec![TABLE.to_owned(); 5], version).accepted();
-        run(&mut f, 2);
-        change(&mut f, "v2", &format!("{TABLE}4,1\n"));
-        f.restart(0);
-        assert_eq!(refusal(&mut f), None, "{version}");
+    for (job, version) in [(JOB.to_owned(), 12), (job_with_evaluation(), 11)] {
+        let mut federation =
+            Federation::of_version(&job, vec![TABLE.to_owned(); 5], version).accepted();
+        run_rounds(&mut federation, 2);
+        replace_table(&mut federation, "v2", &format!("{TABLE}4,1\n"));
+        federation.restart(0);
+        assert_eq!(refusal_of_new_offer(&mut federation), None, "{version}");
     }
 }
 
-/// A running process has the records in memory. The data steward is warned of the effect of approving different ones.
+/// A running node keeps the original records in memory. The data steward is warned that approving a changed table ends
+/// the job.
 #[test]
 fn an_approval_of_another_table_ends_the_job() {
     let until = "2026-01-31T00:00:00Z";
-    let scene = || {
-        let mut scene = Scene::new();
-        let spec = JobSpec::from_toml(&evaluated()).unwrap();
-        scene.federation.change(|manifest| manifest.spec = spec);
-        scene.approve(until);
-        scene.everybody_accepts();
-        run(&mut scene.federation, 2);
-        *scene.federation.versions[0].lock().unwrap() = Ok("v2".into());
-        let sent = scene.federation.reconsider(0);
+    let fixture = || {
+        let mut fixture = ConsentFixture::new();
+        let spec = JobSpec::from_toml(&job_with_evaluation()).unwrap();
+        fixture.federation.change(|manifest| manifest.spec = spec);
+        fixture.approve(until);
+        fixture.assert_all_accept();
+        run_rounds(&mut fixture.federation, 2);
+        *fixture.federation.versions[0].lock().unwrap() = Ok("v2".into());
+        let sent = fixture.federation.reconsider(0);
         assert!(matches!(&sent[..], [FromNode::JobReply(_)]), "{sent:?}");
-        let message = scene.federation.notes.last().unwrap();
+        let message = fixture.federation.notes.last().unwrap();
         assert!(message.contains("If the changed one is approved, the job ends here"), "{message}");
-        scene
+        fixture
     };
-    let answer = |scene: &mut Scene| match &scene.federation.reconsider(0)[..] {
+    let answer = |fixture: &mut ConsentFixture| match &fixture.federation.reconsider(0)[..] {
         [FromNode::JobReply(JobReply { answer, .. })] => answer.clone(),
-        other => panic!("{other:?}"),
+        reapproved => panic!("{reapproved:?}"),
     };
-    let mut restored = scene();
+    let mut restored = fixture();
     *restored.federation.versions[0].lock().unwrap() = Ok("v1".into());
     assert_eq!(answer(&mut restored), JobDecision::Accepted);
-    let mut other = scene();
-    other.approve_version("v2", until);
-    assert_eq!(code(&answer(&mut other)), RefusalCode::DatasetChanged);
-    assert!(other.federation.engines[0].job().is_none());
+    let mut reapproved = fixture();
+    reapproved.approve_version("v2", until);
+    assert_eq!(refusal_code_of(&answer(&mut reapproved)), RefusalCode::DatasetChanged);
+    assert!(reapproved.federation.engines[0].job().is_none());
 }

@@ -1,4 +1,4 @@
-//! Tests that an epoch's keys stay in use until a newer agreement completes.
+//! Tests that a key epoch's pairwise keys stay in use until a newer key agreement completes.
 
 use tributary_secagg::messages::EpochHellos;
 use tributary_secagg::{EpochStart, Identity, MAX_EPOCHS, NodeMessage, NodeSet, ServerMessage};
@@ -13,7 +13,7 @@ fn current_epoch(federation: &Federation) -> Option<u32> {
 #[test]
 fn invalid_messages_do_not_discard_the_current_keys() {
     let mut federation = Federation::new(JOB).accepted();
-    let facts = federation.agree(1);
+    let epoch_facts = federation.agree(1);
     let forger = Identity::generate().unwrap();
     let forged = EpochStart::new(federation.job.roster(), &forger, 2, 0, NodeSet::new(5));
     assert!(federation.tell(0, &forged.into()).is_empty());
@@ -22,16 +22,18 @@ fn invalid_messages_do_not_discard_the_current_keys() {
     // A valid start followed by invalid hellos aborts the new key agreement, but keeps the current keys.
     let start = federation.epoch_start(2);
     let answers = federation.tell(0, &start);
-    let [NodeMessage::EpochHello(own)] = answers.as_slice() else { panic!("{answers:?}") };
+    let [NodeMessage::EpochHello(own_hello)] = answers.as_slice() else { panic!("{answers:?}") };
     assert_eq!(current_epoch(&federation), Some(1));
-    let broken =
-        EpochHellos { context: own.context, hellos: vec![own.entry.clone(), own.entry.clone()] };
-    assert!(federation.tell(0, &ServerMessage::EpochHellos(broken)).is_empty());
+    let duplicate_hellos = EpochHellos {
+        context: own_hello.context,
+        hellos: vec![own_hello.entry.clone(), own_hello.entry.clone()],
+    };
+    assert!(federation.tell(0, &ServerMessage::EpochHellos(duplicate_hellos)).is_empty());
     assert_eq!(federation.reports.len(), 2);
     assert_eq!(current_epoch(&federation), Some(1));
-    let everybody = NodeSet::full(5);
-    let server = federation.attempt(0, &facts, everybody.clone());
-    assert_eq!(server.survivors(), Some(&everybody));
+    let full_cohort = NodeSet::full(5);
+    let server = federation.attempt(0, &epoch_facts, full_cohort.clone());
+    assert_eq!(server.survivors(), Some(&full_cohort));
     federation.agree(3);
     assert_eq!(current_epoch(&federation), Some(3));
 }
@@ -47,8 +49,9 @@ fn a_forged_start_and_late_messages_do_not_end_a_pending_agreement() {
     let late = EpochHellos { context: tributary_secagg::Digest::ZERO, hellos: Vec::new() };
     federation.tell(0, &ServerMessage::EpochHellos(late));
     let older = federation.epoch_start(1);
-    assert!(federation.tell(0, &older).is_empty(), "epochs only go up");
-    // An epoch number never gets two random coins: a repeated start is ignored, and the next one is answered.
+    assert!(federation.tell(0, &older).is_empty(), "epoch numbers must increase");
+    // A node contributes to each epoch's joint coin flip only once: it ignores a repeated start, but answers a newer
+    // one.
     assert!(federation.tell(0, &start).is_empty());
     federation.agree(3);
     assert_eq!(current_epoch(&federation), Some(3));
@@ -57,11 +60,11 @@ fn a_forged_start_and_late_messages_do_not_end_a_pending_agreement() {
 #[test]
 fn key_epochs_beyond_the_limit_are_rejected() {
     let mut federation = Federation::new(JOB).accepted();
-    let beyond = federation.epoch_start(MAX_EPOCHS + 1);
-    assert!(federation.tell(0, &beyond).is_empty());
+    let over_limit = federation.epoch_start(MAX_EPOCHS + 1);
+    assert!(federation.tell(0, &over_limit).is_empty());
     assert!(federation.notes.last().unwrap().contains("epochs 1 to 16"));
-    let last = federation.epoch_start(MAX_EPOCHS);
-    assert_eq!(federation.tell(0, &last).len(), 1);
+    let at_limit = federation.epoch_start(MAX_EPOCHS);
+    assert_eq!(federation.tell(0, &at_limit).len(), 1);
 }
 
 #[test]

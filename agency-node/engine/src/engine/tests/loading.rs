@@ -11,7 +11,7 @@ use tributary_wire::session::{FromNode, JobDecision, JobEnd, JobOutcome, Refusal
 
 use crate::budget_ledger::BudgetLedger;
 use crate::engine::{Engine, MakeTrainerError, Now, TrainerHandle, TrainerResult};
-use crate::fixtures::questions::ask;
+use crate::fixtures::queries::ask;
 use crate::fixtures::{Federation, JOB, policy};
 
 /// Returns a federation whose first agency finishes loading a model on a signal, the signal's sender, and a count of
@@ -53,14 +53,14 @@ pub(super) fn wait_for_trainer(federation: &Federation) {
         }
         thread::sleep(Duration::from_millis(10));
     }
-    panic!("it is still being loaded");
+    panic!("the model did not finish loading");
 }
 
 #[test]
 fn query_is_accepted_while_a_model_is_loading() {
     let (mut federation, finish_sender, started_loads) = with_slow_loading();
     assert_eq!(offer(&mut federation), [], "no answer yet");
-    assert_eq!(offer(&mut federation), [], "nor to the same offer once more");
+    assert_eq!(offer(&mut federation), [], "a repeated offer gets no answer either");
     let training_job = federation.job.clone();
     federation.change(ask);
     assert_eq!(federation.answer(0), JobDecision::Accepted);
@@ -71,7 +71,7 @@ fn query_is_accepted_while_a_model_is_loading() {
     let [FromNode::JobReply(reply)] = &sent[..] else { panic!("one answer expected: {sent:?}") };
     assert_eq!((reply.job, &reply.answer), (training_job.hash().0, &JobDecision::Accepted));
     assert_eq!(started_loads.load(Ordering::Relaxed), 1);
-    assert!(federation.engines[0].trainer.is_none(), "the job has it");
+    assert!(federation.engines[0].trainer.is_none(), "the trainer has moved into the accepted job");
 }
 
 #[test]
@@ -104,7 +104,10 @@ fn a_loaded_model_is_not_kept_for_a_job_that_waits_for_something_else() {
     let sent = federation.reconsider(0);
     let [FromNode::JobReply(reply)] = &sent[..] else { panic!("one answer expected: {sent:?}") };
     assert_ne!(reply.answer, JobDecision::Accepted);
-    assert!(federation.engines[0].trainer.is_none(), "it may take a lot of memory");
+    assert!(
+        federation.engines[0].trainer.is_none(),
+        "an unused trainer must be dropped to free its memory"
+    );
     federation.engines[0].set_policy(policy());
     assert_eq!(federation.reconsider(0), []);
     assert_eq!(started_loads.load(Ordering::Relaxed), 2);
@@ -134,7 +137,7 @@ fn a_job_waits_for_a_missing_model_as_long_as_it_takes() {
         federation.reconsider(0)
     };
     for minute in 1..30 {
-        assert_eq!(at_minute(minute), [], "the aggregator is told once");
+        assert_eq!(at_minute(minute), [], "the deferral is sent only once");
     }
     is_fetched.store(true, Ordering::Relaxed);
     let sent = [at_minute(30), at_minute(31)].concat();

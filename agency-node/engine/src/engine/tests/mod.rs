@@ -19,4 +19,4 @@ mod start;
 mod stopping;
 mod studies;
 mod sums;
-mod waits;
+mod temporary_stops;

@@ -1,4 +1,4 @@
-//! Offers: the answer depends on public things alone, and a job that ended stays ended.
+//! Tests of job offers: the reply depends only on public information, and a job that has ended is never accepted again.
 
 use std::sync::Mutex;
 
@@ -14,10 +14,10 @@ use crate::budget_ledger::{BudgetLedger, BudgetLimit, JobCost, ProtectedUnit};
 use crate::engine::{
     DatasetProblem, DatasetSource, Engine, Now, StateChange, StoredJob, TrainerHandle,
 };
-use crate::fixtures::questions::QUESTION;
+use crate::fixtures::queries::QUESTION;
 use crate::fixtures::{Federation, JOB, TABLE, job_without_noise, now};
 
-fn end_of(federation: &Federation) -> ToNode {
+fn job_end_frame(federation: &Federation) -> ToNode {
     ToNode::JobEnd(JobEnd {
         job: federation.job.hash().0,
         outcome: JobOutcome::Stopped,
@@ -26,7 +26,7 @@ fn end_of(federation: &Federation) -> ToNode {
     })
 }
 
-fn code(answer: JobDecision) -> RefusalCode {
+fn refusal_code_of(answer: JobDecision) -> RefusalCode {
     match answer {
         JobDecision::Refused { code, .. } => code,
         JobDecision::Accepted => panic!("accepted"),
@@ -34,7 +34,7 @@ fn code(answer: JobDecision) -> RefusalCode {
 }
 
 #[test]
-fn no_cell_changes_the_answer_to_an_offer() {
+fn cell_values_do_not_affect_the_answer_to_an_offer() {
     let tables = [
         TABLE,
         "x,y\nNaN,0\n1e999,1\n,\n",
@@ -43,12 +43,12 @@ fn no_cell_changes_the_answer_to_an_offer() {
         "x,y,z\n1,0,\"open\n2,1,\u{fe}\n",
     ];
     let tables = tables.map(str::to_owned).to_vec();
-    // Every agency accepts, and the round is the same number of messages for all.
+    // Every agency accepts the job and completes the round, regardless of its table's contents.
     let mut federation = Federation::with_tables(JOB, tables).accepted();
-    let facts = federation.agree(1);
-    let everybody = tributary_secagg::NodeSet::full(5);
-    let server = federation.attempt(0, &facts, everybody.clone());
-    assert_eq!(server.survivors(), Some(&everybody));
+    let epoch_facts = federation.agree(1);
+    let full_cohort = tributary_secagg::NodeSet::full(5);
+    let server = federation.attempt(0, &epoch_facts, full_cohort.clone());
+    assert_eq!(server.survivors(), Some(&full_cohort));
     assert!(federation.reports.is_empty(), "{:?}", federation.notes);
 }
 
@@ -64,7 +64,7 @@ fn missing_column_refusal_reveals_no_column_names() {
 
 /// An empty file, or a workbook in place of the table, is reported as unreadable rather than as a schema mismatch.
 #[test]
-fn empty_or_foreign_file_is_reported_as_unreadable() {
+fn empty_or_wrong_format_file_is_reported_as_unreadable() {
     // A training job waits, since the file may soon be complete. A query continues without this agency.
     let (deferred, refused) = (RefusalCode::NotApproved, RefusalCode::SchemaMismatch);
     for (job, file, expected) in
@@ -78,7 +78,7 @@ fn empty_or_foreign_file_is_reported_as_unreadable() {
     }
 }
 
-/// The aggregator distinguishes this from a schema mismatch by the text.
+/// The aggregator distinguishes an unreadable dataset from a schema mismatch by the refusal's text.
 #[test]
 fn read_error_stays_local_and_retries_end_in_a_refusal() {
     let mut federation = Federation::new(JOB);
@@ -86,9 +86,9 @@ fn read_error_stays_local_and_retries_end_in_a_refusal() {
     let JobDecision::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };
     assert_eq!((code, text.as_str()), (RefusalCode::NotApproved, "the dataset cannot be read now"));
     let (_, event) = federation.audits.last().unwrap();
-    let is_named = |why: &str| why == "/srv/d.csv: no such file";
-    assert!(matches!(event, Event::RequestOpened { why, .. } if is_named(why)), "{event:?}");
-    // It is tried again for a while, and then the others go on without this agency.
+    let is_read_error = |why: &str| why == "/srv/d.csv: no such file";
+    assert!(matches!(event, Event::RequestOpened { why, .. } if is_read_error(why)), "{event:?}");
+    // The node retries with backoff and then refuses, so that the other agencies can continue without it.
     let mut reconsider_after = |seconds: i64| {
         let time = now().time().unwrap() + time::Duration::seconds(seconds);
         federation.time = Now(time.format(&time::format_description::well_known::Rfc3339).unwrap());
@@ -130,13 +130,13 @@ fn file_replaced_during_reading_is_not_a_schema_mismatch() {
         let mut federation = Federation::new(JOB);
         let mut setup = federation.setup(0);
         let source = setup.datasets.remove("d").unwrap();
-        let (load, version, left) =
+        let (load, version, remaining_changes) =
             (source.load, federation.versions[0].clone(), Mutex::new(changes));
         let load = Box::new(move |spec: &DataSpec| {
-            let mut left = left.lock().unwrap();
-            if *left > 0 {
-                *left -= 1;
-                *version.lock().unwrap() = Ok(format!("new {left}"));
+            let mut remaining_changes = remaining_changes.lock().unwrap();
+            if *remaining_changes > 0 {
+                *remaining_changes -= 1;
+                *version.lock().unwrap() = Ok(format!("new {remaining_changes}"));
                 return Err(DatasetProblem::SchemaMismatch("the header has no column x".into()));
             }
             load(spec)
@@ -162,16 +162,18 @@ fn a_job_that_calls_itself_a_simulation_is_refused() {
     assert!(text.to_string().contains("is marked as a simulation"), "{text}");
 }
 
-/// The table has one column x, which both names mean.
+/// Column names are case-insensitive, so the person column `X` is the same column as the feature `x`.
 #[test]
 fn person_column_cannot_be_a_feature() {
-    let persons = |column: &str| format!("[data]\nperson_column = \"{column}\"\n");
-    let offered = |column: &str| {
-        let job = job_without_noise().replace("[data]\n", &persons(column));
+    let person_column_setting = |column: &str| format!("[data]\nperson_column = \"{column}\"\n");
+    let answer_with_person_column = |column: &str| {
+        let job = job_without_noise().replace("[data]\n", &person_column_setting(column));
         Federation::with_tables(&job, vec!["x,y,who\n1,0,a\n2,1,b\n".to_owned(); 5]).answer(0)
     };
-    assert_eq!(offered("who"), JobDecision::Accepted);
-    let JobDecision::Refused { code, text, .. } = offered("X") else { panic!("accepted") };
+    assert_eq!(answer_with_person_column("who"), JobDecision::Accepted);
+    let JobDecision::Refused { code, text, .. } = answer_with_person_column("X") else {
+        panic!("accepted")
+    };
     assert_eq!(code, RefusalCode::BadManifest);
     assert!(text.to_string().contains("X identifies persons"), "{text}");
 }
@@ -202,7 +204,7 @@ fn the_policy_bounds_the_model_before_the_file_is_opened() {
     }
     federation.engines[0] =
         Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
-    assert_eq!(code(federation.answer(0)), RefusalCode::PolicyOperation);
+    assert_eq!(refusal_code_of(federation.answer(0)), RefusalCode::PolicyOperation);
 }
 
 #[test]
@@ -212,7 +214,9 @@ fn acceptance_is_persisted_once_despite_repeated_offers() {
     let before = federation.engines[0].ledger().status("d").unwrap();
     assert!(before.committed > 0.0);
     assert_eq!(federation.answer(0), JobDecision::Accepted);
-    let [_, accepted] = federation.persisted[0].as_slice() else { panic!("one record") };
+    let [_, accepted] = federation.persisted[0].as_slice() else {
+        panic!("expected exactly one persisted acceptance")
+    };
     assert!(matches!(accepted, StateChange::Accepted { entry: Some(_), .. }));
     assert_eq!(federation.engines[0].ledger().status("d").unwrap(), before);
 }
@@ -243,7 +247,10 @@ fn weaker_privacy_unit_is_refused_with_the_reason() {
     federation.engines[0] = Engine::new(setup, ledger);
     let JobDecision::Refused { code, text, .. } = federation.answer(0) else { panic!("accepted") };
     assert_eq!(code, RefusalCode::PolicyMode);
-    assert_eq!(text.to_string(), "protects a record, the dataset needs a person");
+    assert_eq!(
+        text.to_string(),
+        "the job's privacy unit is the record, but the dataset's is the person"
+    );
     let note = &federation.notes[0];
     assert!(note.contains("its budget is kept per person"), "{note}");
 }
@@ -271,7 +278,7 @@ fn a_job_that_ended_is_refused_also_after_a_restart() {
     for job in [JOB.to_owned(), job_without_noise()] {
         let mut federation = Federation::new(&job);
         assert_eq!(federation.answer(0), JobDecision::Accepted);
-        let end = end_of(&federation);
+        let end = job_end_frame(&federation);
         federation.give(0, end);
         let last = federation.persisted[0].last();
         assert!(matches!(last, Some(StateChange::Ended { entry: Some(_), .. })), "{last:?}");
@@ -288,10 +295,10 @@ fn a_job_that_ended_is_refused_also_after_a_restart() {
 
 /// An honest aggregator creates no such manifest: the thresholds of version 1 assume no colluders.
 #[test]
-fn a_manifest_too_old_for_its_job_is_refused_and_an_accepted_job_goes_on() {
+fn outdated_manifest_is_refused_unless_its_job_was_already_accepted() {
     let text = format!("{JOB}corrupt_fraction = 0.0\n");
-    let open = JOB.replace(", negative = \"0\"", "");
-    for (job, version) in [(&text, 1), (&open, 2)] {
+    let job_without_negative_label = JOB.replace(", negative = \"0\"", "");
+    for (job, version) in [(&text, 1), (&job_without_negative_label, 2)] {
         let federation = |version| {
             let tables = vec![TABLE.to_owned(); 5];
             Federation::of_version(job, tables, version)
@@ -326,12 +333,16 @@ fn a_job_that_cannot_be_resumed_is_refused_and_the_node_runs() {
     federation.engines[0].resume(&stored).unwrap_err();
     assert!(federation.engines[0].job().is_none());
     let FromNode::Hello(hello) = federation.engines[0].hello("0") else { panic!("no hello") };
-    assert_eq!(hello.waiting_jobs, [federation.job.hash().0], "it may be over by now");
-    assert_eq!(code(federation.answer(0)), RefusalCode::Busy);
-    // Another job would be a second one on this disk, until this one is over.
-    let end = end_of(&federation);
+    assert_eq!(
+        hello.waiting_jobs,
+        [federation.job.hash().0],
+        "the hello must list the job, which may have ended meanwhile"
+    );
+    assert_eq!(refusal_code_of(federation.answer(0)), RefusalCode::Busy);
+    // The unresumable job blocks other training jobs until it ends.
+    let end = job_end_frame(&federation);
     federation.change(|manifest| manifest.nonce = "01".into());
-    assert_eq!(code(federation.answer(0)), RefusalCode::Busy);
+    assert_eq!(refusal_code_of(federation.answer(0)), RefusalCode::Busy);
     federation.give(0, end);
     assert!(matches!(federation.persisted[0].last(), Some(StateChange::Ended { .. })));
     assert_eq!(federation.answer(0), JobDecision::Accepted);

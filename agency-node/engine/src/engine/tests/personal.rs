@@ -6,7 +6,7 @@ use tributary_secagg::{EpochFacts, NodeSet, RoundView, ServerRound};
 use tributary_wire::Text;
 use tributary_wire::session::{JobEnd, JobOutcome, ToNode};
 
-use super::scaffold::{client_state, quorum_certificate, transfer};
+use super::scaffold::{client_state, quorum_certificate, send_certified_state};
 use crate::engine::{AgencyModel, StateChange, StoredJob};
 use crate::fixtures::certified::{certify, federation_of, job, open};
 use crate::fixtures::{Federation, sends, stored_jobs};
@@ -19,12 +19,12 @@ fn federation() -> (Federation, EpochFacts) {
     federation_of(&job)
 }
 
-fn initial(federation: &Federation) -> Vec<f32> {
-    let client_state = federation.job.plan().personal.as_ref().unwrap().own();
+fn initial_personal_tensors(federation: &Federation) -> Vec<f32> {
+    let client_state = federation.job.plan().personal.as_ref().unwrap().personalised();
     client_state.initial_parameters(federation.job.spec().training.seed)
 }
 
-fn end(federation: &mut Federation, i: usize) {
+fn send_job_end(federation: &mut Federation, i: usize) {
     let (outcome, text) = (JobOutcome::Stopped, Text::clipped("enough"));
     let end = JobEnd { job: federation.job.hash().0, outcome, text, certificate: None };
     federation.give(i, ToNode::JobEnd(end));
@@ -32,25 +32,29 @@ fn end(federation: &mut Federation, i: usize) {
 
 #[test]
 fn personal_tensors_persist_before_the_charge_and_apply_when_certified() {
-    let (mut federation, facts) = federation();
-    let initial = initial(&federation);
+    let (mut federation, epoch_facts) = federation();
+    let initial = initial_personal_tensors(&federation);
     assert_eq!((initial.len(), federation.job.plan().main().vector_len), (1, 1));
-    let mut attempt = open(&mut federation, &facts, None);
+    let mut attempt = open(&mut federation, &epoch_facts, None);
     for i in 0..5 {
-        assert_eq!(client_state(&federation, i), initial, "an open sum is not a certified one");
-        let position_of =
-            |wanted: fn(&StateChange) -> bool| federation.persisted[i].iter().position(wanted);
+        assert_eq!(
+            client_state(&federation, i),
+            initial,
+            "the update must not apply before the round is certified"
+        );
+        let position_of = |predicate: fn(&StateChange) -> bool| {
+            federation.persisted[i].iter().position(predicate)
+        };
         let client_state_position =
-            position_of(|r| matches!(r, StateChange::ClientState { .. })).unwrap();
-        let charged =
-            |r: &StateChange| matches!(r, StateChange::Ledger(e) if e.kind == "budget-charged");
+            position_of(|change| matches!(change, StateChange::ClientState { .. })).unwrap();
+        let charged = |change: &StateChange| matches!(change, StateChange::Ledger(e) if e.kind == "budget-charged");
         assert!(client_state_position < position_of(charged).unwrap());
     }
     certify(&mut federation, &mut attempt);
     assert_ne!(
         client_state(&federation, 0),
         client_state(&federation, 4),
-        "they have other records"
+        "agencies with different records must learn different tensors"
     );
     for i in 0..5 {
         let after = client_state(&federation, i);
@@ -64,40 +68,41 @@ fn personal_tensors_persist_before_the_charge_and_apply_when_certified() {
 /// One node is killed with its vector in the sum, another's vector never arrives.
 #[test]
 fn personal_tensor_update_survives_a_restart_and_skips_dropouts() {
-    let (mut federation, facts) = federation();
-    let initial = initial(&federation);
-    let mut attempt = open(&mut federation, &facts, Some(4));
+    let (mut federation, epoch_facts) = federation();
+    let initial = initial_personal_tensors(&federation);
+    let mut attempt = open(&mut federation, &epoch_facts, Some(4));
     federation.restart(2);
     let certificate = certify(&mut federation, &mut attempt);
     assert_eq!(client_state(&federation, 2), initial);
     for i in [2, 4] {
-        transfer(&mut federation, i, &attempt.next, &certificate);
+        send_certified_state(&mut federation, i, &attempt.next, &certificate);
         federation.restart(i);
     }
     assert_ne!(client_state(&federation, 2), initial);
     assert_eq!(client_state(&federation, 4), initial);
 }
 
-/// The job advanced two rounds after the node sent its vector. With a control variate the node would sit out, but
-/// personalised tensors bias no other agency's model.
+/// The job advanced two rounds after the node sent its vector. With a SCAFFOLD control variate the node would have to
+/// stop participating, but personalised tensors bias no other agency's model.
 #[test]
 fn node_that_missed_rounds_continues_with_its_personal_tensors() {
-    let (mut federation, facts) = federation();
-    let attempt = open(&mut federation, &facts, None);
-    let later = ModelState { completed: 2, ..attempt.next };
-    let certificate = quorum_certificate(&federation, &later);
-    transfer(&mut federation, 0, &later, &certificate);
+    let (mut federation, epoch_facts) = federation();
+    let attempt = open(&mut federation, &epoch_facts, None);
+    let later_state = ModelState { completed: 2, ..attempt.next };
+    let certificate = quorum_certificate(&federation, &later_state);
+    send_certified_state(&mut federation, 0, &later_state, &certificate);
     federation.restart(0);
-    assert_eq!(client_state(&federation, 0), initial(&federation));
-    let operation = federation.job.plan().next(&later).unwrap();
+    assert_eq!(client_state(&federation, 0), initial_personal_tensors(&federation));
+    let operation = federation.job.plan().next(&later_state).unwrap();
     let view = RoundView {
         round: 2,
-        state_hash: later.hash(&federation.job.hash()),
+        state_hash: later_state.hash(&federation.job.hash()),
         params_hash: federation.job.plan().params_hash(operation).unwrap(),
         previous: certificate.digest(),
         ..federation.view(0)
     };
-    let (_, out) = ServerRound::open(&federation.server(), &facts, view, NodeSet::full(5)).unwrap();
+    let (_, out) =
+        ServerRound::open(&federation.server(), &epoch_facts, view, NodeSet::full(5)).unwrap();
     let start = sends(out).into_iter().find(|(node, _)| node.0 == 0).unwrap().1;
     let committed = federation.tell(0, &start);
     assert!(committed.len() == 1 && federation.reports.is_empty(), "{:?}", federation.notes);
@@ -105,13 +110,13 @@ fn node_that_missed_rounds_continues_with_its_personal_tensors() {
 
 #[test]
 fn personalised_model_is_kept_after_the_job_ends() {
-    let (mut federation, facts) = federation();
-    let mut attempt = open(&mut federation, &facts, None);
+    let (mut federation, epoch_facts) = federation();
+    let mut attempt = open(&mut federation, &epoch_facts, None);
     certify(&mut federation, &mut attempt);
     let full_parameters = vec![attempt.next.parameters[0], client_state(&federation, 0)[0]];
     let stored = stored_jobs(&federation.persisted[0]);
     assert_eq!(AgencyModel::from_stored(&stored[0]).unwrap().parameters, full_parameters);
-    end(&mut federation, 0);
+    send_job_end(&mut federation, 0);
     assert!(matches!(
         federation.persisted[0].last(),
         Some(StateChange::Ended { keeps_tensors: true, .. })
@@ -121,8 +126,8 @@ fn personalised_model_is_kept_after_the_job_ends() {
 /// A job that could not be resumed also ends, and its personalised tensors are kept.
 #[test]
 fn unresumable_job_keeps_its_personal_tensors() {
-    let (mut federation, facts) = federation();
-    let mut attempt = open(&mut federation, &facts, None);
+    let (mut federation, epoch_facts) = federation();
+    let mut attempt = open(&mut federation, &epoch_facts, None);
     certify(&mut federation, &mut attempt);
     let manifest = federation.job.text().to_owned();
     let state = federation.persisted[1].iter().rev().find_map(|record| match record {
@@ -146,7 +151,7 @@ fn unresumable_job_keeps_its_personal_tensors() {
     );
     assert!(engine.resume(&stored).is_err());
     federation.engines[1] = engine;
-    end(&mut federation, 1);
+    send_job_end(&mut federation, 1);
     assert!(matches!(
         federation.persisted[1].last(),
         Some(StateChange::Ended { keeps_tensors: true, .. })

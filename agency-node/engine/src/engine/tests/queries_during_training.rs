@@ -10,7 +10,7 @@ use tributary_wire::session::{
 use crate::audit::Event;
 use crate::engine::Now;
 use crate::engine::admission::rate_limit::MAX_UNCHARGED_BYTES_PER_HOUR;
-use crate::fixtures::questions::ask;
+use crate::fixtures::queries::ask;
 use crate::fixtures::wire::charges;
 use crate::fixtures::{Federation, JOB, policy};
 
@@ -22,13 +22,13 @@ fn with_training_and_query() -> (Federation, Job) {
     (federation.accepted(), training_job)
 }
 
-fn end(federation: &mut Federation, i: usize) {
+fn send_job_end(federation: &mut Federation, i: usize) {
     let (outcome, text) = (JobOutcome::Stopped, Text::clipped("enough"));
     let end = JobEnd { job: federation.job.hash().0, outcome, text, certificate: None };
     federation.give(i, ToNode::JobEnd(end));
 }
 
-fn code(answer: JobDecision) -> Option<RefusalCode> {
+fn refusal_code_of(answer: JobDecision) -> Option<RefusalCode> {
     match answer {
         JobDecision::Refused { code, .. } => Some(code),
         JobDecision::Accepted => None,
@@ -44,17 +44,17 @@ fn hello(federation: &mut Federation) -> Hello {
 fn training_keeps_its_keys_and_attempts_across_a_query() {
     let (mut federation, training_job) = with_training_and_query();
     let query_job = std::mem::replace(&mut federation.job, training_job.clone());
-    let (everybody, facts) = (NodeSet::full(5), federation.agree(1));
-    federation.attempt(0, &facts, everybody.clone());
+    let (full_cohort, epoch_facts) = (NodeSet::full(5), federation.agree(1));
+    federation.attempt(0, &epoch_facts, full_cohort.clone());
     federation.job = query_job.clone();
     let query_epoch = federation.agree(1);
-    let server = federation.attempt(0, &query_epoch, everybody.clone());
-    assert_eq!(server.survivors(), Some(&everybody));
-    end(&mut federation, 0);
+    let server = federation.attempt(0, &query_epoch, full_cohort.clone());
+    assert_eq!(server.survivors(), Some(&full_cohort));
+    send_job_end(&mut federation, 0);
     assert!(federation.engines[0].jobs.query.is_none());
     federation.job = training_job.clone();
-    let server = federation.attempt(1, &facts, everybody.clone());
-    assert_eq!(server.survivors(), Some(&everybody));
+    let server = federation.attempt(1, &epoch_facts, full_cohort.clone());
+    assert_eq!(server.survivors(), Some(&full_cohort));
     assert_eq!(federation.reports, [], "{:?}", federation.notes);
     let charged = charges(&federation.ledger_entries(0))
         .into_iter()
@@ -73,38 +73,46 @@ fn ledger_holds_training_and_query_reservations_together() {
         let ledger = federation.engines[0].ledger();
         (ledger.account("d").unwrap().open.len(), ledger.status("d").unwrap().committed)
     };
-    let (open, alone) = committed(&federation);
-    assert_eq!(open, 1);
+    let (open_jobs, training_only) = committed(&federation);
+    assert_eq!(open_jobs, 1);
     federation.change(ask);
     assert_eq!(federation.answer(0), JobDecision::Accepted);
-    let (open, with_query) = committed(&federation);
-    assert!(open == 2 && with_query > alone, "{with_query} {alone}");
-    end(&mut federation, 0);
-    let (open, after) = committed(&federation);
-    assert!(open == 1 && after < with_query, "{with_query} {after}");
+    let (open_jobs, with_query) = committed(&federation);
+    assert!(open_jobs == 2 && with_query > training_only, "{with_query} {training_only}");
+    send_job_end(&mut federation, 0);
+    let (open_jobs, after) = committed(&federation);
+    assert!(open_jobs == 1 && after < with_query, "{with_query} {after}");
 }
 
 /// Runs an attempt of the accepted query without certifying it, so that the query stays open.
 fn start_query_attempt(federation: &mut Federation) {
-    let facts = federation.agree(1);
-    federation.attempt(0, &facts, NodeSet::full(5));
+    let epoch_facts = federation.agree(1);
+    federation.attempt(0, &epoch_facts, NodeSet::full(5));
     assert!(federation.engines[0].is_answering_query());
 }
 
 #[test]
-fn a_node_is_busy_only_where_the_jobs_slot_is_taken() {
+fn node_is_busy_only_if_the_slot_for_that_kind_of_job_is_taken() {
     let (mut federation, training_job) = with_training_and_query();
     start_query_attempt(&mut federation);
     federation.change(|manifest| manifest.nonce = "01".into());
-    assert_eq!(code(federation.answer(0)), Some(RefusalCode::Busy), "a second question");
+    assert_eq!(
+        refusal_code_of(federation.answer(0)),
+        Some(RefusalCode::Busy),
+        "a second query must wait"
+    );
     let second = std::mem::replace(&mut federation.job, training_job);
     federation.change(|manifest| manifest.nonce = "01".into());
-    assert_eq!(code(federation.answer(0)), Some(RefusalCode::Busy), "a second one that trains");
+    assert_eq!(
+        refusal_code_of(federation.answer(0)),
+        Some(RefusalCode::Busy),
+        "a second training job must wait"
+    );
     federation.change(|manifest| manifest.nonce = "00".into());
-    end(&mut federation, 0);
+    send_job_end(&mut federation, 0);
     assert!(federation.engines[0].job().is_none() && federation.engines[0].jobs.query.is_some());
     federation.job = second;
-    assert_eq!(code(federation.answer(0)), Some(RefusalCode::Busy));
+    assert_eq!(refusal_code_of(federation.answer(0)), Some(RefusalCode::Busy));
 }
 
 #[test]
@@ -115,11 +123,15 @@ fn postponed_query_can_end_while_another_is_running() {
     let mut federation = federation.accepted();
     start_query_attempt(&mut federation);
     let second = std::mem::replace(&mut federation.job, first.clone());
-    assert_eq!(federation.answer(0), JobDecision::Accepted, "it is known");
+    assert_eq!(
+        federation.answer(0),
+        JobDecision::Accepted,
+        "the postponed query is still accepted"
+    );
     let hello = hello(&mut federation);
     assert_eq!(hello.resume.unwrap().job, training_job.hash().0);
     assert_eq!(hello.waiting_jobs, [second.hash().0, first.hash().0]);
-    end(&mut federation, 1);
+    send_job_end(&mut federation, 1);
     let engine = &federation.engines[1];
     assert!(engine.ledger().is_closed(&first.hash().to_string()));
     assert_eq!(engine.ledger().account("d").unwrap().open.len(), 2);
@@ -130,17 +142,21 @@ fn postponed_query_can_end_while_another_is_running() {
 fn restart_ends_the_query_but_not_the_training_job() {
     let (mut federation, training_job) = with_training_and_query();
     let query_job = std::mem::replace(&mut federation.job, training_job.clone());
-    let facts = federation.agree(1);
+    let epoch_facts = federation.agree(1);
     federation.restart(0);
     let engine = &federation.engines[0];
     assert!(engine.job().is_some() && engine.jobs.query.is_none());
     assert!(engine.ledger().is_closed(&query_job.hash().to_string()));
     assert!(!engine.ledger().is_closed(&training_job.hash().to_string()));
-    let everybody = NodeSet::full(5);
-    let server = federation.attempt(0, &facts, everybody.clone());
-    assert_eq!(server.survivors(), Some(&everybody));
+    let full_cohort = NodeSet::full(5);
+    let server = federation.attempt(0, &epoch_facts, full_cohort.clone());
+    assert_eq!(server.survivors(), Some(&full_cohort));
     federation.job = query_job;
-    assert_eq!(code(federation.answer(0)), Some(RefusalCode::Unsupported), "it stays ended");
+    assert_eq!(
+        refusal_code_of(federation.answer(0)),
+        Some(RefusalCode::Unsupported),
+        "an ended query is never accepted again"
+    );
 }
 
 #[test]
@@ -153,7 +169,7 @@ fn hello_lists_the_training_job_and_the_query() {
     assert_eq!((resume.job, resume.epoch), (training_job.hash().0, Some(1)));
     assert_eq!(hello.waiting_jobs, [query_job.hash().0]);
     // Once the training job ends, the hello resumes the query.
-    end(&mut federation, 0);
+    send_job_end(&mut federation, 0);
     let hello = self::hello(&mut federation);
     assert_eq!(hello.resume.unwrap().job, query_job.hash().0);
     assert!(hello.waiting_jobs.is_empty());
@@ -165,35 +181,35 @@ fn training_job_and_query_each_pause_and_resume() {
     let query_job = federation.job.hash().0;
     let replies = |sent: Vec<FromNode>| {
         let answer = |frame| match frame {
-            FromNode::JobReply(JobReply { job, answer, .. }) => (job, code(answer)),
+            FromNode::JobReply(JobReply { job, answer, .. }) => (job, refusal_code_of(answer)),
             other => panic!("an answer expected: {other:?}"),
         };
         sent.into_iter().map(answer).collect::<Vec<_>>()
     };
-    let all = |code| [(training_job.hash().0, code), (query_job, code)];
+    let expected_replies = |code| [(training_job.hash().0, code), (query_job, code)];
     federation.engines[0].suspend("no policy at x");
-    assert_eq!(replies(federation.reconsider(0)), all(Some(RefusalCode::NotApproved)));
-    assert!(federation.reconsider(0).is_empty(), "said once");
+    assert_eq!(replies(federation.reconsider(0)), expected_replies(Some(RefusalCode::NotApproved)));
+    assert!(federation.reconsider(0).is_empty(), "the deferral is sent only once");
     federation.engines[0].set_policy(policy());
-    assert_eq!(replies(federation.reconsider(0)), all(None));
+    assert_eq!(replies(federation.reconsider(0)), expected_replies(None));
 }
 
 #[test]
 fn jobs_that_end_uncharged_are_rate_limited() {
     // The same limit applies to training jobs.
-    for trains in [false, true] {
+    for is_training_job in [false, true] {
         let mut federation = Federation::new(JOB);
         let now = federation.time.clone();
         federation.engines[0]
             .offer_limiter
             .record_uncharged_job(&now, MAX_UNCHARGED_BYTES_PER_HOUR - 1);
-        if !trains {
+        if !is_training_job {
             federation.change(ask);
         }
         assert_eq!(federation.answer(0), JobDecision::Accepted);
-        end(&mut federation, 0);
+        send_job_end(&mut federation, 0);
         federation.change(|manifest| manifest.nonce = "01".into());
-        assert_eq!(code(federation.answer(0)), Some(RefusalCode::Busy));
+        assert_eq!(refusal_code_of(federation.answer(0)), Some(RefusalCode::Busy));
         federation.time = Now("2026-01-01T01:00:00Z".into());
         assert_eq!(federation.answer(0), JobDecision::Accepted);
     }
@@ -211,7 +227,7 @@ fn auto_accepted_query_has_a_single_audit_event() {
     start_query_attempt(&mut federation);
     federation.audits.clear();
     federation.change(|manifest| manifest.nonce = "01".into());
-    assert_eq!(code(federation.answer(0)), Some(RefusalCode::Busy));
+    assert_eq!(refusal_code_of(federation.answer(0)), Some(RefusalCode::Busy));
     let [(0, Event::OfferSeen { .. }), (0, Event::JobRefused { .. })] = &federation.audits[..]
     else {
         panic!("{:?}", federation.audits)

@@ -1,4 +1,5 @@
-//! The work of a sampled round does not depend on which records were drawn, also where the trainer caches records.
+//! Tests that the amount of work in a sampled round does not depend on the sample, even if the trainer caches records.
+//! Otherwise the round's duration would leak information about the sample.
 
 use std::sync::{Arc, Mutex};
 
@@ -8,7 +9,7 @@ use tributary_job::manifest::MANIFEST_VERSION;
 use tributary_training::cache::{CacheStatus, RecordCache};
 use tributary_training::{Batch, ClippedSum, ReferenceTrainer, Rows, Trainer, TrainerError};
 
-use super::stopping::Certified;
+use super::stopping::CertifiedProgress;
 use crate::budget_ledger::BudgetLedger;
 use crate::engine::constant_time::compute_padding;
 use crate::engine::{Engine, TrainerHandle};
@@ -16,14 +17,14 @@ use crate::fixtures::{Federation, JOB};
 
 const TABLE_ROWS: usize = 992;
 
-/// The cache of a trainer, which counts a byte for each record, and the rows that it was asked for.
+/// A trainer's cache, in which each record counts as one byte, and the number of lookups.
 type SharedCache = Arc<Mutex<(RecordCache<u32, ()>, u64)>>;
 
-/// A trainer that looks every row up in a cache, as one with frozen blocks does.
+/// A trainer that looks up every row in a cache, like a trainer that caches the activations of frozen layers.
 struct CachingTrainer {
     inner: ReferenceTrainer,
     shared: SharedCache,
-    writes: bool,
+    allows_writes: bool,
 }
 
 impl CachingTrainer {
@@ -31,7 +32,7 @@ impl CachingTrainer {
         let (cache, lookups) = &mut *self.shared.lock().unwrap();
         for row in rows.values().chunks(rows.width()) {
             *lookups += 1;
-            if cache.get(&row[0].to_bits(), |()| ()).is_none() && self.writes {
+            if cache.get(&row[0].to_bits(), |()| ()).is_none() && self.allows_writes {
                 cache.insert(row[0].to_bits(), (), 1);
             }
         }
@@ -68,17 +69,18 @@ impl Trainer for CachingTrainer {
         Ok(Some(self.shared.lock().unwrap().0.status()))
     }
     fn allow_cache_writes(&mut self, allowed: bool) {
-        self.writes = allowed;
+        self.allows_writes = allowed;
     }
 }
 
-/// For each of six rounds the rows that the first agency computed, and how many of them missed a cache with room for
-/// `capacity`. The trainer loses its cache before round `restart`. Every run draws other samples.
-fn work(capacity: usize, training: &str, restart: Option<u32>) -> Vec<(u64, u64)> {
+/// Runs six rounds and returns, for each, the number of rows that the first agency computed and the number of cache
+/// misses. The cache holds `capacity` records and is cleared before round `restart`. Every call draws different
+/// samples.
+fn measure_work(capacity: usize, training_settings: &str, restart: Option<u32>) -> Vec<(u64, u64)> {
     let job = JOB
         .replace("max = 10.0", "max = 1000.0, scaling = \"unit\"")
         .replace("hidden = []", "hidden = [64]")
-        .replace("rounds = 3", &format!("rounds = 6\n{training}"))
+        .replace("rounds = 3", &format!("rounds = 6\n{training_settings}"))
         .replace("sampling_rate = 0.5", "sampling_rate = 0.1");
     let rows: String = (0..TABLE_ROWS).map(|row| format!("{row},{}\n", row % 2)).collect();
     let tables = vec![format!("x,y\n{rows}"); 5];
@@ -87,13 +89,13 @@ fn work(capacity: usize, training: &str, restart: Option<u32>) -> Vec<(u64, u64)
     let (mut setup, trainer_cache) = (federation.setup(0), shared.clone());
     setup.trainers = Box::new(move |model, data, _| {
         let (inner, shared) = (ReferenceTrainer::from_spec(model, data), trainer_cache.clone());
-        TrainerHandle::Ready(Ok(Box::new(CachingTrainer { inner, shared, writes: true })))
+        TrainerHandle::Ready(Ok(Box::new(CachingTrainer { inner, shared, allows_writes: true })))
     });
     federation.engines[0] =
         Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
     let mut federation = federation.accepted();
     let epoch = federation.agree(1);
-    let mut certified = Certified::first(&federation);
+    let mut certified = CertifiedProgress::initial(&federation);
     let counters = || {
         let (cache, lookups) = &*shared.lock().unwrap();
         (*lookups, cache.status().misses)
@@ -103,7 +105,7 @@ fn work(capacity: usize, training: &str, restart: Option<u32>) -> Vec<(u64, u64)
             shared.lock().unwrap().0 = RecordCache::new(capacity);
         }
         let before = counters();
-        certified.round(&mut federation, &epoch, 0, false);
+        certified.run_round(&mut federation, &epoch, 0, false);
         let after = counters();
         (after.0 - before.0, after.1 - before.1)
     };
@@ -112,17 +114,27 @@ fn work(capacity: usize, training: &str, restart: Option<u32>) -> Vec<(u64, u64)
 
 #[test]
 fn the_work_of_each_round_is_the_same_for_all_samples() {
-    for (capacity, training) in [(2000, ""), (512, ""), (0, ""), (512, "calibration_rounds = 3")] {
-        let first = work(capacity, training, None);
+    for (capacity, training_settings) in
+        [(2000, ""), (512, ""), (0, ""), (512, "calibration_rounds = 3")]
+    {
+        let first_run = measure_work(capacity, training_settings, None);
         for _ in 0..2 {
-            assert_eq!(work(capacity, training, None), first, "{capacity} {training}");
+            assert_eq!(
+                measure_work(capacity, training_settings, None),
+                first_run,
+                "{capacity} {training_settings}"
+            );
         }
         // No round takes much more than twice the work that it would take without a cache.
-        assert!(first.iter().all(|(rows, _)| (256..=2 * 256 + 32).contains(rows)), "{first:?}");
-        let (_, last_misses) = first[5];
+        assert!(
+            first_run.iter().all(|(rows, _)| (256..=2 * 256 + 32).contains(rows)),
+            "{first_run:?}"
+        );
+        let (_, last_misses) = first_run[5];
         match capacity {
             2000 => assert_eq!(last_misses, 0),
-            // Five standard deviations above a tenth of the 480 rows that do not fit.
+            // The padding bound: five standard deviations above the expected sample of a tenth of the 480 uncached
+            // rows.
             512 => assert_eq!(last_misses, 82),
             _ => assert_eq!(last_misses, 256),
         }
@@ -131,7 +143,7 @@ fn the_work_of_each_round_is_the_same_for_all_samples() {
 
 #[test]
 fn a_lost_cache_is_filled_again_from_the_first_row() {
-    let work = work(2000, "", Some(3));
+    let work = measure_work(2000, "", Some(3));
     assert_eq!(work[3..], work[..3]);
 }
 
@@ -148,7 +160,7 @@ fn persons_with_rows_inside_and_outside_the_cache_are_padded_in_both() {
     for stratum in [0..5, 5..10] {
         let shared = SharedCache::new(Mutex::new((RecordCache::new(10), 0)));
         let inner = ReferenceTrainer::from_spec(model, spec);
-        let mut trainer = CachingTrainer { inner, shared: shared.clone(), writes: true };
+        let mut trainer = CachingTrainer { inner, shared: shared.clone(), allows_writes: true };
         let (state, mut rng) = (job.initial_state(), SecretRng::danger_deterministic([1; 32]));
         compute_padding((stratum, 200), job.plan().main(), &data, &mut trainer, &state, &mut rng)
             .unwrap();

@@ -1,5 +1,5 @@
-//! Tests that a node's control variate changes only with certified rounds and stays consistent with the shared one,
-//! across aborts, restarts and missed certificates.
+//! Tests that a node's SCAFFOLD control variate changes only with certified rounds and stays consistent with the shared
+//! one, across aborts, restarts and missed certificates.
 
 use tributary_job::ModelState;
 use tributary_secagg::messages::{ResultAck, SignedMessage as _};
@@ -16,9 +16,14 @@ fn federation() -> (Federation, EpochFacts) {
 }
 
 /// Sends the certified state to an agency that missed it.
-pub(super) fn transfer(federation: &mut Federation, i: usize, state: &ModelState, qc: &ResultQc) {
+pub(super) fn send_certified_state(
+    federation: &mut Federation,
+    i: usize,
+    state: &ModelState,
+    result_certificate: &ResultQc,
+) {
     let (job, round) = (federation.job.hash().0, state.completed);
-    let (data, certificate) = (state.encode().into(), Some(qc.encode()));
+    let (data, certificate) = (state.encode().into(), Some(result_certificate.encode()));
     let chunk = StateChunk { job, round, index: 0, count: 1, data, certificate };
     federation.give(i, ToNode::StateChunk(chunk));
     assert_eq!(federation.engines[i].job().unwrap().state(), state);
@@ -45,18 +50,18 @@ pub(super) fn assert_variates_consistent(federation: &Federation, state: &ModelS
 
 #[test]
 fn control_variate_is_persisted_with_the_certified_state() {
-    let (mut federation, facts) = federation();
-    let mut attempt = open(&mut federation, &facts, None);
+    let (mut federation, epoch_facts) = federation();
+    let mut attempt = open(&mut federation, &epoch_facts, None);
     assert!(
         (0..5).all(|i| is_zero(&client_state(&federation, i))),
-        "an open sum is not a certified one"
+        "the update must not apply before the round is certified"
     );
     certify(&mut federation, &mut attempt);
     assert_variates_consistent(&federation, &attempt.next);
     assert_ne!(
         client_state(&federation, 0),
         client_state(&federation, 4),
-        "they have other records"
+        "agencies with different records must have different control variates"
     );
     for i in 0..5 {
         let before = client_state(&federation, i);
@@ -73,15 +78,19 @@ fn control_variate_is_persisted_with_the_certified_state() {
 /// The pending update is persisted before the vector is sent, but is never applied.
 #[test]
 fn abandoned_attempt_leaves_the_control_variate_unchanged() {
-    let (mut federation, facts) = federation();
-    let mut attempt = open(&mut federation, &facts, None);
+    let (mut federation, epoch_facts) = federation();
+    let mut attempt = open(&mut federation, &epoch_facts, None);
     for i in 0..5 {
-        let position_of =
-            |wanted: fn(&StateChange) -> bool| federation.persisted[i].iter().position(wanted);
-        let control = position_of(|r| matches!(r, StateChange::ClientState { .. })).unwrap();
-        let charged =
-            |r: &StateChange| matches!(r, StateChange::Ledger(e) if e.kind == "budget-charged");
-        assert!(control < position_of(charged).unwrap(), "before it is paid for and leaves");
+        let position_of = |predicate: fn(&StateChange) -> bool| {
+            federation.persisted[i].iter().position(predicate)
+        };
+        let client_state_position =
+            position_of(|change| matches!(change, StateChange::ClientState { .. })).unwrap();
+        let charged = |change: &StateChange| matches!(change, StateChange::Ledger(e) if e.kind == "budget-charged");
+        assert!(
+            client_state_position < position_of(charged).unwrap(),
+            "the pending update must be persisted before the charge and the upload"
+        );
     }
     // One agency loses its session, one is killed, and the others are notified that the attempt ended.
     federation.engines[0].hello("again");
@@ -99,27 +108,27 @@ fn abandoned_attempt_leaves_the_control_variate_unchanged() {
 /// summed.
 #[test]
 fn a_node_that_died_before_its_certificate_catches_up_with_the_others() {
-    let (mut federation, facts) = federation();
-    let mut attempt = open(&mut federation, &facts, None);
+    let (mut federation, epoch_facts) = federation();
+    let mut attempt = open(&mut federation, &epoch_facts, None);
     federation.restart(2);
-    let qc = certify(&mut federation, &mut attempt);
+    let result_certificate = certify(&mut federation, &mut attempt);
     assert!(is_zero(&client_state(&federation, 2)));
-    transfer(&mut federation, 2, &attempt.next, &qc);
+    send_certified_state(&mut federation, 2, &attempt.next, &result_certificate);
     assert_variates_consistent(&federation, &attempt.next);
     // The same state again changes nothing, before and after another restart.
     let after = client_state(&federation, 2);
-    transfer(&mut federation, 2, &attempt.next, &qc);
+    send_certified_state(&mut federation, 2, &attempt.next, &result_certificate);
     federation.restart(2);
-    transfer(&mut federation, 2, &attempt.next, &qc);
+    send_certified_state(&mut federation, 2, &attempt.next, &result_certificate);
     assert_eq!(client_state(&federation, 2), after);
 }
 
 #[test]
 fn dropout_keeps_its_previous_control_variate() {
-    let (mut federation, facts) = federation();
-    let mut attempt = open(&mut federation, &facts, Some(4));
-    let qc = certify(&mut federation, &mut attempt);
-    transfer(&mut federation, 4, &attempt.next, &qc);
+    let (mut federation, epoch_facts) = federation();
+    let mut attempt = open(&mut federation, &epoch_facts, Some(4));
+    let result_certificate = certify(&mut federation, &mut attempt);
+    send_certified_state(&mut federation, 4, &attempt.next, &result_certificate);
     assert!(is_zero(&client_state(&federation, 4)));
     assert!(!is_zero(&client_state(&federation, 0)));
     assert_variates_consistent(&federation, &attempt.next);
@@ -127,7 +136,8 @@ fn dropout_keeps_its_previous_control_variate() {
     assert!(is_zero(&client_state(&federation, 4)));
 }
 
-/// A certificate of another attempt as a quorum would sign it, the first agency not among them.
+/// Returns a valid certificate of `state` for a fictitious attempt whose survivors and signers exclude the first
+/// agency.
 pub(super) fn quorum_certificate(federation: &Federation, state: &ModelState) -> ResultQc {
     let survivors = NodeSet::from_nodes(5, (1..5).map(NodeIndex));
     let (digest, state_hash) = (Digest([7; 32]), state.hash(&federation.job.hash()));
@@ -155,17 +165,17 @@ pub(super) fn quorum_certificate(federation: &Federation, state: &ModelState) ->
 /// The job continued for two rounds after the node's upload, so the latest certificate does not show whether the vector
 /// counted.
 #[test]
-fn a_node_that_cannot_tell_whether_its_vector_counted_sits_out() {
-    let (mut federation, facts) = federation();
-    let attempt = open(&mut federation, &facts, None);
-    let later = ModelState { completed: 2, ..attempt.next };
-    let qc = quorum_certificate(&federation, &later);
-    transfer(&mut federation, 0, &later, &qc);
+fn node_stops_participating_if_it_cannot_tell_whether_its_vector_was_summed() {
+    let (mut federation, epoch_facts) = federation();
+    let attempt = open(&mut federation, &epoch_facts, None);
+    let later_state = ModelState { completed: 2, ..attempt.next };
+    let result_certificate = quorum_certificate(&federation, &later_state);
+    send_certified_state(&mut federation, 0, &later_state, &result_certificate);
     assert!(is_zero(&client_state(&federation, 0)));
     federation.restart(0);
     federation.reports.clear();
     let (_, out) =
-        ServerRound::open(&federation.server(), &facts, federation.view(1), NodeSet::full(5))
+        ServerRound::open(&federation.server(), &epoch_facts, federation.view(1), NodeSet::full(5))
             .unwrap();
     let start = sends(out).into_iter().find(|(node, _)| node.0 == 0).unwrap().1;
     assert!(federation.tell(0, &start).is_empty());
@@ -184,19 +194,19 @@ fn state_with_adam_moments_can_be_transferred() {
     federation.agree(1);
     let initial = federation.job.initial_state();
     assert!(initial.second_moment.is_some());
-    let later = ModelState { completed: 2, ..initial };
-    let qc = quorum_certificate(&federation, &later);
-    transfer(&mut federation, 0, &later, &qc);
+    let later_state = ModelState { completed: 2, ..initial };
+    let result_certificate = quorum_certificate(&federation, &later_state);
+    send_certified_state(&mut federation, 0, &later_state, &result_certificate);
 }
 
 #[test]
-fn a_state_without_a_control_variate_is_refused_and_none_survives_the_job() {
-    let (mut federation, facts) = federation();
-    let mut attempt = open(&mut federation, &facts, None);
+fn control_variate_is_required_in_states_and_dropped_when_the_job_ends() {
+    let (mut federation, epoch_facts) = federation();
+    let mut attempt = open(&mut federation, &epoch_facts, None);
     let without_variate = ModelState { control: None, ..attempt.next.clone() };
-    let qc = quorum_certificate(&federation, &without_variate);
+    let result_certificate = quorum_certificate(&federation, &without_variate);
     let (job, round) = (federation.job.hash().0, without_variate.completed);
-    let (data, certificate) = (without_variate.encode().into(), Some(qc.encode()));
+    let (data, certificate) = (without_variate.encode().into(), Some(result_certificate.encode()));
     let chunk = StateChunk { job, round, index: 0, count: 1, data, certificate };
     federation.give(0, ToNode::StateChunk(chunk));
     assert_eq!(federation.engines[0].job().unwrap().state().completed, 0);

@@ -32,7 +32,7 @@ fn two_job_policy() -> Policy {
     Policy { max_training_jobs: 2, ..policy() }
 }
 
-pub(super) fn end(federation: &mut Federation, job: &Job) {
+pub(super) fn send_job_end(federation: &mut Federation, job: &Job) {
     let (outcome, text) = (JobOutcome::Stopped, Text::clipped("enough"));
     let end = JobEnd { job: job.hash().0, outcome, text, certificate: None };
     federation.give(0, ToNode::JobEnd(end));
@@ -62,8 +62,8 @@ fn attempts_of_two_jobs_may_overlap_frame_by_frame() {
     let (mut federation, jobs) = with_two_jobs();
     let mut rounds = jobs.clone().map(|job| {
         federation.job = job.clone();
-        let (facts, view) = (federation.agree(1), federation.view(0));
-        let opened = ServerRound::open(&federation.server(), &facts, view, NodeSet::full(5));
+        let (epoch_facts, view) = (federation.agree(1), federation.view(0));
+        let opened = ServerRound::open(&federation.server(), &epoch_facts, view, NodeSet::full(5));
         let (server, out) = opened.unwrap();
         (job, server, VecDeque::from(sends(out)))
     });
@@ -87,8 +87,9 @@ fn attempts_of_two_jobs_may_overlap_frame_by_frame() {
 fn frame_sent_under_another_jobs_hash_is_rejected() {
     let (mut federation, [first, _]) = with_two_jobs();
     let second = std::mem::replace(&mut federation.job, first);
-    let (facts, view) = (federation.agree(1), federation.view(0));
-    let (_, out) = ServerRound::open(&federation.server(), &facts, view, NodeSet::full(5)).unwrap();
+    let (epoch_facts, view) = (federation.agree(1), federation.view(0));
+    let (_, out) =
+        ServerRound::open(&federation.server(), &epoch_facts, view, NodeSet::full(5)).unwrap();
     federation.job = second;
     federation.agree(1);
     assert!(federation.tell(0, &sends(out).remove(0).1).is_empty());
@@ -100,11 +101,11 @@ fn job_beyond_the_slot_limit_is_busy_until_another_ends() {
     let (mut federation, [first, _]) = with_two_jobs();
     switch_to_new_job(&mut federation, "02");
     assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "in job toy and toy".into()));
-    end(&mut federation, &first);
+    send_job_end(&mut federation, &first);
     assert_eq!(federation.answer(0), JobDecision::Accepted);
     assert_eq!(Policy::parse(EXAMPLE).unwrap().max_training_jobs, 2);
-    for wrong in [0, 17] {
-        let error = Policy::parse(&format!("max_training_jobs = {wrong}\n{EXAMPLE}"))
+    for out_of_range in [0, 17] {
+        let error = Policy::parse(&format!("max_training_jobs = {out_of_range}\n{EXAMPLE}"))
             .unwrap_err()
             .to_string();
         assert!(error.contains("from 1 to 16"), "{error}");
@@ -116,7 +117,7 @@ fn memory_and_disk_count_over_all_jobs() {
     let job = Federation::new(JOB).job;
     let (memory, disk) =
         (resources::peak_memory_mib(&job, &two_job_policy()), resources::disk_mib(&job));
-    for (what, max_memory_mib, max_disk_mib) in
+    for (resource, max_memory_mib, max_disk_mib) in
         [("memory", 2 * memory - 1, 2 * disk), ("disk", 2 * memory, 2 * disk - 1)]
     {
         let mut federation = Federation::new(JOB).accepted();
@@ -127,7 +128,7 @@ fn memory_and_disk_count_over_all_jobs() {
         });
         switch_to_new_job(&mut federation, "01");
         let (code, text) = refusal(federation.answer(0));
-        assert!(code == RefusalCode::Busy && text.contains(what), "{code}: {text}");
+        assert!(code == RefusalCode::Busy && text.contains(resource), "{code}: {text}");
         let (max_memory_mib, max_disk_mib) = (2 * memory, 2 * disk);
         federation.engines[0].set_policy(Policy {
             max_memory_mib,
@@ -142,7 +143,7 @@ fn memory_and_disk_count_over_all_jobs() {
 fn job_waits_for_budget_that_another_has_reserved() {
     let mut federation = Federation::new(JOB);
     let (first, cost) = (federation.job.clone(), job_cost(&federation.job).unwrap().unwrap());
-    // The smallest of these budgets that holds one such job.
+    // Picks the smallest candidate budget that fits one such job, so that a second job does not fit.
     let limits = (1..200).filter_map(|tenths| BudgetLimit::new(f64::from(tenths) / 10.0, 1e-6));
     let limit = limits.step_by(3).find(|limit| limit.fits_job(&cost)).unwrap();
     let mut ledger = BudgetLedger::replay(&[]).unwrap();
@@ -153,7 +154,7 @@ fn job_waits_for_budget_that_another_has_reserved() {
     switch_to_new_job(&mut federation, "01");
     assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "in job toy".into()));
     assert_eq!(federation.engines[0].ledger().account("d").unwrap().open.len(), 1);
-    end(&mut federation, &first);
+    send_job_end(&mut federation, &first);
     assert_eq!(federation.answer(0), JobDecision::Accepted, "nothing was charged");
 }
 
@@ -171,28 +172,29 @@ fn budget_refusal_is_deferred_even_for_another_account() {
     assert_eq!(federation.answer(0), JobDecision::Accepted);
     federation.change(|manifest| manifest.spec.dataset = "e".into());
     assert_eq!(refusal(federation.answer(0)), (RefusalCode::Busy, "in job toy".into()));
-    end(&mut federation, &first);
+    send_job_end(&mut federation, &first);
     assert_eq!(refusal(federation.answer(0)).0, RefusalCode::BudgetSpent);
 }
 
 #[test]
-fn a_restart_resumes_both_and_the_hello_begins_with_the_one_that_runs() {
+fn restart_resumes_both_jobs_and_hello_lists_the_running_job_first() {
     let (mut federation, jobs) = with_two_jobs();
-    let facts = [(0, 1), (1, 2)].map(|(job, epoch)| {
+    let epoch_facts = [(0, 1), (1, 2)].map(|(job, epoch)| {
         federation.job = jobs[job].clone();
         federation.agree(epoch)
     });
     assert_eq!(hello(&mut federation).training_jobs, 2);
     // Restart under a policy that now allows only one job.
     federation.restart(0);
-    for (runs, other) in [(0, 1), (1, 0)] {
-        federation.job = jobs[runs].clone();
-        let server = federation.attempt(0, &facts[runs], NodeSet::full(5));
+    for (running_job, other) in [(0, 1), (1, 0)] {
+        federation.job = jobs[running_job].clone();
+        let server = federation.attempt(0, &epoch_facts[running_job], NodeSet::full(5));
         assert_eq!(server.survivors(), Some(&NodeSet::full(5)));
         let hello = hello(&mut federation);
-        let named = hello.resume.iter().chain(&hello.other_jobs).map(|job| (job.job, job.epoch));
-        let expected = [runs, other].map(|job| (jobs[job].hash().0, Some(job as u32 + 1)));
-        assert_eq!(named.collect::<Vec<_>>(), expected);
+        let resume_points =
+            hello.resume.iter().chain(&hello.other_jobs).map(|job| (job.job, job.epoch));
+        let expected = [running_job, other].map(|job| (jobs[job].hash().0, Some(job as u32 + 1)));
+        assert_eq!(resume_points.collect::<Vec<_>>(), expected);
         assert_eq!((hello.training_jobs, hello.waiting_jobs), (1, vec![jobs[other].hash().0]));
     }
 }
@@ -216,20 +218,21 @@ fn unresumable_job_does_not_block_a_resumed_one() {
 #[test]
 fn suspension_and_withdrawal_stop_every_affected_job() {
     let (mut federation, jobs) = with_two_jobs();
-    let all = |is_accepted| jobs.iter().map(|job| (job.hash().0, is_accepted)).collect::<Vec<_>>();
+    let expected_replies =
+        |is_accepted| jobs.iter().map(|job| (job.hash().0, is_accepted)).collect::<Vec<_>>();
     federation.engines[0].suspend("no policy at x");
-    assert_eq!(reconsidered_replies(&mut federation), all(false));
+    assert_eq!(reconsidered_replies(&mut federation), expected_replies(false));
     federation.engines[0].set_policy(two_job_policy());
-    assert_eq!(reconsidered_replies(&mut federation), all(true));
+    assert_eq!(reconsidered_replies(&mut federation), expected_replies(true));
     federation.engines[0].set_withdrawals(vec![withdrawal("d")]);
-    assert_eq!(reconsidered_replies(&mut federation), all(false));
+    assert_eq!(reconsidered_replies(&mut federation), expected_replies(false));
     let engine = &federation.engines[0];
     assert!(engine.job().is_none() && engine.ledger().account("d").unwrap().open.is_empty());
 }
 
 #[test]
 fn pending_and_accepted_offers_are_limited_by_slots() {
-    for (allowed, second) in [(2, true), (1, false)] {
+    for (slots, is_second_accepted) in [(2, true), (1, false)] {
         let mut federation = Federation::new(JOB).taking_two();
         federation.engines[0].suspend("no policy at x");
         let jobs = ["01", "02", "03"].map(|nonce| {
@@ -237,20 +240,26 @@ fn pending_and_accepted_offers_are_limited_by_slots() {
             assert_eq!(refusal(federation.answer(0)).0, RefusalCode::NotApproved);
             job.hash().0
         });
-        federation.engines[0].set_policy(Policy { max_training_jobs: allowed, ..policy() });
-        assert_eq!(reconsidered_replies(&mut federation), [(jobs[1], true), (jobs[2], second)]);
+        federation.engines[0].set_policy(Policy { max_training_jobs: slots, ..policy() });
+        assert_eq!(
+            reconsidered_replies(&mut federation),
+            [(jobs[1], true), (jobs[2], is_second_accepted)]
+        );
     }
 }
 
 #[test]
 fn reconnect_during_an_attempt_is_allowed_only_before_upload() {
     let (mut federation, _) = with_two_jobs();
-    assert!(federation.engines[0].may_reconnect(true), "the jobs wait for others");
-    let (facts, view) = (federation.agree(1), federation.view(0));
-    assert!(!federation.engines[0].may_reconnect(false), "an attempt may be on its way");
-    let opened = ServerRound::open(&federation.server(), &facts, view, NodeSet::full(5));
+    assert!(federation.engines[0].may_reconnect(true), "idle jobs allow a reconnection");
+    let (epoch_facts, view) = (federation.agree(1), federation.view(0));
+    assert!(
+        !federation.engines[0].may_reconnect(false),
+        "the start of an attempt may be in transit"
+    );
+    let opened = ServerRound::open(&federation.server(), &epoch_facts, view, NodeSet::full(5));
     let (mut server, out) = opened.unwrap();
-    let (mut queue, mut chances) = (VecDeque::from(sends(out)), 0);
+    let (mut queue, mut reconnect_opportunities) = (VecDeque::from(sends(out)), 0);
     while let Some((node, message)) = queue.pop_front() {
         for answer in federation.tell(usize::from(node.0), &message) {
             queue.extend(sends(server.handle(node, answer).unwrap()));
@@ -258,10 +267,10 @@ fn reconnect_during_an_attempt_is_allowed_only_before_upload() {
         if node.0 == 0 && federation.engines[0].may_reconnect(true) {
             assert!(matches!(message, ServerMessage::UploadGrant(_)));
             assert!(hello(&mut federation).resume.unwrap().upload.is_some());
-            chances += 1;
+            reconnect_opportunities += 1;
         }
     }
-    assert_eq!((chances, server.survivors()), (1, Some(&NodeSet::full(5))));
+    assert_eq!((reconnect_opportunities, server.survivors()), (1, Some(&NodeSet::full(5))));
 }
 
 #[test]
@@ -273,12 +282,15 @@ fn external_ledger_is_applied_only_if_it_extends_the_current_one() {
         BudgetLedger::replay(entries).unwrap().register("e", limit, &now().0, &identity(1)).unwrap()
     };
     let engine = &mut federation.engines[0];
-    let mut other = entries[..2].to_vec();
-    assert!(engine.apply_external_changes(&other, Default::default()).is_err(), "shorter");
-    other.push(register(&other));
+    let mut diverged_entries = entries[..2].to_vec();
     assert!(
-        engine.apply_external_changes(&other, Default::default()).is_err(),
-        "as long, and another"
+        engine.apply_external_changes(&diverged_entries, Default::default()).is_err(),
+        "shorter"
+    );
+    diverged_entries.push(register(&diverged_entries));
+    assert!(
+        engine.apply_external_changes(&diverged_entries, Default::default()).is_err(),
+        "a ledger of the same length with a different last entry must be rejected"
     );
     entries.push(register(&entries));
     engine.apply_external_changes(&entries, Default::default()).unwrap();

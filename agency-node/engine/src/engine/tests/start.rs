@@ -35,44 +35,49 @@ impl FinishedJob {
     }
 
     /// Returns a federation whose job continues from this one.
-    fn next(&self, job: &str) -> Federation {
+    fn successor(&self, job: &str) -> Federation {
         let mut next = Federation::new(job);
-        let (old, certificate) = (&self.federation.job, self.certificate.encode());
+        let (predecessor, certificate) = (&self.federation.job, self.certificate.encode());
         next.change(|manifest| {
             manifest.nonce = "01".into();
-            manifest.start = Some(Start::from_certificate(old, &certificate).unwrap());
+            manifest.start = Some(Start::from_certificate(predecessor, &certificate).unwrap());
         });
-        let manifest = old.text().as_bytes().to_vec();
+        let manifest = predecessor.text().as_bytes().to_vec();
         next.start = Some(JobStart { manifest, certificate });
         next
     }
 
-    /// The state as the aggregator sends it.
-    fn pieces(&self) -> Vec<ToNode> {
+    /// Returns the final state as the chunks that the aggregator sends.
+    fn state_chunks(&self) -> Vec<ToNode> {
         let state = self.state.encode();
         let (job, round) = (self.federation.job.hash().0, self.state.completed);
         let count = state.len().div_ceil(MAX_STATE_CHUNK_BYTES) as u32;
-        let piece = |(index, data): (u32, &[u8])| {
+        let chunk = |(index, data): (u32, &[u8])| {
             let certificate = (index == 0).then(|| self.certificate.encode());
             let data = data.to_vec().into();
             ToNode::StateChunk(StateChunk { job, round, index, count, data, certificate })
         };
-        (0..).zip(state.chunks(MAX_STATE_CHUNK_BYTES)).map(piece).collect()
+        (0..).zip(state.chunks(MAX_STATE_CHUNK_BYTES)).map(chunk).collect()
     }
 
     /// Returns the new job's initial state.
-    fn first(&self, next: &Federation) -> ModelState {
+    fn successor_initial_state(&self, successor: &Federation) -> ModelState {
         let (parameters, normalisation) =
             (self.state.parameters.clone(), self.state.normalisation.clone());
-        ModelState { parameters, normalisation, ..next.job.initial_state() }
+        ModelState { parameters, normalisation, ..successor.job.initial_state() }
     }
 }
 
 /// Returns the message that starts the first agency's first round from this state.
-fn round_start(federation: &Federation, facts: &EpochFacts, first: &ModelState) -> ServerMessage {
-    let state_hash = first.hash(&federation.job.hash());
+fn round_start(
+    federation: &Federation,
+    epoch_facts: &EpochFacts,
+    initial_state: &ModelState,
+) -> ServerMessage {
+    let state_hash = initial_state.hash(&federation.job.hash());
     let view = RoundView { state_hash, ..federation.view(0) };
-    let (_, out) = ServerRound::open(&federation.server(), facts, view, NodeSet::full(5)).unwrap();
+    let (_, out) =
+        ServerRound::open(&federation.server(), epoch_facts, view, NodeSet::full(5)).unwrap();
     sends(out).into_iter().find(|(node, _)| node.0 == 0).unwrap().1
 }
 
@@ -83,26 +88,27 @@ fn stored_initial_states(federation: &Federation) -> usize {
 
 #[test]
 fn no_round_starts_before_the_initial_model_arrives() {
-    let old = FinishedJob::new(JOB);
-    let mut next = old.next(JOB).accepted();
-    let (facts, first) = (next.agree(1), old.first(&next));
-    let start = round_start(&next, &facts, &first);
-    assert!(next.tell(0, &start).is_empty());
-    assert_eq!(next.reports, [(0, ReportCode::StateMissing)]);
-    for piece in old.pieces() {
-        next.give(0, piece);
+    let predecessor = FinishedJob::new(JOB);
+    let mut successor = predecessor.successor(JOB).accepted();
+    let (epoch_facts, initial_state) =
+        (successor.agree(1), predecessor.successor_initial_state(&successor));
+    let start = round_start(&successor, &epoch_facts, &initial_state);
+    assert!(successor.tell(0, &start).is_empty());
+    assert_eq!(successor.reports, [(0, ReportCode::StateMissing)]);
+    for chunk in predecessor.state_chunks() {
+        successor.give(0, chunk);
     }
-    assert_eq!(next.engines[0].job().unwrap().state(), &first);
-    assert_eq!(stored_initial_states(&next), 1);
+    assert_eq!(successor.engines[0].job().unwrap().state(), &initial_state);
+    assert_eq!(stored_initial_states(&successor), 1);
     // The state is sent again to a node that was offline.
-    for piece in old.pieces() {
-        next.give(0, piece);
+    for chunk in predecessor.state_chunks() {
+        successor.give(0, chunk);
     }
-    assert_eq!(stored_initial_states(&next), 1);
-    next.restart(0);
-    assert_eq!(next.engines[0].job().unwrap().state(), &first);
-    assert_eq!(next.tell(0, &start).len(), 1, "{:?}", next.notes);
-    assert_eq!(next.reports.len(), 1);
+    assert_eq!(stored_initial_states(&successor), 1);
+    successor.restart(0);
+    assert_eq!(successor.engines[0].job().unwrap().state(), &initial_state);
+    assert_eq!(successor.tell(0, &start).len(), 1, "{:?}", successor.notes);
+    assert_eq!(successor.reports.len(), 1);
 }
 
 /// The learning rate decays with the training rounds, which start at round 0 because there is no statistics round. A
@@ -112,68 +118,77 @@ fn continued_job_numbers_training_rounds_consistently() {
     let local = "[training.local]\nepochs = 2\nbatch_size = 2\nlearning_rate = 0.5\ndecay = \
                  0.5\nscaffold = true\n\n[privacy]";
     let job = job_without_noise().replace("[privacy]", local);
-    let old = FinishedJob::new(JOB);
-    let mut next = old.next(&job.replace("sampling_rate = 0.5", "sampling_rate = 1.0")).accepted();
-    let facts = next.agree(1);
+    let predecessor = FinishedJob::new(JOB);
+    let mut successor = predecessor
+        .successor(&job.replace("sampling_rate = 0.5", "sampling_rate = 1.0"))
+        .accepted();
+    let epoch_facts = successor.agree(1);
     for i in 0..5 {
-        old.pieces().into_iter().for_each(|piece| drop(next.give(i, piece)));
+        predecessor.state_chunks().into_iter().for_each(|chunk| drop(successor.give(i, chunk)));
     }
-    let (mut state, mut previous) = (old.first(&next), Digest::ZERO);
+    let (mut state, mut previous) = (predecessor.successor_initial_state(&successor), Digest::ZERO);
     for round in 0..3 {
-        let state_hash = state.hash(&next.job.hash());
-        let view = RoundView { round, state_hash, previous, ..next.view(0) };
-        let mut attempt = open_from(&mut next, &facts, None, view, &state);
-        previous = certify(&mut next, &mut attempt).digest();
+        let state_hash = state.hash(&successor.job.hash());
+        let view = RoundView { round, state_hash, previous, ..successor.view(0) };
+        let mut attempt = open_from(&mut successor, &epoch_facts, None, view, &state);
+        previous = certify(&mut successor, &mut attempt).digest();
         state = attempt.next;
-        assert_variates_consistent(&next, &state);
+        assert_variates_consistent(&successor, &state);
     }
 }
 
 #[test]
 fn a_node_that_dies_in_the_middle_of_the_transfer_gets_all_of_it_again() {
-    // More than one piece.
+    // The model is large enough to need two chunks.
     let job = JOB.replace("hidden = []", "hidden = [50000]");
-    let old = FinishedJob::new(&job);
-    let mut next = old.next(&job);
-    let large = Policy { max_parameters: 300_000, ..policy() };
-    next.engines[0].set_policy(large.clone());
-    assert_eq!(next.answer(0), JobDecision::Accepted);
-    let [one, two]: [ToNode; 2] = old.pieces().try_into().unwrap();
-    next.give(0, one.clone());
-    next.restart(0);
-    next.engines[0].set_policy(large);
-    next.give(0, two.clone());
-    assert!(stored_initial_states(&next) == 0 && next.reports.is_empty(), "{:?}", next.notes);
-    assert_eq!(next.answer(0), JobDecision::Accepted);
-    next.give(0, one);
-    next.give(0, two);
-    assert_eq!(stored_initial_states(&next), 1, "{:?}", next.notes);
-    assert!(next.engines[0].job().unwrap().state() == &old.first(&next));
+    let predecessor = FinishedJob::new(&job);
+    let mut successor = predecessor.successor(&job);
+    let large_model_policy = Policy { max_parameters: 300_000, ..policy() };
+    successor.engines[0].set_policy(large_model_policy.clone());
+    assert_eq!(successor.answer(0), JobDecision::Accepted);
+    let [first_chunk, second_chunk]: [ToNode; 2] = predecessor.state_chunks().try_into().unwrap();
+    successor.give(0, first_chunk.clone());
+    successor.restart(0);
+    successor.engines[0].set_policy(large_model_policy);
+    successor.give(0, second_chunk.clone());
+    assert!(
+        stored_initial_states(&successor) == 0 && successor.reports.is_empty(),
+        "{:?}",
+        successor.notes
+    );
+    assert_eq!(successor.answer(0), JobDecision::Accepted);
+    successor.give(0, first_chunk);
+    successor.give(0, second_chunk);
+    assert_eq!(stored_initial_states(&successor), 1, "{:?}", successor.notes);
+    assert!(
+        successor.engines[0].job().unwrap().state()
+            == &predecessor.successor_initial_state(&successor)
+    );
 }
 
 #[test]
 fn wrong_initial_state_is_rejected_and_the_right_one_accepted() {
-    let old = FinishedJob::new(JOB);
-    let mut next = old.next(JOB);
-    assert_eq!(next.answer(0), JobDecision::Accepted);
+    let predecessor = FinishedJob::new(JOB);
+    let mut successor = predecessor.successor(JOB);
+    assert_eq!(successor.answer(0), JobDecision::Accepted);
     let mut other = FinishedJob::new(JOB);
     other.state.parameters[0] = 8.5;
-    for piece in other.pieces() {
-        next.give(0, piece);
+    for chunk in other.state_chunks() {
+        successor.give(0, chunk);
     }
-    assert_eq!(stored_initial_states(&next), 0);
-    assert_eq!(next.reports, [(0, ReportCode::StateMismatch)]);
-    for piece in old.pieces() {
-        next.give(0, piece);
+    assert_eq!(stored_initial_states(&successor), 0);
+    assert_eq!(successor.reports, [(0, ReportCode::StateMismatch)]);
+    for chunk in predecessor.state_chunks() {
+        successor.give(0, chunk);
     }
-    assert_eq!(stored_initial_states(&next), 1, "{:?}", next.notes);
+    assert_eq!(stored_initial_states(&successor), 1, "{:?}", successor.notes);
 }
 
-/// The predecessor's state grows with its length, because it holds a sum for each evaluation.
+/// The predecessor's state grows with its number of rounds, because it holds a sum for each evaluation.
 #[test]
 fn policy_size_limits_apply_to_the_predecessor_job() {
-    let old = FinishedJob::new(&JOB.replace("rounds = 3", "rounds = 200"));
-    let JobDecision::Refused { code, text, .. } = old.next(JOB).answer(0) else {
+    let predecessor = FinishedJob::new(&JOB.replace("rounds = 3", "rounds = 200"));
+    let JobDecision::Refused { code, text, .. } = predecessor.successor(JOB).answer(0) else {
         panic!("accepted")
     };
     assert_eq!(code, RefusalCode::PolicyOperation);
@@ -185,17 +200,19 @@ fn policy_size_limits_apply_to_the_predecessor_job() {
 
 #[test]
 fn offer_without_a_matching_predecessor_is_refused() {
-    let old = FinishedJob::new(JOB);
+    let predecessor = FinishedJob::new(JOB);
     let other = FinishedJob::new(&JOB.replace("rounds = 3", "rounds = 4"));
-    let mut next = old.next(JOB);
-    for start in [None, other.next(JOB).start] {
-        next.start = start;
-        let JobDecision::Refused { code, text, .. } = next.answer(0) else { panic!("accepted") };
+    let mut successor = predecessor.successor(JOB);
+    for start in [None, other.successor(JOB).start] {
+        successor.start = start;
+        let JobDecision::Refused { code, text, .. } = successor.answer(0) else {
+            panic!("accepted")
+        };
         assert_eq!(code, RefusalCode::BadManifest);
         assert!(text.to_string().contains("the job to continue from"), "{text}");
     }
     // With different feature bounds, the predecessor's parameters would have a different meaning.
-    let mut wider = old.next(&JOB.replace("max = 10.0", "max = 20.0"));
-    let JobDecision::Refused { text, .. } = wider.answer(0) else { panic!("accepted") };
+    let mut with_wider_bounds = predecessor.successor(&JOB.replace("max = 10.0", "max = 20.0"));
+    let JobDecision::Refused { text, .. } = with_wider_bounds.answer(0) else { panic!("accepted") };
     assert!(text.to_string().contains("data.features must be as in job toy"), "{text}");
 }

@@ -1,4 +1,4 @@
-//! Renders a job's [`JobBrief`].
+//! Renders a [`JobBrief`], the summary that a data steward reads before approving a job.
 
 use tributary_render::{Section, Table, Text, escape_markdown};
 use tributary_value::number::format_thousands;
@@ -12,7 +12,7 @@ use crate::consent::brief::{
 /// Renders all sections of a job's brief, without its name and purpose.
 pub fn job_sections(brief: &JobBrief) -> Vec<Section> {
     let privacy = privacy_section(&brief.privacy).paragraph(format!(
-        "Sums of at least {} agencies are opened; {} colluding agencies are tolerated.",
+        "Only sums of at least {} agencies are unmasked; {} colluding agencies are tolerated.",
         brief.least_survivors, brief.colluders
     ));
     let refused = brief.policy.as_ref().map(|why| {
@@ -24,8 +24,10 @@ pub fn job_sections(brief: &JobBrief) -> Vec<Section> {
         match &brief.question[..] {
             [] => Section::new("What runs").list(describe_work(&brief.work)),
             lines => {
-                let asked = lines.iter().fold(Section::new("What is asked"), Section::paragraph);
-                asked.paragraph(format!("It takes about {} MiB of memory.", brief.work.memory_mib))
+                let query_section =
+                    lines.iter().fold(Section::new("What is asked"), Section::paragraph);
+                query_section
+                    .paragraph(format!("It takes about {} MiB of memory.", brief.work.memory_mib))
             }
         },
         data_section(&brief.data),
@@ -42,7 +44,7 @@ pub fn job_sections(brief: &JobBrief) -> Vec<Section> {
 
 fn requester_section(brief: &JobBrief) -> Section {
     let [address, key] = &brief.aggregator;
-    let (study, unknown) = match &brief.study {
+    let (study, warning) = match &brief.study {
         None => (String::new(), None),
         Some(NamedStudy { hash, title: Some(title) }) => {
             (format!("{}: {title}", short_hash(hash)), None)
@@ -52,7 +54,8 @@ fn requester_section(brief: &JobBrief) -> Section {
             Some(format!("It names a study that is not known here: {}", short_hash(hash))),
         ),
     };
-    let person = brief.requester.as_ref().map(|one| one.member.clone()).unwrap_or_default();
+    let person =
+        brief.requester.as_ref().map(|requester| requester.member.clone()).unwrap_or_default();
     let section = Section::new("Requester").facts([
         ("person", &person),
         ("aggregator", address),
@@ -62,7 +65,7 @@ fn requester_section(brief: &JobBrief) -> Section {
         ("project", &brief.project.clone().unwrap_or_default()),
         ("study", &study),
     ]);
-    requester::describe(section, brief.requester.as_ref()).warn(unknown)
+    requester::describe(section, brief.requester.as_ref()).warn(warning)
 }
 
 /// Describes the computation of a training job.
@@ -70,16 +73,16 @@ fn describe_work(work: &WorkSummary) -> Vec<String> {
     let mut lines = vec![format!("{}, {} parameters", work.model, work.parameters)];
     if !work.personal.is_empty() {
         lines.push(format!(
-            "of these {} are trained on this agency's records alone and never leave; they stay here after the job, for \
-             `agency-node model export`",
+            "the personalised layers {} are trained on this agency's records alone and never leave; they stay here \
+             after the job, for `agency-node model export`",
             work.personal.join(", ")
         ));
     }
     lines.extend(work.from_job.as_ref().map(|other| {
-        format!("it continues from the model of job {other}; what that one has released about the same records counts, too")
+        format!("it continues from the model of job {other}; that job's privacy loss on the same records adds to this job's")
     }));
-    let first = if work.statistics { "one round of statistics, then " } else { "" };
-    let rounds = format!("{first}{} rounds of training", work.training_rounds);
+    let statistics_prefix = if work.statistics { "one round of statistics, then " } else { "" };
+    let rounds = format!("{statistics_prefix}{} rounds of training", work.training_rounds);
     lines.push(match (work.local_epochs, work.local_steps) {
         (_, Some(k)) => format!(
             "{rounds}, with {k} steps in each, which are corrected by a control variate that this node computes from \
@@ -115,13 +118,14 @@ fn data_section(data: &DataSummary) -> Section {
         Err(problem) => format!("cannot be read now: {problem}"),
     };
     let hidden = &data.unshown.hidden;
-    let hidden = (!hidden.is_empty()).then(|| format!("your own card hides {}", hidden.join(", ")));
-    let unknown = match &data.unshown.not_on_card[..] {
+    let hidden =
+        (!hidden.is_empty()).then(|| format!("your dataset card hides {}", hidden.join(", ")));
+    let warning = match &data.unshown.not_on_card[..] {
         _ if !data.has_card => {
-            Some("the dataset has no card that would show others its columns".to_owned())
+            Some("the dataset has no card that publishes its columns".to_owned())
         }
         [] => None,
-        columns => Some(format!("your card does not have {}", columns.join(", "))),
+        columns => Some(format!("your dataset card does not list {}", columns.join(", "))),
     };
     Section::new("Data used")
         .facts([
@@ -132,7 +136,7 @@ fn data_section(data: &DataSummary) -> Section {
         ])
         .paragraph("Columns that are read:")
         .list(&data.columns)
-        .warn(hidden.into_iter().chain(unknown))
+        .warn(hidden.into_iter().chain(warning))
 }
 
 fn privacy_section(privacy: &PrivacySummary) -> Section {
@@ -142,7 +146,10 @@ fn privacy_section(privacy: &PrivacySummary) -> Section {
     let Some(unit) = &privacy.unit else {
         return section.warn(["There is no differential privacy."]);
     };
-    let rows = privacy.epsilon.iter().map(|(who, epsilon)| [who.clone(), format!("{epsilon:.3}")]);
+    let rows = privacy
+        .epsilon
+        .iter()
+        .map(|(adversary, epsilon)| [adversary.clone(), format!("{epsilon:.3}")]);
     section
         .paragraph(format!(
             "Epsilon per {unit} and for the whole job, at delta {:e}:",
@@ -156,12 +163,13 @@ fn budget_section(budget: &BudgetImpact) -> Section {
         ("over all jobs", budget.committed, budget.would_be, budget.limit),
         ("in the last year", budget.year, budget.year_would_be, budget.year_limit),
     ];
-    let row = |(time, now, after, limit): (&str, f64, f64, f64)| {
-        [time.to_owned(), format!("{now:.3}"), format!("{after:.3}"), limit.to_string()]
+    let row = |(period, now, after, limit): (&str, f64, f64, f64)| {
+        [period.to_owned(), format!("{now:.3}"), format!("{after:.3}"), limit.to_string()]
     };
     let over_limit = periods.iter().filter(|(_, _, after, limit)| after > limit);
-    let over_limit =
-        over_limit.map(|(time, ..)| format!("It does not fit: {time} it exceeds the limit."));
+    let over_limit = over_limit.map(|(period, ..)| {
+        format!("The job does not fit the budget: epsilon {period} would exceed the limit.")
+    });
     let share = budget.share.map(|share| {
         format!(
             "This query takes up to {:.2} % of the whole budget: less if no attempt has to be repeated.",
@@ -190,6 +198,6 @@ fn roster_table(roster: &[RosterMember]) -> Table {
         };
         [Text::from(&member.agency), Text::from(&member.fingerprint), pin_status]
     };
-    let headings = ["agency", "key", "known here"];
+    let headings = ["agency", "key", "pin status"];
     Table::new_text("Agencies of the job", headings).rows(roster.iter().map(row))
 }

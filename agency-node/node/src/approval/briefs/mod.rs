@@ -1,4 +1,5 @@
-//! Renders the brief of a job or study for a data steward. The terminal and the desk share these sections.
+//! Renders the brief of a job or study: the summary that a data steward reads before approving it. The terminal and the
+//! desk (the stewards' web interface) share these sections.
 
 mod job;
 mod requester;
@@ -11,7 +12,7 @@ use crate::consent::{ANY_VERSION, ApprovalSummary};
 pub use job::job_sections;
 pub use study::{study_sections, terms_section};
 
-/// Renders a request's status and the time of its first offer. `warnings` concern the table.
+/// Renders a request's status and the time of its first offer. `warnings` describe problems with the dataset's table.
 pub fn status_section(state: &str, why: &str, first_offered: &str, warnings: &[String]) -> Section {
     let facts = [("state", state), ("why", why), ("first offered", first_offered)];
     Section::new("Status").facts(facts).warn(warnings)

@@ -1,4 +1,4 @@
-//! The person behind a request, and who asserts what about them.
+//! Renders the details of the researcher who made a request, with the party that asserts them.
 
 use tributary_render::Section;
 

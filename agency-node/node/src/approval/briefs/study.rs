@@ -1,4 +1,5 @@
-//! Renders a [`StudyBrief`].
+//! Renders a [`StudyBrief`], the summary that a data steward reads before approving a study (a data access request that
+//! covers several jobs) or a project.
 
 use tributary_job::Operation;
 use tributary_job::catalogue::{Research, Study, UnpublishedColumns};
@@ -12,7 +13,7 @@ use crate::consent::brief::{StudyBrief, TermFit};
 pub fn study_sections(brief: &StudyBrief) -> Vec<Section> {
     let study = &brief.asks;
     let ethics = match study.ethics.as_str() {
-        "" => "there is no document of an ethics committee",
+        "" => "no ethics committee approval is cited",
         document => document,
     };
     let refusal = brief.decision.as_ref().and_then(Decision::refusal);
@@ -97,21 +98,21 @@ fn columns_section(brief: &StudyBrief) -> Section {
         (!columns.is_empty()).then(|| describe(columns.join(", ")))
     };
     let hidden = describe_if_any(hidden, &|names| {
-        format!("your card hides {names}, which the study does not change")
+        format!("your dataset card hides {names}; approving the study does not change that")
     });
-    let others = describe_if_any(not_on_card, &|names| {
-        format!("your card does not have {names}: approving the study makes them readable")
+    let unlisted = describe_if_any(not_on_card, &|names| {
+        format!("your dataset card does not list {names}: approving the study makes them readable")
     });
     Section::new("Which columns its jobs read")
         .paragraph(readable)
-        .warn(hidden.into_iter().chain(others))
-        .paragraph("A job that reads any other column waits for you.")
+        .warn(hidden.into_iter().chain(unlisted))
+        .paragraph("A job that reads any other column needs your separate approval.")
 }
 
 fn budget_section(brief: &StudyBrief) -> Section {
     let mut lines = vec![("all its jobs together, at most", brief.asks.epsilon.to_string())];
     if let Some(budget) = &brief.budget {
-        lines.push(("spent by them so far", format!("{:.3}", budget.taken)));
+        lines.push(("spent by its jobs so far", format!("{:.3}", budget.taken)));
         lines.push(("left for all jobs", format!("{:.3} of {}", budget.left, budget.limit)));
     }
     let absence_note = brief.budget.is_none().then_some("The dataset has no budget here.");
@@ -121,7 +122,7 @@ fn budget_section(brief: &StudyBrief) -> Section {
         .warn(absence_note)
 }
 
-/// How the study fits each code of its dataset's terms.
+/// Renders whether the study complies with each data use code in its dataset's terms of use.
 pub fn terms_section(brief: &StudyBrief) -> Section {
     let row = |TermFit { code, words, fit }: &TermFit| {
         let fits = match *fit {
@@ -154,12 +155,12 @@ fn describe_research(study: &Study) -> String {
 }
 
 fn describe_operation(kind: Operation) -> String {
-    let what = if kind.is_by_agency() {
-        "numbers about this agency's data alone, beside its name: how they moved a gap between groups"
+    let description = if kind.is_by_agency() {
+        "estimates for this agency alone, published with its name: how its data affected a fairness gap between groups"
     } else if kind.compares_groups() {
         "sums that compare how a model treats groups of people"
     } else if kind.is_query() {
-        "answers to queries: counts, means and other figures"
+        "answers to queries: counts, means and other statistics"
     } else if kind.is_training() {
         "training of models"
     } else if kind.is_evaluation() {
@@ -167,5 +168,5 @@ fn describe_operation(kind: Operation) -> String {
     } else {
         "sums that a job needs before it trains"
     };
-    format!("{}: {what}", kind.name())
+    format!("{}: {description}", kind.name())
 }

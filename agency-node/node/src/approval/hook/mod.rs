@@ -32,25 +32,25 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const DATABASE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Returns the hex hashes of the jobs and studies in these outputs, each with whether it needs a steward's approval. A
-/// new policy or card can remove that need, by authorising a request or excluding a study.
+/// new policy or dataset card can remove that need, by authorising a request or excluding a study.
 pub fn approval_needs(outputs: &[Output]) -> Vec<(String, bool)> {
-    let is_for_steward = |answer: &JobDecision| match answer {
+    let needs_steward = |answer: &JobDecision| match answer {
         // No decision is possible while the dataset is unreadable or the model is missing.
         JobDecision::Refused { code: RefusalCode::NotApproved, detail, .. } => {
             !detail.is_some_and(RefusalDetail::replaces_code)
         }
         _ => false,
     };
-    let waits = |job: &str| {
+    let awaits_approval = |job: &str| {
         outputs.iter().any(|output| match output {
             Output::Send(FromNode::JobReply(reply)) => {
-                is_for_steward(&reply.answer) && hex::encode(reply.job) == job
+                needs_steward(&reply.answer) && hex::encode(reply.job) == job
             }
             _ => false,
         })
     };
     let pending = |output: &Output| match output {
-        Output::Persist(StateChange::Requested { job, .. }) if waits(job) => {
+        Output::Persist(StateChange::Requested { job, .. }) if awaits_approval(job) => {
             Some((job.clone(), true))
         }
         Output::Send(FromNode::JobReply(reply)) if reply.answer == JobDecision::Accepted => {
@@ -147,7 +147,7 @@ impl HookWorker {
             let name = format!("study-{}", job.get(..12).unwrap_or(&job));
             Some(PendingJob { job, name, dataset, kind, title })
         };
-        let jobs = self.storage.not_notified().await?.into_iter().filter_map(job);
+        let jobs = self.storage.jobs_not_notified().await?.into_iter().filter_map(job);
         let studies = self.storage.studies_not_notified().await?.into_iter().filter_map(study);
         Ok(jobs.chain(studies).collect())
     }
@@ -180,7 +180,8 @@ impl HookWorker {
         }
     }
 
-    /// Runs the program after an earlier call has ended: after an outage of the disk that may be another [`Hook`]'s.
+    /// Runs the program once any earlier call has ended. After a disk outage, that call may belong to a previous
+    /// [`Hook`].
     async fn run(&self, pending: PendingJob) -> Result<(), String> {
         let (program, arguments) = (self.program.clone(), self.arguments.clone());
         detached::run_on_thread("on_request", move || run(&program, &arguments, &pending, TIMEOUT))

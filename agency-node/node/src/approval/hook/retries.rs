@@ -1,6 +1,7 @@
-//! Schedules the hook's calls: immediately at first, and then a limited number of retries with increasing delays.
+//! Schedules the calls of the `on_request` hook, which notifies data stewards of a request for approval. The first call
+//! is immediate, and a limited number of retries follow with increasing delays.
 //!
-//! This module neither runs the program nor reads the clock.
+//! This module neither runs the hook's program nor reads the clock.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -25,7 +26,7 @@ pub(super) struct RetrySchedule(BTreeMap<String, Failures>);
 /// The failed calls for one request.
 #[derive(Debug, Default)]
 struct Failures {
-    times: usize,
+    count: usize,
     /// The time of the next retry, or `None` if retries have ended.
     due: Option<Instant>,
 }
@@ -58,8 +59,8 @@ impl RetrySchedule {
     /// Records a failure and returns the delay until the next retry, if there is one.
     pub(super) fn record_failure(&mut self, job: &str, now: Instant) -> Option<Duration> {
         let failed = self.0.entry(job.to_owned()).or_default();
-        let pause = RETRY_DELAYS.get(failed.times).copied();
-        failed.times += 1;
+        let pause = RETRY_DELAYS.get(failed.count).copied();
+        failed.count += 1;
         failed.due = pause.map(|pause| now + pause);
         pause
     }
@@ -82,19 +83,19 @@ mod tests {
     #[test]
     fn a_call_that_fails_is_made_again_with_growing_pauses_and_then_given_up() {
         let (mut retries, mut now) = (RetrySchedule::default(), Instant::now());
-        let all = || vec![pending("a"), pending("b")];
-        assert_eq!(retries.next_action(all(), now), HookAction::Call(pending("a")));
-        let mut last = Duration::ZERO;
+        let all_pending = || vec![pending("a"), pending("b")];
+        assert_eq!(retries.next_action(all_pending(), now), HookAction::Call(pending("a")));
+        let mut previous_pause = Duration::ZERO;
         for _ in RETRY_DELAYS {
             let pause = retries.record_failure("a", now).unwrap();
-            assert!(pause > last);
+            assert!(pause > previous_pause);
             // A failing call does not delay other requests.
-            assert_eq!(retries.next_action(all(), now), HookAction::Call(pending("b")));
+            assert_eq!(retries.next_action(all_pending(), now), HookAction::Call(pending("b")));
             assert_eq!(
                 retries.next_action(vec![pending("a")], now),
                 HookAction::Wait(pause.min(IDLE_POLL_INTERVAL))
             );
-            (now, last) = (now + pause, pause);
+            (now, previous_pause) = (now + pause, pause);
             assert_eq!(
                 retries.next_action(vec![pending("a")], now),
                 HookAction::Call(pending("a"))

@@ -1,4 +1,4 @@
-//! One call of the operator's program.
+//! Runs the `on_request` hook: the program that the operator configures to announce a request for approval.
 
 use std::process::Command;
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub(super) struct PendingJob {
 /// Runs the program until it exits or `timeout` elapses.
 ///
 /// # Errors
-/// How it failed.
+/// Describes why the program could not start, failed or timed out.
 pub(super) fn run(
     program: &str,
     arguments: &[String],

@@ -1,5 +1,5 @@
-//! Tests that the hook receives each request in its environment until it succeeds, and that untrusted text never
-//! reaches a shell.
+//! Tests that the `on_request` hook, which notifies data stewards, receives each request in its environment and is
+//! retried until it succeeds, and that untrusted text never reaches a shell.
 
 use tributary_wire::Text;
 use tributary_wire::session::{JobReply, StudyReply};
@@ -25,11 +25,15 @@ fn only_jobs_awaiting_approval_need_a_steward() {
             Output::Send(FromNode::JobReply(JobReply { job: hash.0, answer, source: None })),
         ]
     };
-    let waits = outputs(RefusalCode::NotApproved, None);
-    assert_eq!(approval_needs(&waits), [(hash.to_string(), true)]);
+    let awaiting_approval = outputs(RefusalCode::NotApproved, None);
+    assert_eq!(approval_needs(&awaiting_approval), [(hash.to_string(), true)]);
     assert_eq!(approval_needs(&outputs(RefusalCode::OutsideHours, None)), []);
     let unreadable = outputs(RefusalCode::NotApproved, Some(RefusalDetail::DatasetUnreadable));
-    assert_eq!(approval_needs(&unreadable), [], "nobody can decide anything");
+    assert_eq!(
+        approval_needs(&unreadable),
+        [],
+        "a steward cannot decide while the dataset is unreadable"
+    );
     let reply = JobReply { job: hash.0, answer: JobDecision::Accepted, source: None };
     let accepted = [Output::Send(FromNode::JobReply(reply))];
     assert_eq!(approval_needs(&accepted), [(hash.to_string(), false)]);
@@ -64,11 +68,11 @@ fn failing_hanging_or_missing_program_returns_an_error() {
     assert!(fails.unwrap_err().contains("exit status: 3"));
     let hangs = run("/bin/sleep", &["60".into()], &job("j"), Duration::from_millis(100));
     assert!(hangs.unwrap_err().contains("killed after"));
-    let gone = run("/no/such/program", &[], &job("j"), TIMEOUT);
-    assert!(gone.unwrap_err().contains("cannot be started"));
+    let missing = run("/no/such/program", &[], &job("j"), TIMEOUT);
+    assert!(missing.unwrap_err().contains("cannot be started"));
 }
 
-/// This happens after a disk outage, when the daemon continues with a new hook.
+/// A call can outlive its hook after a disk outage, when the daemon continues with a new hook.
 #[cfg(unix)]
 #[tokio::test]
 async fn a_call_that_has_outlived_its_hook_ends_before_the_next_begins() {
@@ -76,19 +80,19 @@ async fn a_call_that_has_outlived_its_hook_ends_before_the_next_begins() {
     let storage = Storage::open(dir.path()).await.unwrap();
     let call_log = dir.path().join("called");
     let script = "echo begins >> \"$0\"; sleep 0.2; echo ends >> \"$0\"";
-    let calls = || HookWorker {
+    let new_worker = || HookWorker {
         program: "/bin/sh".into(),
         arguments: ["-c", script, call_log.to_str().unwrap()].map(str::to_owned).into(),
         storage: storage.clone(),
         retries: RetrySchedule::default(),
     };
-    let first = calls();
+    let first = new_worker();
     let first = tokio::spawn(async move { first.run(job("first")).await });
     while !call_log.exists() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     first.abort();
-    calls().run(job("second")).await.unwrap();
+    new_worker().run(job("second")).await.unwrap();
     assert_eq!(std::fs::read_to_string(&call_log).unwrap(), "begins\nends\nbegins\nends\n");
 }
 
@@ -97,11 +101,11 @@ async fn database_error_is_retried_and_keeps_the_retry_schedule() {
     let dir = tempfile::tempdir().unwrap();
     let storage = Storage::open(dir.path()).await.unwrap();
     let (program, arguments, retries) = (String::new(), Vec::new(), RetrySchedule::default());
-    let mut calls = HookWorker { program, arguments, storage: storage.clone(), retries };
-    calls.retries.record_failure("4fe1", Instant::now());
+    let mut worker = HookWorker { program, arguments, storage: storage.clone(), retries };
+    worker.retries.record_failure("4fe1", Instant::now());
     storage.close().await;
-    assert_eq!(calls.next_action().await, HookAction::Wait(DATABASE_RETRY_DELAY));
-    let next = calls.retries.next_action(vec![job("j")], Instant::now());
+    assert_eq!(worker.next_action().await, HookAction::Wait(DATABASE_RETRY_DELAY));
+    let next = worker.retries.next_action(vec![job("j")], Instant::now());
     assert!(matches!(next, HookAction::Wait(pause) if pause > Duration::ZERO), "{next:?}");
 }
 
@@ -116,8 +120,11 @@ async fn study_name_is_its_hash_and_the_title_is_separate() {
     let offered = StateChange::StudyOffered { study: hash.clone(), text, until, at };
     storage.persist(&offered).await.unwrap();
     let (program, arguments, retries) = (String::new(), Vec::new(), RetrySchedule::default());
-    let mut calls = HookWorker { program, arguments, storage: storage.clone(), retries };
-    assert!(matches!(calls.next_action().await, HookAction::Wait(_)), "nobody has asked yet");
+    let mut worker = HookWorker { program, arguments, storage: storage.clone(), retries };
+    assert!(
+        matches!(worker.next_action().await, HookAction::Wait(_)),
+        "the study is not yet marked as needing a steward"
+    );
     assert!(storage.mark_steward_asked(&hash).await.unwrap());
     let expected = PendingJob {
         name: format!("study-{}", &hash[..12]),
@@ -126,7 +133,7 @@ async fn study_name_is_its_hash_and_the_title_is_separate() {
         title: study.title,
         job: hash,
     };
-    assert_eq!(calls.next_action().await, HookAction::Call(expected));
+    assert_eq!(worker.next_action().await, HookAction::Call(expected));
 }
 
 #[cfg(unix)]
@@ -141,11 +148,11 @@ async fn hook_is_retried_until_it_succeeds_once() {
     // Without a program nothing happens.
     Hook::new(&[], &storage).notify();
     let call_log = dir.path().join("called");
-    let script = |end: &str| {
-        let line = format!("echo \"$TRIBUTARY_JOB_NAME\" >> \"$0\"; {end}");
+    let script = |exit_command: &str| {
+        let line = format!("echo \"$TRIBUTARY_JOB_NAME\" >> \"$0\"; {exit_command}");
         ["/bin/sh", "-c", &line, call_log.to_str().unwrap()].map(str::to_owned)
     };
-    let calls = |lines: usize| {
+    let wait_for_calls = |lines: usize| {
         let call_log = call_log.clone();
         async move {
             while std::fs::read_to_string(&call_log).unwrap_or_default().lines().count() < lines {
@@ -156,13 +163,13 @@ async fn hook_is_retried_until_it_succeeds_once() {
     let failing = Hook::new(&script("exit 1"), &storage);
     assert!(storage.mark_steward_asked(&job).await.unwrap());
     failing.notify();
-    calls(1).await;
+    wait_for_calls(1).await;
     // The daemon stops before the hook succeeds, and retries after a restart.
     drop(failing);
-    assert_eq!(storage.not_notified().await.unwrap().len(), 1);
+    assert_eq!(storage.jobs_not_notified().await.unwrap().len(), 1);
     let hook = Hook::new(&script("exit 0"), &storage);
-    calls(2).await;
-    while !storage.not_notified().await.unwrap().is_empty() {
+    wait_for_calls(2).await;
+    while !storage.jobs_not_notified().await.unwrap().is_empty() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     hook.notify();

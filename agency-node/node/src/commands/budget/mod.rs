@@ -1,4 +1,7 @@
-//! The `agency-node budget` commands, which report each dataset's privacy spending and its evidence.
+//! The `agency-node budget` commands, which inspect, verify and repair the privacy budget ledger.
+//!
+//! The ledger's *head* is its length and last hash. The *head file* stores the head outside the database, so that a
+//! rollback is detected.
 
 pub(crate) mod ledger;
 pub(crate) mod plan;
@@ -21,8 +24,8 @@ pub enum Budget {
     Plan(PlanArgs),
     /// Permanently lower the limit of a dataset's budget. A running daemon pauses briefly.
     ///
-    /// A lower limit is a stronger guarantee for all past and future releases. It also makes room if jobs have used up
-    /// the part of delta that is reserved for masking, sampling and cryptography.
+    /// A lower limit is a stronger guarantee for all past and future releases. It also allows further jobs if jobs have
+    /// used up the part of delta that is reserved for masking, sampling and cryptography.
     Tighten {
         #[command(flatten)]
         dir: DataDirArg,

@@ -1,6 +1,7 @@
 //! The `agency-node budget plan` command, which forecasts what still fits a dataset's budget.
 //!
-//! The command only reads the budget ledger. A job's plan is derived as for an offer, which needs no keys.
+//! The command only reads the budget ledger. A job's plan is derived as when the aggregator offers the job, which needs
+//! no keys.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -53,7 +54,7 @@ pub struct PlanArgs {
     json: bool,
 }
 
-/// The effect of a job on one dataset's account.
+/// The effect of a job on one dataset's privacy budget account.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 struct Forecast {
     dataset: String,
@@ -61,10 +62,10 @@ struct Forecast {
     committed: f64,
     /// Epsilon after the job.
     would_be: f64,
-    /// The limit.
+    /// The account's epsilon limit.
     limit: f64,
     delta: f64,
-    /// Renyi order of the account.
+    /// The Renyi DP order at which the account composes privacy loss.
     order: u32,
     /// Share of the whole limit that the job takes.
     share: f64,
@@ -155,11 +156,11 @@ impl Request {
             part: Part::All,
         };
         let cost = JobCost {
-            adaptive: None,
+            adaptive_total: None,
             unit: ProtectedUnit::default(),
             releases: BTreeMap::from([(Operation::MAIN, training)]),
-            delta: DeltaCost::JOB,
-            stated: None,
+            delta: DeltaCost::DEFAULT_PER_JOB,
+            stated_guarantee: None,
         };
         Ok(Self { cost, unit: None })
     }
@@ -177,7 +178,9 @@ impl Request {
             order: limit.order,
             share: account.fraction_of_limit(&cost).min(f64::MAX),
             fits: account.fits(&cost),
-            largest_rounds: max_affordable_rounds(&cost, |other| account.fits(other)),
+            largest_rounds: max_affordable_rounds(&cost, |candidate_cost| {
+                account.fits(candidate_cost)
+            }),
             jobs: account.count_affordable_runs(&cost),
             delta_share: limit.delta_share(&account.delta_terms()),
             unprotected: status.unprotected,
@@ -187,15 +190,15 @@ impl Request {
     }
 }
 
-/// Returns the maximum number of main attempts with which a job fits.
+/// Returns the maximum number of attempts of the job's main operation (training or a query) that fit the budget.
 fn max_affordable_rounds(cost: &JobCost, fits: impl Fn(&JobCost) -> bool) -> u32 {
     let Some(main) = cost.main_operation() else { return 0 };
     let fits_attempts = |attempts: u32| {
-        let mut other = cost.clone();
-        if let Some(planned) = other.releases.get_mut(&main) {
+        let mut candidate_cost = cost.clone();
+        if let Some(planned) = candidate_cost.releases.get_mut(&main) {
             planned.count = attempts;
         }
-        fits(&other)
+        fits(&candidate_cost)
     };
     let planned = cost.releases.get(&main).map_or(1, |planned| planned.count);
     let mut bound = planned.max(1);
@@ -212,13 +215,13 @@ impl fmt::Display for Forecast {
         writeln!(f, "  epsilon spent or reserved now   {:.3} of {}", self.committed, self.limit)?;
         writeln!(f, "  epsilon with this job           {:.3}", self.would_be)?;
         writeln!(f, "  share of the whole budget       {:.2} %", self.share * 100.0)?;
-        writeln!(f, "  largest rounds that fit         {}", self.largest_rounds)?;
+        writeln!(f, "  maximum rounds that fit         {}", self.largest_rounds)?;
         write!(f, "  such jobs that fit in a row     {}", self.jobs)?;
         if self.delta_share > 0.1 {
             write!(
                 f,
                 "\n  {:.0} % of the delta that is reserved for masking, sampling and cryptography is used up; a \
-                 lower limit makes room (`budget tighten`).",
+                 lower epsilon limit allows more jobs (`budget tighten`).",
                 self.delta_share * 100.0
             )?;
         }
@@ -266,7 +269,7 @@ mod tests {
         Request::from_noise(0.1, 4.0, attempts).unwrap()
     }
 
-    /// Runs a job from its first release to its last.
+    /// Reserves budget for a job, charges all of its rounds and closes it.
     fn run(
         ledger: &mut BudgetLedger,
         job: &str,
@@ -298,11 +301,11 @@ mod tests {
         let after = forecast(&ledger, 100);
         assert!(!after.fits && after.jobs == 0 && after.would_be > after.limit);
         assert!(after.to_string().contains("DOES NOT FIT"));
-        let left = after.largest_rounds;
-        assert!(left < 100);
-        assert!(run(&mut ledger, "too many", left + 1, &identity).is_err());
-        if left > 0 {
-            run(&mut ledger, "the rest", left, &identity).unwrap();
+        let affordable_rounds = after.largest_rounds;
+        assert!(affordable_rounds < 100);
+        assert!(run(&mut ledger, "too many", affordable_rounds + 1, &identity).is_err());
+        if affordable_rounds > 0 {
+            run(&mut ledger, "the rest", affordable_rounds, &identity).unwrap();
         }
     }
 

@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use tributary_process::eprintln_hint;
 use tributary_wire::DatasetName;
 
-use super::part::PartArgs;
+use super::part::TableLocationArgs;
 use super::{check, format_detection};
 use crate::budget_ledger::{BudgetLedger, BudgetLimit, MIN_DELTA, ProtectedUnit};
 use crate::commands::DataDirArg;
@@ -39,14 +39,14 @@ pub struct AddArgs {
     #[arg(long, value_parser = Kind::NAMES)]
     format: Option<String>,
     #[command(flatten)]
-    part: PartArgs,
+    part: TableLocationArgs,
     /// A TOML file that maps the table's columns to those that jobs use. It is validated and stored; `dataset map`
     /// replaces it later.
     #[arg(long, value_name = "MAPPING.toml")]
     pub(crate) mapping: Option<PathBuf>,
-    /// The number of records to publish, a constant that scales averages.
-    /// Without this flag it is the next round number above the table's rows that leaves room for growth. It becomes
-    /// public outside any privacy budget: if even its size matters, give a number that is known anyway.
+    /// The public record count, a constant that scales averages. The default is the next round number above the table's
+    /// row count that leaves room for growth. The count is published outside any privacy budget: if even the table's
+    /// approximate size is sensitive, give a number that is already public.
     #[arg(long)]
     pub(crate) declared_records: Option<u64>,
     /// Maximum total epsilon that all jobs may ever spend on this dataset.
@@ -75,7 +75,7 @@ impl AddArgs {
         dir: &DataDir,
         name: &str,
         path: PathBuf,
-        part: PartArgs,
+        part: TableLocationArgs,
         epsilon_limit: f64,
     ) -> Self {
         Self {
@@ -105,24 +105,24 @@ impl AddArgs {
         let path = std::fs::canonicalize(&self.path)
             .with_context(|| format!("dataset file {}", self.path.display()))?;
         let mapping = self.mapping.as_deref().map(check::read_mapping).transpose()?;
-        let mapping = self.part.added_to(mapping)?;
+        let mapping = self.part.add_to_mapping(mapping)?;
         let mut source = Source { kind: self.format.unwrap_or_default(), mapping };
-        let refused = || format!("{} is not registered", path.display());
+        let failure_context = || format!("{} is not registered", path.display());
         let unit = match &budget {
             BudgetSource::SharedWith(other) => {
                 format_detection::protected_unit(&dir, other).await?
             }
             BudgetSource::Own(limit) => limit.unit,
         };
-        let counted =
-            format_detection::detect_format(unit, &path, &mut source).with_context(refused)?;
+        let detected_rows = format_detection::detect_format(unit, &path, &mut source)
+            .with_context(failure_context)?;
         let mut records = source.records(&path).map_err(anyhow::Error::msg)?;
         if !dir.storage().await?.datasets().await?.is_empty() {
             // The table is read again to compare it with the existing datasets.
-            records = records.snapshot().with_context(refused)?;
+            records = records.snapshot().with_context(failure_context)?;
         }
-        let rows = records.check_with_row_count(counted, self.declared_records.unwrap_or(0));
-        let rows = rows.with_context(refused)?;
+        let rows = records.check_with_row_count(detected_rows, self.declared_records.unwrap_or(0));
+        let rows = rows.with_context(failure_context)?;
         let declared = match self.declared_records {
             Some(0) => bail!("--declared-records must be at least 1"),
             Some(declared) => declared,
@@ -147,7 +147,7 @@ impl AddArgs {
     }
 }
 
-/// The account to which a new dataset is charged.
+/// The privacy budget account to which a new dataset is charged.
 #[derive(Debug, Clone)]
 pub(super) enum BudgetSource {
     /// A new account.
@@ -166,11 +166,11 @@ pub(super) async fn register_dataset(
     terms: &BudgetSource,
 ) -> anyhow::Result<bool> {
     let storage = dir.storage().await?;
-    // Files are read before the daemon pauses.
+    // Hash the files before taking the ledger lock, which pauses the daemon.
     let content = duplicates::content_hash(path);
     let content = content.with_context(|| format!("reading {}", path.display()))?;
-    let compared = storage.datasets().await?;
-    let mut copies = duplicates::duplicates_of(path, &content, &compared);
+    let datasets_before_lock = storage.datasets().await?;
+    let mut copies = duplicates::duplicates_of(path, &content, &datasets_before_lock);
     let _ledger_lock = ledger_handover::lock_ledger(dir.path(), "dataset add").await?;
     if let Some(row) = storage.withdrawn().await?.get(name) {
         bail!(
@@ -186,8 +186,8 @@ pub(super) async fn register_dataset(
         content: Some(content.clone()),
         source: source.clone(),
     };
-    let known = storage.datasets().await?;
-    if let Some(old) = known.iter().find(|d| d.name == name) {
+    let registered = storage.datasets().await?;
+    if let Some(old) = registered.iter().find(|d| d.name == name) {
         let same = (&old.path, old.declared_records) == (&row.path, row.declared_records);
         if !same || !has_terms(&ledger, name, terms) {
             bail!(
@@ -207,13 +207,13 @@ pub(super) async fn register_dataset(
         return Ok(false);
     }
     // The same records under two names must not have two budgets.
-    if known != compared {
-        copies = duplicates::duplicates_of(path, &content, &known);
+    if registered != datasets_before_lock {
+        copies = duplicates::duplicates_of(path, &content, &registered);
     }
-    for (other, how) in copies {
+    for (other, relation) in copies {
         if !would_share(&ledger, terms, &other.name) {
             bail!(
-                "{} {how}, as {}: one table has one budget. A second name for it is possible with \
+                "{} {relation}, as {}: one table has one budget. A second name for it is possible with \
                  --shares-budget-with {}",
                 row.path,
                 other.name,
@@ -253,7 +253,7 @@ pub(super) async fn register_dataset(
     Ok(true)
 }
 
-/// Returns whether the ledger has the dataset on these terms.
+/// Returns whether the ledger already has the dataset with this budget limit or shared account.
 fn has_terms(ledger: &BudgetLedger, name: &str, terms: &BudgetSource) -> bool {
     match terms {
         // Ignore the Renyi order, which stays the same when a limit is lowered.
@@ -288,14 +288,17 @@ async fn warn_of_overlaps(dir: &DataDir, name: &str, records: &Records) -> anyho
         if ledger.account_name(&other.name) == account {
             continue;
         }
-        let Ok(others) = other.records() else { continue };
-        let Ok(share) = duplicates::common_rows(records, &others) else { continue };
-        if share >= duplicates::OVERLAP_THRESHOLD {
+        let Ok(other_records) = other.records() else { continue };
+        let Ok(overlap_fraction) = duplicates::overlap_fraction_of_rows(records, &other_records)
+        else {
+            continue;
+        };
+        if overlap_fraction >= duplicates::OVERLAP_THRESHOLD {
             eprintln_hint!(
                 "warning: {:.0} % of the rows of the smaller table are in {} too. If these are the same people, they \
                  now have two budgets, and nothing bounds the sum: `agency-node dataset share-budget {name} --with \
                  {}` merges them",
-                share * 100.0,
+                overlap_fraction * 100.0,
                 other.name,
                 other.name
             );
@@ -312,8 +315,8 @@ pub(super) fn declared_count_warning(dataset: &str, declared: u64, rows: u64) ->
     }
     Some(format!(
         "--declared-records {declared}, and the table has {rows} rows. Jobs use the declared numbers: with one far \
-         too large, training makes smaller steps, and everybody's answers and evaluations get coarser. After a \
-         mistake, `agency-node dataset declare` corrects the number"
+         too large, training makes smaller steps, and all agencies' query and evaluation results lose precision. \
+         After a mistake, `agency-node dataset declare` corrects the number"
     ))
 }
 
@@ -328,8 +331,9 @@ pub(crate) fn budget_limit(epsilon: f64, delta: f64) -> anyhow::Result<BudgetLim
         let max_epsilon = (1..=40).rev().map(f64::from).find(|e| BudgetLimit::new(*e, delta).is_some());
         match max_epsilon.filter(|max_epsilon| epsilon > *max_epsilon) {
             Some(max_epsilon) => format!(
-                "an epsilon limit of {epsilon} at delta {delta:e}: what jobs deduct from delta besides their noise \
-                 grows with the limit, and a few of them would use it up. At most {max_epsilon} works at this delta"
+                "an epsilon limit of {epsilon} at delta {delta:e}: each job's delta cost for masking, sampling and \
+                 cryptography grows with the limit, so a few jobs would exhaust delta. At most {max_epsilon} works \
+                 at this delta"
             ),
             None => format!("an epsilon limit of {epsilon} at delta {delta:e} leaves nothing to spend"),
         }
@@ -338,9 +342,9 @@ pub(crate) fn budget_limit(epsilon: f64, delta: f64) -> anyhow::Result<BudgetLim
 
 /// Returns the default declared count: the dataset's existing one, or else a round number.
 async fn default_declared_records(dir: &DataDir, name: &str, rows: u64) -> anyhow::Result<u64> {
-    let known = dir.storage().await?.datasets().await?;
-    let known = known.iter().find(|row| row.name == name).map(|row| row.declared_records);
-    Ok(known.unwrap_or_else(|| declared::default_for(rows)))
+    let registered = dir.storage().await?.datasets().await?;
+    let registered = registered.iter().find(|row| row.name == name).map(|row| row.declared_records);
+    Ok(registered.unwrap_or_else(|| declared::default_for(rows)))
 }
 
 #[cfg(test)]
@@ -403,9 +407,9 @@ mod tests {
         let (table, copy) = (root.path().join("t.csv"), root.path().join("copy.csv"));
         std::fs::write(&table, "x,y\n1,0\n").unwrap();
         std::fs::copy(&table, &copy).unwrap();
-        let own = BudgetSource::Own(budget_limit(2.0, 1e-6).unwrap());
-        register_dataset(&dir, "a", &table, &Source::default(), 10, &own).await.unwrap();
-        let refused = register_dataset(&dir, "b", &copy, &Source::default(), 10, &own)
+        let own_budget = BudgetSource::Own(budget_limit(2.0, 1e-6).unwrap());
+        register_dataset(&dir, "a", &table, &Source::default(), 10, &own_budget).await.unwrap();
+        let refused = register_dataset(&dir, "b", &copy, &Source::default(), 10, &own_budget)
             .await
             .unwrap_err()
             .to_string();
@@ -431,7 +435,7 @@ mod tests {
         assert_eq!((ledger.account_name("b"), ledger.account_name("c")), (Some("a"), Some("a")));
         assert_eq!(ledger.accounts().len(), 1);
         assert!(
-            register_dataset(&dir, "b", &copy, &Source::default(), 10, &own).await.is_err(),
+            register_dataset(&dir, "b", &copy, &Source::default(), 10, &own_budget).await.is_err(),
             "terms cannot be changed"
         );
     }

@@ -27,9 +27,9 @@ pub(super) struct CheckOptions<'a> {
     pub(super) mapping: Option<&'a Path>,
     /// The privacy unit of the dataset's budget.
     pub(super) unit: ProtectedUnit,
-    /// Whether cells that are in no list are shown.
+    /// Whether to show cell values that match no category, label or code table.
     pub(super) codes: bool,
-    /// Public files that a job may name.
+    /// The node's store of tokenizers and base models.
     pub(super) assets: Assets,
 }
 
@@ -72,9 +72,10 @@ pub(super) fn check_dataset(
         let data = records.load_strict(&spec.data, &check.assets).with_context(error_context)?;
         println!("{name} fits job {}: {} windows of text", spec.name, data.len());
         for (at, groups) in spec.data.groups.iter().enumerate() {
-            let is_other = |row: &u32| data.groups(*row).get(at) == Some(&(groups.count() as u8));
-            let other = (0..data.len() as u32).filter(is_other).count();
-            println!("{}: {other} of them are in none of the job's groups", groups.column);
+            let is_ungrouped =
+                |row: &u32| data.groups(*row).get(at) == Some(&(groups.count() as u8));
+            let ungrouped = (0..data.len() as u32).filter(is_ungrouped).count();
+            println!("{}: {ungrouped} of them are in none of the job's groups", groups.column);
         }
         println!("{}", describe_usage(start.elapsed().as_secs_f64()));
         return Ok(());
@@ -89,9 +90,9 @@ pub(super) fn check_dataset(
             super::extremes::bound_warnings(&spec.data, &records).with_context(error_context)?;
         warnings.iter().for_each(|warning| eprintln_hint!("warning: {warning}"));
     }
-    let used = report.used;
+    let used_rows = report.used;
     report.verdict().with_context(error_context)?;
-    println!("\n{name} fits job {}: {used} rows", spec.name);
+    println!("\n{name} fits job {}: {used_rows} rows", spec.name);
     Ok(())
 }
 
@@ -110,7 +111,7 @@ pub(super) async fn replace_mapping(
     Ok(())
 }
 
-/// Detects the format of a registered dataset again, below the mapping that its owner wrote.
+/// Detects a registered dataset's file format again, keeping the part of the mapping that its owner wrote.
 pub(super) async fn redetect(dir: &DataDir, name: &str) -> anyhow::Result<()> {
     let before = find_dataset(&dir.storage().await?.datasets().await?, name)?.clone();
     let (_, owner_mapping) = super::format_detection::owner_settings(&before.source);
@@ -141,12 +142,12 @@ async fn store_mapping(
     row.source.mapping = inherit_table_location(mapping, before.source.mapping.as_deref())?;
     let unchanged_context = || format!("the mapping of {name} stays as it was");
     let unit = super::format_detection::protected_unit(dir, name).await?;
-    let counted =
+    let detected_rows =
         super::format_detection::detect_format(unit, Path::new(&row.path), &mut row.source);
-    let counted = counted.with_context(unchanged_context)?;
+    let detected_rows = detected_rows.with_context(unchanged_context)?;
     let records = row.records().map_err(anyhow::Error::msg)?;
     let rows = records
-        .check_with_row_count(counted, row.declared_records)
+        .check_with_row_count(detected_rows, row.declared_records)
         .with_context(unchanged_context)?;
     if row.source != before.source {
         let content = duplicates::content_hash(Path::new(&row.path));
@@ -159,19 +160,24 @@ async fn store_mapping(
         let (salt, at) = (storage.salt().await?, context::now(&storage).await?.0);
         let version_with =
             |source| version::from_content_hash(&content, &version::source_salt(source, &salt));
-        let (unmapped, is) = (version_with(&before.source), version_with(&row.source));
+        let (version_with_old_mapping, new_version) =
+            (version_with(&before.source), version_with(&row.source));
         let lines = storage.audit_lines_with(&[audit::DATASET_EVENT_MARKER]).await?;
-        let known = audit::dataset_versions(&lines)?.remove(name);
-        // Otherwise a replaced file would be recorded as only a new mapping.
-        if let Some(was) = known.clone().filter(|known| *known != unmapped) {
-            let (dataset, is) = (name.to_owned(), unmapped.clone());
-            let event = Event::DatasetChanged { dataset, was, is };
+        let audited_version = audit::dataset_versions(&lines)?.remove(name);
+        // Audit a change of the file separately. Otherwise a replaced file would appear as only a new mapping.
+        if let Some(old_version) = audited_version
+            .clone()
+            .filter(|audited_version| *audited_version != version_with_old_mapping)
+        {
+            let (dataset, new_version) = (name.to_owned(), version_with_old_mapping.clone());
+            let event = Event::DatasetChanged { dataset, was: old_version, is: new_version };
             storage.record(&at, &event, Change::None).await?;
         }
         let event = Event::DatasetMapped {
             dataset: name.to_owned(),
-            was: known.map_or_else(|| audit::NOT_RECORDED.to_owned(), |_| unmapped),
-            is,
+            was: audited_version
+                .map_or_else(|| audit::NOT_RECORDED.to_owned(), |_| version_with_old_mapping),
+            is: new_version,
             by: audit::describe_account(),
         };
         let change = Change::Map { dataset: name, mapping: row.source.mapping.as_deref() };
@@ -210,7 +216,7 @@ fn describe_usage(seconds: f64) -> String {
     let peak = peak.and_then(|line| line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok());
     match peak {
         Some(kib) => {
-            format!("read in {seconds:.1} s; at most {} MiB of memory", kib.div_ceil(1024))
+            format!("read in {seconds:.1} s; peak memory {} MiB", kib.div_ceil(1024))
         }
         None => format!("read in {seconds:.1} s"),
     }
@@ -246,14 +252,14 @@ mod tests {
             check_dataset(&rows, &options_for("d")).map_err(|e| format!("{e:#}"))
         };
         verdict("x,y\n1,0\n2,1\n").unwrap();
-        for (text, words) in [
+        for (text, expected_parts) in [
             ("x,y\n1,0\nlots,1\n", ["line 3", "\"x\""]),
             ("x,y\n1,0\n2,maybe\n", ["line 3", "\"y\""]),
             ("x,y\n1,0\n2\n", ["line 3", "1 cells"]),
             ("z,y\n1,0\n", ["no column", "\"x\""]),
         ] {
             let error = verdict(text).unwrap_err();
-            assert!(words.iter().all(|w| error.contains(w)), "{error}");
+            assert!(expected_parts.iter().all(|w| error.contains(w)), "{error}");
         }
         assert!(check_dataset(&rows, &options_for("e")).is_err());
     }
@@ -312,10 +318,10 @@ mod tests {
         assert_eq!(super::super::format_detection::owner_settings(&row.source), ("", ""));
         let storage = dir.storage().await.unwrap();
         let lines = storage.audit_lines().await.unwrap();
-        assert_eq!(lines.len(), 2, "once for each change: {lines:?}");
+        assert_eq!(lines.len(), 2, "expected one audit event per change: {lines:?}");
         let mapped = lines.iter().filter(|line| line.contains("\"event\":\"dataset-mapped\""));
         assert_eq!(mapped.count(), 2, "{lines:?}");
-        // The daemon finds nothing new when it starts.
+        // The audited dataset version is the current one, so the daemon reports no change when it starts.
         let now =
             VersionTracker::for_dataset(&row, &storage.salt().await.unwrap()).current().unwrap();
         assert_eq!(audit::dataset_versions(&lines).unwrap()["d"], now);
@@ -370,12 +376,12 @@ mod tests {
         let events: Vec<Event> = lines.iter().map(event).collect();
         let [
             Event::DatasetMapped { is: first, .. },
-            Event::DatasetChanged { was, is, .. },
+            Event::DatasetChanged { was: old_version, is: new_version, .. },
             Event::DatasetMapped { was: before, is: last, .. },
         ] = &events[..]
         else {
             panic!("{events:?}")
         };
-        assert!((was, is) == (first, before) && last != before, "{events:?}");
+        assert!((old_version, new_version) == (first, before) && last != before, "{events:?}");
     }
 }

@@ -23,16 +23,17 @@ pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::
         i64::MAX
     );
     let storage = dir.storage().await?;
-    let known = find_dataset(&storage.datasets().await?, name)?.clone();
-    // The dataset becomes eligible for training jobs, which could not read all of a larger table.
-    if records <= MAX_RECORDS_PER_NODE && known.declared_records > MAX_RECORDS_PER_NODE {
-        let table = known.records().map_err(anyhow::Error::msg)?;
+    let row_before_lock = find_dataset(&storage.datasets().await?, name)?.clone();
+    // Lowering the count to this limit makes the dataset eligible for training jobs, so check that the table itself is
+    // within the limit.
+    if records <= MAX_RECORDS_PER_NODE && row_before_lock.declared_records > MAX_RECORDS_PER_NODE {
+        let table = row_before_lock.records().map_err(anyhow::Error::msg)?;
         table.check().with_context(|| format!("{name} keeps its declared records"))?;
     }
     let ledger_lock =
         crate::state::ledger_handover::lock_ledger(dir.path(), "dataset declare").await?;
     let mut row = find_dataset(&storage.datasets().await?, name)?.clone();
-    ensure!(row == known, "another process has just changed {name}; nothing was changed");
+    ensure!(row == row_before_lock, "another process has just changed {name}; nothing was changed");
     if let Some(withdrawn) = storage.withdrawn().await?.get(name) {
         bail!("{name} has been withdrawn since {}: no job can use it again", withdrawn.since());
     }
@@ -64,7 +65,7 @@ pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::
             println!("{}", card::publish_card(&storage, &corrected, &now).await?);
         }
     }
-    // The daemon does not wait while the table is read.
+    // Release the lock first, so that the daemon is not paused while the table is read.
     drop(ledger_lock);
     let rows = row.records().ok().and_then(|table| table.check_with_row_count(None, records).ok());
     if let Some(rows) = rows
@@ -75,14 +76,14 @@ pub(super) async fn declare(dir: &DataDir, name: &str, records: u64) -> anyhow::
     Ok(())
 }
 
-/// Names of the jobs on a dataset that are not over: their manifests have the number that is declared now.
+/// Returns the names of a dataset's running and pending jobs, whose manifests contain the current declared count.
 async fn unfinished_jobs(storage: &Storage, dataset: &str) -> anyhow::Result<Vec<String>> {
     let (open, consent) = (storage.open_jobs().await?, storage.consent().await?);
     let name = |manifest: &str| {
         let spec = Manifest::from_canonical(manifest).ok()?.spec;
         (spec.dataset == dataset).then_some(spec.name)
     };
-    // A query has already computed its sums, or ended with its daemon.
+    // Accepted queries are excluded: each has already computed its sums, or ended when the daemon stopped.
     let mut names: Vec<String> =
         open.iter().filter(|job| !job.is_query()).filter_map(|job| name(&job.manifest)).collect();
     let mut waiting = storage.requests().await?;
@@ -111,16 +112,16 @@ mod tests {
     async fn declared_count_changes_only_without_unfinished_jobs() {
         let (_root, dir, job) = waiting().await;
         let storage = dir.storage().await.unwrap();
-        let refused = async |words: &str| {
+        let assert_refused = async |expected_text: &str| {
             let error = declare(&dir, "d", 4).await.unwrap_err().to_string();
-            assert!(error.contains(words) && error.contains("job abandon"), "{error}");
+            assert!(error.contains(expected_text) && error.contains("job abandon"), "{error}");
             assert_eq!(declared(&dir).await, 10);
         };
         let name = {
             let manifest = storage.requests().await.unwrap().remove(0).manifest;
             Manifest::from_canonical(&manifest).unwrap().spec.name
         };
-        refused(&name).await;
+        assert_refused(&name).await;
         let context = CommandContext::from_dir(dir.clone()).await.unwrap();
         record_refusal(&context, &job, "the number is wrong", false).await.unwrap();
         declare(&dir, "d", 4).await.unwrap();
@@ -135,7 +136,7 @@ mod tests {
         let manifest = storage.requests().await.unwrap().remove(0).manifest;
         let accepted = StateChange::Accepted { entry: None, job: job.clone(), manifest };
         storage.persist(&accepted).await.unwrap();
-        refused(&name).await;
+        assert_refused(&name).await;
         let outcome = "completed".to_owned();
         let ended = StateChange::Ended { entry: None, job, outcome, keeps_tensors: false };
         storage.persist(&ended).await.unwrap();

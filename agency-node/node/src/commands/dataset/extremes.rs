@@ -1,11 +1,12 @@
 //! Warns of a job's bounds that equal the smallest or largest value of a table. Such a bound was probably read from the
-//! records, and is then published with the job and its model, outside epsilon.
+//! records, and is then published with the job and its model, without differential privacy.
 
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelValues};
 
 use crate::datasets::records::Records;
 
-/// One warning for each such bound of a numeric feature or label. Reads the table once.
+/// Returns a warning for each bound of a numeric feature or label that equals the column's minimum or maximum. Reads
+/// the table once.
 pub(super) fn bound_warnings(data: &DataSpec, records: &Records) -> anyhow::Result<Vec<String>> {
     let features = data.features.iter().filter_map(|feature| match feature {
         FeatureSpec::Numeric { column, min, max, .. } => Some((column.clone(), [*min, *max])),
@@ -18,7 +19,7 @@ pub(super) fn bound_warnings(data: &DataSpec, records: &Records) -> anyhow::Resu
     };
     let label = label.map(|bounds| (data.label.column.clone(), bounds));
     let mut bounded: Vec<(String, [f64; 2])> = features.chain(label).collect();
-    // Indicators and shares reach 0 and 1 in any table.
+    // Skip indicators and proportions, whose bounds 0 and 1 reveal nothing.
     bounded.retain(|(_, bounds)| *bounds != [0.0, 1.0]);
     // Several features may read one column.
     let mut columns: Vec<String> = bounded.iter().map(|(column, _)| column.clone()).collect();
@@ -36,9 +37,9 @@ pub(super) fn bound_warnings(data: &DataSpec, records: &Records) -> anyhow::Resu
             // Zero is the natural bound of counts and amounts.
             if bound == extreme && bound != 0.0 {
                 warnings.push(format!(
-                    "column {column:?}: the job's {name} = {bound} is also an extreme of your records. If it was taken from \
-                     there, the job and its model reveal it, and epsilon does not cover that: ask for a bound that is \
-                     public knowledge"
+                    "column {column:?}: the job's {name} = {bound} equals the smallest or largest value in your \
+                     records. If it was taken from them, the job and its model reveal it, and epsilon does not cover \
+                     that: ask for a bound that is public knowledge"
                 ));
             }
         }

@@ -20,10 +20,13 @@ const DETECTED_MARKER: &str = "\n# Found in the file when it was registered.\n";
 /// Returns the format and the part of the mapping that the owner wrote.
 pub(super) fn owner_settings(source: &Source) -> (&str, &str) {
     let mapping = source.mapping.as_deref().unwrap_or_default();
-    (&source.kind, mapping.split_once(DETECTED_MARKER).map_or(mapping, |(own, _)| own))
+    (
+        &source.kind,
+        mapping.split_once(DETECTED_MARKER).map_or(mapping, |(owner_part, _)| owner_part),
+    )
 }
 
-/// The unit that the budget of a dataset protects. A dataset without a budget is refused elsewhere.
+/// Returns the privacy unit of a dataset's budget. A dataset without a budget is refused elsewhere.
 pub(super) async fn protected_unit(dir: &DataDir, dataset: &str) -> anyhow::Result<ProtectedUnit> {
     let ledger = BudgetLedger::replay(&dir.storage().await?.ledger_entries().await?)?;
     Ok(ledger.account(dataset).map_or(ProtectedUnit::Record, |account| account.limit.unit))
@@ -33,8 +36,8 @@ pub(super) async fn protected_unit(dir: &DataDir, dataset: &str) -> anyhow::Resu
 const MAX_LISTED_FILES: usize = 20;
 
 /// Adds the detected format to the mapping and reports it. Returns how many rows were read, if that is known. Fails,
-/// with the lines to add to the mapping, if the file does not show its format clearly enough for a budget that protects
-/// this unit.
+/// with the lines to add to the mapping, if the format is ambiguous. The checks are stricter when the privacy `unit` is
+/// a person.
 pub(super) fn detect_format(
     unit: ProtectedUnit,
     path: &Path,
@@ -45,7 +48,7 @@ pub(super) fn detect_format(
     let mapping = source.mapping.clone().unwrap_or_default();
     // Explicit settings take precedence.
     let explicit = Mapping::parse(&mapping)?;
-    let Registration { stored: found, findings } = match unit {
+    let Registration { stored: detected_toml, findings } = match unit {
         ProtectedUnit::Person => records.register_for_persons()?,
         _ => records.register()?,
     };
@@ -53,11 +56,12 @@ pub(super) fn detect_format(
         let query = std::fs::read_to_string(path).unwrap_or_default();
         cast_warning(&query).iter().for_each(|problem| println!("{problem}"));
     }
-    if let Some(name) = found.split_once("[found.part]\n").and_then(|(_, rest)| rest.lines().next())
+    if let Some(name) =
+        detected_toml.split_once("[found.part]\n").and_then(|(_, rest)| rest.lines().next())
     {
         println!("the table is read from {name}");
     }
-    let separator = findings.dialect.and_then(|form| form.delimiter);
+    let separator = findings.dialect.and_then(|dialect| dialect.delimiter);
     match separator.map(char::from) {
         None | Some(',') => {}
         Some('\t') => println!("the cells are separated by tabs"),
@@ -78,8 +82,9 @@ pub(super) fn detect_format(
     }
     for column in &findings.long_numbers {
         let problem = format!(
-            "{column}: whole numbers with more than 15 digits. Programs such as pandas round them all as soon as one is missing, \
-             and two people may become one: if these are identifiers, write the column as text"
+            "{column}: whole numbers with more than 15 digits. Programs such as pandas round them all as soon as one \
+             is missing, and two people may get the same identifier: if these are identifiers, write the column as \
+             text"
         );
         let is_declared =
             explicit.column_formats().keys().any(|name| column_key(name) == column_key(column));
@@ -92,7 +97,7 @@ pub(super) fn detect_format(
         println!("{problem}");
     }
     encoding_warning(&findings).iter().for_each(|problem| println!("{problem}"));
-    let full_mapping = format!("{mapping}{DETECTED_MARKER}{found}");
+    let full_mapping = format!("{mapping}{DETECTED_MARKER}{detected_toml}");
     // Only a CSV file has a separator.
     if let Some(name) = separator.and_then(|_| unseparated_header(path, kind, &full_mapping)) {
         println!(
@@ -102,14 +107,14 @@ pub(super) fn detect_format(
         );
     }
     print_unusable_files(&findings.bad_files);
-    if found.is_empty() {
+    if detected_toml.is_empty() {
         return Ok(findings.rows);
     }
-    // An inline table such as `written = { ... }` takes no further sections.
+    // TOML does not allow sections to be appended to an inline table such as `written = { ... }`.
     if Mapping::parse(&full_mapping).is_err() {
         anyhow::bail!(
             "the detected format cannot be added to the mapping. Write `written` and `found` as sections, such as \
-             [written.NAME], or add these settings yourself:\n{found}"
+             [written.NAME], or add these settings yourself:\n{detected_toml}"
         );
     }
     if !findings.column_formats.is_empty() {
@@ -209,18 +214,20 @@ mod tests {
     fn non_utf8_warning_gives_the_remedy() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("t.csv");
-        let explicit = |table: &[u8], mapping: &str| {
+        let warning_for = |table: &[u8], mapping: &str| {
             std::fs::write(&path, table).unwrap();
             let records = Records::new(path.clone(), Kind::File, Some(mapping)).unwrap();
             encoding_warning(&records.survey().unwrap()).unwrap_or_default()
         };
         let windows = &b"x;y\nM\xfcller;1\nGro\xdf;2\n"[..];
-        let problem = explicit(windows, "");
+        let problem = warning_for(windows, "");
         assert!(problem.starts_with("EVERY row"), "{problem}");
         assert!(problem.contains("encoding = \"windows-1252\" under [file]"), "{problem}");
-        assert_eq!(explicit(windows, "[file]\nencoding = \"windows-1252\""), "");
-        assert!(explicit(b"x;y\nM\xfcller;1\nMaier;2\n", "").starts_with("1 rows, the first at"));
-        let dos = explicit(b"x;y\nM\x81ller;1\nGro\xe1;2\n", "");
+        assert_eq!(warning_for(windows, "[file]\nencoding = \"windows-1252\""), "");
+        assert!(
+            warning_for(b"x;y\nM\xfcller;1\nMaier;2\n", "").starts_with("1 rows, the first at")
+        );
+        let dos = warning_for(b"x;y\nM\x81ller;1\nGro\xe1;2\n", "");
         assert!(dos.contains("MS-DOS") && !dos.contains("windows-1252"), "{dos}");
     }
 
@@ -233,21 +240,25 @@ mod tests {
             "Amount;kg;born\n1.234;12,5;6/15/1960\n999;1,5;6/15/1960\n999;2;6/15/1960\n",
         )
         .unwrap();
-        let range = |mapping: &str| {
+        let minimum_with = |mapping: &str| {
             let mut source = Source { mapping: Some(mapping.to_owned()), ..Source::default() };
             detect_format(ProtectedUnit::Record, &path, &mut source).unwrap();
             let records = Records::new(path.clone(), Kind::File, source.mapping.as_deref());
             let contents = records.unwrap().column_contents(&["value".to_owned()]);
-            contents.unwrap()[0].range.map(|(least, _)| least)
+            contents.unwrap()[0].range.map(|(minimum, _)| minimum)
         };
         let rule_toml =
             |from: &str, rest: &str| format!("[columns.value]\nfrom = \"{from}\"\n{rest}");
-        assert_eq!(range(&rule_toml("amount", "")), Some(999.0), "thousands, as kg is written");
-        assert_eq!(range(&rule_toml("amount", "decimal = \".\"")), Some(1.234));
-        assert_eq!(range(&rule_toml("Amount", "decimal = \",\"")), Some(999.0));
+        assert_eq!(
+            minimum_with(&rule_toml("amount", "")),
+            Some(999.0),
+            "the dot separates thousands, because column kg uses decimal commas"
+        );
+        assert_eq!(minimum_with(&rule_toml("amount", "decimal = \".\"")), Some(1.234));
+        assert_eq!(minimum_with(&rule_toml("Amount", "decimal = \",\"")), Some(999.0));
         // A rule's date format also works on a column whose date format was detected.
-        let year = "[columns.value]\nfrom = \"born\"\ndate = \"M/D/YYYY\"\nvalues = { \"1960-06-15\" = \"7\" }";
-        assert_eq!(range(year), Some(7.0));
+        let date_rule = "[columns.value]\nfrom = \"born\"\ndate = \"M/D/YYYY\"\nvalues = { \"1960-06-15\" = \"7\" }";
+        assert_eq!(minimum_with(date_rule), Some(7.0));
     }
 
     #[test]
@@ -262,7 +273,7 @@ mod tests {
             let mapping = Mapping::parse(&source.mapping.unwrap()).unwrap();
             mapping.column_formats().get("x").and_then(|written| written.decimal)
         };
-        assert_eq!(written(""), None, "mostly text");
+        assert_eq!(written(""), None, "a column of mostly text has no number format");
         assert_eq!(written("missing = [\"entfällt\"]"), Some(','));
         assert_eq!(written("[columns.x]\nmissing = [\"entfällt\"]"), Some(','));
     }

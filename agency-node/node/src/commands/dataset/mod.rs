@@ -21,14 +21,15 @@ use crate::commands::support::names::DatasetArgument;
 /// Register and list the datasets that jobs may ask for.
 #[derive(Debug, Subcommand)]
 pub enum Dataset {
-    /// Register a table under a name and open its privacy budget. The budget's terms can only become stricter later.
+    /// Register a table under a name and open its privacy budget. The budget's limit can later be lowered, but never
+    /// raised.
     ///
     /// The file must be a table: CSV with a header, JSON lines or fixed-width text (each optionally in gzip or zip),
-    /// Parquet or Excel. It needs at least one row and, after the mapping's row filter, at most 52,428,800, unless it
-    /// is only for queries and more are declared. Each job defines how cells are interpreted; see `dataset check`. In a
-    /// folder of texts or images, unusable files are listed and all others are used. If a format such as the decimal
-    /// mark is ambiguous, the table is refused with the lines to add to its mapping. This works while the daemon runs,
-    /// and its jobs continue.
+    /// Parquet or Excel. It needs at least one row and, after the mapping's row filter, at most 52,428,800. A larger
+    /// table can serve queries only, and needs a --declared-records above that limit. Each job defines how cells are
+    /// interpreted; see `dataset check`. In a folder of texts or images, unusable files are listed and all others are
+    /// used. If a format such as the decimal mark is ambiguous, the table is refused with the lines to add to its
+    /// mapping. This works while the daemon runs, and its jobs continue.
     Add(add::AddArgs),
     /// Convert a file of SAS, Stata or SPSS to Parquet or CSV, which `dataset add` registers.
     ///
@@ -53,7 +54,8 @@ pub enum Dataset {
         /// formats that are detected in the file.
         #[arg(long, value_name = "MAPPING.toml")]
         mapping: Option<PathBuf>,
-        /// Also show cells that are in no list (codes of categories, labels and code tables).
+        /// Also show the cell values that match none of the job's categories or labels, or of the mapping's code
+        /// tables.
         #[arg(long)]
         codes: bool,
     },
@@ -88,15 +90,15 @@ pub enum Dataset {
     Retire {
         #[command(flatten)]
         dataset: DatasetArgs,
-        /// Let new jobs use it again.
+        /// Let new jobs use the dataset again.
         #[arg(long)]
         undo: bool,
     },
     /// Permanently withdraw a dataset: no job uses it again, and the aggregator is informed. This cannot be undone.
     ///
-    /// Its running jobs end at this node before their next charge. Models that were trained on it are marked, but keep
-    /// what they have learnt. Its budget, history and audit events are kept. Works beside the running daemon, which
-    /// notices within seconds. For a reversible alternative, use `dataset retire`.
+    /// Its running jobs end at this node before they spend more privacy budget. Models that were trained on it are
+    /// marked, but keep what they have learnt. Its budget, history and audit events are kept. Works beside the running
+    /// daemon, which notices within seconds. For a reversible alternative, use `dataset retire`.
     Withdraw {
         #[command(flatten)]
         dataset: DatasetArgs,
@@ -187,21 +189,21 @@ impl Dataset {
                 let storage = dir.open()?.storage().await?;
                 let (retired, withdrawn) = (storage.retired().await?, storage.withdrawn().await?);
                 for row in storage.datasets().await? {
-                    let how = row.records().map_or_else(|e| e, |r| r.description());
-                    let since = match withdrawn.get(&row.name) {
+                    let format_description = row.records().map_or_else(|e| e, |r| r.description());
+                    let status_note = match withdrawn.get(&row.name) {
                         Some(row) => {
                             Some(format!("; withdrawn since {}: {}", row.since(), row.reason))
                         }
-                        None => {
-                            retired.get(&row.name).map(|since| format!("; retired since {since}"))
-                        }
+                        None => retired
+                            .get(&row.name)
+                            .map(|status_note| format!("; retired since {status_note}")),
                     };
                     println!(
-                        "{:<24} {:>12} declared  {} ({how}){}",
+                        "{:<24} {:>12} declared  {} ({format_description}){}",
                         row.name,
                         row.declared_records,
                         row.path,
-                        since.unwrap_or_default()
+                        status_note.unwrap_or_default()
                     );
                 }
                 Ok(())

@@ -5,7 +5,7 @@ use tributary_data::source::{Layout, Part};
 
 // Options of `dataset add`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct PartArgs {
+pub(crate) struct TableLocationArgs {
     /// The worksheet of an Excel workbook that has several.
     #[arg(long, value_name = "NAME")]
     sheet: Option<String>,
@@ -20,16 +20,16 @@ pub(crate) struct PartArgs {
     lines_above: Option<usize>,
 }
 
-impl PartArgs {
-    /// The mapping with these options in it. They take precedence over its own keys.
-    pub(super) fn added_to(self, mapping: Option<String>) -> anyhow::Result<Option<String>> {
+impl TableLocationArgs {
+    /// Returns the mapping with these options added. They override keys that the mapping already has.
+    pub(super) fn add_to_mapping(self, mapping: Option<String>) -> anyhow::Result<Option<String>> {
         let Self { sheet, member, layout, lines_above } = self;
-        with_keys(mapping, Part { sheet, member, layout, lines_above }.to_table())
+        merge_file_settings(mapping, Part { sheet, member, layout, lines_above }.to_table())
     }
 }
 
-/// A new mapping, with the sheet, member and layout of the stored one unless it has its own or names a format. Without them
-/// the file would be read as another table.
+/// Returns the `new` mapping with the worksheet, archive member and fixed-width layout of the `stored` one, unless it
+/// sets them itself or names a format. Without these settings, a different table would be read from the file.
 pub(super) fn inherit_table_location(
     new: Option<String>,
     stored: Option<&str>,
@@ -37,16 +37,19 @@ pub(super) fn inherit_table_location(
     let parsed = Mapping::parse(new.as_deref().unwrap_or_default())?;
     let stored = stored.and_then(|text| Mapping::parse(text).ok()).unwrap_or_default();
     let mut keys = stored.part().to_table();
-    let has_table = ["sheet", "member", "layout"].iter().any(|key| keys.contains_key(*key));
-    if !has_table || parsed.declares_format() {
+    let has_location = ["sheet", "member", "layout"].iter().any(|key| keys.contains_key(*key));
+    if !has_location || parsed.declares_format() {
         return Ok(new);
     }
-    let own = parsed.part().to_table();
-    keys.retain(|key, _| !own.contains_key(key));
-    with_keys(new, keys)
+    let explicit_keys = parsed.part().to_table();
+    keys.retain(|key, _| !explicit_keys.contains_key(key));
+    merge_file_settings(new, keys)
 }
 
-fn with_keys(mapping: Option<String>, keys: toml::Table) -> anyhow::Result<Option<String>> {
+fn merge_file_settings(
+    mapping: Option<String>,
+    keys: toml::Table,
+) -> anyhow::Result<Option<String>> {
     if keys.is_empty() {
         return Ok(mapping);
     }
@@ -68,13 +71,13 @@ mod tests {
             Mapping::parse(&text).unwrap().part().clone()
         };
         let stored = "[file]\nsheet = \"2024\"\nlines_above = 2\n";
-        let kept = part("missing = [\"-9\"]\n[file]\ntimezone = \"UTC\"\n", stored);
-        assert_eq!((kept.sheet.as_deref(), kept.lines_above), (Some("2024"), Some(2)));
+        let inherited = part("missing = [\"-9\"]\n[file]\ntimezone = \"UTC\"\n", stored);
+        assert_eq!((inherited.sheet.as_deref(), inherited.lines_above), (Some("2024"), Some(2)));
         assert_eq!(part("[file]\nsheet = \"2025\"\n", stored).sheet.as_deref(), Some("2025"));
         let fixed = "[file]\nlayout = [{ name = \"age\", width = 3 }]\n";
         assert!(part("", fixed).layout.is_some());
         assert!(part("[file]\nformat = \"csv\"\n", fixed).layout.is_none());
-        // What was only detected is detected again.
+        // A location that was detected, not configured, is not inherited.
         assert_eq!(part("", "[found.part]\nsheet = \"2024\"\n"), Part::default());
     }
 }

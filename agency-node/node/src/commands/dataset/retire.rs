@@ -7,7 +7,7 @@ use crate::data_dir::DataDir;
 
 /// Retires a dataset, or reinstates it.
 pub(super) async fn retire(dir: &DataDir, name: &str, undo: bool) -> anyhow::Result<()> {
-    // Skip the head check, because a running daemon may be writing the ledger.
+    // Skip the budget ledger's rollback check, because a running daemon may be writing the ledger.
     let storage = dir.storage_unchecked().await?;
     context::find_dataset(&storage.datasets().await?, name)?;
     if let Some(row) = storage.withdrawn().await?.get(name) {
@@ -63,11 +63,15 @@ mod tests {
             retire(&dir, "d", false).await.unwrap();
             assert!(storage.retired().await.unwrap().contains_key("d"));
         }
-        assert_eq!(storage.datasets().await.unwrap(), [row], "it stays");
+        assert_eq!(storage.datasets().await.unwrap(), [row], "a retired dataset stays registered");
         for _ in 0..2 {
             retire(&dir, "d", true).await.unwrap();
             assert!(storage.retired().await.unwrap().is_empty());
         }
-        assert_eq!(storage.audit_lines().await.unwrap().len(), 2, "once for each change");
+        assert_eq!(
+            storage.audit_lines().await.unwrap().len(),
+            2,
+            "expected one audit event per change"
+        );
     }
 }

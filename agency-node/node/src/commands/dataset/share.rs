@@ -11,27 +11,29 @@ use crate::session::timestamp;
 /// Merges two datasets' accounts and their spending. With `allow_exhausted`, it does so even if no budget remains.
 pub(super) async fn share_budget(
     dir: &DataDir,
-    (name, with): (&str, &str),
+    (name, other_dataset): (&str, &str),
     allow_exhausted: bool,
 ) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
     let mut accounts = BudgetLedger::replay(&storage.ledger_entries().await?)?;
     let account = accounts.account_name(name);
-    if account.is_some() && account == accounts.account_name(with) {
-        println!("{name} and {with} already share one budget");
+    if account.is_some() && account == accounts.account_name(other_dataset) {
+        println!("{name} and {other_dataset} already share one budget");
         return Ok(());
     }
-    let entry = accounts.merge_accounts(name, with, &timestamp(), &dir.identity()?)?;
-    let has_room = |status: BudgetStatus| status.share < 1.0 && status.delta_share < 1.0;
+    let entry = accounts.merge_accounts(name, other_dataset, &timestamp(), &dir.identity()?)?;
+    let has_budget_left = |status: BudgetStatus| status.share < 1.0 && status.delta_share < 1.0;
     ensure!(
-        allow_exhausted || accounts.status(name).is_some_and(has_room),
-        "{name} and {with} together have spent what one budget allows, or the lower limit and the smaller delta of \
-         both leave no room for what was spent on the other's terms: no job could use either any more. Nothing was \
-         changed; --leave-nothing merges them anyway"
+        allow_exhausted || accounts.status(name).is_some_and(has_budget_left),
+        "the combined spending of {name} and {other_dataset} would exhaust the merged budget, which has the lower \
+         epsilon limit and the smaller delta of the two: no job could use either dataset. Nothing was changed; \
+         --leave-nothing merges them anyway"
     );
     storage.append_all(&[entry]).await?;
-    let outcome =
-        format!("{name} shares the budget of {}", accounts.account_name(name).unwrap_or(with));
+    let outcome = format!(
+        "{name} shares the budget of {}",
+        accounts.account_name(name).unwrap_or(other_dataset)
+    );
     context::audit_command(&storage, "dataset share-budget", &outcome).await?;
     ledger::print_accounts(&accounts);
     Ok(())
@@ -55,7 +57,7 @@ mod tests {
         register_dataset(dir, name, &table, &Source::default(), 10, &terms).await.unwrap();
     }
 
-    async fn stored(dir: &DataDir) -> BudgetLedger {
+    async fn load_ledger(dir: &DataDir) -> BudgetLedger {
         BudgetLedger::replay(&dir.storage().await.unwrap().ledger_entries().await.unwrap()).unwrap()
     }
 
@@ -70,7 +72,7 @@ mod tests {
         for _ in 0..2 {
             share_budget(&dir, ("b", "a"), false).await.unwrap();
         }
-        assert_eq!(stored(&dir).await.account_name("b"), Some("a"));
+        assert_eq!(load_ledger(&dir).await.account_name("b"), Some("a"));
         let lines = dir.storage().await.unwrap().audit_lines().await.unwrap();
         let matching_events = lines.iter().filter(|line| line.contains("b shares the budget of a"));
         assert_eq!(matching_events.count(), 1, "once");
@@ -81,8 +83,8 @@ mod tests {
         let (root, dir) = enrolled_data_dir();
         register(&dir, root.path(), "a", 2.0).await;
         register(&dir, root.path(), "b", 2.0).await;
-        let (mut budget_ledger, identity) = (stored(&dir).await, dir.identity().unwrap());
-        // Each takes more than half of a budget.
+        let (mut budget_ledger, identity) = (load_ledger(&dir).await, dir.identity().unwrap());
+        // Each job spends more than half of a budget.
         let (at, job_cost) = (timestamp(), cost(&[(Operation::Training, 2.6, 1)]));
         let curve = tributary_dp::subsampled_gaussian(1.0, 2.6).unwrap();
         let mut entries = Vec::new();
@@ -99,8 +101,8 @@ mod tests {
         dir.storage().await.unwrap().append_all(&[closed]).await.unwrap();
         let refused = share_budget(&dir, ("b", "a"), false).await.unwrap_err().to_string();
         assert!(refused.contains("--leave-nothing"), "{refused}");
-        assert_eq!(stored(&dir).await.accounts().len(), 2, "nothing was changed");
+        assert_eq!(load_ledger(&dir).await.accounts().len(), 2, "nothing was changed");
         share_budget(&dir, ("b", "a"), true).await.unwrap();
-        assert!(stored(&dir).await.status("b").unwrap().share >= 1.0);
+        assert!(load_ledger(&dir).await.status("b").unwrap().share >= 1.0);
     }
 }

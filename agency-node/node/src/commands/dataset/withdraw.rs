@@ -22,7 +22,7 @@ pub(super) async fn withdraw(
     reason: &str,
     confirmed: bool,
 ) -> anyhow::Result<()> {
-    // Skip the head check, because a running daemon may be writing the ledger.
+    // Skip the budget ledger's rollback check, because a running daemon may be writing the ledger.
     let storage = dir.storage_unchecked().await?;
     context::find_dataset(&storage.datasets().await?, name)?;
     if let Some(row) = storage.withdrawn().await?.get(name) {
@@ -69,7 +69,7 @@ async fn print_consequences(storage: &Storage, name: &str) -> anyhow::Result<()>
     let jobs = storage.open_jobs().await?;
     let running = jobs.iter().filter(|job| job.dataset().as_deref() == Some(name)).count();
     if running > 0 {
-        println!("jobs in progress that end here before they charge again: {running}");
+        println!("jobs in progress that end at this node before they spend more budget: {running}");
     }
     println!(
         "The daemon informs the aggregator, which marks the models that were trained on these data. That removes \
@@ -131,7 +131,11 @@ mod tests {
         let lines = storage.audit_lines().await.unwrap();
         let matching_events = lines.iter().filter(|line| line.contains("dataset-withdrawn"));
         assert_eq!(matching_events.count(), 1, "once");
-        assert_eq!(storage.ledger_entries().await.unwrap(), before, "the budget stays");
+        assert_eq!(
+            storage.ledger_entries().await.unwrap(),
+            before,
+            "the budget ledger is unchanged"
+        );
 
         let again = register("d", own_budget()).await.unwrap_err().to_string();
         assert!(again.contains("choose another name"), "{again}");

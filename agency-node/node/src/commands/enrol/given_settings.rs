@@ -12,12 +12,12 @@ use crate::config::{Config, ENROLMENT_KEYS};
 use crate::data_dir::DataDir;
 
 /// The settings file that `enrol --settings` names.
-pub(crate) struct GivenSettings {
+pub(crate) struct ExternalSettings {
     path: PathBuf,
     text: String,
 }
 
-impl GivenSettings {
+impl ExternalSettings {
     pub(crate) fn read(path: &Path) -> anyhow::Result<Self> {
         let text = tributary_files::read_text(path)?;
         // `merge` reports invalid TOML.
@@ -30,8 +30,8 @@ impl GivenSettings {
 
     /// Returns the configuration as it will be after enrolment, with a placeholder name and key.
     pub(crate) fn check(&self, aggregator: &str) -> anyhow::Result<Config> {
-        let any_key = Identity::generate()?.verifying_key().to_string();
-        Ok(self.merge([aggregator, "", &any_key])?.1)
+        let placeholder_key = Identity::generate()?.verifying_key().to_string();
+        Ok(self.merge([aggregator, "", &placeholder_key])?.1)
     }
 
     /// Writes `node.toml`, unless the settings are refused.
@@ -54,11 +54,15 @@ impl GivenSettings {
         Ok(())
     }
 
-    /// `node.toml` with these values of [`ENROLMENT_KEYS`].
+    /// Returns the text and parsed form of `node.toml`: these values of [`ENROLMENT_KEYS`], followed by the settings
+    /// file.
     fn merge(&self, values: [&str; 3]) -> anyhow::Result<(String, Config)> {
         let text = format!("{}{}", toml::to_string(&Config::enrolled(values))?, self.text);
         let config = Config::parse(&text).map_err(anyhow::Error::msg).with_context(|| {
-            format!("settings {}, after three lines from the enrolment", self.path.display())
+            format!(
+                "settings {} (line numbers include three lines that enrolment prepends)",
+                self.path.display()
+            )
         })?;
         Ok((text, config))
     }

@@ -15,7 +15,7 @@ use tributary_transport::{
     OwnCertificate, Proxy, enrol_with_own_certificate, enrol_with_request,
 };
 
-use crate::commands::enrol::given_settings::GivenSettings;
+use crate::commands::enrol::given_settings::ExternalSettings;
 use crate::commands::support::context;
 use crate::commands::support::io::read_secret;
 use crate::config::{Config, OwnTls};
@@ -34,8 +34,8 @@ pub struct Enrol {
     /// File with the one-time token or the invitation from the central team; `-` reads standard input.
     #[arg(long, value_name = "FILE")]
     token_file: PathBuf,
-    /// A certificate of the agency's own authority (leaf first, PEM), if the central team has
-    /// registered that authority; the aggregator's authority then issues none.
+    /// A certificate chain from the agency's own certificate authority (leaf first, PEM), if the central team has
+    /// registered that authority. The aggregator then issues no certificate.
     #[arg(long, value_name = "FILE", requires = "own_key")]
     own_certificate: Option<PathBuf>,
     /// The private key of --own-certificate, PKCS#8 PEM.
@@ -73,22 +73,23 @@ impl Enrol {
 
     pub(super) async fn run(mut self) -> anyhow::Result<()> {
         tributary_transport::install_provider();
-        let given = self.settings.as_deref().map(GivenSettings::read).transpose()?;
-        if let Some(given) = &given {
+        let settings = self.settings.as_deref().map(ExternalSettings::read).transpose()?;
+        if let Some(settings) = &settings {
             if let Ok(dir) = DataDir::open(&self.data_dir) {
-                return given.replace(&dir, &self.aggregator);
+                return settings.replace(&dir, &self.aggregator);
             }
             // Validate the settings before the token is consumed.
-            let config = given.check(&self.aggregator)?;
+            let config = settings.check(&self.aggregator)?;
             self.proxy = config.proxy;
-            let within = |path| self.data_dir.join(path);
-            let own_tls =
-                config.tls.map(|own_tls| (within(own_tls.certificate), within(own_tls.key)));
+            let in_data_dir = |path| self.data_dir.join(path);
+            let own_tls = config
+                .tls
+                .map(|own_tls| (in_data_dir(own_tls.certificate), in_data_dir(own_tls.key)));
             (self.own_certificate, self.own_key) = own_tls.unzip();
         }
-        let token = Invitation::token_in(&read_secret(&self.token_file, "token")?)?;
+        let token = Invitation::extract_token(&read_secret(&self.token_file, "token")?)?;
         let path = self.data_dir.clone();
-        self.enrol(&token, given).await?;
+        self.enrol(&token, settings).await?;
         let dir = DataDir::open(&path)?;
         let config = dir.config()?;
         println!("compare with the central team, through a channel other than this connection:");
@@ -111,7 +112,7 @@ impl Enrol {
     pub(super) async fn enrol(
         self,
         token: &EnrolmentToken,
-        given: Option<GivenSettings>,
+        settings: Option<ExternalSettings>,
     ) -> anyhow::Result<()> {
         tributary_transport::install_provider();
         let dir = DataDir::create(&self.data_dir)?;
@@ -131,12 +132,13 @@ impl Enrol {
             }),
             _ => None,
         };
-        let (proxy, to) = (self.proxy.as_deref(), &self.aggregator);
+        let (proxy, aggregator_url) = (self.proxy.as_deref(), &self.aggregator);
         let request = pending::request(&dir, token)?;
         let enrolment =
-            redeem_token((to, proxy), token, own_tls.as_ref(), &identity, request).await?;
-        let pinned = VerifyingKey(enrolment.aggregator_signing_key);
-        let (agency, key) = (enrolment.member.to_string(), pinned.to_string());
+            redeem_token((aggregator_url, proxy), token, own_tls.as_ref(), &identity, request)
+                .await?;
+        let aggregator_key = VerifyingKey(enrolment.aggregator_signing_key);
+        let (agency, key) = (enrolment.member.to_string(), aggregator_key.to_string());
         let defaults: Config = Config::enrolled([&self.aggregator, &agency, &key]).try_into()?;
         let config = Config { proxy: self.proxy, tls: own_tls, ..defaults };
         dir.save_credentials(&config, &enrolment.credentials)?;
@@ -144,15 +146,15 @@ impl Enrol {
         let event = Event::Enrolled {
             agency: config.agency.clone(),
             aggregator: config.aggregator.clone(),
-            aggregator_key: pinned.fingerprint(),
+            aggregator_key: aggregator_key.fingerprint(),
             signing_key: identity.verifying_key().fingerprint(),
             by: audit::describe_account(),
         };
         context::record_event(&storage, &event).await?;
         storage.close().await;
-        // The configuration last: its presence is what makes the directory complete.
-        if let Some(given) = &given {
-            given.save(&dir, &config.aggregator, &config.agency, &config.aggregator_key)?;
+        // Write the configuration last, because its presence marks the directory as enrolled.
+        if let Some(settings) = &settings {
+            settings.save(&dir, &config.aggregator, &config.agency, &config.aggregator_key)?;
         } else {
             let text = toml::to_string(&config)?;
             tributary_files::save(
@@ -173,7 +175,8 @@ impl Enrol {
     }
 }
 
-/// Refuses a directory with the budget of another agency: a copy that takes part under another name spends it twice.
+/// Refuses a directory whose budget ledger belongs to another agency. A copy that is enrolled under a different name
+/// would spend the same privacy budget twice.
 async fn check_owner(dir: &DataDir, agency: &str, formerly: Option<&str>) -> anyhow::Result<()> {
     if !dir.path().join("node.db").exists() {
         return Ok(());
@@ -182,14 +185,14 @@ async fn check_owner(dir: &DataDir, agency: &str, formerly: Option<&str>) -> any
     let lines = storage.audit_lines_with(&["\"enrolled\""]).await?;
     let entries = storage.ledger_entries().await?;
     storage.close().await;
-    let enrolled = |line: &String| {
+    let enrolled_agency = |line: &String| {
         let entry: Entry = serde_json::from_str(line).ok()?;
         match Event::from_body(&entry.body).ok()? {
             Event::Enrolled { agency, .. } => Some(agency),
             _ => None,
         }
     };
-    let Some(owner) = lines.iter().rev().find_map(enrolled) else { return Ok(()) };
+    let Some(owner) = lines.iter().rev().find_map(enrolled_agency) else { return Ok(()) };
     ensure!(
         owner == agency || entries.is_empty() || formerly == Some(&owner),
         "this directory holds the budget ledger of {owner}, and the token is for {agency}: a copy that takes part \

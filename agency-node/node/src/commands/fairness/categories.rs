@@ -14,7 +14,7 @@ const MAX_DISTINCT_TEXTS: usize = 1000;
 /// Maximum number of distinct numbers before bands are used.
 const MAX_DISTINCT_NUMBERS: usize = 12;
 
-/// Number of bands, each with about the same number of records.
+/// Number of quantile bins (bands), each with about the same number of records.
 const BANDS: usize = 6;
 
 /// Maximum displayed length of a cell, in characters.
@@ -109,9 +109,10 @@ fn edges(numbers: &[f64]) -> Vec<f64> {
     let mut sorted: Vec<f64> =
         numbers.iter().copied().filter(|number| number.is_finite()).collect();
     sorted.sort_unstable_by(f64::total_cmp);
-    let at = |band: usize| sorted.get(band * sorted.len() / BANDS).copied().unwrap_or_default();
+    let quantile =
+        |band: usize| sorted.get(band * sorted.len() / BANDS).copied().unwrap_or_default();
     let round = |number: f64| format!("{number:.1e}").parse().unwrap_or(number);
-    let mut edges: Vec<f64> = (1..BANDS).map(|band| round(at(band))).collect();
+    let mut edges: Vec<f64> = (1..BANDS).map(|band| round(quantile(band))).collect();
     edges.dedup();
     edges
 }
@@ -133,9 +134,9 @@ mod tests {
     #[test]
     fn distinct_texts_become_sanitised_categories_up_to_the_limit() {
         let categories = categorise(["a", "", "2017", "a", "\u{1b}[2J"].map(str::to_owned));
-        let words: Vec<String> =
+        let labels: Vec<String> =
             (0..5).map(|record| categories.label(categories.category(record))).collect();
-        assert_eq!(words, ["c a", "c missing", "c 2017", "c a", "c  [2J"]);
+        assert_eq!(labels, ["c a", "c missing", "c 2017", "c a", "c  [2J"]);
         let many = categorise((0..1100).map(|i| format!("code {i}")));
         assert_eq!(many.label(many.category(999)), "c code 999");
         assert_eq!(many.label(many.category(1050)), "c any other");

@@ -1,4 +1,5 @@
-//! The `agency-node fairness` command, which shows which of this agency's records contribute to a gap between groups.
+//! The `agency-node fairness` command, which shows which of this agency's records contribute to a model's fairness gap
+//! between groups of people.
 //!
 //! The report is only for the data steward. It is computed locally from the registered table and the published sums,
 //! and is neither stored nor sent.
@@ -20,7 +21,7 @@ use crate::data_dir::DataDir;
 use crate::datasets::version::VersionTracker;
 use crate::engine::AgencyModel;
 
-/// See which of this agency's records widen a gap between groups of people.
+/// Show which of this agency's records widen a model's fairness gap between groups of people.
 #[derive(Debug, Subcommand)]
 pub enum Fairness {
     /// Show which kinds of this agency's records contribute to a gap between groups. The report is private: nothing is
@@ -49,8 +50,8 @@ pub enum Fairness {
 
 impl Fairness {
     pub(super) async fn run(self) -> anyhow::Result<()> {
-        let Self::Records { dir, job, by, top, json } = self;
-        let report = build_report(&dir.open()?, job.as_str(), &by, top).await?;
+        let Self::Records { dir, job, by: group_columns, top, json } = self;
+        let report = build_report(&dir.open()?, job.as_str(), &group_columns, top).await?;
         if json {
             println!("{}", serde_json::to_string_pretty(&report)?)
         } else {
@@ -63,7 +64,7 @@ impl Fairness {
 async fn build_report(
     dir: &DataDir,
     job: &str,
-    by: &[String],
+    group_columns: &[String],
     top: usize,
 ) -> anyhow::Result<Report> {
     let storage = dir.storage_unchecked().await?;
@@ -77,18 +78,18 @@ async fn build_report(
     })?;
     let table = registered.records().map_err(anyhow::Error::msg)?;
     let (mut columns, mut lines) =
-        (by.iter().map(|name| Column::new(name)).collect::<Vec<_>>(), Vec::new());
-    let read = table.load_with_extra_columns(&spec.data, by, |row| {
+        (group_columns.iter().map(|name| Column::new(name)).collect::<Vec<_>>(), Vec::new());
+    let loaded = table.load_with_extra_columns(&spec.data, group_columns, |row| {
         lines.push(row.line());
         columns.iter_mut().enumerate().for_each(|(at, column)| column.push(row, at));
     });
-    let (data, _) = read.with_context(|| registered.path.clone())?;
+    let (data, _) = loaded.with_context(|| registered.path.clone())?;
     let agency = dir.config()?.agency;
-    let change = estimate.agencies.iter().find(|part| part.agency == agency);
-    let change = change.and_then(|part| part.change);
+    let change = estimate.agencies.iter().find(|agency_effect| agency_effect.agency == agency);
+    let change = change.and_then(|agency_effect| agency_effect.change);
     let scores = score_records(&job, &state, &data).map_err(anyhow::Error::msg)?;
     let effects = record_effects((&job, &state), &scores, change.is_some())?;
-    let kinds: Vec<ColumnCategories> = columns.into_iter().map(Column::finish).collect();
+    let categories: Vec<ColumnCategories> = columns.into_iter().map(Column::finish).collect();
     let trained_version = lineage::last_dataset_version(&storage, &row.job).await?;
     let current_version = VersionTracker::for_dataset(registered, &storage.salt().await?).current();
     Ok(Report {
@@ -98,14 +99,14 @@ async fn build_report(
         records: scores.len() as u64,
         has_changed: trained_version
             .is_some_and(|trained_version| current_version != Ok(trained_version)),
-        kinds: CategoryEffect::aggregate(&kinds, &effects),
-        singles: RecordEffect::top(top, &kinds, &effects, &lines),
-        columns: by.to_vec(),
+        kinds: CategoryEffect::aggregate(&categories, &effects),
+        singles: RecordEffect::top(top, &categories, &effects, &lines),
+        columns: group_columns.to_vec(),
         gap: estimate.into(),
     })
 }
 
-/// Returns the job's attribution of the gap to agencies.
+/// Returns the job's attribution: the estimated change of the fairness gap without each agency's records.
 ///
 /// # Errors
 /// Explains why this node's state has no attribution.
@@ -121,11 +122,11 @@ fn attribution(job: &Job, state: &ModelState) -> anyhow::Result<Attribution> {
     if let Some(estimate) = job.attribution(state) {
         return Ok(estimate);
     }
-    match job.fairness(state).map(|checked| checked.verdict) {
+    match job.fairness(state).map(|fairness_report| fairness_report.verdict) {
         Some(Verdict::Pass) => {
             bail!("the model of job {name} has passed: there is no gap to explain")
         }
-        Some(_) if plan.is_settled(state) => {
+        Some(_) if plan.is_ended_by_fairness_verdict(state) => {
             bail!(
                 "job {name} has found no two groups that differ significantly: there is no gap to explain"
             )
@@ -148,20 +149,22 @@ fn record_effects(
     scores: &[RecordInfluence],
     is_included: bool,
 ) -> anyhow::Result<Vec<(u32, f64)>> {
-    let mean = job.mean_score(state).context("no agency's records stand out from the noise")?;
+    let mean = job
+        .mean_score(state)
+        .context("no agency's effect on the gap can be distinguished from noise")?;
     let (mean, mut total_weight) = mean;
     let planned = job.plan().releases().find(|planned| planned.operation.is_by_agency());
-    let rate = planned.map_or(1.0, |planned| planned.sampling_rate());
-    let own_weight = rate * scores.iter().map(|scored| scored.weight).sum::<f64>();
+    let sampling_rate = planned.map_or(1.0, |planned| planned.sampling_rate());
+    let own_weight = sampling_rate * scores.iter().map(|influence| influence.weight).sum::<f64>();
     if !is_included {
         total_weight += own_weight;
     }
     let others_fraction = 1.0 - own_weight / total_weight;
     ensure!(others_fraction > 0.0, "there are no records of other agencies to compare with");
-    let part = |scored: &RecordInfluence| {
-        (scored.row, scored.weight * (scored.score - mean) / others_fraction)
+    let record_effect = |influence: &RecordInfluence| {
+        (influence.row, influence.weight * (influence.score - mean) / others_fraction)
     };
-    Ok(scores.iter().map(part).collect())
+    Ok(scores.iter().map(record_effect).collect())
 }
 
 #[cfg(test)]

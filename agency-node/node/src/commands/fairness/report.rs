@@ -31,17 +31,18 @@ pub(super) struct Report {
     pub(super) columns: Vec<String>,
     /// The categories, starting with the one whose removal would shrink the gap most.
     pub(super) kinds: Vec<CategoryEffect>,
-    /// Single records, in the same order.
+    /// Individual records, starting with the one whose removal would shrink the gap most.
     pub(super) singles: Vec<RecordEffect>,
 }
 
-/// The groups between which the gap exists.
+/// The fairness gap between two groups of the sensitive attribute `by`. `is_ranked_only` is set for neural networks,
+/// for which effects can be ranked but their size cannot be estimated.
 #[derive(Debug, Serialize)]
 pub(super) struct Gap {
     by: String,
-    /// The group with the higher average probability, and that with the lower.
+    /// The group with the higher average predicted probability, then the group with the lower one.
     groups: [String; 2],
-    /// The label of the records that it is about; absent for all.
+    /// The true label to which the comparison is restricted. Absent if it covers all records.
     #[serde(skip_serializing_if = "Option::is_none")]
     label: Option<bool>,
     is_ranked_only: bool,
@@ -50,7 +51,7 @@ pub(super) struct Gap {
 /// The effect of one category of records.
 #[derive(Debug, Serialize)]
 pub(super) struct CategoryEffect {
-    /// The name and value of each column.
+    /// The category's description: the name and value of each grouping column.
     pub(super) is: Vec<String>,
     pub(super) records: u64,
     pub(super) change: f64,
@@ -58,7 +59,7 @@ pub(super) struct CategoryEffect {
     pub(super) share: f64,
 }
 
-/// One record.
+/// The effect of one record. `is` lists the name and value of each grouping column.
 #[derive(Debug, Serialize)]
 pub(super) struct RecordEffect {
     /// The record's line in the table.
@@ -84,21 +85,25 @@ impl CategoryEffect {
     pub(super) fn aggregate(columns: &[ColumnCategories], effects: &[(u32, f64)]) -> Vec<Self> {
         let mut by_category: BTreeMap<Vec<u32>, (u64, f64)> = BTreeMap::new();
         for (record, effect) in effects {
-            let kind = columns.iter().map(|column| column.category(*record)).collect();
-            let (records, change) = by_category.entry(kind).or_default();
+            let category = columns.iter().map(|column| column.category(*record)).collect();
+            let (records, change) = by_category.entry(category).or_default();
             *records += 1;
             *change += effect;
         }
         let total_absolute_change: f64 = by_category.values().map(|(_, change)| change.abs()).sum();
-        let kind = |(kind, (records, change)): (Vec<u32>, (u64, f64))| Self {
-            is: columns.iter().zip(kind).map(|(column, kind)| column.label(kind)).collect(),
+        let category = |(category, (records, change)): (Vec<u32>, (u64, f64))| Self {
+            is: columns
+                .iter()
+                .zip(category)
+                .map(|(column, category)| column.label(category))
+                .collect(),
             records,
             change,
             share: if total_absolute_change > 0.0 { change / total_absolute_change } else { 0.0 },
         };
-        let mut kinds: Vec<Self> = by_category.into_iter().map(kind).collect();
-        kinds.sort_by(|one, other| one.change.total_cmp(&other.change));
-        kinds
+        let mut categories: Vec<Self> = by_category.into_iter().map(category).collect();
+        categories.sort_by(|one, other| one.change.total_cmp(&other.change));
+        categories
     }
 }
 
@@ -113,12 +118,12 @@ impl RecordEffect {
         let mut effects: Vec<&(u32, f64)> =
             if count == 0 { Vec::new() } else { effects.iter().collect() };
         effects.sort_by(|one, other| one.1.total_cmp(&other.1));
-        let single = |(record, change): &(u32, f64)| Self {
+        let record_effect = |(record, change): &(u32, f64)| Self {
             line: lines.get(*record as usize).copied().unwrap_or_default(),
             is: columns.iter().map(|column| column.label(column.category(*record))).collect(),
             change: *change,
         };
-        effects.into_iter().take(count).map(single).collect()
+        effects.into_iter().take(count).map(record_effect).collect()
     }
 }
 
@@ -130,26 +135,30 @@ impl Display for Report {
             f,
             "Private report: computed here from your table and the published sums, and sent nowhere.\n"
         )?;
-        let among = match label {
+        let label_restriction = match label {
             Some(true) => ", among records with a positive label",
             Some(false) => ", among records with a negative label",
             None => "",
         };
         writeln!(
             f,
-            "{name}: by {by}, the average prediction is higher for {high} than for {low}{among}"
+            "{name}: by {by}, the average prediction is higher for {high} than for {low}{label_restriction}"
         )?;
         let records = format_thousands(self.records);
         match self.change {
             Some(_) if *is_ranked_only => writeln!(
                 f,
-                "without this agency's {records} records the gap would change; for a neural network only shares can be estimated"
+                "without this agency's {records} records the gap would change; for a neural network only relative \
+                 shares can be estimated"
             )?,
             Some(Interval { value, low, high }) => writeln!(
                 f,
                 "without this agency's {records} records the gap would change by {value:+.3} ({low:+.3} to {high:+.3})"
             )?,
-            None => writeln!(f, "this agency's {records} records do not stand out from the noise")?,
+            None => writeln!(
+                f,
+                "the effect of this agency's {records} records cannot be distinguished from noise"
+            )?,
         }
         if self.has_changed {
             writeln!(
@@ -175,7 +184,7 @@ impl Display for Report {
         if let Some(more) =
             self.kinds.len().checked_sub(MAX_SHOWN_CATEGORIES).filter(|more| *more > 0)
         {
-            writeln!(f, "  and {more} more kinds; --json lists them all")?;
+            writeln!(f, "  and {more} more categories; --json lists them all")?;
         }
         if !self.singles.is_empty() {
             writeln!(f, "\nsingle records, by line of the table")?;

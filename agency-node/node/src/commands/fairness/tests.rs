@@ -1,4 +1,5 @@
-//! Tests of the steward's fairness report, and of the errors when a job has no attribution.
+//! Tests of the steward's fairness report, and of the errors when a job has no attribution (the estimate of each
+//! agency's effect on the fairness gap).
 
 use super::*;
 use crate::engine::StateChange;
@@ -54,20 +55,24 @@ async fn category_effects_sum_to_the_published_effect() {
     let published = published.unwrap().value;
     assert!(published < 0.0 && (sum / published - 1.0).abs() < 0.01, "{sum} {published}");
     // Positively labelled men and negatively labelled women cause the model's gap.
-    let is: Vec<String> = report.kinds.iter().map(|kind| kind.is.join(", ")).collect();
-    let mut first = [&*is[0], &*is[1]];
-    first.sort_unstable();
-    assert_eq!((is.len(), first), (4, ["sex f, y 0", "sex m, y 1"]), "{is:?}");
+    let labels: Vec<String> = report.kinds.iter().map(|kind| kind.is.join(", ")).collect();
+    let mut top_two = [&*labels[0], &*labels[1]];
+    top_two.sort_unstable();
+    assert_eq!((labels.len(), top_two), (4, ["sex f, y 0", "sex m, y 1"]), "{labels:?}");
     let records: u64 = report.kinds.iter().map(|kind| kind.records).sum();
     assert_eq!((records, report.singles.len()), (report.records, 3));
-    assert!(report.singles.iter().all(|one| (2..=401).contains(&one.line) && one.change < 0.0));
+    assert!(
+        report.singles.iter().all(|record| (2..=401).contains(&record.line) && record.change < 0.0)
+    );
     let text = report.to_string();
-    for words in ["sent nowhere", "higher for m than for f", "sex m, y 1", "by line of the table"] {
-        assert!(text.contains(words), "{words:?} is not in\n{text}");
+    for expected_text in
+        ["sent nowhere", "higher for m than for f", "sex m, y 1", "by line of the table"]
+    {
+        assert!(text.contains(expected_text), "{expected_text:?} is not in\n{text}");
     }
     let persons = records_by(&dir, &hash, "who").await.unwrap();
     // Some persons' records are all held out.
-    assert!((80..=100).contains(&persons.kinds.len()), "a text for each person");
+    assert!((80..=100).contains(&persons.kinds.len()), "expected one category per person");
     let error = format!("{:#}", records_by(&dir, &hash, "town").await.unwrap_err());
     assert!(error.contains("no column \"town\""), "{error}");
 }
@@ -79,16 +84,20 @@ async fn records_by(dir: &DataDir, job: &str, column: &str) -> anyhow::Result<Re
 #[tokio::test]
 async fn missing_attribution_error_gives_the_cause() {
     let (_root, dir, storage) = node(Table::Alike).await;
-    let plain = Federation::new(JOB).job;
+    let job_without_fairness = Federation::new(JOB).job;
     let unattributed = federation(&job(""), [Table::Alike; 5]);
     let attributed = federation(&job("attribution = true\n"), [Table::Alike; 5]);
     let (unattributed_states, attributed_states) = (states(&unattributed), states(&attributed));
-    let other = federation(&job("attribution = true\nthreshold = 0.4\n"), [Table::Alike; 5]);
+    let unfinished = federation(&job("attribution = true\nthreshold = 0.4\n"), [Table::Alike; 5]);
     for (job, state, expected_text) in [
-        (&plain, &plain.initial_state(), "compares no groups of people"),
+        (
+            &job_without_fairness,
+            &job_without_fairness.initial_state(),
+            "compares no groups of people",
+        ),
         (&unattributed.job, unattributed_states.last().unwrap(), "does not attribute gaps"),
         (&attributed.job, attributed_states.last().unwrap(), "has passed"),
-        (&other.job, &attributed_states[4], "4 of 15 rounds"),
+        (&unfinished.job, &attributed_states[4], "4 of 15 rounds"),
     ] {
         let hash = store_job(&storage, job, state).await;
         let error = records_by(&dir, &hash, "sex").await.unwrap_err().to_string();

@@ -1,5 +1,5 @@
 //! The `agency-node job checkpoints` command, which lists the aggregator's signed checkpoints or checks a job log
-//! against them.
+//! against them. A checkpoint is a signature on the log's length and last hash.
 
 use std::fs::File;
 use std::io::BufReader;
@@ -63,17 +63,17 @@ fn check_job_log(
     for stored in stored {
         let at = usize::try_from(stored.length).ok().and_then(|length| length.checked_sub(1));
         let found = at.and_then(|at| hashes.get(at));
-        let signed = hex::encode(stored.head);
+        let signed_head = hex::encode(stored.head);
         match found {
-            Some(hash) if *hash == signed => {}
+            Some(hash) if *hash == signed_head => {}
             Some(hash) => bail!(
-                "the job log was rewritten: the aggregator signed that entry {} is {signed}, in {} it is {hash}. \
+                "the job log was rewritten: the aggregator signed that entry {} is {signed_head}, in {} it is {hash}. \
                  Keep both: together they prove it",
                 stored.length - 1,
                 job_log.display()
             ),
             None => bail!(
-                "the job log was truncated: the aggregator signed {} entries ending in {signed}, {} has {}. Ask for \
+                "the job log was truncated: the aggregator signed {} entries ending in {signed_head}, {} has {}. Ask for \
                  the whole job log; if there is none, keep both",
                 stored.length,
                 job_log.display(),
@@ -118,13 +118,19 @@ mod tests {
             .to_vec();
         assert_eq!(check_job_log(&path, &key, "j", &stored).unwrap(), 6);
         write_job_log(dir.path(), &identity, 5, "a");
-        let cut = check_job_log(&path, &key, "j", &stored).unwrap_err().to_string();
-        assert!(cut.contains("truncated") && cut.contains("6 entries"), "{cut}");
+        let truncation_error = check_job_log(&path, &key, "j", &stored).unwrap_err().to_string();
+        assert!(
+            truncation_error.contains("truncated") && truncation_error.contains("6 entries"),
+            "{truncation_error}"
+        );
         write_job_log(dir.path(), &identity, 8, "b");
-        let other = check_job_log(&path, &key, "j", &stored).unwrap_err().to_string();
-        assert!(other.contains("rewritten") && other.contains("entry 2"), "{other}");
-        let foreign = Identity::from_seed(&[8; 32]).unwrap().verifying_key();
-        assert!(check_job_log(&path, &foreign, "j", &stored).is_err());
+        let rewrite_error = check_job_log(&path, &key, "j", &stored).unwrap_err().to_string();
+        assert!(
+            rewrite_error.contains("rewritten") && rewrite_error.contains("entry 2"),
+            "{rewrite_error}"
+        );
+        let foreign_key = Identity::from_seed(&[8; 32]).unwrap().verifying_key();
+        assert!(check_job_log(&path, &foreign_key, "j", &stored).is_err());
         assert!(check_job_log(&path, &key, "j", &[]).is_err());
     }
 }

@@ -19,7 +19,7 @@ const MIN_HASH_PREFIX: usize = 8;
 /// Inspect the jobs in progress, or end one at this node.
 #[derive(Debug, Subcommand)]
 pub enum Job {
-    /// Show the jobs in progress: what each is for, and what it has charged.
+    /// Show the jobs in progress, with the purpose of each and the attempts that it has charged to the privacy budget.
     Show(DataDirArg),
     /// Permanently end a job in progress at this agency. The daemon must be stopped.
     ///
@@ -80,12 +80,12 @@ fn show_job(job: &StoredJob, ledger: &BudgetLedger) {
         let Some(open) = account.open.get(&hex) else { continue };
         let uploads = open.attempts.len();
         match open.remaining_releases() {
-            Some(left) => {
-                let left: Vec<_> =
-                    left.iter().map(|(kind, n)| format!("{n} of {}", kind.name())).collect();
+            Some(remaining) => {
+                let remaining: Vec<_> =
+                    remaining.iter().map(|(kind, n)| format!("{n} of {}", kind.name())).collect();
                 println!(
                     "  budget of {dataset}: {uploads} attempts charged; it may charge {} more",
-                    left.join(" and ")
+                    remaining.join(" and ")
                 );
             }
             None => println!("  budget of {dataset}: {uploads} exact sums uploaded (mode none)"),
@@ -99,10 +99,10 @@ fn select_jobs(
     name_or_prefix: Option<&str>,
 ) -> anyhow::Result<Vec<StoredJob>> {
     let line = |job: &StoredJob| format!("\n  {}  {}", hex::encode(job.hash()), describe_job(job));
-    let all: String = jobs.iter().map(line).collect();
+    let job_list: String = jobs.iter().map(line).collect();
     let Some(name_or_prefix) = name_or_prefix else {
         let training = jobs.iter().filter(|job| !job.is_query()).count();
-        ensure!(training <= 1, "several jobs are in progress; name the one to abandon:{all}");
+        ensure!(training <= 1, "several jobs are in progress; name the one to abandon:{job_list}");
         return Ok(jobs);
     };
     jobs.retain(|job| {
@@ -114,7 +114,7 @@ fn select_jobs(
     ensure!(
         jobs.len() == 1,
         "{name_or_prefix:?} names {} of the jobs in progress, and nothing was abandoned; give at least {MIN_HASH_PREFIX} digits of a \
-         hash{all}",
+         hash{job_list}",
         jobs.len()
     );
     Ok(jobs)
@@ -166,7 +166,7 @@ mod tests {
         let limit = BudgetLimit::new(8.0, 1e-6).unwrap();
         let registered = ledger.register("d", limit, at, &identity).unwrap();
         storage.append_ledger_entry(&registered).await.unwrap();
-        // A manifest from another version: abandoning must not need to understand it.
+        // Use an unreadable manifest, as from another software version. Abandoning a job must not require parsing it.
         let stored = StoredJob {
             manifest: "{}".into(),
             epoch: None,
@@ -203,8 +203,8 @@ mod tests {
             hashes.push(job.clone());
             storage.persist(&StateChange::Accepted { entry: None, job, manifest }).await.unwrap();
         }
-        for unclear in [None, Some("toy"), Some("none"), Some("")] {
-            let error = abandon(&dir, unclear).await.unwrap_err().to_string();
+        for ambiguous_name in [None, Some("toy"), Some("none"), Some("")] {
+            let error = abandon(&dir, ambiguous_name).await.unwrap_err().to_string();
             assert!(hashes.iter().all(|hash| error.contains(hash)), "{error}");
         }
         abandon(&dir, Some("other")).await.unwrap();

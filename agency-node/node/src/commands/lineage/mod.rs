@@ -16,7 +16,8 @@ use crate::data_dir::DataDir;
 use crate::datasets::version::VersionTracker;
 use crate::state::storage::{DatasetRow, Storage, WithdrawnRow};
 
-/// Show which dataset, file, mapping, card and approval were behind a job here, and how many rounds were charged.
+/// Show which dataset, file, mapping, dataset card and approval a job used at this node, and how many rounds were
+/// charged to the privacy budget.
 #[derive(Debug, clap::Args)]
 pub struct Lineage {
     #[command(flatten)]
@@ -35,7 +36,7 @@ struct Report {
     job: RecordedJob,
     /// The dataset as it is registered now.
     registered: Option<Registration>,
-    /// Since when the dataset is withdrawn, RFC 3339.
+    /// The time at which the dataset was withdrawn, in RFC 3339 format.
     withdrawn: Option<String>,
 }
 
@@ -49,7 +50,7 @@ struct Registration {
     mapping: Option<String>,
     /// The dataset's current version.
     dataset_version: Option<String>,
-    /// Why it cannot be read.
+    /// The error, if the dataset cannot be read.
     problem: Option<String>,
 }
 
@@ -71,7 +72,7 @@ pub(super) async fn last_dataset_version(
     job: &str,
 ) -> anyhow::Result<Option<String>> {
     let job = find_recorded_job(storage, job).await?;
-    Ok(job.and_then(|mut job| job.parts.pop()).map(|part| part.dataset_version))
+    Ok(job.and_then(|mut job| job.parts.pop()).map(|period| period.dataset_version))
 }
 
 /// Finds a job by hash prefix in the audit log lines that name it or a dataset version.
@@ -128,18 +129,18 @@ impl fmt::Display for Report {
                 writeln!(f, "  cannot be read now: {problem}")?;
             }
         }
-        for part in parts {
-            let to = part.to.as_deref().unwrap_or("now");
-            writeln!(f, "from {} to {to}: version {}", part.from, part.dataset_version)?;
-            writeln!(f, "  {}", self.describe_changes(part))?;
-            writeln!(f, "  {}", part.grounds)?;
-            if let Some(statement) = &part.statement {
+        for period in parts {
+            let to = period.to.as_deref().unwrap_or("now");
+            writeln!(f, "from {} to {to}: version {}", period.from, period.dataset_version)?;
+            writeln!(f, "  {}", self.describe_changes(period))?;
+            writeln!(f, "  {}", period.grounds)?;
+            if let Some(statement) = &period.statement {
                 let study = statement.study.as_ref().map(|study| format!(", study {study}"));
                 let (card, study) =
                     (statement.card.as_deref().unwrap_or("none"), study.unwrap_or_default());
                 writeln!(f, "  card {card}{study}")?;
             }
-            let (rounds, attempts) = (part.rounds_charged, part.attempts_charged);
+            let (rounds, attempts) = (period.rounds_charged, period.attempts_charged);
             writeln!(f, "  {rounds} rounds charged, in {attempts} attempts")?;
         }
         match ended {
@@ -159,10 +160,11 @@ impl fmt::Display for Report {
 
 impl Report {
     /// Describes whether the file and mapping have changed since a period of the job.
-    fn describe_changes(&self, part: &JobPeriod) -> String {
-        let now = self.registered.as_ref().and_then(|file| file.dataset_version.as_ref());
-        match (now, &part.changed) {
-            (Some(now), _) if *now == part.dataset_version => {
+    fn describe_changes(&self, period: &JobPeriod) -> String {
+        let current_version =
+            self.registered.as_ref().and_then(|file| file.dataset_version.as_ref());
+        match (current_version, &period.changed) {
+            (Some(current_version), _) if *current_version == period.dataset_version => {
                 "file and mapping are unchanged".to_owned()
             }
             (_, Some(changed)) => format!("file or mapping changed at {changed}"),

@@ -24,7 +24,7 @@ pub(super) struct RecordedJob {
     pub(super) epsilon: Option<f64>,
     /// The job's periods, in chronological order.
     pub(super) parts: Vec<JobPeriod>,
-    /// When and how it ended here.
+    /// When and how the job ended at this node.
     pub(super) ended: Option<JobEnding>,
 }
 
@@ -38,7 +38,8 @@ pub(super) struct JobPeriod {
     pub(super) dataset_version: String,
     /// The basis on which the job was approved.
     pub(super) grounds: String,
-    /// The source statement. Absent in logs of earlier versions.
+    /// The source statement, in which the agency signed the dataset version, card and approval that it used. Absent in
+    /// logs of earlier software versions.
     pub(super) statement: Option<SourceStatement>,
     pub(super) rounds_charged: usize,
     pub(super) attempts_charged: u32,
@@ -111,15 +112,15 @@ impl RecordedJob {
                 }
             }
             Event::Release { job, round, .. } if job == self.job => {
-                if let Some(part) = self.parts.last_mut() {
-                    part.rounds.insert(round);
-                    part.rounds_charged = part.rounds.len();
-                    part.attempts_charged += 1;
+                if let Some(period) = self.parts.last_mut() {
+                    period.rounds.insert(round);
+                    period.rounds_charged = period.rounds.len();
+                    period.attempts_charged += 1;
                 }
             }
             Event::JobEnded { job, outcome } if job == self.job => {
-                if let Some(part) = self.parts.last_mut() {
-                    part.to = Some(at.clone());
+                if let Some(period) = self.parts.last_mut() {
+                    period.to = Some(at.clone());
                 }
                 self.ended = Some(JobEnding { at, outcome });
             }
@@ -127,8 +128,8 @@ impl RecordedJob {
             | Event::DatasetMapped { dataset, was, .. }
                 if dataset == self.dataset =>
             {
-                let parts = self.parts.iter_mut().filter(|part| part.dataset_version == was);
-                parts.for_each(|part| _ = part.changed.get_or_insert_with(|| at.clone()));
+                let parts = self.parts.iter_mut().filter(|period| period.dataset_version == was);
+                parts.for_each(|period| _ = period.changed.get_or_insert_with(|| at.clone()));
             }
             _ => {}
         }

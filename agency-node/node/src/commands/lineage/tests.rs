@@ -59,9 +59,9 @@ fn release(round: u32, attempt: u16) -> Event {
     }
 }
 
-/// Writes entries, a minute apart.
-async fn record(storage: &Storage, from: u32, events: Vec<Event>) {
-    for (minute, event) in (from..).zip(events) {
+/// Appends the events to the audit log, with timestamps one minute apart.
+async fn append_events(storage: &Storage, first_minute: u32, events: Vec<Event>) {
+    for (minute, event) in (first_minute..).zip(events) {
         let at = format!("2026-01-01T00:{minute:02}:00Z");
         storage.record(&at, &event, Change::None).await.unwrap();
     }
@@ -82,8 +82,9 @@ async fn lineage_lists_each_dataset_version_with_its_charges() {
     };
     let storage = dir.storage().await.unwrap();
     storage.add_dataset(&row, None).await.unwrap();
-    let now = VersionTracker::for_dataset(&row, &storage.salt().await.unwrap()).current().unwrap();
-    let (dataset, was, is) = ("d".to_owned(), "old".to_owned(), now.clone());
+    let current_version =
+        VersionTracker::for_dataset(&row, &storage.salt().await.unwrap()).current().unwrap();
+    let (dataset, was, is) = ("d".to_owned(), "old".to_owned(), current_version.clone());
     let events = vec![
         accepted("1f2e0000", "other"),
         accepted(HASH, "old"),
@@ -93,21 +94,21 @@ async fn lineage_lists_each_dataset_version_with_its_charges() {
         // A restart logs the same event again.
         resumed("old", "one"),
         Event::DatasetChanged { dataset, was, is },
-        resumed(&now, "two"),
+        resumed(&current_version, "two"),
         release(2, 0),
     ];
-    record(&storage, 0, events).await;
+    append_events(&storage, 0, events).await;
 
-    let found = report(&dir, "1f2e3d").await.unwrap();
-    let [first, second] = &found.job.parts[..] else { panic!("{:?}", found.job.parts) };
+    let lineage = report(&dir, "1f2e3d").await.unwrap();
+    let [first, second] = &lineage.job.parts[..] else { panic!("{:?}", lineage.job.parts) };
     assert_eq!((first.dataset_version.as_str(), first.rounds_charged), ("old", 2));
     assert_eq!(first.attempts_charged, 3);
     assert_eq!(first.changed.as_deref(), Some("2026-01-01T00:06:00Z"));
     assert_eq!(first.to.as_deref(), Some("2026-01-01T00:07:00Z"));
-    assert_eq!((&second.dataset_version, second.rounds_charged), (&now, 1));
+    assert_eq!((&second.dataset_version, second.rounds_charged), (&current_version, 1));
     assert_eq!((&second.to, &second.changed), (&None, &None));
-    let text = found.to_string();
-    for words in [
+    let text = lineage.to_string();
+    for expected_text in [
         "t.csv (csv, 1 mapped column)",
         "file or mapping changed at 2026-01-01T00:06:00Z",
         "file and mapping are unchanged",
@@ -117,24 +118,24 @@ async fn lineage_lists_each_dataset_version_with_its_charges() {
         "in progress",
         "from = \"wert\"",
     ] {
-        assert!(text.contains(words), "{words} is not in:\n{text}");
+        assert!(text.contains(expected_text), "{expected_text} is not in:\n{text}");
     }
 
     let (job, outcome) = (HASH.to_owned(), "completed".to_owned());
-    record(&storage, 20, vec![Event::JobEnded { job, outcome }]).await;
+    append_events(&storage, 20, vec![Event::JobEnded { job, outcome }]).await;
     let (row, dataset, by) = (withdrawn("d"), "d".to_owned(), "root".to_owned());
     let event = Event::DatasetWithdrawn { dataset, reason: row.reason.clone(), by };
     storage.record("2026-01-02T00:00:00Z", &event, Change::Withdraw(&row)).await.unwrap();
     std::fs::remove_file(&path).unwrap();
-    let found = report(&dir, HASH).await.unwrap();
-    assert_eq!(found.job.parts[1].to.as_deref(), Some("2026-01-01T00:20:00Z"));
-    let text = found.to_string();
-    for words in
+    let lineage = report(&dir, HASH).await.unwrap();
+    assert_eq!(lineage.job.parts[1].to.as_deref(), Some("2026-01-01T00:20:00Z"));
+    let text = lineage.to_string();
+    for expected_text in
         ["withdrawn since 2026", "cannot be read now", "it is unknown whether", "completed"]
     {
-        assert!(text.contains(words), "{words} is not in:\n{text}");
+        assert!(text.contains(expected_text), "{expected_text} is not in:\n{text}");
     }
-    let json = serde_json::to_value(&found).unwrap();
+    let json = serde_json::to_value(&lineage).unwrap();
     assert_eq!(json["parts"][0]["statement"]["card"], "one");
     assert_eq!(json["registered"]["mapping"], "[columns.x]\nfrom = \"wert\"\n");
 }
@@ -143,9 +144,9 @@ async fn lineage_lists_each_dataset_version_with_its_charges() {
 async fn unknown_or_ambiguous_hash_prefix_is_refused() {
     let (_root, dir) = enrolled_data_dir();
     let storage = dir.storage().await.unwrap();
-    record(&storage, 0, vec![accepted("1f2e0000", "v"), accepted(HASH, "v")]).await;
-    for (prefix, words) in [("1f2e", "more of the hash"), ("77", "was accepted here")] {
+    append_events(&storage, 0, vec![accepted("1f2e0000", "v"), accepted(HASH, "v")]).await;
+    for (prefix, expected_text) in [("1f2e", "more of the hash"), ("77", "was accepted here")] {
         let refused = report(&dir, prefix).await.unwrap_err().to_string();
-        assert!(refused.contains(words), "{refused}");
+        assert!(refused.contains(expected_text), "{refused}");
     }
 }

@@ -90,19 +90,19 @@ pub(crate) async fn fetch(dir: &DataDirArg, job: &str, from: Option<&Path>) -> a
     let folder = context.storage.dir().join("assets");
     tributary_files::create_folder(&folder)?;
     let assets = Assets::new(&folder);
-    // The daemon hashes every file directly in `assets`, so unfinished downloads stay below it.
+    // The daemon hashes every file directly in `assets`, so unfinished downloads go into a subfolder.
     let incoming = folder.join("incoming");
     tributary_files::create_folder(&incoming)?;
     let missing = base.missing(&assets);
     for file in &missing {
-        // Several models have files of these names.
+        // Prefix the name with the hash, because different models use the same file names.
         let name = format!("{}-{}", file.sha256.get(..12).unwrap_or_default(), file.name);
         let (received, to) = (incoming.join(&name), folder.join(&name));
         tokio::task::block_in_place(|| fetch_file(&base, file, from, &received))?;
         std::fs::rename(&received, &to).with_context(|| format!("{}", to.display()))?;
         println!("{}: matches the job", to.display());
     }
-    // Fails, as intended, while it holds a download that can be resumed.
+    // The removal fails, as intended, while the folder holds a download that can be resumed.
     let _ = std::fs::remove_dir(&incoming);
     let outcome = format!("{}: {} files, for job {}", base.name, missing.len(), job.hash());
     context::audit_command(&context.storage, "model fetch", &outcome).await?;
@@ -127,7 +127,7 @@ fn fetch_file(
         let copied = copy_verified(source, to, (bytes, Some(sha256)));
         match copied {
             Err(problem) if from.is_some() => bail!("{} {problem}", path.display()),
-            // The cached file may be corrupt.
+            // The cached file may be corrupt, so fall back to downloading it.
             Err(_) => {}
             Ok(()) => return Ok(()),
         }

@@ -54,10 +54,10 @@ pub enum Model {
         #[arg(long, value_name = "FOLDER")]
         from: Option<PathBuf>,
     },
-    /// Run a job's model on made-up records, and report memory, seconds per round and agreement with the CPU.
+    /// Run a job's model on synthetic records, and report memory, seconds per round and agreement with the CPU.
     ///
-    /// It uses the trainer, device and precision of node.toml, reads no dataset and spends no budget. The base model must have
-    /// been fetched.
+    /// It uses the trainer, device and precision of node.toml, reads no dataset and spends no budget. The base model
+    /// must have been fetched.
     Try {
         #[command(flatten)]
         dir: DataDirArg,
@@ -95,7 +95,7 @@ async fn export(dir: &DataDir, job: &str, out: &Path) -> anyhow::Result<()> {
     let bytes = model.encode(&dir.config()?.agency).map_err(anyhow::Error::msg)?;
     let (spec, personal_tensors) = (model.job.spec(), model.job.plan().personal_names());
     let contents = if personal_tensors.is_empty() {
-        "what is shared"
+        "shared parameters only"
     } else {
         "with this agency's own tensors"
     };
@@ -113,12 +113,12 @@ async fn export(dir: &DataDir, job: &str, out: &Path) -> anyhow::Result<()> {
     );
     if !personal_tensors.is_empty() {
         println!(
-            "{} never left this agency and contain no noise: do not pass the file on",
+            "the personalised tensors {} never left this agency and contain no noise: do not pass the file on",
             personal_tensors.join(", ")
         );
     }
-    if let Some(words) = fairness_warning(&model.job, &model.state) {
-        println!("{words}");
+    if let Some(warning) = fairness_warning(&model.job, &model.state) {
+        println!("{warning}");
     }
     if row.outcome.is_none() {
         println!("the job is still in progress");
@@ -132,11 +132,11 @@ fn fairness_warning(job: &Job, state: &ModelState) -> Option<&'static str> {
     match job.fairness(state).map(|checked| checked.verdict) {
         Some(Verdict::Pass) => None,
         Some(_) => Some(
-            "it did not pass its job's fairness gate: the aggregator releases it only with an operator's waiver, so \
-             do not pass the file on",
+            "the model did not pass its job's fairness gate: the aggregator releases it only with an operator's \
+             waiver, so do not pass the file on",
         ),
         None => Some(
-            "it has not been checked against its job's fairness gate, so do not pass the file on",
+            "the model has not been checked against its job's fairness gate, so do not pass the file on",
         ),
     }
 }
@@ -146,7 +146,7 @@ async fn forget(dir: &DataDir, job: &str) -> anyhow::Result<()> {
     let row = find(&storage, job).await?;
     ensure!(
         row.outcome.is_some(),
-        "job {} is in progress and needs them; `agency-node job abandon` ends it here",
+        "job {} is in progress and needs its personalised tensors; `agency-node job abandon` ends it here",
         row.job
     );
     let event = context::command_event("model forget", format!("own tensors of job {}", row.job));
@@ -174,14 +174,18 @@ async fn find(storage: &Storage, name_or_prefix: &str) -> anyhow::Result<ModelRo
     let is_query = |manifest: Manifest| manifest.spec.is_query();
     rows.retain(|row| !Manifest::from_canonical(&row.manifest).is_ok_and(is_query));
     let matches = |row: &&ModelRow| {
-        let begins = name_or_prefix.len() >= MIN_HASH_PREFIX && row.job.starts_with(name_or_prefix);
-        begins || name(row) == name_or_prefix
+        let has_prefix =
+            name_or_prefix.len() >= MIN_HASH_PREFIX && row.job.starts_with(name_or_prefix);
+        has_prefix || name(row) == name_or_prefix
     };
     let found: Vec<&ModelRow> = rows.iter().filter(matches).collect();
     match found.as_slice() {
         [row] => Ok((*row).clone()),
         [] if rows.is_empty() => bail!("no job has a certified round here yet"),
-        [] => bail!("no model of {name_or_prefix} is here; there are{}", format_list(&rows)),
+        [] => bail!(
+            "this node has no model of {name_or_prefix}; it has models of{}",
+            format_list(&rows)
+        ),
         several => bail!(
             "several jobs are called {name_or_prefix}; give the beginning of a hash{}",
             format_list(several.iter().copied())

@@ -1,4 +1,4 @@
-//! `agency-node model try`: runs a job's model on made-up records with this node's trainer, device and precision.
+//! `agency-node model try`: runs a job's model on synthetic records with this node's trainer, device and precision.
 //!
 //! It reads no dataset, so nothing that it prints depends on a record.
 
@@ -20,17 +20,17 @@ use crate::commands::support::context::CommandContext;
 use crate::policy::{Policy, resources};
 use crate::trainers::{Trainers, describe_runtime};
 
-/// The relative difference from the CPU above which a trial fails: in full precision, in bfloat16, and with a 4-bit base,
-/// which is a slightly different model.
+/// Maximum relative L2 difference from the CPU's gradient: for full precision, for bfloat16, and for a base model
+/// quantised to 4 bits, which is a slightly different model.
 const TOLERANCES: [f64; 3] = [1e-2, 0.25, 1.0];
 
 /// Options of `model try`.
 #[derive(Debug, clap::Args)]
 pub struct Options {
-    /// Made-up records that are timed. Each fills the job's context.
+    /// Number of synthetic records to time. For a language model, each has the job's full context length.
     #[arg(long, value_name = "N", default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..=4096))]
     records: u16,
-    /// Skip the comparison with the CPU, which loads the base a second time in 32-bit floats.
+    /// Skip the comparison with the CPU, which loads the base model a second time in 32-bit floats.
     #[arg(long)]
     no_compare: bool,
 }
@@ -57,14 +57,15 @@ pub(super) async fn run(dir: &DataDirArg, job: &str, options: &Options) -> anyho
     );
     let policy = &context.policy;
     let trainers = directory.trainers(&context.config, context.config.trainer, policy);
-    let declared = job.manifest().roster.iter().find(|entry| entry.agency == context.config.agency);
-    let declared = declared.map_or(0, |entry| entry.declared_records);
-    tokio::task::block_in_place(|| report(&job, declared, (&trainers, policy), options))
+    let declared_records =
+        job.manifest().roster.iter().find(|entry| entry.agency == context.config.agency);
+    let declared_records = declared_records.map_or(0, |entry| entry.declared_records);
+    tokio::task::block_in_place(|| report(&job, declared_records, (&trainers, policy), options))
 }
 
 fn report(
     job: &Job,
-    declared: u64,
+    declared_records: u64,
     (trainers, policy): (&Trainers, &Policy),
     options: &Options,
 ) -> anyhow::Result<()> {
@@ -73,31 +74,31 @@ fn report(
         .check_model(job)
         .and_then(|()| policy.check_size(job))
         .context("the policy refuses this job's model")?;
-    let measured = measure(job, trainers, policy, usize::from(options.records))?;
-    let rows = computed_rows_per_round(job, declared);
-    let seconds = measured.seconds_per_record * rows as f64;
+    let measurement = measure(job, trainers, policy, usize::from(options.records))?;
+    let rows = computed_rows_per_round(job, declared_records);
+    let seconds = measurement.seconds_per_record * rows as f64;
     let gib = |bytes: u64| format!("{:.2} GiB", bytes as f64 / f64::from(1 << 30));
-    let host: u64 = measured.usage.iter().map(|usage| usage.host_bytes).sum();
-    let gpu = measured.usage.iter().filter_map(|usage| usage.gpu_bytes).max();
-    let estimate = resources::memory_mib(job, declared, policy) << 20;
+    let host: u64 = measurement.usage.iter().map(|usage| usage.host_bytes).sum();
+    let gpu = measurement.usage.iter().filter_map(|usage| usage.gpu_bytes).max();
+    let estimate = resources::memory_mib(job, declared_records, policy) << 20;
     let facts = [
-        ("trainer", measured.runtime.clone()),
-        ("loading the model", format!("{:.1} s", measured.loading_seconds)),
+        ("trainer", measurement.runtime.clone()),
+        ("loading the model", format!("{:.1} s", measurement.loading_seconds)),
         ("peak memory of the trainer", if host > 0 { gib(host) } else { String::new() }),
         ("peak memory of a GPU", gpu.map(gib).unwrap_or_default()),
-        ("memory that the policy counts", gib(estimate)),
-        ("seconds per record", format!("{:.3}", measured.seconds_per_record)),
-        ("seconds per round", format!("{seconds:.1}, for {rows} records that fill the context")),
+        ("memory estimate for the policy", gib(estimate)),
+        ("seconds per record", format!("{:.3}", measurement.seconds_per_record)),
+        ("seconds per round", format!("{seconds:.1}, for {rows} records of full length")),
     ];
     let refusal =
         policy.check(job).err().map(|refusal| format!("the policy refuses this job: {refusal}"));
     let title = format!("Trial of {} on synthetic records", job.spec().name);
     print!("{}", format_sections(&[Section::new(title).facts(facts).warn(refusal)]));
-    compare(job, (trainers, policy), &measured.gradient, options)
+    compare_with_cpu(job, (trainers, policy), &measurement.gradient, options)
 }
 
 /// Compares a gradient with that of the CPU in full precision.
-fn compare(
+fn compare_with_cpu(
     job: &Job,
     (trainers, policy): (&Trainers, &Policy),
     gradient: &[f64],
@@ -108,26 +109,26 @@ fn compare(
     let compute = &mut reference.program.compute;
     (compute.device, compute.precision, compute.threads) =
         (Device::Cpu, Precision::Full, NonZeroUsize::MIN);
-    let on_cpu = Policy { machine: reference.machine(), ..policy.clone() };
-    let needed = resources::memory_mib(job, 0, &on_cpu);
+    let cpu_policy = Policy { machine: reference.machine(), ..policy.clone() };
+    let needed_mib = resources::memory_mib(job, 0, &cpu_policy);
     let is_reference_config =
         !has_cuda(configured.device) && configured.precision == Precision::Full;
     if options.no_compare {
         return Ok(());
     }
-    if needed > policy.max_memory_mib && !is_reference_config {
+    if needed_mib > policy.max_memory_mib && !is_reference_config {
         println!(
-            "\nNot compared with the CPU: that needs {needed} MiB of main memory, and the policy's max_memory_mib is {}.",
+            "\nNot compared with the CPU: that needs {needed_mib} MiB of main memory, and the policy's max_memory_mib is {}.",
             policy.max_memory_mib
         );
         return Ok(());
     }
     let expected = measure(job, &reference, policy, 0).context("on the CPU")?.gradient;
-    let squares = |values: &mut dyn Iterator<Item = f64>| values.map(|v| v * v).sum::<f64>();
-    let difference = squares(&mut gradient.iter().zip(&expected).map(|(a, b)| a - b));
-    let relative = (difference / squares(&mut expected.iter().copied())).sqrt();
+    let sum_of_squares = |values: &mut dyn Iterator<Item = f64>| values.map(|v| v * v).sum::<f64>();
+    let difference = sum_of_squares(&mut gradient.iter().zip(&expected).map(|(a, b)| a - b));
+    let relative_error = (difference / sum_of_squares(&mut expected.iter().copied())).sqrt();
     println!(
-        "\nA record's gradient differs by {relative:.1e} (relative L2 norm) from that of one CPU thread in full precision."
+        "\nA record's gradient differs by {relative_error:.1e} (relative L2 norm) from that of one CPU thread in full precision."
     );
     let tolerance = match configured.precision {
         Precision::Full => TOLERANCES[0],
@@ -135,13 +136,13 @@ fn compare(
         Precision::FourBit => TOLERANCES[2],
     };
     ensure!(
-        relative <= tolerance,
+        relative_error <= tolerance,
         "that is more than the {tolerance} expected at this precision: try `precision = \"full\"` or `device = \"cpu\"` in node.toml"
     );
     Ok(())
 }
 
-/// Loads the model as the daemon would, and computes one record and then `records` more.
+/// Loads the model as the daemon would, computes the gradient of one warm-up record, and then times `records` more.
 fn measure(
     job: &Job,
     trainers: &Trainers,
@@ -151,70 +152,72 @@ fn measure(
     let JobSpec { model, data, .. } = job.spec();
     let hint = || format!("`agency-node model fetch {}` downloads the base model", job.hash());
     let assets = trainers.assets_for(model, data).with_context(hint)?;
-    let (allowed, begun) = (policy.allowed_model_types(), Instant::now());
+    let (allowed, load_start) = (policy.allowed_model_types(), Instant::now());
     if trainers.machine().uses_transformers((model, data), Some(allowed)) {
         let opened = trainers.open_transformers((model, data), &assets, allowed);
-        let (mut trainer, running) = opened.map_err(anyhow::Error::msg)?;
-        let mut measured = time_gradients(job, &mut trainer, records, begun)?;
-        measured.runtime = format!("transformers {}", describe_runtime(&running));
-        measured.usage = trainer.parts().map(|part| part.usage()).collect::<Result<_, _>>()?;
-        return Ok(measured);
+        let (mut trainer, trainer_status) = opened.map_err(anyhow::Error::msg)?;
+        let mut measurement = time_gradients(job, &mut trainer, records, load_start)?;
+        measurement.runtime = format!("transformers {}", describe_runtime(&trainer_status));
+        measurement.usage =
+            trainer.trainers_mut().map(|part| part.usage()).collect::<Result<_, _>>()?;
+        return Ok(measurement);
     }
     let process = Arc::new(Process::new(trainers.program.clone()));
-    let made =
+    let created =
         trainers::make_trainer(trainers.kind, (model, data), &trainers.compute(), &assets, || {
             process.clone()
         });
-    let mut trainer = made.map_err(anyhow::Error::msg)?;
-    let mut measured = time_gradients(job, trainer.as_mut(), records, begun)?;
+    let mut trainer = created.map_err(anyhow::Error::msg)?;
+    let mut measurement = time_gradients(job, trainer.as_mut(), records, load_start)?;
     if process.id().is_some() {
-        measured.runtime = format!(
+        measurement.runtime = format!(
             "libtorch {}",
             describe_runtime(&process.ensure_running().map_err(anyhow::Error::msg)?)
         );
     }
     let host_bytes = peak_resident_bytes(process.id().unwrap_or_else(std::process::id));
-    measured.usage = vec![Usage { host_bytes: host_bytes.unwrap_or(0), gpu_bytes: None }];
-    Ok(measured)
+    measurement.usage = vec![Usage { host_bytes: host_bytes.unwrap_or(0), gpu_bytes: None }];
+    Ok(measurement)
 }
 
 fn time_gradients(
     job: &Job,
     trainer: &mut dyn Trainer,
     records: usize,
-    begun: Instant,
+    load_start: Instant,
 ) -> anyhow::Result<Measurement> {
-    let loading_seconds = begun.elapsed().as_secs_f64();
+    let loading_seconds = load_start.elapsed().as_secs_f64();
     let data = &job.spec().data;
-    // Adapters start at zero, where half of their gradient would be zero too.
+    // Perturb the initial parameters: one factor of a LoRA adapter starts at zero, which makes the other factor's
+    // gradient zero.
     let initial = job.plan().full_layout().initial_parameters(1);
     let parameters: Vec<f32> =
         (0..).zip(initial).map(|(i, v)| v + 0.002 * (quasi_random(i) - 0.5)).collect();
-    let mut sum = |rows: std::ops::Range<usize>| {
+    let mut gradient_sum = |rows: std::ops::Range<usize>| {
         let values: Vec<f32> = rows.clone().flat_map(|row| synthetic_row(data, row)).collect();
         let labels: Vec<f32> = rows.map(|row| (row % 2) as f32).collect();
         let batch = Batch::new(Rows::new(&values, data.input_width())?, &labels)?;
         trainer.clipped_gradient_sum(&parameters, &batch, 1.0)
     };
     // The first record also warms up the device.
-    let first = sum(0..1)?;
+    let first = gradient_sum(0..1)?;
     ensure!(
         first.non_finite == 0,
         "the gradient of a synthetic record is not finite with these settings"
     );
-    let timed = Instant::now();
-    sum(1..1 + records)?;
+    let timing_start = Instant::now();
+    gradient_sum(1..1 + records)?;
     Ok(Measurement {
         runtime: "built in, on the CPU".to_owned(),
         loading_seconds,
-        seconds_per_record: timed.elapsed().as_secs_f64() / records.max(1) as f64,
+        seconds_per_record: timing_start.elapsed().as_secs_f64() / records.max(1) as f64,
         usage: Vec::new(),
         gradient: first.sum,
     })
 }
 
-/// A row that fills the model's input: features in `[0, 1)`, or tokens. The first half of a row with a prompt, and the
-/// second half of a pair of texts, are marked as input-only tokens.
+/// Returns a synthetic row that fills the model's input: features in `[0, 1)`, or tokens. The first half of a row with
+/// a prompt, and the second half of a pair of texts, are marked as input-only tokens.
 fn synthetic_row(data: &DataSpec, row: usize) -> Vec<f32> {
     let width = data.input_width();
     let value = |position: usize| {
@@ -241,7 +244,7 @@ fn quasi_random(index: u64) -> f32 {
     (index.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40) as f32 / 16_777_216.0
 }
 
-/// `VmHWM` of a process, on Linux.
+/// Returns a process's peak resident memory (`VmHWM`), on Linux.
 fn peak_resident_bytes(process: u32) -> Option<u64> {
     let status = std::fs::read_to_string(format!("/proc/{process}/status")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;

@@ -19,7 +19,8 @@ use crate::consent::pins::parse_fingerprint;
 use crate::state::audit::{self, Event};
 use crate::state::storage::Change;
 
-/// The origin of a key whose own fingerprint the operator has given.
+/// The recorded origin of a pin whose fingerprint the operator entered individually, as opposed to pinning a whole
+/// roster.
 const BY_OPERATOR: &str = "operator";
 
 /// Manage this agency's own list of the other agencies' signing keys.
@@ -27,9 +28,11 @@ const BY_OPERATOR: &str = "operator";
 pub enum Peers {
     /// List the pinned keys.
     List(ListingArgs),
-    /// Show the aggregator's list of agencies and, as the last line, its fingerprint to compare with them. Pins nothing.
+    /// Show the roster (the aggregator's list of agencies and their keys). The last line is its fingerprint, to compare
+    /// with the other agencies. Pins nothing.
     Roster(ListingArgs),
-    /// Pin all agencies of that list by its fingerprint, after each of them has confirmed to you that its own node shows it.
+    /// Pin all keys of the roster, after every other agency has confirmed that its node shows the same roster
+    /// fingerprint.
     Pin {
         #[command(flatten)]
         dir: DataDirArg,
@@ -56,7 +59,7 @@ pub enum Peers {
         #[arg(value_name = "FILE")]
         file: PathBuf,
     },
-    /// Unpin an agency: before its key is replaced, or where it has left.
+    /// Unpin an agency's key, before the key is replaced or after the agency has left.
     Remove {
         #[command(flatten)]
         dir: DataDirArg,

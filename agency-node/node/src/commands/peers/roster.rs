@@ -1,7 +1,8 @@
-//! `agency-node peers roster` and `peers pin`: all keys of the federation, confirmed by one fingerprint.
+//! The `agency-node peers roster` and `peers pin` commands. The roster lists all agencies' signing keys, so comparing
+//! its single fingerprint confirms all of them.
 //!
-//! The aggregator supplies the list and is not trusted with it. `docs/trust/roster.md` explains what the checks here and the
-//! comparison between agencies achieve together.
+//! The aggregator supplies the roster and might falsify it. `docs/trust/roster.md` explains what the checks here and
+//! the comparison between agencies achieve together.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -62,19 +63,19 @@ impl CheckedRoster {
         const ADVICE: &str = "Confirm no roster to anyone, and ask the central team by telephone";
         let (agency, own_key) = (&config.agency, dir.identity()?.verifying_key());
         match roster.members.get(&agency.parse()?).copied().map(VerifyingKey) {
-            Some(listed) if listed == own_key => {}
-            Some(listed) => bail!(
+            Some(listed_key) if listed_key == own_key => {}
+            Some(listed_key) => bail!(
                 "the aggregator's roster has the key {} for {agency}, but this node's key is {}. {ADVICE}",
-                listed.fingerprint(),
+                listed_key.fingerprint(),
                 own_key.fingerprint()
             ),
             None => bail!("the aggregator's roster does not have {agency}. {ADVICE}"),
         }
-        let listed = VerifyingKey(roster.aggregator_signing_key);
+        let listed_key = VerifyingKey(roster.aggregator_signing_key);
         ensure!(
-            listed == VerifyingKey::from_hex(&config.aggregator_key)?,
+            listed_key == VerifyingKey::from_hex(&config.aggregator_key)?,
             "the roster has another key for the aggregator ({}) than the one that is pinned here. {ADVICE}",
-            listed.fingerprint()
+            listed_key.fingerprint()
         );
         Ok(Self { roster, own_agency: agency.clone() })
     }
@@ -109,7 +110,7 @@ impl CheckedRoster {
         self.roster.invited.is_empty() && self.lines(pinned).iter().all(is_known)
     }
 
-    /// The list for people, with the fingerprint as the last line.
+    /// Formats the roster as text, with its fingerprint as the last line.
     pub(crate) fn to_text(&self, pinned: &BTreeMap<String, String>) -> String {
         let mut text = String::new();
         for RosterLine { agency, fingerprint, state } in self.lines(pinned) {
@@ -160,10 +161,11 @@ impl CheckedRoster {
         let lines = self.lines(&context.consent.peers);
         let is_new =
             |line: &&RosterLine| matches!(line.state, PinState::Unpinned | PinState::Changed);
-        let new = lines.iter().filter(is_new);
-        let new: Vec<_> = new.map(|line| (line.agency.clone(), line.fingerprint.clone())).collect();
+        let new_pins = lines.iter().filter(is_new);
+        let new_pins: Vec<_> =
+            new_pins.map(|line| (line.agency.clone(), line.fingerprint.clone())).collect();
         let origin = format!("roster {actual}");
-        super::pin(context, &new, &origin).await.context("the roster has changed")?;
+        super::pin(context, &new_pins, &origin).await.context("the roster has changed")?;
         let outcome = format!("the roster {actual} is pinned");
         context.record(&command_event("peers pin", &outcome), Change::None).await?;
         println!("{outcome}");
@@ -180,7 +182,7 @@ impl CheckedRoster {
     }
 }
 
-/// `peers roster`.
+/// Runs `peers roster`, which prints the roster and its fingerprint.
 pub(super) async fn show(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let roster = CheckedRoster::fetch(dir, &dir.config()?).await?;
     let pinned = dir.storage_unchecked().await?.consent().await?.peers;
@@ -200,11 +202,11 @@ mod tests {
     use super::*;
 
     /// Returns a roster with this node (agency `a`) and the other members.
-    fn federation(others: &[(&str, u8)], dir: &DataDir) -> Roster {
-        let own = ("a".parse().unwrap(), dir.identity().unwrap().verifying_key().0);
+    fn roster_with(others: &[(&str, u8)], dir: &DataDir) -> Roster {
+        let own_member = ("a".parse().unwrap(), dir.identity().unwrap().verifying_key().0);
         let others = others.iter().map(|(name, key)| (name.parse().unwrap(), [*key; 32]));
         Roster {
-            members: others.chain([own]).collect(),
+            members: others.chain([own_member]).collect(),
             invited: Default::default(),
             aggregator_signing_key: crate::fixtures::identity(99).verifying_key().0,
             unix_seconds: 0,
@@ -215,7 +217,7 @@ mod tests {
     fn a_roster_without_this_nodes_key_or_with_another_aggregator_has_no_fingerprint() {
         let (_root, dir) = crate::fixtures::enrolled_data_dir();
         let check = |change: fn(&mut Roster)| {
-            let mut roster = federation(&[("b", 1)], &dir);
+            let mut roster = roster_with(&[("b", 1)], &dir);
             change(&mut roster);
             CheckedRoster::new(roster, &dir, &dir.config().unwrap()).map_err(|e| e.to_string())
         };
@@ -233,7 +235,7 @@ mod tests {
         let (_root, dir) = crate::fixtures::enrolled_data_dir();
         std::fs::write(dir.path().join("policy.toml"), crate::policy::EXAMPLE).unwrap();
         let roster = |others: &[(&str, u8)]| {
-            CheckedRoster::new(federation(others, &dir), &dir, &dir.config().unwrap()).unwrap()
+            CheckedRoster::new(roster_with(others, &dir), &dir, &dir.config().unwrap()).unwrap()
         };
         let context = async || CommandContext::load_quietly(&dir).await.unwrap();
         let pinned = async || context().await.consent.peers.into_keys().collect::<Vec<_>>();

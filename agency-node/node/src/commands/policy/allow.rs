@@ -13,7 +13,7 @@ use tributary_wire::DatasetName;
 
 use crate::commands::DataDirArg;
 use crate::commands::support::context;
-use crate::consent::check_name;
+use crate::consent::check_steward_name;
 use crate::policy::Policy;
 
 // The options of `policy allow`.
@@ -50,7 +50,7 @@ impl Allow {
         let config = dir.config()?;
         // Load the policy first, to report a missing or invalid file.
         dir.policy(&config)?;
-        // The policy may be a link into a folder of settings.
+        // The policy may be a symbolic link into a configuration folder, so edit its target.
         let path = dir.path().join(&config.policy).canonicalize()?;
         let mut document = Document::parse(tributary_files::read_text(&path)?)?;
         self.apply(&mut document).with_context(|| format!("{} was not changed", path.display()))?;
@@ -71,7 +71,7 @@ impl Allow {
         if let Some(dataset) = &self.dataset {
             document.add_dataset(DatasetName::new(dataset.as_str())?.as_str())?;
             if let Some(steward) = &self.steward {
-                check_name(steward).map_err(anyhow::Error::msg)?;
+                check_steward_name(steward).map_err(anyhow::Error::msg)?;
                 document.add_steward(steward, dataset)?;
             }
         }
@@ -99,7 +99,7 @@ impl Document {
         let mut intended = self.policy.clone();
         intended.datasets.insert(0, dataset.to_owned());
         let candidates = self.prepend(&["datasets"], &quote(dataset));
-        self.accept(candidates, intended, format!("`datasets` has {dataset}"))
+        self.apply_matching_candidate(candidates, intended, format!("`datasets` has {dataset}"))
     }
 
     fn add_operation(&mut self, operation: Operation) -> anyhow::Result<()> {
@@ -109,7 +109,11 @@ impl Document {
         let mut intended = self.policy.clone();
         intended.operations.insert(0, operation);
         let candidates = self.prepend(&["operations"], &quote(operation.name()));
-        self.accept(candidates, intended, format!("`operations` has {}", operation.name()))
+        self.apply_matching_candidate(
+            candidates,
+            intended,
+            format!("`operations` has {}", operation.name()),
+        )
     }
 
     fn add_steward(&mut self, steward: &str, dataset: &str) -> anyhow::Result<()> {
@@ -124,13 +128,14 @@ impl Document {
             .or_default()
             .insert(0, dataset.to_owned());
         let entry = format!("{} = [{}]", quote(steward), quote(dataset));
-        // The steward has a list already, or the stewards are an inline table, a section, or missing.
+        // Try one edit for each possible layout: the steward already has a list, or `approval.stewards` is an inline
+        // table, a section, or missing.
         let mut candidates = self.prepend(&["approval", "stewards", steward], &quote(dataset));
         candidates.extend(self.prepend(&["approval", "stewards"], &format!(" {entry}")));
         let header = "[approval.stewards]";
         candidates.push(self.text.replacen(header, &format!("{header}\n{entry}"), 1));
         candidates.push(format!("{}\n{header}\n{entry}\n", self.text));
-        self.accept(
+        self.apply_matching_candidate(
             candidates,
             intended,
             format!("`approval.stewards` has {steward} for {dataset}"),
@@ -144,15 +149,20 @@ impl Document {
         let intended = Policy { min_survivors: count, ..self.policy.clone() };
         let edited =
             self.span(&["min_survivors"]).and_then(|span| self.spliced(span, &count.to_string()));
-        self.accept(edited.into_iter().collect(), intended, format!("`min_survivors` is {count}"))
+        self.apply_matching_candidate(
+            edited.into_iter().collect(),
+            intended,
+            format!("`min_survivors` is {count}"),
+        )
     }
 
-    /// The text with an item after the opening bracket of a list or inline table: once with a comma, and once without.
+    /// Returns two candidate texts that insert an item after the opening bracket of a list or inline table: one with a
+    /// trailing comma, and one without.
     fn prepend(&self, keys: &[&str], item: &str) -> Vec<String> {
         let Some(span) = self.span(keys) else { return Vec::new() };
-        let inside = span.start + 1..span.start + 1;
+        let insertion_point = span.start + 1..span.start + 1;
         let items = [item.to_owned(), format!("{item}, ")];
-        items.iter().filter_map(|item| self.spliced(inside.clone(), item)).collect()
+        items.iter().filter_map(|item| self.spliced(insertion_point.clone(), item)).collect()
     }
 
     fn spliced(&self, range: Range<usize>, new: &str) -> Option<String> {
@@ -170,7 +180,7 @@ impl Document {
         Some(table.get(*last)?.span())
     }
 
-    fn accept(
+    fn apply_matching_candidate(
         &mut self,
         candidates: Vec<String>,
         intended: Policy,
@@ -202,14 +212,14 @@ mod tests {
     fn additions_keep_every_comment_whatever_the_layout_of_the_stewards() {
         let stewards = "stewards = { \"data-steward\" = [\"flights\"] }";
         assert!(EXAMPLE.contains(stewards));
-        let without = EXAMPLE.replace(stewards, "");
+        let without_stewards = EXAMPLE.replace(stewards, "");
         let comments = |text: &str| text.lines().filter(|line| line.starts_with('#')).count();
         for text in [
             EXAMPLE.to_owned(),
             EXAMPLE.replace(stewards, "stewards = {}"),
             EXAMPLE.replace(stewards, "stewards = { \"jane.doe\" = [] }"),
-            format!("{without}\n[approval.stewards]\njoe = [\"flights\"]\n"),
-            without.clone(),
+            format!("{without_stewards}\n[approval.stewards]\njoe = [\"flights\"]\n"),
+            without_stewards.clone(),
         ] {
             let mut document = Document::parse(text.clone()).unwrap();
             for _ in 0..2 {

@@ -12,11 +12,12 @@ use tributary_job::Operation;
 pub(crate) enum Preset {
     /// Queries and statistics, no models. Small queries need no steward's approval.
     Questions,
-    /// Queries, statistics, trees and networks. Small queries need no steward's approval.
+    /// Queries, statistics, tree models and neural networks. Small queries need no steward's approval.
     Standard,
     /// Like standard, but a steward also approves every query.
     Strict,
-    /// For synthetic or public data: like standard, with fairness checks, sums of four agencies, and advisory terms.
+    /// For synthetic or public data. Like standard, but it also allows fairness checks and sums over only four
+    /// agencies, and does not enforce the datasets' terms of use.
     Trial,
 }
 

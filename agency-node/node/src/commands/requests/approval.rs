@@ -70,9 +70,9 @@ pub(super) enum Effect {
     /// The approval authorises the request.
     Decisive,
     /// The request would run without the approval.
-    Needless(String),
+    Unnecessary(String),
     /// The approval is valid, but more are needed.
-    TooFew(String),
+    NeedsMoreApprovals(String),
     /// The approval would be invalid.
     Void(String),
 }
@@ -138,14 +138,14 @@ pub(super) async fn store(
     judge: impl FnOnce(&SignedApproval, &Consent) -> anyhow::Result<Effect>,
 ) -> anyhow::Result<Option<String>> {
     let hash = &approval.job.clone();
-    // A passkey signs some time after the statement was drafted.
+    // Check the dataset again, because a passkey signature arrives some time after the statement was drafted.
     ensure_dataset_available(context, hash, &approval.dataset).await?;
     let decision = Decision::Approved { approval: signed.clone() };
     let (note, needs_more_approvals) = match judge(&signed, &context.consent_with(hash, &decision))?
     {
         Effect::Decisive => (None, false),
-        Effect::Needless(note) => (Some(note), false),
-        Effect::TooFew(why) => (Some(why), true),
+        Effect::Unnecessary(note) => (Some(note), false),
+        Effect::NeedsMoreApprovals(why) => (Some(why), true),
         Effect::Void(why) => bail!("this approval would not be valid: {why}"),
     };
     let Approval { job, dataset, dataset_version, own_networks, steward, expires, .. } = approval;

@@ -1,5 +1,6 @@
-//! Decisions about jobs and studies, which are judged as the daemon will judge them, and then audited and stored. This
-//! module prints nothing; the commands and the desk present the outcome.
+//! Approves, denies and revokes jobs and studies. Each decision is validated by the daemon's rules, and then written to
+//! the audit log and stored. This module prints nothing; the commands and the desk (the stewards' web interface)
+//! present the outcome.
 
 use anyhow::{bail, ensure};
 use time::Duration;
@@ -15,8 +16,8 @@ use crate::consent::{Approval, ApprovalBasis, Decision, StudyStatus, Verdict};
 /// Maximum length of a reason, in characters.
 pub(crate) const MAX_REASON: usize = 300;
 
-/// Maximum length of a message to the requester, in characters. It must fit a protocol text together with the
-/// surrounding words.
+/// Maximum length of a message to the requester, in characters. The refusal that quotes it must fit the protocol's
+/// length limit for text fields.
 pub(crate) const MAX_MESSAGE: usize = 200;
 
 /// Why a request is refused.
@@ -38,7 +39,7 @@ pub(crate) async fn approve_request(
     if let Some(study) = studies::find(context, prefix).await? {
         return studies::approve(context, &study, key, terms).await;
     }
-    ensure_terms_of_job(terms)?;
+    reject_study_only_terms(terms)?;
     approve(context, prefix, key, terms.expires, terms.expected_version).await
 }
 
@@ -52,7 +53,7 @@ pub(crate) async fn draft_approval(
     if let Some(study) = studies::find(context, prefix).await? {
         return studies::draft_for_study(context, &study, steward, terms).await;
     }
-    ensure_terms_of_job(terms)?;
+    reject_study_only_terms(terms)?;
     draft_for_job(context, &approvable_job(context, prefix).await?, steward, terms).await
 }
 
@@ -68,7 +69,7 @@ pub(crate) async fn submit_approval(
     submit_for_job(context, &approvable_job(context, hash).await?, submission).await
 }
 
-fn ensure_terms_of_job(terms: ApprovalTerms<'_>) -> anyhow::Result<()> {
+fn reject_study_only_terms(terms: ApprovalTerms<'_>) -> anyhow::Result<()> {
     ensure!(
         !terms.any_version,
         "--any-version is for studies: a job is approved for one version only"
@@ -147,21 +148,21 @@ async fn submit_for_job(
 ) -> anyhow::Result<ApprovalReceipt> {
     let Approval { job, steward, dataset, dataset_version: version, expires, .. } =
         &submission.approval;
-    let (name, short) = (&requested_job.spec().name, job.get(..12).unwrap_or(job));
+    let (name, short_hash) = (&requested_job.spec().name, job.get(..12).unwrap_or(job));
     let receipt_text = format!(
-        "{steward} approved {name} ({short}) on {dataset} version {version} until {expires}"
+        "{steward} approved {name} ({short_hash}) on {dataset} version {version} until {expires}"
     );
-    let (policy, before) = (&context.policy, &context.consent);
+    let (policy, prior_consent) = (&context.policy, &context.consent);
     let note = store(context, submission, false, |signed, consent| {
-        let validity =
-            context.with_case(requested_job, |case| case.check_approval(policy, before, signed));
+        let validity = context
+            .with_case(requested_job, |case| case.check_approval(policy, prior_consent, signed));
         let validity = validity.map_err(|error| error.to_string());
         Ok(match context.verdict(requested_job, consent) {
             Verdict::Granted(ApprovalBasis::Steward { .. }) => Effect::Decisive,
             Verdict::Granted(grounds) => {
-                Effect::Needless(format!("it runs without this approval: {grounds}"))
+                Effect::Unnecessary(format!("it runs without this approval: {grounds}"))
             }
-            Verdict::Pending(why) if validity.is_ok() => Effect::TooFew(why),
+            Verdict::Pending(why) if validity.is_ok() => Effect::NeedsMoreApprovals(why),
             Verdict::Pending(why)
             | Verdict::Unreadable(why)
             | Verdict::Refused(why)
@@ -174,7 +175,7 @@ async fn submit_for_job(
     Ok(ApprovalReceipt { summary: receipt_text, note: note.await? })
 }
 
-/// As `refuse_as`, by this account and without a message.
+/// Calls `refuse_as` with the current operating system user as the actor, and without a message to the requester.
 #[cfg(test)]
 pub(crate) async fn record_refusal(
     context: &CommandContext,
@@ -206,36 +207,43 @@ pub(crate) async fn refuse_as(
     let reason = message.as_deref().filter(|_| reason.trim().is_empty()).unwrap_or(reason);
     let (reason, has_message) = (checked_reason(reason, MAX_REASON)?, message.is_some());
     let (job, study) = resolve(context, job).await?;
-    let what = study.as_ref().map_or("job", |offered| offered.study.noun());
+    let request_kind = study.as_ref().map_or("job", |offered| offered.study.noun());
     let at = context.now.0.clone();
     // A request with too few approvals can still be denied.
     let approvals = context.consent.approvals_of(&job).count();
     let (has_approvals, approved) =
         (approvals > 0, approvals >= context.policy.approval.people as usize);
     let decision = if revoke {
-        // Revoking is the emergency stop, so it also ends a job that the policy or its study has let pass.
-        let has_passed = !has_approvals && study.is_none() && is_granted(context, &job).await?;
-        ensure!(has_approvals || has_passed, "this {what} is not approved; `study deny` denies it");
+        // Revoking is the emergency stop, so it also ends a job that needed no approval of its own because the policy
+        // or its study authorised it.
+        let is_auto_authorised =
+            !has_approvals && study.is_none() && is_granted(context, &job).await?;
+        ensure!(
+            has_approvals || is_auto_authorised,
+            "this {request_kind} is not approved; `study deny` denies it"
+        );
         Decision::Revoked { by: by.clone(), at, reason, message }
     } else {
-        ensure!(!approved, "this {what} is approved; `study revoke` revokes that");
+        ensure!(!approved, "this {request_kind} is approved; `study revoke` revokes that");
         Decision::Denied { by: by.clone(), at, reason, message }
     };
     store_refusal(&context.storage, &job, study.is_some(), &decision).await?;
     if let Some(study) = study {
         end_study_jobs(context, &study, by).await?;
     }
-    Ok(match (revoke, what) {
+    Ok(match (revoke, request_kind) {
         (false, _) if has_message => {
             "denied; the message goes to the requester through the aggregator"
         }
         (true, _) if has_message => {
-            "revoked; what is in progress here ends before its next charge, and the message goes to the requester through \
-             the aggregator"
+            "revoked; running jobs end at this node before they spend more budget, and the message goes to the \
+             requester through the aggregator"
         }
-        (false, _) => "denied; the aggregator gets a code, not the reason",
-        (true, "job") => "revoked; if the job is in progress here it ends before its next charge",
-        (true, _) => "revoked; its jobs that are in progress here end before their next charge",
+        (false, _) => "denied; the aggregator gets a refusal code, not the reason",
+        (true, "job") => {
+            "revoked; if the job is running, it ends at this node before it spends more budget"
+        }
+        (true, _) => "revoked; its running jobs end at this node before they spend more budget",
     })
 }
 
@@ -275,12 +283,12 @@ pub(crate) async fn withdraw_approval(
     if !continues {
         context.storage.mark_steward_asked(&hash).await?;
     }
-    let rest = if continues {
+    let consequence = if continues {
         "it is still authorised and continues"
     } else {
-        "its work stops before its next charge, until a steward approves it again"
+        "its work stops before it spends more budget, until a steward approves it again"
     };
-    Ok(format!("the approval by {steward} is revoked; {rest}"))
+    Ok(format!("the approval by {steward} is revoked; {consequence}"))
 }
 
 /// Ends the running jobs of a study or project, even if it is approved again before the daemon notices.
@@ -312,14 +320,14 @@ async fn end_study_jobs(
 
 /// Parses a duration such as `12h` or `30d`.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("{text:?} is not a duration: write hours or days, as 12h or 30d");
-    let unit = text.chars().last().ok_or_else(wrong)?;
-    let number = text.strip_suffix(unit).ok_or_else(wrong)?;
-    let number: u32 = number.parse().map_err(|_| wrong())?;
+    let parse_error = || format!("{text:?} is not a duration: write hours or days, as 12h or 30d");
+    let unit = text.chars().last().ok_or_else(parse_error)?;
+    let number = text.strip_suffix(unit).ok_or_else(parse_error)?;
+    let number: u32 = number.parse().map_err(|_| parse_error())?;
     match unit {
         _ if number == 0 => Err("--expires must be longer than 0".to_owned()),
         'h' => Ok(Duration::hours(i64::from(number))),
         'd' => Ok(Duration::days(i64::from(number))),
-        _ => Err(wrong()),
+        _ => Err(parse_error()),
     }
 }

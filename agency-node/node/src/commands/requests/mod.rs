@@ -1,6 +1,7 @@
-//! `agency-node study`: jobs and studies that wait for a data steward's approval, and the decision.
+//! The `agency-node study` commands, which list, approve and deny the jobs and studies that need a data steward's
+//! approval. A study is a data access request that covers several jobs.
 //!
-//! Works beside the running daemon: it reloads the decisions once a second and before every round.
+//! The commands work while the daemon runs, because it reloads the decisions once a second and before every round.
 
 pub(crate) mod approval;
 pub(crate) mod decide;
@@ -61,7 +62,7 @@ pub enum Requests {
     /// Approving a study authorises all its jobs within its bounds until it ends. Jobs with a custom network are
     /// covered only with --own-networks.
     ///
-    /// Approving a project joins it with one dataset, but does not authorise any job.
+    /// Approving a project makes this agency join it with one dataset, but does not authorise any job.
     Approve {
         #[command(flatten)]
         dir: DataDirArg,
@@ -82,8 +83,8 @@ pub enum Requests {
         /// For a study: also cover later versions of the dataset, for tables that grow.
         #[arg(long, conflicts_with = "dataset_version")]
         any_version: bool,
-        /// For a study: also cover jobs with a custom network that you have not seen. Otherwise each of them needs its
-        /// own approval.
+        /// For a study: also cover jobs with a custom network architecture that you have not seen. Otherwise each of
+        /// them needs its own approval.
         #[arg(long)]
         own_networks: bool,
     },
@@ -98,7 +99,7 @@ pub enum Requests {
         why: RefusalArgs,
     },
     /// Revoke all approvals of a job or study. A running job, or every job of a study, ends permanently at this node
-    /// before its next charge. Revoking a project leaves it.
+    /// before it spends more privacy budget. Revoking a project's approval makes this agency leave the project.
     Revoke {
         #[command(flatten)]
         dir: DataDirArg,
@@ -166,10 +167,10 @@ impl Requests {
                     expected_version: dataset_version.as_deref(),
                 };
                 let context = CommandContext::open(&dir).await?;
-                let ApprovalReceipt { summary: words, note } =
+                let ApprovalReceipt { summary: summary, note } =
                     approve_request(&context, &job, &key, terms).await?;
                 note.iter().for_each(|note| println!("note: {note}"));
-                println_hint!("{words}; `agency-node study revoke` revokes it");
+                println_hint!("{summary}; `agency-node study revoke` revokes it");
                 Ok(())
             }
             Self::Deny { dir, job, why } => refuse(&dir, &job, &why, false).await,
@@ -224,9 +225,11 @@ async fn list(context: &CommandContext, all: bool, json: bool) -> anyhow::Result
         );
     }
     for RequestStatus { kind, hash, name, dataset, first_seen, state, why, asks } in &rows {
-        let short = hash.get(..12).unwrap_or(hash);
-        let what = if *kind == "job" { String::new() } else { format!("{kind} ") };
-        println_hint!("{short}  {state:<9} {what}{name} on {dataset}, since {first_seen}: {why}");
+        let short_hash = hash.get(..12).unwrap_or(hash);
+        let kind_prefix = if *kind == "job" { String::new() } else { format!("{kind} ") };
+        println_hint!(
+            "{short_hash}  {state:<9} {kind_prefix}{name} on {dataset}, since {first_seen}: {why}"
+        );
         asks.iter().for_each(|asks| println!("              {asks}"));
     }
     Ok(())
@@ -246,7 +249,7 @@ pub(crate) struct RequestStatus {
     pub(crate) dataset: String,
     /// The time of the first offer, in RFC 3339 format.
     pub(crate) first_seen: String,
-    /// The status word.
+    /// The status, such as `waits`, `approved`, `denied` or `over`. These values appear in JSON output.
     pub(crate) state: &'static str,
     /// Explanation for the operator.
     pub(crate) why: String,
@@ -305,7 +308,7 @@ async fn show(context: &CommandContext, job: &str, json: bool) -> anyhow::Result
 
 /// The result of inspecting a table for a job.
 pub(crate) struct TableInspection {
-    /// As [`CommandContext::rows`].
+    /// The table's row count, as [`CommandContext::rows`] returns it.
     pub(crate) rows: Option<u64>,
     /// Problems found in the table.
     pub(crate) warnings: Vec<String>,
@@ -329,21 +332,26 @@ pub(crate) fn inspect_table(context: &CommandContext, job: &Job) -> TableInspect
             return with_row_count(vec![format!("the table cannot be read: {problem}")]);
         }
     };
-    let (found, what) = match &spec.query {
+    let (inspection, purpose) = match &spec.query {
         Some(query) => (records.inspect_for_query(query), "answer this query"),
         None => (records.inspect(&spec.data), "serve this job"),
     };
-    match found {
+    match inspection {
         Ok(Inspection { rows, report, changed_columns: changed_formats }) => {
             let report = if spec.query.is_some() { report } else { report.with_job_targets(spec) };
-            let declared = declared::size_warning(&row.name, row.declared_records, report.rows);
-            let changed = crate::datasets::format_changes::warning(&row.name, &changed_formats);
+            let size_warning = declared::size_warning(&row.name, row.declared_records, report.rows);
+            let format_warning =
+                crate::datasets::format_changes::warning(&row.name, &changed_formats);
             TableInspection {
                 rows,
-                warnings: declared.into_iter().chain(report.remarks()).chain(changed).collect(),
+                warnings: size_warning
+                    .into_iter()
+                    .chain(report.remarks())
+                    .chain(format_warning)
+                    .collect(),
             }
         }
-        Err(error) => with_row_count(vec![format!("the table cannot {what}: {error}")]),
+        Err(error) => with_row_count(vec![format!("the table cannot {purpose}: {error}")]),
     }
 }
 

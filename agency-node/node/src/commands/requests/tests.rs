@@ -17,7 +17,7 @@ pub(super) async fn context(dir: &DataDir) -> CommandContext {
     CommandContext::from_dir(dir.clone()).await.unwrap()
 }
 
-/// Renders a brief as terminal text.
+/// Renders a job's brief, the summary that a steward reviews, as terminal text.
 pub(super) fn render(brief: &JobBrief) -> String {
     let sections: String = briefs::job_sections(brief).iter().map(ToString::to_string).collect();
     format!("{}\n{sections}", brief.purpose)
@@ -39,12 +39,15 @@ async fn approval_is_stored_audited_and_revocable() {
     assert_eq!(state, "approved", "{why}");
     assert!(
         record_refusal(&after, &job, "no", false).await.is_err(),
-        "an approval is revoked, not denied"
+        "an approved job can be revoked but not denied"
     );
     record_refusal(&after, &job, "a person withdrew", true).await.unwrap();
     let after = context(&dir).await;
     assert_eq!(request_status(&after, &request).state, "denied");
-    assert!(record_refusal(&after, &job, "again", true).await.is_err(), "nothing to take back");
+    assert!(
+        record_refusal(&after, &job, "again", true).await.is_err(),
+        "no approval is left to revoke"
+    );
     // A revoked job has ended, or will end once a stopped daemon restarts.
     let error = approve(&after, &job, &jane, days(30), None).await.unwrap_err().to_string();
     assert!(error.contains("a person withdrew") && error.contains("a new job"), "{error}");
@@ -56,11 +59,11 @@ async fn approval_is_stored_audited_and_revocable() {
 }
 
 #[tokio::test]
-async fn a_job_that_the_policy_lets_pass_can_be_revoked() {
+async fn job_authorised_by_policy_can_be_revoked() {
     let (_root, dir, job) = waiting().await;
     let mut context = context(&dir).await;
-    let waits = record_refusal(&context, &job, "stop", true).await.unwrap_err().to_string();
-    assert!(waits.contains("not approved"), "{waits}");
+    let error = record_refusal(&context, &job, "stop", true).await.unwrap_err().to_string();
+    assert!(error.contains("not approved"), "{error}");
     context.policy.approval.required = false;
     record_refusal(&context, &job, "stop", true).await.unwrap();
     assert!(self::context(&dir).await.consent.refusal(&job).is_some());
@@ -84,30 +87,31 @@ async fn invalid_approvals_are_not_stored() {
     let (root, dir, job) = waiting().await;
     let jane = register(&context(&dir).await, "jane").await;
     let joe = register(&context(&dir).await, "joe").await;
-    let refused = async |key: &StewardKey,
-                         span: Duration,
-                         reviewed_version: Option<&str>,
-                         expected_text: &str| {
+    let assert_refused = async |key: &StewardKey,
+                                span: Duration,
+                                reviewed_version: Option<&str>,
+                                expected_text: &str| {
         let before = context(&dir).await;
         let error =
             approve(&before, &job, key, span, reviewed_version).await.unwrap_err().to_string();
         assert!(error.contains(expected_text), "{error}");
         assert!(context(&dir).await.consent.decisions.is_empty(), "{expected_text}");
     };
-    let stranger = StewardKey { name: "jane".into(), identity: Identity::generate().unwrap() };
-    refused(&stranger, days(30), None, "registered key of jane").await;
-    refused(&joe, days(30), None, "may not approve").await;
-    refused(&jane, days(41), None, "40 days").await;
-    refused(&jane, days(30), Some("another"), "review the request again").await;
+    let unregistered_key =
+        StewardKey { name: "jane".into(), identity: Identity::generate().unwrap() };
+    assert_refused(&unregistered_key, days(30), None, "registered key of jane").await;
+    assert_refused(&joe, days(30), None, "may not approve").await;
+    assert_refused(&jane, days(41), None, "40 days").await;
+    assert_refused(&jane, days(30), Some("another"), "review the request again").await;
     std::fs::write(
         dir.path().join("policy.toml"),
         POLICY.replace("max_rounds = 100", "max_rounds = 1"),
     )
     .unwrap();
-    refused(&jane, days(30), None, "the policy refuses").await;
+    assert_refused(&jane, days(30), None, "the policy refuses").await;
     std::fs::write(dir.path().join("policy.toml"), POLICY).unwrap();
     std::fs::remove_file(root.path().join("t.csv")).unwrap();
-    refused(&jane, days(30), None, "t.csv").await;
+    assert_refused(&jane, days(30), None, "t.csv").await;
 }
 
 #[tokio::test]
@@ -175,16 +179,20 @@ async fn brief_shows_computation_data_cost_and_unpinned_keys() {
     assert_eq!(json["roster"][1]["pin"], "unknown");
 }
 
-/// The job decides this, so the steward who approves it must be told.
+/// The job file decides whether agencies are named, so the steward who approves the job must see that.
 #[tokio::test]
 async fn brief_shows_whether_the_model_card_names_the_agency() {
-    for names in [false, true] {
-        let text = format!("{}\n[card]\nname_agencies = {names}\n", crate::fixtures::JOB);
+    for names_agencies in [false, true] {
+        let text = format!("{}\n[card]\nname_agencies = {names_agencies}\n", crate::fixtures::JOB);
         let (_root, dir, job) = waiting_for(&text).await;
         let context = context(&dir).await;
         let job = context.parse_job(&context.request(&job).await.unwrap()).unwrap();
         let text = render(&context.brief(&job));
-        assert_eq!(text.contains("recipients of the model: this agency's name"), names, "{text}");
+        assert_eq!(
+            text.contains("recipients of the model: this agency's name"),
+            names_agencies,
+            "{text}"
+        );
     }
     let snippet = "\n[card]\nintended_use = \"Endorsed by all.\"\nlimits = \"None.\"\n";
     let (_root, dir, job) = waiting_for(&(crate::fixtures::JOB.to_owned() + snippet)).await;
@@ -203,12 +211,16 @@ async fn brief_warns_that_attribution_publishes_per_agency_numbers() {
         let job = context.parse_job(&context.request(&job).await.unwrap()).unwrap();
         let text = render(&context.brief(&job));
         assert!(text.contains("counts of held-out records by group"), "{text}");
-        let alone = text.contains("NUMBERS ABOUT THIS AGENCY ALONE");
+        let warns_of_agency_numbers = text.contains("NUMBERS ABOUT THIS AGENCY ALONE");
         assert!(
-            alone == attribution
-                && alone == text.contains("limits what they reveal about a single record")
+            warns_of_agency_numbers == attribution
+                && warns_of_agency_numbers
+                    == text.contains("limits what they reveal about a single record")
         );
-        assert_eq!(alone, text.contains("but the declared one and the noisy ones by group above"));
+        assert_eq!(
+            warns_of_agency_numbers,
+            text.contains("except the declared one and the noisy counts by group above")
+        );
         assert!(text.contains("selection rate by sex, at most 0.5 apart"), "{text}");
     }
 }
@@ -222,7 +234,7 @@ async fn query_brief_shows_the_query_and_its_budget_share() {
     for expected_text in [
         "WHAT IS ASKED\n  Of all rows, for each y (0, 1): the number of rows; the sum of x",
         "One vector of 12 sums leaves, masked.",
-        "no count of rows but the declared one and the noisy ones above",
+        "no row count except the declared one and the noisy counts above",
         "x (a number)",
         "y (one of 2 listed values)",
         "Epsilon per record",
@@ -263,7 +275,8 @@ async fn steward_is_warned_of_columns_that_a_query_cannot_parse() {
     let [share, remedy] = &warnings[..] else { panic!("{warnings:?}") };
     assert_eq!(share, "x: 100 % not numbers");
     assert!(
-        remedy.contains("x: the cells now show decimal") && remedy.contains("--redetect"),
+        remedy.contains("x: the cells now imply the setting decimal")
+            && remedy.contains("--redetect"),
         "{remedy}"
     );
 }
@@ -294,15 +307,15 @@ async fn requests_are_bounded_and_those_with_a_decision_stay() {
         let record = StateChange::Requested { job, manifest: "{}".into(), at };
         storage.persist(&record).await.unwrap();
     }
-    let left = storage.requests().await.unwrap();
-    assert_eq!(left.len(), crate::consent::MAX_WAITING + 1);
-    assert_eq!(left[0].job, job, "a decision was forgotten");
-    assert_eq!(left.last().unwrap().job, format!("{:064x}", crate::consent::MAX_WAITING + 19));
+    let remaining = storage.requests().await.unwrap();
+    assert_eq!(remaining.len(), crate::consent::MAX_WAITING + 1);
+    assert_eq!(remaining[0].job, job, "a request with a decision was evicted");
+    assert_eq!(remaining.last().unwrap().job, format!("{:064x}", crate::consent::MAX_WAITING + 19));
 }
 
 #[tokio::test]
 async fn finished_requests_do_not_evict_a_pending_job() {
-    let (_root, dir, waits) = waiting().await;
+    let (_root, dir, pending_job) = waiting().await;
     let storage = dir.storage().await.unwrap();
     for i in 0..crate::consent::MAX_WAITING + 20 {
         let (job, at) = (format!("{i:064x}"), "2026-02-01T00:00:00Z".to_owned());
@@ -311,8 +324,8 @@ async fn finished_requests_do_not_evict_a_pending_job() {
         let closed = StateChange::RequestClosed { job, outcome: "completed".into() };
         storage.persist(&closed).await.unwrap();
     }
-    let left = storage.requests().await.unwrap();
-    assert_eq!((left.len(), &left[0].job), (crate::consent::MAX_WAITING, &waits));
+    let remaining = storage.requests().await.unwrap();
+    assert_eq!((remaining.len(), &remaining[0].job), (crate::consent::MAX_WAITING, &pending_job));
 }
 
 #[tokio::test]

@@ -28,17 +28,17 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
     storage.check_audit().await?;
     let ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
-    let share = |a: &str, b: &str| ledger.account_name(a) == ledger.account_name(b);
+    let share_budget = |a: &str, b: &str| ledger.account_name(a) == ledger.account_name(b);
     let datasets = storage.datasets().await?;
-    for (a, b, how) in crate::datasets::duplicates::conflicts(&datasets, share) {
+    for (a, b, relation) in crate::datasets::duplicates::conflicts(&datasets, share_budget) {
         eprintln_hint!(
-            "warning: the file of {a} {how}, as {b}, and they have two budgets: nothing bounds what both together \
+            "warning: the file of {a} {relation}, as {b}, and they have two budgets: nothing bounds what both together \
              reveal. `agency-node dataset share-budget {b} --with {a}` merges them"
         );
     }
-    // Reading the tables themselves could take longer than a service may take to start.
+    // Do not read the tables in full, which could exceed the service manager's start timeout.
     let states = DatasetState::load_all(dir, &storage, &ledger).await?;
-    for warning in states.iter().filter_map(|dataset| dataset.unlisted(&policy.datasets)) {
+    for warning in states.iter().filter_map(|dataset| dataset.unlisted_warning(&policy.datasets)) {
         eprintln_hint!("warning: {warning}");
     }
     for DatasetState { row, problem, excess_rows: excess_warning, .. } in
@@ -48,23 +48,24 @@ pub(crate) async fn check(dir: &DataDir) -> anyhow::Result<()> {
             eprintln!("warning: dataset {}: {problem}", row.name);
         }
     }
-    // Only warnings: the daemon runs without the desk.
+    // Problems with the desk (the stewards' web interface) are only warnings, because the daemon runs without it.
     for problem in crate::desk::service::check(dir, &config).await {
         eprintln_hint!("warning: {problem}");
     }
-    let targets = notifications::check(&crate::monitoring::notifications::targets(dir, &config)?);
+    let notification_warnings =
+        notifications::check(&crate::monitoring::notifications::targets(dir, &config)?);
     file_mode_warnings(dir, &config)?
         .iter()
-        .chain(&targets)
+        .chain(&notification_warnings)
         .for_each(|warning| eprintln_hint!("warning: {warning}"));
-    // The daemon itself has the port while it runs.
+    // Test the metrics port only if the daemon is not running, because a running daemon has bound it.
     if let (Some(address), Daemon::Down(_)) = (config.metrics, Daemon::probe(dir)?) {
         monitoring::bind(address).await.map_err(anyhow::Error::msg)?;
     }
     let file = dir.config_file();
     let trainers = dir.trainers(&config, config.trainer, &policy);
     match trainers.probe_devices(&policy) {
-        Ok(used) => println!("{} is valid; this node trains on {used}", file.display()),
+        Ok(devices) => println!("{} is valid; this node trains on {devices}", file.display()),
         Err(problem) if trainers.required_at_start() => anyhow::bail!(problem),
         Err(problem) => {
             println!(
@@ -130,29 +131,30 @@ mod tests {
         dir.storage().await.unwrap().close().await;
         let policy = dir.path().join("policy.toml");
         std::fs::write(&policy, crate::policy::EXAMPLE).unwrap();
-        let set = |path: &Path, mode| {
+        let set_mode = |path: &Path, mode| {
             std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
         };
         let config = dir.config().unwrap();
-        let found = || file_mode_warnings(&dir, &config).unwrap();
-        set(&policy, 0o644);
-        set(&dir.config_file(), 0o644);
-        assert_eq!(found(), Vec::<String>::new());
-        set(&policy, 0o666);
-        let warning_text = found().join("\n");
+        let warnings = || file_mode_warnings(&dir, &config).unwrap();
+        set_mode(&policy, 0o644);
+        set_mode(&dir.config_file(), 0o644);
+        assert_eq!(warnings(), Vec::<String>::new());
+        set_mode(&policy, 0o666);
+        let warning_text = warnings().join("\n");
         assert!(warning_text.contains("decides what runs here. `chmod 644 "), "{warning_text}");
-        set(&policy, 0o644);
+        set_mode(&policy, 0o644);
         let database = dir.path().join(crate::state::storage::FILE);
-        set(&database, 0o644);
-        let warning_text = found().join("\n");
+        set_mode(&database, 0o644);
+        let warning_text = warnings().join("\n");
         assert!(
             warning_text.contains("node.db has the mode 644") && warning_text.contains("chmod 600"),
             "{warning_text}"
         );
-        set(&database, 0o600);
-        let secret = Config { proxy: Some("http://u:p@proxy:1".into()), ..config.clone() };
+        set_mode(&database, 0o600);
+        let config_with_password =
+            Config { proxy: Some("http://u:p@proxy:1".into()), ..config.clone() };
         assert!(
-            file_mode_warnings(&dir, &secret)
+            file_mode_warnings(&dir, &config_with_password)
                 .unwrap()
                 .join("\n")
                 .contains("node.toml has the mode 644")

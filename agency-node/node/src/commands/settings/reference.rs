@@ -9,7 +9,7 @@ use crate::datasets::records::postgres;
 use crate::policy::Policy;
 
 /// Depth of the headings of sections.
-const LEVEL: usize = 3;
+const HEADING_LEVEL: usize = 3;
 
 /// A file with settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -22,7 +22,7 @@ pub(crate) enum File {
     Mapping,
     /// A PostgreSQL query as a dataset.
     Postgres,
-    /// A card: what is published about a dataset.
+    /// A dataset card: the public description of a dataset.
     Card,
     /// A job, as a researcher writes it.
     Job,
@@ -31,12 +31,12 @@ pub(crate) enum File {
 impl File {
     pub(crate) fn markdown(self) -> String {
         match self {
-            Self::Node => markdown::<Config>(LEVEL),
-            Self::Policy => markdown::<Policy>(LEVEL),
-            Self::Mapping => schema_markdown(&Mapping::schema(), LEVEL),
-            Self::Postgres => markdown::<postgres::Config>(LEVEL),
-            Self::Card => markdown::<DatasetCard>(LEVEL),
-            Self::Job => markdown::<tributary_job::JobSpec>(LEVEL),
+            Self::Node => markdown::<Config>(HEADING_LEVEL),
+            Self::Policy => markdown::<Policy>(HEADING_LEVEL),
+            Self::Mapping => schema_markdown(&Mapping::schema(), HEADING_LEVEL),
+            Self::Postgres => markdown::<postgres::Config>(HEADING_LEVEL),
+            Self::Card => markdown::<DatasetCard>(HEADING_LEVEL),
+            Self::Job => markdown::<tributary_job::JobSpec>(HEADING_LEVEL),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! The card in `agency-node setup`: published from a file or from answers on the terminal, or left as a draft.
+//! The step of `agency-node setup` for the dataset card, the dataset's public description. The card is published from a
+//! file or from answers on the terminal, or is left as a draft.
 //!
 //! Only the names of columns come from the table. A draft is never published without the user's confirmation.
 
@@ -14,7 +15,7 @@ use crate::commands::dataset::card;
 use crate::data_dir::DataDir;
 use crate::state::storage::DatasetRow;
 
-/// Tables with more columns are described faster in an editor.
+/// Maximum number of columns to prompt for. Wider tables are described faster in an editor.
 const MAX_ASKED_COLUMNS: usize = 40;
 
 /// Where the draft of a dataset's card is kept.
@@ -22,22 +23,24 @@ pub(super) fn draft_path(dir: &DataDir, dataset: &str) -> PathBuf {
     dir.path().join(format!("{dataset}.card.toml"))
 }
 
-/// Gives a dataset without a card a published one, or else a draft.
+/// Publishes a card for a dataset that has none, or else writes a draft for the user to complete.
 pub(super) async fn publish_or_draft(
     dir: &DataDir,
     row: &DatasetRow,
-    given: Option<&Path>,
+    card_file: Option<&Path>,
     terminal: Option<Terminal>,
 ) -> anyhow::Result<()> {
     let storage = dir.storage_unchecked().await?;
-    if let Some(file) = given {
+    if let Some(file) = card_file {
         return card::publish(dir, &storage, row, file).await;
     }
     let draft = draft_path(dir, &row.name);
     if !draft.exists() {
         let mut interview = Interview::open(draft.with_extension("answers"))?;
-        let answered =
-            terminal.map(|terminal| ask(terminal, &mut interview, row)).transpose()?.flatten();
+        let answered = terminal
+            .map(|terminal| prompt_for_card(terminal, &mut interview, row))
+            .transpose()?
+            .flatten();
         let is_answered = answered.is_some();
         let text = answered.map_or_else(|| card::card_template(row), Ok)?;
         tributary_files::save(&draft, text.as_bytes(), false)?;
@@ -60,8 +63,8 @@ pub(super) async fn publish_or_draft(
     Ok(())
 }
 
-/// The text of a card from answers; `None` if it is to be written in an editor.
-fn ask(
+/// Prompts for a card's fields and returns its TOML text, or `None` if the user will write it in an editor.
+fn prompt_for_card(
     terminal: Terminal,
     interview: &mut Interview,
     row: &DatasetRow,
@@ -90,10 +93,10 @@ fn ask(
         "For each column give bounds (0..120) or values (female, male) from public knowledge, never from the records.\n\
          `hidden` forbids its use, and an empty answer leaves it off the card."
     );
-    let mut described = Table::new();
+    let mut column_sections = Table::new();
     for name in columns {
         let question = format!("Column {}", name.escape_debug());
-        described.extend(
+        column_sections.extend(
             interview
                 .ask(terminal, &question, parse_column_answer)?
                 .map(|column| (name, column.into())),
@@ -103,12 +106,12 @@ fn ask(
     card.extend(table([
         ("contact", contact.into()),
         ("terms", terms.into()),
-        ("columns", described.into()),
+        ("columns", column_sections.into()),
     ]));
     Ok(Some(toml::to_string(&card)?))
 }
 
-/// A column's section from an answer.
+/// Parses an answer into the column's section of the card. An empty answer gives `None`, which omits the column.
 fn parse_column_answer(answer: &str) -> anyhow::Result<Option<Table>> {
     let (key, value) = if answer.is_empty() {
         return Ok(None);
@@ -153,8 +156,8 @@ mod tests {
         );
         assert_eq!(parse_column_answer("hidden").unwrap(), section("hidden = true"));
         assert_eq!(parse_column_answer("").unwrap(), None);
-        for unclear in ["0-120", "9..1", "0..inf", "0,5..1,5", "yes"] {
-            assert!(parse_column_answer(unclear).is_err(), "{unclear}");
+        for ambiguous in ["0-120", "9..1", "0..inf", "0,5..1,5", "yes"] {
+            assert!(parse_column_answer(ambiguous).is_err(), "{ambiguous}");
         }
     }
 }

@@ -1,7 +1,7 @@
-//! `agency-node setup`: from an invitation to a serving node.
+//! The `agency-node setup` command, which enrols a node from an invitation, configures it and starts the daemon.
 //!
-//! Each step does what its own command does, and is skipped if its result exists. The data directory is the only record of
-//! progress, so the command can be interrupted anywhere and run again.
+//! Each step is equivalent to a separate command, such as `enrol` or `dataset add`, and is skipped if its result
+//! exists. The data directory is the only record of progress, so the command can be interrupted anywhere and run again.
 
 mod card;
 pub(super) mod doctor;
@@ -25,7 +25,7 @@ use tributary_wire::DatasetName;
 use self::options::Answers;
 use self::terminal::Terminal;
 use super::dataset::add::{self, AddArgs};
-use super::dataset::part::PartArgs;
+use super::dataset::part::TableLocationArgs;
 use super::enrol::{self, Enrol};
 use super::peers::roster::CheckedRoster;
 use super::policy::preset::{Preset, PresetValues};
@@ -45,12 +45,12 @@ pub(crate) struct Setup {
     #[command(flatten)]
     answers: Answers,
     #[command(flatten)]
-    part: PartArgs,
+    part: TableLocationArgs,
     /// Take answers from this TOML file. Its keys are `invitation` and the options from --proxy to --roster, with
     /// underscores. Options take precedence.
     #[arg(long, value_name = "SETUP.toml")]
     file: Option<PathBuf>,
-    /// Ask nothing, also on a terminal.
+    /// Never prompt, even on a terminal.
     #[arg(long)]
     no_input: bool,
     /// Do not run the daemon at the end, because a service manager will.
@@ -62,7 +62,7 @@ pub(crate) struct Setup {
     trainer: Option<TrainerKind>,
 }
 
-/// The answers that are known, and where to ask for the others.
+/// The inputs of the set-up steps: the answers from options or a file, and the terminal that prompts for missing ones.
 struct Steps {
     answers: Answers,
     terminal: Option<Terminal>,
@@ -110,7 +110,7 @@ impl Setup {
 }
 
 impl Steps {
-    /// Names all missing answers at once, before the invitation is used up.
+    /// Fails with a list of all missing answers, before the invitation's one-time token is consumed.
     async fn check_complete(&self, path: &Path) -> anyhow::Result<()> {
         let (mut has_dataset, mut has_policy) = (false, path.join("policy.toml").exists());
         let enrolled = DataDir::open(path).ok();
@@ -119,14 +119,14 @@ impl Steps {
             has_policy = dir.path().join(dir.config()?.policy).exists();
         }
         let answers = &self.answers;
-        let needs = [
+        let requirements = [
             (enrolled.is_some() || answers.invitation.is_some(), "the invitation's file"),
             (has_dataset || answers.path.is_some(), "--path FILE"),
             (has_policy || answers.preset.is_some(), "--preset questions|standard|strict|trial"),
             (has_policy || answers.steward.is_some(), "--steward NAME"),
         ];
         let missing: Vec<&str> =
-            needs.iter().filter(|(has, _)| !has).map(|(_, what)| *what).collect();
+            requirements.iter().filter(|(is_met, _)| !is_met).map(|(_, option)| *option).collect();
         ensure!(
             missing.is_empty(),
             "without an interactive terminal, the set-up needs {}; nothing was changed",
@@ -138,14 +138,14 @@ impl Steps {
     async fn enrol(&self, path: &Path) -> anyhow::Result<DataDir> {
         if let Ok(dir) = DataDir::open(path) {
             let agency = dir.config()?.agency;
-            // The invitation is of no use any more, and may have been deleted.
+            // An enrolled node no longer needs the invitation, so its file may have been deleted.
             if let Some(file) = self.answers.invitation.as_ref().filter(|file| file.exists()) {
                 let invitation = read_invitation(file)?;
-                let (invited, trusted) =
+                let (invited, trusted_authorities) =
                     (invitation.token.member(), dir.credentials(&dir.config()?)?.authorities()?);
                 ensure!(
                     invited.to_string() == agency
-                        && trusted.contains(&invitation.token.ca_fingerprint()),
+                        && trusted_authorities.contains(&invitation.token.ca_fingerprint()),
                     "{} is the node of {agency}, and the invitation (of {invited}) is for another agency or federation: \
                      choose another --data-dir; nothing was changed",
                     path.display()
@@ -177,13 +177,13 @@ impl Steps {
     async fn configure(
         &mut self,
         dir: &DataDir,
-        part: PartArgs,
+        table_location: TableLocationArgs,
         roster: Option<RosterFingerprint>,
     ) -> anyhow::Result<()> {
-        let dataset = self.register_dataset(dir, part).await?;
+        let dataset = self.register_dataset(dir, table_location).await?;
         self.write_policy(dir).await?;
         let context = CommandContext::load_quietly(dir).await?;
-        // After an interruption the policy has the name that was typed.
+        // When resuming an interrupted run, take the steward's name from the policy that it wrote.
         let policy_stewards = context.policy.approval.stewards.keys();
         let has_steward = policy_stewards.clone().any(|name| context.consent.is_registered(name));
         let name = self
@@ -196,7 +196,7 @@ impl Steps {
                 println!("the steward {name} is kept")
             }
             Some(name) => {
-                crate::consent::check_name(name).map_err(anyhow::Error::msg)?;
+                crate::consent::check_steward_name(name).map_err(anyhow::Error::msg)?;
                 steward::register(dir, name, &self.answers, self.terminal).await?;
             }
             None => {}
@@ -218,45 +218,49 @@ impl Steps {
         self.pin_roster(dir, roster).await
     }
 
-    /// Returns the dataset that the set-up is about, unless the node has several and none is named.
+    /// Registers the table if necessary, and returns the dataset's name. Returns `None` if the node has several
+    /// datasets and none is named.
     async fn register_dataset(
         &self,
         dir: &DataDir,
-        part: PartArgs,
+        table_location: TableLocationArgs,
     ) -> anyhow::Result<Option<String>> {
         let Self { answers, terminal } = self;
         let storage = dir.storage_unchecked().await?;
-        let known = storage.datasets().await?;
-        let existing =
+        let datasets = storage.datasets().await?;
+        let resolve_path =
             |text: &str| Path::new(text).canonicalize().with_context(|| format!("{text:?}"));
         let path = match (&answers.path, terminal) {
             (Some(path), _) => {
                 path.canonicalize().with_context(|| format!("--path {}", path.display()))?
             }
-            (None, Some(terminal)) if known.is_empty() => {
-                terminal.ask("The table's file", "", existing)?
+            (None, Some(terminal)) if datasets.is_empty() => {
+                terminal.ask("The table's file", "", resolve_path)?
             }
             (None, _) => {
                 if let Some(name) = &answers.dataset {
-                    return Ok(Some(context::find_dataset(&known, name)?.name.clone()));
+                    return Ok(Some(context::find_dataset(&datasets, name)?.name.clone()));
                 }
-                return Ok(known.first().filter(|_| known.len() == 1).map(|row| row.name.clone()));
+                return Ok(datasets
+                    .first()
+                    .filter(|_| datasets.len() == 1)
+                    .map(|row| row.name.clone()));
             }
         };
-        let registered = known.iter().find(|row| Path::new(&row.path) == path);
+        let registered = datasets.iter().find(|row| Path::new(&row.path) == path);
         let stem = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
         let stem = stem.split('.').next().unwrap_or_default();
-        let checked = |name: &str| anyhow::Ok(DatasetName::new(name)?.to_string());
+        let validate_name = |name: &str| anyhow::Ok(DatasetName::new(name)?.to_string());
         let name = match (&answers.dataset, registered, terminal) {
-            (Some(name), ..) => checked(name).context("--dataset")?,
+            (Some(name), ..) => validate_name(name).context("--dataset")?,
             (None, Some(row), _) => row.name.clone(),
             (None, None, Some(terminal)) => {
-                terminal.ask("The dataset's name, the same at all agencies", stem, checked)?
+                terminal.ask("The dataset's name, the same at all agencies", stem, validate_name)?
             }
-            (None, None, None) => checked(stem)
+            (None, None, None) => validate_name(stem)
                 .context("the file name is not a valid dataset name: give --dataset")?,
         };
-        if let Some(row) = known.iter().find(|row| row.name == name) {
+        if let Some(row) = datasets.iter().find(|row| row.name == name) {
             let limit = BudgetLedger::replay(&storage.ledger_entries().await?)?
                 .status(&name)
                 .map(|status| status.limit);
@@ -283,20 +287,20 @@ impl Steps {
             }
             (None, None) => add::DEFAULT_EPSILON,
         };
-        let mut table = AddArgs::new(dir, &name, path, part, epsilon_limit);
-        (table.mapping, table.declared_records) =
+        let mut add_args = AddArgs::new(dir, &name, path, table_location, epsilon_limit);
+        (add_args.mapping, add_args.declared_records) =
             (answers.mapping.clone(), answers.declared_records);
-        table.run().await?;
+        add_args.run().await?;
         Ok(Some(name))
     }
 
     async fn write_policy(&mut self, dir: &DataDir) -> anyhow::Result<()> {
         let path = dir.path().join(dir.config()?.policy);
-        // A broken link counts as a file: it is not replaced either.
+        // Never replace an existing policy, even if it is a broken symbolic link.
         if path.symlink_metadata().is_ok() {
-            let unused =
+            let preset_note =
                 if self.answers.preset.is_some() { ", regardless of --preset" } else { "" };
-            println!("the policy {} is kept{unused}", path.display());
+            println!("the policy {} is kept{preset_note}", path.display());
             return Ok(());
         }
         let preset = match (self.answers.preset, self.terminal) {
@@ -324,9 +328,11 @@ impl Steps {
         });
         tributary_files::replace(&path, text.as_bytes(), Some(0o644))
             .with_context(|| format!("writing {}", path.display()))?;
-        let shown = if publish_limits { "see" } else { "do not see" };
-        let outcome =
-            format!("the policy is the preset {}; researchers {shown} its limits", preset.name());
+        let visibility = if publish_limits { "see" } else { "do not see" };
+        let outcome = format!(
+            "the policy is the preset {}; researchers {visibility} its limits",
+            preset.name()
+        );
         println!("{}: {outcome}", path.display());
         context::audit_command(&storage, "setup", &outcome).await
     }
@@ -342,7 +348,7 @@ impl Steps {
             if let Some(confirmed) = given {
                 return fetched?.pin(&context, confirmed).await;
             }
-            // The report at the end says why there is no roster.
+            // Ignore a failure to fetch the roster here, because the final `doctor` report explains it.
             let Ok(roster) = fetched else { return Ok(()) };
             if context.policy.roster != RosterTrust::Pinned
                 || roster.is_fully_pinned(&context.consent.peers)
@@ -357,7 +363,7 @@ impl Steps {
                 return Ok(());
             }
             if !answer.is_empty() {
-                // Agencies may have enrolled while the question was open.
+                // Fetch the roster again, because agencies may have enrolled while the prompt was waiting.
                 let pin = async {
                     let (confirmed, context) =
                         (answer.parse()?, CommandContext::load_quietly(dir).await?);

@@ -55,7 +55,7 @@ pub(super) struct Answers {
     /// Do not encrypt --steward-key; only its owner can read it.
     #[arg(long)]
     pub(super) no_passphrase: bool,
-    /// Publish this card. Without it a draft is written into the data directory.
+    /// Publish this dataset card. Without this option, a draft is written into the data directory.
     #[arg(long, value_name = "CARD.toml")]
     pub(super) card: Option<PathBuf>,
     /// Pin the roster with this fingerprint, which each agency on it has confirmed to you.
@@ -64,30 +64,30 @@ pub(super) struct Answers {
 }
 
 impl Answers {
-    /// Takes what the options leave out from a file. Its paths are relative to its folder.
+    /// Fills in missing answers from a TOML file. Paths in the file are relative to its folder.
     pub(super) fn with_file(self, path: &Path) -> anyhow::Result<Self> {
         let file: Self = tributary_settings::parse(&tributary_files::read_text(path)?)
             .with_context(|| path.display().to_string())?;
         let folder = path.parent().unwrap_or(Path::new(""));
-        let either = |option: Option<PathBuf>, in_file: Option<PathBuf>| {
+        let merge_path = |option: Option<PathBuf>, in_file: Option<PathBuf>| {
             option.or(in_file.map(|in_file| folder.join(in_file)))
         };
         Ok(Self {
-            invitation: either(self.invitation, file.invitation),
+            invitation: merge_path(self.invitation, file.invitation),
             proxy: self.proxy.or(file.proxy),
-            path: either(self.path, file.path),
+            path: merge_path(self.path, file.path),
             dataset: self.dataset.or(file.dataset),
-            mapping: either(self.mapping, file.mapping),
+            mapping: merge_path(self.mapping, file.mapping),
             epsilon_limit: self.epsilon_limit.or(file.epsilon_limit),
             declared_records: self.declared_records.or(file.declared_records),
             preset: self.preset.or(file.preset),
             publish_limits: self.publish_limits.or(file.publish_limits),
             steward: self.steward.or(file.steward),
             steward_public: self.steward_public.or(file.steward_public),
-            steward_key: either(self.steward_key, file.steward_key),
-            passphrase_file: either(self.passphrase_file, file.passphrase_file),
+            steward_key: merge_path(self.steward_key, file.steward_key),
+            passphrase_file: merge_path(self.passphrase_file, file.passphrase_file),
             no_passphrase: self.no_passphrase || file.no_passphrase,
-            card: either(self.card, file.card),
+            card: merge_path(self.card, file.card),
             roster: self.roster.or(file.roster),
         })
     }

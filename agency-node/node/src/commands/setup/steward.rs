@@ -1,4 +1,4 @@
-//! The data steward in `agency-node setup`.
+//! The step of `agency-node setup` that names the data steward and registers the steward's key.
 
 use std::path::{Path, PathBuf};
 
@@ -9,10 +9,10 @@ use zeroize::Zeroizing;
 
 use super::options::Answers;
 use super::terminal::Terminal;
-use crate::approval::steward_key::{KeyFile, MIN_PASSPHRASE, StewardKey};
+use crate::approval::steward_key::{KeyFile, MIN_PASSPHRASE_BYTES, StewardKey};
 use crate::commands::steward;
 use crate::commands::support::context::{CommandContext, Passphrase};
-use crate::consent::check_name;
+use crate::consent::check_steward_name;
 use crate::data_dir::DataDir;
 
 /// The steward's name, from the answers or the terminal.
@@ -20,15 +20,15 @@ pub(super) fn name(
     answers: &Answers,
     terminal: Option<Terminal>,
 ) -> anyhow::Result<Option<String>> {
-    let checked = |name: &str| {
-        check_name(name).map_err(anyhow::Error::msg)?;
+    let validate_name = |name: &str| {
+        check_steward_name(name).map_err(anyhow::Error::msg)?;
         Ok(name.to_owned())
     };
     match (&answers.steward, terminal) {
-        (Some(name), _) => checked(name).map(Some),
-        (None, Some(terminal)) => {
-            terminal.ask("Name of the data steward, who approves studies", "", checked).map(Some)
-        }
+        (Some(name), _) => validate_name(name).map(Some),
+        (None, Some(terminal)) => terminal
+            .ask("Name of the data steward, who approves studies", "", validate_name)
+            .map(Some),
         (None, None) => Ok(None),
     }
 }
@@ -44,7 +44,7 @@ pub(super) async fn register(
         (Some(public), ..) => {
             VerifyingKey::from_hex(public).context("--steward-public: 64 hex digits")?
         }
-        (None, Some(path), _) => key_in_file(dir, name, path, answers, terminal)?,
+        (None, Some(path), _) => create_or_load_key(dir, name, path, answers, terminal)?,
         (None, None, Some(terminal)) => {
             eprintln_hint!(
                 "{name} can make a key on their own machine with `agency-node steward key {name} --key FILE`. An empty \
@@ -59,7 +59,8 @@ pub(super) async fn register(
                         bail!("a public key has 64 hex digits")
                     }
                     Err(_) => {
-                        key_in_file(dir, name, Path::new(answer), answers, Some(terminal)).map(Some)
+                        create_or_load_key(dir, name, Path::new(answer), answers, Some(terminal))
+                            .map(Some)
                     }
                 })?;
             let Some(key) = key else { return Ok(()) };
@@ -71,7 +72,7 @@ pub(super) async fn register(
 }
 
 /// Creates the key file, or reads the one that an interrupted run has created.
-fn key_in_file(
+fn create_or_load_key(
     dir: &DataDir,
     name: &str,
     path: &Path,
@@ -94,15 +95,18 @@ fn key_in_file(
             path.display(),
             file.name
         );
-        let passphrase = if file.is_sealed { passphrase(answers, terminal)? } else { None };
+        let passphrase = if file.is_encrypted { passphrase(answers, terminal)? } else { None };
         let key = StewardKey::load(path, passphrase.as_deref().map(String::as_str))?;
         return Ok(key.identity.verifying_key());
     }
     let passphrase = passphrase(answers, terminal)?;
     let key = StewardKey { name: name.to_owned(), identity: Identity::generate()? };
     key.save(path, passphrase.as_deref().map(String::as_str))?;
-    let sealed = if passphrase.is_some() { "encrypted" } else { "NOT encrypted" };
-    println!("{}: the key of {name}, {sealed}. Hand it over, and keep no copy", path.display());
+    let encryption_note = if passphrase.is_some() { "encrypted" } else { "NOT encrypted" };
+    println!(
+        "{}: the key of {name}, {encryption_note}. Hand it over, and keep no copy",
+        path.display()
+    );
     Ok(key.identity.verifying_key())
 }
 
@@ -117,8 +121,8 @@ fn passphrase(
         terminal.context("--steward-key needs --passphrase-file FILE or --no-passphrase")?;
     loop {
         let passphrase = terminal.secret("The steward's passphrase")?;
-        if passphrase.len() < MIN_PASSPHRASE {
-            eprintln!("  at least {MIN_PASSPHRASE} characters");
+        if passphrase.len() < MIN_PASSPHRASE_BYTES {
+            eprintln!("  at least {MIN_PASSPHRASE_BYTES} characters");
         } else if passphrase == terminal.secret("The passphrase again")? {
             return Ok(Some(passphrase));
         } else {

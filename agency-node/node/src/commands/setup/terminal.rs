@@ -49,7 +49,7 @@ impl Terminal {
         })
     }
 
-    /// Reads a line without showing it.
+    /// Reads a line with terminal echo disabled.
     pub(super) fn secret(self, question: &str) -> anyhow::Result<Zeroizing<String>> {
         let stty = |setting| {
             Command::new("stty").arg(setting).status().is_ok_and(|status| status.success())

@@ -12,7 +12,7 @@ use crate::state::{disk, lock};
 /// The state of the daemon, as seen by another process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Daemon {
-    /// The daemon is not running. Another command may hold the directory's lock.
+    /// The daemon is not running. The value names the command that holds the directory's lock, if any.
     Down(Option<String>),
     /// The daemon is running and reports this status.
     Running(DaemonStatus),

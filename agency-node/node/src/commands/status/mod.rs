@@ -18,10 +18,11 @@ use crate::state::disk;
 pub(crate) use self::overview::{DatasetState, Overview};
 pub(crate) use self::sections::node_section;
 
-/// Shows the daemon, identity, datasets, the job in progress and what waits.
+/// Prints the daemon's state, the node's identity, its datasets, and its running and pending jobs.
 ///
 /// # Errors
-/// Also, after everything is shown, if the daemon does not run or has no session.
+/// Fails if the state cannot be read. It also fails, after printing everything, if the daemon is not running or has no
+/// session.
 pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     let daemon = Daemon::probe(dir)?;
     let config = dir.config()?;
@@ -56,7 +57,7 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
             "requests_waiting": overview.for_steward(),
             "waiting": overview.requests,
             "larger_models": crate::trainers::recorded_device(dir.path()),
-            "last_refusal": overview.refused, "record_conflicts": overview.contradictions,
+            "last_refusal": overview.last_refusal_text, "record_conflicts": overview.checkpoint_conflicts,
             "roster": overview.roster, "policy_problem": overview.policy_problem,
             "unlisted_datasets": overview.unlisted,
         });
@@ -65,7 +66,7 @@ pub(super) async fn status(dir: &DataDir, json: bool) -> anyhow::Result<()> {
     }
     let mut node = node_section(dir, &config, &daemon);
     for problem in overview.problems() {
-        // Each error in a file has its own line.
+        // A problem with a settings file may list several errors, one per line.
         let mut lines = problem.lines();
         node = node.warn(lines.next()).paragraphs(lines);
     }

@@ -1,5 +1,5 @@
-//! Collects a node's status from its files, for `agency-node status` and the desk's home page. This module prints
-//! nothing.
+//! Collects a node's status from its files, for `agency-node status` and the home page of the desk (the stewards' web
+//! interface). This module prints nothing.
 
 use tributary_data::records::Extent;
 use tributary_job::Manifest;
@@ -29,14 +29,15 @@ pub(crate) struct Overview {
     pub(crate) queries: Vec<Manifest>,
     /// Pending requests.
     pub(crate) requests: Vec<PendingRequest>,
-    /// The policy's `roster` setting.
+    /// The policy's `roster` setting, which determines how other agencies' keys are trusted.
     pub(crate) roster: Option<&'static str>,
-    /// Why no policy can be used, if that is so.
+    /// The error, if the policy file is missing or invalid.
     pub(crate) policy_problem: Option<String>,
     /// The latest refusal in the audit log.
-    pub(crate) refused: Option<String>,
-    /// Conflicts between the aggregator's checkpoints of jobs in progress.
-    pub(crate) contradictions: Vec<String>,
+    pub(crate) last_refusal_text: Option<String>,
+    /// Conflicts between the aggregator's signed checkpoints of a running job's log, which show that the log was
+    /// rewritten.
+    pub(crate) checkpoint_conflicts: Vec<String>,
     /// The problem with the system clock, if any.
     pub(crate) clock_problem: Option<String>,
 }
@@ -45,7 +46,7 @@ pub(crate) struct Overview {
 pub(crate) struct DatasetState {
     /// The registration.
     pub(crate) row: DatasetRow,
-    /// The status of its account, if it has one.
+    /// The status of the dataset's privacy budget, if it has one.
     pub(crate) budget: Option<BudgetStatus>,
     /// Time of retirement, in RFC 3339 format.
     pub(crate) retired: Option<String>,
@@ -68,18 +69,18 @@ impl Overview {
         let hashes: Vec<String> = open.iter().map(|job| hex::encode(job.hash())).collect();
         let manifests = open.iter().map(|job| Manifest::from_canonical(&job.manifest));
         let manifests = manifests.collect::<Result<Vec<_>, _>>()?;
-        let mut contradictions = Vec::new();
+        let mut checkpoint_conflicts = Vec::new();
         for (hash, job) in hashes.iter().zip(&manifests) {
             let stored = storage.checkpoints(hash).await?;
             let newest = stored.into_iter().rev().find_map(|stored| stored.conflict);
-            contradictions.extend(newest.map(|why| format!("job {}: {why}", job.spec.name)));
+            checkpoint_conflicts.extend(newest.map(|why| format!("job {}: {why}", job.spec.name)));
         }
         let (open_queries, jobs) = manifests.into_iter().partition(|job| job.spec.is_query());
         let refused = last_refusal(storage).await?;
         let policy = dir.policy(config);
         let roster = policy.as_ref().ok().map(|policy| policy.roster.name());
-        let no_policy = policy.as_ref().err().map(|problem| format!("{problem:#}"));
-        let listed = policy.as_ref().ok().map(|policy| policy.datasets.clone());
+        let policy_problem = policy.as_ref().err().map(|problem| format!("{problem:#}"));
+        let policy_datasets = policy.as_ref().ok().map(|policy| policy.datasets.clone());
         let (ledger, requests, clock_problem) = match policy {
             Ok(policy) => {
                 let context =
@@ -91,7 +92,7 @@ impl Overview {
             Err(_) => (BudgetLedger::replay(&storage.ledger_entries().await?)?, Vec::new(), None),
         };
         let datasets = DatasetState::load_all(dir, storage, &ledger).await?;
-        let unlisted = |dataset: &DatasetState| dataset.unlisted(listed.as_ref()?);
+        let unlisted = |dataset: &DatasetState| dataset.unlisted_warning(policy_datasets.as_ref()?);
         Ok(Self {
             unlisted: datasets.iter().filter_map(unlisted).collect(),
             datasets,
@@ -99,9 +100,9 @@ impl Overview {
             queries: open_queries,
             requests,
             roster,
-            policy_problem: no_policy,
-            refused,
-            contradictions,
+            policy_problem: policy_problem,
+            last_refusal_text: refused,
+            checkpoint_conflicts,
             clock_problem,
         })
     }
@@ -114,9 +115,9 @@ impl DatasetState {
     }
 
     /// Returns a warning if the dataset is available but not among the policy's `datasets`.
-    pub(crate) fn unlisted(&self, listed: &[String]) -> Option<String> {
+    pub(crate) fn unlisted_warning(&self, policy_datasets: &[String]) -> Option<String> {
         let name = &self.row.name;
-        (self.is_offered() && !listed.contains(name)).then(|| {
+        (self.is_offered() && !policy_datasets.contains(name)).then(|| {
             format!(
                 "dataset {name}: researchers see it in the catalogue, and every job on it is refused, because `datasets` in \
                  the policy does not list it. Add it there, or run `agency-node dataset retire`"
@@ -193,7 +194,8 @@ mod tests {
             let checkpoint = StateChange::Checkpoint { job, length, head, signature, conflict };
             storage.persist(&checkpoint).await.unwrap();
         }
-        let shown = async || Overview::load(&dir, &config, &storage).await.unwrap().contradictions;
+        let shown =
+            async || Overview::load(&dir, &config, &storage).await.unwrap().checkpoint_conflicts;
         assert_eq!(shown().await, ["job toy: rewritten"]);
         let outcome = "completed".to_owned();
         let ended = StateChange::Ended { entry: None, job, outcome, keeps_tensors: false };

@@ -1,4 +1,4 @@
-//! Renders a node's status, for both `agency-node status` and the desk's home page.
+//! Renders a node's status, for both `agency-node status` and the home page of the desk (the stewards' web interface).
 
 use tributary_job::Manifest;
 use tributary_render::{Section, Table, Text};
@@ -15,7 +15,7 @@ use crate::trainers;
 
 /// Renders the node's identity and the daemon's status, without using the database.
 pub(crate) fn node_section(dir: &DataDir, config: &Config, daemon: &Daemon) -> Section {
-    let waits = match daemon {
+    let wait_reason = match daemon {
         Daemon::Running(status) => status.waits.as_ref(),
         Daemon::Down(_) => None,
     };
@@ -25,7 +25,7 @@ pub(crate) fn node_section(dir: &DataDir, config: &Config, daemon: &Daemon) -> S
     Section::new("This node")
         .with_subject(&format!("agency {} at {}", config.agency, config.aggregator))
         .paragraph(daemon.summary())
-        .paragraphs(waits.map(|waits| format!("waits: {waits}")))
+        .paragraphs(wait_reason.map(|wait_reason| format!("waits: {wait_reason}")))
         .paragraphs(own_key.map(|key| format!("signing key {}", key.fingerprint())))
         .paragraphs(pinned.map(|key| format!("aggregator's signing key {}", key.fingerprint())))
         .paragraph(certificate_line(dir, config))
@@ -36,7 +36,7 @@ impl Overview {
     /// Returns the problems that need the operator's attention.
     pub(crate) fn problems(&self) -> Vec<String> {
         let no_policy = self.policy_problem.iter().map(|why| format!("no job can run here: {why}"));
-        let mut all: Vec<String> = no_policy.chain(self.contradictions.clone()).collect();
+        let mut all: Vec<String> = no_policy.chain(self.checkpoint_conflicts.clone()).collect();
         all.extend(self.unlisted.iter().cloned());
         for DatasetState { row, problem, excess_rows: excess_warning, .. } in &self.datasets {
             let problems = problem.iter().chain(excess_warning);
@@ -82,9 +82,11 @@ impl Overview {
             .paragraphs(self.jobs.is_empty().then_some("no job is in progress"))
             .paragraphs(self.jobs.iter().chain(&self.queries).map(job))
             .paragraphs(
-                self.roster.map(|word| format!("keys of other agencies: roster = {word:?}")),
+                self.roster.map(|setting| format!("keys of other agencies: roster = {setting:?}")),
             )
-            .paragraphs(self.refused.iter().map(|refused| format!("last refusal: {refused}")))
+            .paragraphs(
+                self.last_refusal_text.iter().map(|refused| format!("last refusal: {refused}")),
+            )
     }
 
     fn budget_section(&self) -> Section {
@@ -106,13 +108,13 @@ impl Overview {
                 row.name, row.declared_records
             )
         };
-        let none = || {
+        let no_dataset_text = || {
             Text::from_markdown(
                 "No dataset is registered: `agency-node dataset add` registers one.",
             )
         };
         Section::new("Budget spent")
-            .paragraphs(self.datasets.is_empty().then(none))
+            .paragraphs(self.datasets.is_empty().then(no_dataset_text))
             .paragraphs(self.datasets.iter().map(line))
     }
 }
@@ -148,16 +150,19 @@ mod tests {
         let overview = Overview::load(&dir, &config, &storage).await.unwrap();
         let text = format_sections(&overview.sections());
         let waits = format!("waiting for a data steward: toy ({})", &job[..12]);
-        for words in [
+        for expected_text in [
             &waits,
             "no job is in progress",
             "dataset d: 10 records declared, epsilon 0.000 committed",
         ] {
-            assert!(text.contains(words), "{words}: {text}");
+            assert!(text.contains(expected_text), "{expected_text}: {text}");
         }
         assert!(overview.problems().is_empty(), "{:?}", overview.problems());
         assert!(
-            overview.datasets[0].unlisted(&["other".into()]).unwrap().contains("does not list")
+            overview.datasets[0]
+                .unlisted_warning(&["other".into()])
+                .unwrap()
+                .contains("does not list")
         );
         std::fs::remove_file(root.path().join("t.csv")).unwrap();
         let problems = Overview::load(&dir, &config, &storage).await.unwrap().problems();

@@ -29,28 +29,30 @@ pub(crate) struct PendingRequest {
 
 impl fmt::Display for PendingRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let what = if self.kind == "job" { String::new() } else { format!("{} ", self.kind) };
-        write!(f, "{what}{} ({})", self.name, self.job.get(..12).unwrap_or(&self.job))
+        let kind_prefix =
+            if self.kind == "job" { String::new() } else { format!("{} ", self.kind) };
+        write!(f, "{kind_prefix}{} ({})", self.name, self.job.get(..12).unwrap_or(&self.job))
     }
 }
 
-/// The jobs that wait, the oldest first, and then the studies; `open` has the hashes of jobs that are in progress.
+/// Returns the pending jobs, oldest first, and then the pending studies. `running_jobs` holds the hashes of the jobs in
+/// progress.
 pub(super) async fn requests(
     context: &CommandContext,
-    open: &[String],
+    running_jobs: &[String],
 ) -> anyhow::Result<Vec<PendingRequest>> {
     let all = context.storage.requests().await?;
     // Validating an approval may read the whole dataset, so use the daemon's result.
     let awaiting_steward = context.storage.waiting_for_steward().await?;
-    let runs = |job: &String| open.contains(job) && !awaiting_steward.contains(job);
-    let waits = all.into_iter().filter(|r| r.outcome.is_none() && !runs(&r.job));
-    let is_open = |study: &OfferedStudy| {
+    let is_running = |job: &String| running_jobs.contains(job) && !awaiting_steward.contains(job);
+    let pending = all.into_iter().filter(|r| r.outcome.is_none() && !is_running(&r.job));
+    let is_undecided = |study: &OfferedStudy| {
         !context.consent.decisions.contains_key(&study.hash)
             || awaiting_steward.contains(&study.hash)
     };
-    let studies = studies::load_all(context).await?.into_iter().filter(is_open);
+    let studies = studies::load_all(context).await?.into_iter().filter(is_undecided);
     let studies = studies.filter_map(|study| waiting_study(context, study));
-    Ok(waits
+    Ok(pending
         .filter_map(|request| waiting_job(context, request, &awaiting_steward))
         .chain(studies)
         .collect())
@@ -79,11 +81,11 @@ fn waiting_job(
     let is_approved = context.consent.approvals_of(&request.job).next().is_some();
     let (for_steward, why) = match (is_approved, &parsed) {
         (_, Err(problem)) => (false, format!("{problem:#}")),
-        (true, Ok(_)) if !needs_steward => (false, next_offer(context, "approved")),
+        (true, Ok(_)) if !needs_steward => (false, describe_start(context, "approved")),
         (_, Ok(job)) => match context.verdict(job, &context.consent) {
             Verdict::Pending(why) => (true, why),
             Verdict::Unreadable(why) => (false, why),
-            Verdict::Granted(grounds) => (false, next_offer(context, &grounds.to_string())),
+            Verdict::Granted(grounds) => (false, describe_start(context, &grounds.to_string())),
             Verdict::Refused(_)
             | Verdict::Excluded(_)
             | Verdict::NotCovered(_)
@@ -91,20 +93,23 @@ fn waiting_job(
             | Verdict::HiddenColumn(_) => return None,
         },
     };
-    let named = parsed.map(|job| (job.spec().name.clone(), job.spec().dataset.clone()));
-    let (name, dataset) = named.unwrap_or_else(|_| ("a job".to_owned(), String::new()));
+    let name_and_dataset = parsed.map(|job| (job.spec().name.clone(), job.spec().dataset.clone()));
+    let (name, dataset) = name_and_dataset.unwrap_or_else(|_| ("a job".to_owned(), String::new()));
     let (job, first_seen) = (request.job, request.first_seen);
     Some(PendingRequest { kind: "job", job, name, dataset, first_seen, for_steward, why })
 }
 
 /// Describes when an approved job will start.
-fn next_offer(context: &CommandContext, approval_text: &str) -> String {
+fn describe_start(context: &CommandContext, approval_text: &str) -> String {
     let windows = &context.policy.hours;
     let Some(now) = context.now.time().filter(|now| !hours::is_permitted(windows, *now)) else {
         return format!("{approval_text}; it begins when the aggregator offers it again");
     };
     let next = hours::next_opening(windows, now).and_then(|next| next.format(&Rfc3339).ok());
-    format!("{approval_text}; the policy's hours begin at {}", next.as_deref().unwrap_or("no time"))
+    format!(
+        "{approval_text}; the policy's permitted hours begin at {}",
+        next.as_deref().unwrap_or("no time")
+    )
 }
 
 #[cfg(test)]
@@ -129,19 +134,19 @@ mod tests {
         let jane = register(&CommandContext::from_dir(dir.clone()).await.unwrap(), "jane").await;
         let context = CommandContext::from_dir(dir.clone()).await.unwrap();
         approve(&context, &job, &jane, Duration::days(30), None).await.unwrap();
-        let open = [job.clone()];
-        let waits = async || {
+        let running_jobs = [job.clone()];
+        let pending = async || {
             let context = CommandContext::from_dir(dir.clone()).await.unwrap();
-            requests(&context, &open).await.unwrap()
+            requests(&context, &running_jobs).await.unwrap()
         };
-        assert!(waits().await.is_empty(), "it runs");
+        assert!(pending().await.is_empty(), "a running, approved job is not pending");
         std::fs::write(root.path().join("t.csv"), "x,y\n5,1\n").unwrap();
         // Simulate the daemon marking the job as needing a steward.
         assert!(context.storage.mark_steward_asked(&job).await.unwrap());
-        let all = waits().await;
+        let all = pending().await;
         let [request] = all.as_slice() else { panic!("{all:?}") };
-        let is_named = request.why.contains("has changed since jane approved the job");
-        assert!(request.for_steward && is_named, "{request:?}");
+        let names_cause = request.why.contains("has changed since jane approved the job");
+        assert!(request.for_steward && names_cause, "{request:?}");
     }
 
     #[tokio::test]

@@ -1,6 +1,7 @@
 //! The node's state and time, loaded once for commands about jobs, stewards and peers.
 //!
-//! The state is opened without a lock while the daemon runs, because every change is a single transaction.
+//! The state is opened without a lock while the daemon runs, because every change is a single transaction. The *consent
+//! state* holds the stewards' keys and decisions, and the pinned keys of other agencies.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -96,7 +97,7 @@ impl CommandContext {
     pub async fn load_quietly(dir: &DataDir) -> anyhow::Result<Self> {
         let config = dir.config()?;
         let policy = dir.policy(&config)?;
-        // Skip the head check, because a running daemon may be writing the ledger.
+        // Skip the budget ledger's rollback check, because a running daemon may be writing the ledger.
         Self::from_parts(config, policy, dir.storage_unchecked().await?).await
     }
 
@@ -130,9 +131,9 @@ impl CommandContext {
             prefix.len() >= MIN_HASH_PREFIX,
             "give at least {MIN_HASH_PREFIX} characters of the hash"
         );
-        let mut all = self.storage.requests().await?;
-        all.extend(self.storage.earlier_jobs(prefix).await?);
-        let mut found = all.into_iter().filter(|request| request.job.starts_with(prefix));
+        let mut requests = self.storage.requests().await?;
+        requests.extend(self.storage.jobs_without_request(prefix).await?);
+        let mut found = requests.into_iter().filter(|request| request.job.starts_with(prefix));
         match (found.next(), found.next()) {
             (Some(request), None) => Ok(request),
             (None, _) => bail!(
@@ -155,7 +156,7 @@ impl CommandContext {
         Ok(job)
     }
 
-    /// Version of a dataset's file now.
+    /// Returns a dataset's current version, a salted digest of its content and mapping.
     pub fn version(&self, dataset: &str) -> Result<String, VersionError> {
         let row = self.row(dataset).map_err(VersionError::Unreadable)?;
         let mut versions = self.versions.lock().unwrap_or_else(PoisonError::into_inner);
@@ -184,12 +185,13 @@ impl CommandContext {
         self.with_case(job, |case| judge_job(&self.policy, consent, case))
     }
 
-    /// Calls `evaluate` with a job's current facts.
+    /// Calls `evaluate` with the inputs on which a job's authorisation depends, such as its privacy cost, the dataset
+    /// version and the time.
     pub fn with_case<T>(&self, job: &Job, evaluate: impl FnOnce(&JobCase<'_>) -> T) -> T {
         let (spec, plan) = (job.spec(), job.plan());
         let version = || self.version(&spec.dataset);
         let hash = job.hash().to_string();
-        let year = || {
+        let yearly_epsilon = || {
             let cost = job_cost(job).ok()??;
             self.ledger.yearly_epsilon_with_job(&spec.dataset, &hash, &cost, self.now.time())
         };
@@ -204,7 +206,7 @@ impl CommandContext {
             releases: &plan.kinds(),
             epsilon: plan.epsilon().map_or(Some(f64::INFINITY), |e| e.map(|e| e.epsilon)),
             rounds: plan.rounds,
-            yearly_epsilon: &year,
+            yearly_epsilon: &yearly_epsilon,
             now: self.now.time(),
             dataset_version: &version,
             card: &|| read_card(&self.cards, &spec.dataset),
@@ -213,12 +215,12 @@ impl CommandContext {
         evaluate(&case)
     }
 
-    /// Builds a job's brief.
+    /// Builds a job's brief, the summary that a data steward reviews.
     pub fn brief(&self, job: &Job) -> JobBrief {
         self.brief_with(job, self.rows(&job.spec().dataset))
     }
 
-    /// Rows of a dataset now, if it is a table that can be read to its end.
+    /// Returns a dataset's current row count, if it is a table that can be read completely.
     pub fn rows(&self, dataset: &str) -> Option<u64> {
         self.records(dataset).ok()?.check().ok()
     }
@@ -285,7 +287,7 @@ pub async fn now(storage: &Storage) -> anyhow::Result<Now> {
 
 /// Returns the node's time and any problem with the system clock.
 pub async fn read_clock(storage: &Storage) -> anyhow::Result<(Now, Option<String>)> {
-    let mut clock = Clock::new(storage.highest_time().await?.as_deref());
+    let mut clock = Clock::new(storage.latest_observed_time().await?.as_deref());
     let problem = clock.warning();
     Ok((clock.now(), problem))
 }

@@ -11,12 +11,12 @@ pub(crate) fn read_text(path: &Path) -> anyhow::Result<String> {
     std::fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))
 }
 
-/// The text of a file with a secret, which `what` names; `-` is standard input.
-pub(crate) fn read_secret(path: &Path, what: &str) -> anyhow::Result<Zeroizing<String>> {
+/// Reads a secret from a file, or from standard input if the path is `-`. `secret_name` is used in error messages.
+pub(crate) fn read_secret(path: &Path, secret_name: &str) -> anyhow::Result<Zeroizing<String>> {
     let text = if path.as_os_str() == "-" {
-        std::io::read_to_string(std::io::stdin()).context(format!("reading the {what}"))
+        std::io::read_to_string(std::io::stdin()).context(format!("reading the {secret_name}"))
     } else {
-        std::fs::read_to_string(path).context(format!("{what} file {}", path.display()))
+        std::fs::read_to_string(path).context(format!("{secret_name} file {}", path.display()))
     };
     text.map(Zeroizing::new)
 }

@@ -1,4 +1,5 @@
-//! Kinds of sources by name, as the state database and the command line call them.
+//! The kinds of dataset source (file formats and PostgreSQL), with their names in the state database and on the command
+//! line.
 
 use std::sync::Arc;
 

@@ -13,17 +13,17 @@ pub use self::kind::Kind;
 use crate::state::storage::{DatasetRow, Source};
 
 impl DatasetRow {
-    /// The records as they are registered.
+    /// Returns a reader for the dataset's records, with the registered format and mapping.
     ///
     /// # Errors
-    /// If the stored kind or mapping is not one of this version.
+    /// Fails if this software version does not support the stored kind or mapping.
     pub fn records(&self) -> Result<Records, String> {
         self.source.records(Path::new(&self.path))
     }
 }
 
 impl Source {
-    /// The records of a file that is read in this way.
+    /// Returns a reader for a file's records, with this source's format and mapping.
     ///
     /// # Errors
     /// As [`DatasetRow::records`].

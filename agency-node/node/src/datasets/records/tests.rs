@@ -1,4 +1,5 @@
-//! A registered table is read through its mapping, tolerantly for jobs and strictly for the owner.
+//! Tests that a registered table is read through its mapping. Jobs skip malformed rows, while the owner's checks report
+//! them.
 
 use tributary_job::spec::{FeatureSpec, LabelSpec};
 
@@ -76,7 +77,11 @@ fn an_image_that_cannot_be_read_is_named_with_its_cause() {
     let records = Records::new(dir.path().to_owned(), kind, Some(mapping)).unwrap();
     let found = records.survey().unwrap();
     assert_eq!(found.bad_files, [("b/3.png".to_owned(), "is neither PNG nor JPEG")]);
-    assert_eq!(records.check_with_row_count(found.rows, 0).unwrap(), 3, "the others count");
+    assert_eq!(
+        records.check_with_row_count(found.rows, 0).unwrap(),
+        3,
+        "one unreadable image must not fail the check"
+    );
     let pixels = FeatureSpec::Block { prefix: "p".into(), count: 1, min: 0.0, max: 255.0 };
     let spec = DataSpec::new(LabelSpec::binary("label", "a", "b"), vec![pixels]);
     let report = records.report(&spec).unwrap();

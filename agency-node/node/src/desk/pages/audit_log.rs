@@ -5,8 +5,8 @@ use maud::{Markup, html};
 use tributary_ledger::Entry;
 use tributary_render::{Table, Text};
 
-use super::{PageResult, VisitContext, run_blocking};
-use crate::desk::gate::refused;
+use super::{PageResult, RequestContext, run_blocking};
+use crate::desk::gate::failure_page;
 use crate::desk::{Desk, PageContent};
 use crate::state::audit::{Event, VerifiedAuditLog};
 use crate::state::storage::Storage;
@@ -15,15 +15,15 @@ use crate::state::storage::Storage;
 const MAX_SHOWN_EVENTS: u32 = 100;
 
 /// Renders the page.
-pub async fn page(Extension(visit): VisitContext) -> PageResult {
+pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
     run_blocking(async {
-        let storage = visit.storage().await?;
-        let lines = storage.audit_tail(MAX_SHOWN_EVENTS).await.map_err(refused)?;
+        let storage = desk_request.storage().await?;
+        let lines = storage.audit_tail(MAX_SHOWN_EVENTS).await.map_err(failure_page)?;
         let table = Table::new_text("Newest entries of the audit log", ["at", "what"]);
         let table = table.rows(lines.iter().rev().map(|line| row(line)));
-        let checked = check(&visit.desk, &storage).await;
+        let verification = check(&desk_request.desk, &storage).await;
         let main = html! {
-            section { h2 { "Verification" } (verdict(checked)) }
+            section { h2 { "Verification" } (verdict(verification)) }
             section {
                 h2 { "What was done" }
                 @if lines.is_empty() {
@@ -34,7 +34,7 @@ pub async fn page(Extension(visit): VisitContext) -> PageResult {
                 }
             }
         };
-        Ok(PageContent::new("Record", main))
+        Ok(PageContent::new("Audit log", main))
     })
 }
 
@@ -45,8 +45,8 @@ async fn check(desk: &Desk, storage: &Storage) -> anyhow::Result<VerifiedAuditLo
     desk.audit_verifier.lock().await.update(storage, &key).await
 }
 
-fn verdict(checked: anyhow::Result<VerifiedAuditLog>) -> Markup {
-    match checked {
+fn verdict(verification: anyhow::Result<VerifiedAuditLog>) -> Markup {
+    match verification {
         Ok(VerifiedAuditLog { head, gaps }) => html! {
             p {
                 "The audit log is valid: " (head.length) " entries, each with this node's signature, and none is missing at the end. "
@@ -68,6 +68,6 @@ fn row(line: &str) -> [Text; 2] {
     };
     // Newer software may write kinds that this one does not know.
     let event = Event::from_body(&entry.body);
-    let words = event.map_or_else(|_| entry.kind.clone(), |event| event.describe());
-    [Text::from(entry.at), Text::from(words)]
+    let description = event.map_or_else(|_| entry.kind.clone(), |event| event.describe());
+    [Text::from(entry.at), Text::from(description)]
 }

@@ -1,4 +1,4 @@
-//! `/budget`: what is spent and reserved of each account, day by day and by job.
+//! The `/budget` page, which shows each dataset's spent and reserved privacy budget, by day and by job.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,42 +9,42 @@ use tributary_job::Manifest;
 use tributary_render::budget_history::{self, DailyBudget};
 use tributary_render::{Table, Text, facts, scrolling};
 
-use super::{PageResult, VisitContext, run_blocking};
+use super::{PageResult, RequestContext, run_blocking};
 use crate::budget_ledger::{BudgetAccount, BudgetLedger, BudgetStatus, DailyBalance, JobSpending};
 use crate::commands::budget::ledger::account_notes;
 use crate::commands::support::context::read_clock;
 use crate::desk::PageContent;
-use crate::desk::gate::refused;
+use crate::desk::gate::failure_page;
 use crate::state::storage::Storage;
 
 /// Maximum number of an account's latest jobs that are listed.
 const MAX_LISTED_JOBS: usize = 50;
 
 /// Renders the page.
-pub async fn page(Extension(visit): VisitContext) -> PageResult {
+pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
     run_blocking(async {
-        let storage = visit.storage().await?;
-        let entries = storage.ledger_entries().await.map_err(refused)?;
-        let ledger = BudgetLedger::replay(&entries).map_err(refused)?;
-        let mut days = BudgetLedger::daily_balances(&entries).map_err(refused)?;
-        let (now, _) = read_clock(&storage).await.map_err(refused)?;
+        let storage = desk_request.storage().await?;
+        let entries = storage.ledger_entries().await.map_err(failure_page)?;
+        let ledger = BudgetLedger::replay(&entries).map_err(failure_page)?;
+        let mut days = BudgetLedger::daily_balances(&entries).map_err(failure_page)?;
+        let (now, _) = read_clock(&storage).await.map_err(failure_page)?;
         let head_error = storage.check_ledger_head().await.err();
         let mut accounts = Vec::new();
         for (at, (name, account)) in ledger.accounts().iter().enumerate() {
             let spendings = account.spending_by_job();
-            let names = names(&storage, &spendings).await.map_err(refused)?;
+            let names = job_names(&storage, &spendings).await.map_err(failure_page)?;
             let days = days.remove(name).unwrap_or_default();
-            let drawing = drawing(&format!("budget-{at}"), &days, account, now.time());
+            let chart = spending_chart(&format!("budget-{at}"), &days, account, now.time());
             let year =
                 ledger.yearly_spending(name, "", None, now.time()).map(|year| year.committed);
             accounts.push(html! {
                 section {
                     h2 { (name) }
-                    (amounts(&account.status(), year))
+                    (budget_summary(&account.status(), year))
                     @for line in account_notes(&ledger, name) { p { (line) } }
-                    (scrolling(&format!("Budget of {name} by day"), &drawing))
+                    (scrolling(&format!("Budget of {name} by day"), &chart))
                     h3 { "By job" }
-                    (jobs(&spendings, &names, &account.unprotected))
+                    (jobs_table(&spendings, &names, &account.unprotected))
                 }
             });
         }
@@ -61,7 +61,7 @@ pub async fn page(Extension(visit): VisitContext) -> PageResult {
     })
 }
 
-fn amounts(status: &BudgetStatus, year: Option<f64>) -> Markup {
+fn budget_summary(status: &BudgetStatus, year: Option<f64>) -> Markup {
     let epsilon = |epsilon: f64| format!("{epsilon:.3}");
     html! {
         p.note {
@@ -79,52 +79,53 @@ fn amounts(status: &BudgetStatus, year: Option<f64>) -> Markup {
 }
 
 /// Draws the spending chart up to today, even if nothing changed today.
-fn drawing(
+fn spending_chart(
     id: &str,
     days: &[DailyBalance],
     account: &BudgetAccount,
     now: Option<OffsetDateTime>,
 ) -> Markup {
-    let level = |date: Date, spent: f64, committed: f64| {
+    let point_on = |date: Date, spent: f64, committed: f64| {
         let day = date.to_julian_day();
         DailyBudget { day, spent, committed }
     };
-    let mut all: Vec<DailyBudget> =
-        days.iter().map(|day| level(day.date, day.spent, day.committed)).collect();
+    let mut points: Vec<DailyBudget> =
+        days.iter().map(|day| point_on(day.date, day.spent, day.committed)).collect();
     // Start at zero, so that a single day also gives a curve.
-    if let Some(day) = all.first().map(|first| first.day - 1) {
-        all.insert(0, DailyBudget { day, spent: 0.0, committed: 0.0 });
+    if let Some(day) = points.first().map(|first| first.day - 1) {
+        points.insert(0, DailyBudget { day, spent: 0.0, committed: 0.0 });
     }
     if let (Some(last), Some(now)) = (days.last(), now)
         && now.date() > last.date
     {
-        all.push(level(now.date(), last.spent, last.committed));
+        points.push(point_on(now.date(), last.spent, last.committed));
     }
     let name = |day: i32| Date::from_julian_day(day).map(|day| day.to_string()).unwrap_or_default();
-    PreEscaped(budget_history::budget_chart(id, &all, account.limit.epsilon, name))
+    PreEscaped(budget_history::budget_chart(id, &points, account.limit.epsilon, name))
 }
 
 /// Returns the names of the latest jobs, where this node still has them.
-async fn names(
+async fn job_names(
     storage: &Storage,
     spendings: &[JobSpending],
 ) -> anyhow::Result<BTreeMap<String, String>> {
     let requests = storage.requests().await?;
     let mut names = BTreeMap::new();
     for JobSpending { job, .. } in spendings.iter().take(MAX_LISTED_JOBS) {
-        let known = requests.iter().find(|request| request.job == *job).cloned();
-        let known = match known {
+        let stored_request = requests.iter().find(|request| request.job == *job).cloned();
+        let stored_request = match stored_request {
             Some(request) => Some(request),
-            None => storage.earlier_jobs(job).await?.pop(),
+            None => storage.jobs_without_request(job).await?.pop(),
         };
-        let manifest = known.and_then(|known| Manifest::from_canonical(&known.manifest).ok());
+        let manifest = stored_request
+            .and_then(|stored_request| Manifest::from_canonical(&stored_request.manifest).ok());
         names.extend(manifest.map(|manifest| (job.clone(), manifest.spec.name)));
     }
     Ok(names)
 }
 
 /// Renders the table of jobs. `unprotected` lists those that released exact sums, whose cost is unbounded.
-fn jobs(
+fn jobs_table(
     spendings: &[JobSpending],
     names: &BTreeMap<String, String>,
     unprotected: &BTreeSet<String>,
@@ -167,7 +168,8 @@ mod tests {
             share: epsilon / 8.0,
         };
         let spendings = [spending("open", 0.0), spending("noisy", 2.0)];
-        let table = jobs(&spendings, &BTreeMap::new(), &["open".to_owned()].into()).into_string();
+        let table =
+            jobs_table(&spendings, &BTreeMap::new(), &["open".to_owned()].into()).into_string();
         assert!(table.contains(">no bound</td>") && table.contains(">2.000</td>"), "{table}");
         assert!(!table.contains("0.000") && table.contains(">25.0 %</td>"), "{table}");
     }

@@ -1,5 +1,5 @@
-//! `/cards/DATASET`: shows the published card and an editor. A change is previewed with its problems before it is
-//! published.
+//! `/cards/DATASET`: shows a dataset's published card (its public description) and an editor. A change is previewed
+//! with its problems before it is published.
 
 use axum::Extension;
 use axum::extract::{Form, Path};
@@ -10,14 +10,14 @@ use tributary_job::catalogue::{CardError, DatasetCard};
 use tributary_render::forms::{self, Field};
 
 use super::card_view::render_card;
-use super::{PageResult, VisitContext, run_blocking};
+use super::{PageResult, RequestContext, run_blocking};
 use crate::commands::dataset::card::{
     Draft, card_facts, card_template, draft_card, publish_card, study_exposure_warning,
     unhidden_columns, withdraw_card,
 };
 use crate::commands::support::context::read_clock;
 use crate::desk::PageContent;
-use crate::desk::gate::{Visit, problem, refused};
+use crate::desk::gate::{DeskRequest, error_page, failure_page};
 use crate::desk::service::ceremony::Purpose;
 use crate::desk::service::{passkey, unlock};
 use crate::state::storage::{DatasetRow, Storage};
@@ -28,26 +28,26 @@ const EDITOR_LINES: u32 = 24;
 /// The submitted form.
 #[derive(Debug, Deserialize)]
 pub struct Change {
-    /// `look`, `publish` or `withdraw`.
+    /// The action: `look` (preview), `publish` or `withdraw`.
     what: String,
-    /// The card as a file.
+    /// The card's TOML text.
     #[serde(default)]
     text: String,
 }
 
 /// Renders the page.
-pub async fn page(Extension(visit): VisitContext, Path(name): Path<String>) -> PageResult {
+pub async fn page(Extension(desk_request): RequestContext, Path(name): Path<String>) -> PageResult {
     run_blocking(async {
-        let storage = visit.storage().await?;
+        let storage = desk_request.storage().await?;
         let row = dataset(&storage, &name).await?;
-        let cards = storage.cards().await.map_err(refused)?;
+        let cards = storage.cards().await.map_err(failure_page)?;
         // A card that this version cannot parse can still be replaced.
         let card = cards.get(&name).and_then(|text| DatasetCard::from_canonical(text).ok());
         let text = match &card {
             Some(card) => card.to_toml().map_err(anyhow::Error::from),
             None => card_template(&row),
         };
-        let locked = locked_notice(&visit, &name).await?;
+        let locked = locked_notice(&desk_request, &name).await?;
         let main = html! {
             section {
                 h2 { "What others see" }
@@ -60,7 +60,7 @@ pub async fn page(Extension(visit): VisitContext, Path(name): Path<String>) -> P
                 h2 { @if card.is_some() { "Change it" } @else { "Write one" } }
                 (locked.unwrap_or_default())
                 @match &text {
-                    Ok(text) => { (editor_form(&visit, &name, text)) },
+                    Ok(text) => { (editor_form(&desk_request, &name, text)) },
                     Err(problem) => { p.problem { "The table cannot be read now: " (format!("{problem:#}")) } },
                 }
             }
@@ -68,7 +68,7 @@ pub async fn page(Extension(visit): VisitContext, Path(name): Path<String>) -> P
                 section {
                     h2 { "Withdraw it" }
                     p { "Researchers will no longer find the dataset. They may have read the card already." }
-                    (forms::post(&address(&name), &visit.token, &what("withdraw"), "Withdraw the card"))
+                    (forms::post(&card_url(&name), &desk_request.token, &what("withdraw"), "Withdraw the card"))
                 }
             }
         };
@@ -78,67 +78,85 @@ pub async fn page(Extension(visit): VisitContext, Path(name): Path<String>) -> P
 
 /// Previews, publishes or withdraws a card.
 pub async fn change(
-    Extension(visit): VisitContext,
+    Extension(desk_request): RequestContext,
     Path(name): Path<String>,
     Form(change): Form<Change>,
 ) -> PageResult {
-    // A card hides columns and sets terms, so its change can let jobs run: a sign-in alone must not make one.
-    run_blocking(apply(&visit, &name, &change, visit.steward.is_some()))
+    // A card hides columns and sets terms of use, so changing it can authorise jobs. A signed-in steward must
+    // therefore confirm the change with a passkey.
+    run_blocking(apply(&desk_request, &name, &change, desk_request.steward.is_some()))
 }
 
-/// Publishes the text that a passkey has confirmed, or withdraws the card without one.
-pub(super) async fn apply_confirmed(visit: &Visit, name: &str, text: Option<String>) -> PageResult {
+/// Applies a change that a passkey has confirmed: publishes `text`, or withdraws the card if `text` is `None`.
+pub(super) async fn apply_confirmed(
+    desk_request: &DeskRequest,
+    name: &str,
+    text: Option<String>,
+) -> PageResult {
     let what = if text.is_some() { "publish" } else { "withdraw" }.to_owned();
-    apply(visit, name, &Change { what, text: text.unwrap_or_default() }, false).await
+    apply(desk_request, name, &Change { what, text: text.unwrap_or_default() }, false).await
 }
 
 /// Handles the card form. With `needs_passkey`, nothing is changed and the page asks for a passkey confirmation.
-async fn apply(visit: &Visit, name: &str, change: &Change, needs_passkey: bool) -> PageResult {
-    let storage = visit.storage().await?;
+async fn apply(
+    desk_request: &DeskRequest,
+    name: &str,
+    change: &Change,
+    needs_passkey: bool,
+) -> PageResult {
+    let storage = desk_request.storage().await?;
     let row = dataset(&storage, name).await?;
-    let (now, _) = read_clock(&storage).await.map_err(refused)?;
-    let before = storage.cards().await.map_err(refused)?.remove(name).unwrap_or_default();
+    let (now, _) = read_clock(&storage).await.map_err(failure_page)?;
+    let before = storage.cards().await.map_err(failure_page)?.remove(name).unwrap_or_default();
     if change.what == "withdraw" {
         if before.is_empty() {
             let text = "This dataset has no card.";
-            return Err(problem(StatusCode::CONFLICT, "Nothing was changed", text));
+            return Err(error_page(StatusCode::CONFLICT, "Nothing was changed", text));
         }
         if needs_passkey {
             let main = html! {
-                p { "The dataset then has no terms, and researchers no longer find it." }
+                p { "The dataset then has no terms of use, and researchers no longer find it." }
                 (unhidden_warning(&unhidden_columns(&before, None)))
-                (confirmation(visit, name, (None, before), "Withdraw with your passkey").await?)
+                (passkey_confirmation_form(desk_request, name, (None, before), "Withdraw with your passkey").await?)
             };
             return Ok(PageContent::new(format!("Withdraw the card of {name}"), main));
         }
-        let outcome = withdraw_card(&storage, name, &now).await.map_err(refused)?;
+        let outcome = withdraw_card(&storage, name, &now).await.map_err(failure_page)?;
         return Ok(confirmation_page(&outcome, &unhidden_columns(&before, None), false));
     }
     // Browsers submit CRLF line endings.
     let text = change.text.replace("\r\n", "\n");
-    if let Some(notice) = locked_notice(visit, name).await? {
-        let main = html! { (notice) (editor_form(visit, name, &text)) };
+    if let Some(notice) = locked_notice(desk_request, name).await? {
+        let main = html! { (notice) (editor_form(desk_request, name, &text)) };
         let page = PageContent::new(format!("Card of {name}: nothing was published"), main);
         return Ok(PageContent { status: StatusCode::FORBIDDEN, ..page });
     }
-    let facts = card_facts(&visit.desk.dir, &storage, &row, &now).await.map_err(refused)?;
+    let facts =
+        card_facts(&desk_request.desk.dir, &storage, &row, &now).await.map_err(failure_page)?;
     let Draft { card, warnings } = match draft_card(&text, facts, &row) {
         Ok(draft) => draft,
-        Err(error) => return Ok(errors_page(visit, name, &text, &error)),
+        Err(error) => return Ok(errors_page(desk_request, name, &text, &error)),
     };
-    let by_studies = study_exposure_warning(&storage, &before, &card).await.map_err(refused)?;
-    let warnings: Vec<String> = warnings.into_iter().chain(by_studies).collect();
+    let study_warning =
+        study_exposure_warning(&storage, &before, &card).await.map_err(failure_page)?;
+    let warnings: Vec<String> = warnings.into_iter().chain(study_warning).collect();
     let unhidden = unhidden_columns(&before, Some(&card));
     if change.what == "publish" && !needs_passkey {
-        let outcome = publish_card(&storage, &card, &now).await.map_err(refused)?;
-        let is_retired = storage.retired().await.map_err(refused)?.contains_key(name);
+        let outcome = publish_card(&storage, &card, &now).await.map_err(failure_page)?;
+        let is_retired = storage.retired().await.map_err(failure_page)?.contains_key(name);
         return Ok(confirmation_page(&outcome, &unhidden, is_retired));
     }
     let fields = html! { (what("publish")) input type="hidden" name="text" value=(text); };
     let publish = if needs_passkey {
-        confirmation(visit, name, (Some(text.clone()), before), "Publish with your passkey").await?
+        passkey_confirmation_form(
+            desk_request,
+            name,
+            (Some(text.clone()), before),
+            "Publish with your passkey",
+        )
+        .await?
     } else {
-        forms::post(&address(name), &visit.token, &fields, "Publish")
+        forms::post(&card_url(name), &desk_request.token, &fields, "Publish")
     };
     let main = html! {
         section {
@@ -148,23 +166,27 @@ async fn apply(visit: &Visit, name: &str, change: &Change, needs_passkey: bool) 
             (render_card(&card))
             (publish)
         }
-        section { h2 { "Change it" } (editor_form(visit, name, &text)) }
+        section { h2 { "Change it" } (editor_form(desk_request, name, &text)) }
     };
     Ok(PageContent::new(format!("Card of {name}, not yet published"), main))
 }
 
-/// The form that confirms a new text by passkey, or why this steward cannot. `before` is the published card.
-async fn confirmation(
-    visit: &Visit,
+/// Renders the form that confirms a change with a passkey, or the reason why this steward cannot confirm it. `before`
+/// is the published card.
+async fn passkey_confirmation_form(
+    desk_request: &DeskRequest,
     name: &str,
     (text, before): (Option<String>, String),
     button: &str,
 ) -> Result<Markup, PageContent> {
-    let context = visit.context().await?;
-    let registered = context.consent.passkeys.get(&visit.signed_in()?.name);
-    match visit.check_dataset(&context, name).and_then(|()| passkey::usable(visit, registered)) {
+    let context = desk_request.context().await?;
+    let registered = context.consent.passkeys.get(&desk_request.signed_in()?.name);
+    match desk_request
+        .check_dataset(&context, name)
+        .and_then(|()| passkey::require_usable(desk_request, registered))
+    {
         Ok(key) => passkey::form(
-            visit,
+            desk_request,
             Purpose::Card { dataset: name.to_owned(), text, before },
             Some(key),
             button,
@@ -175,29 +197,42 @@ async fn confirmation(
 
 /// Returns a notice if the signed-in steward may not preview a card, which reads the records. The local desk has no
 /// such check and needs no policy.
-async fn locked_notice(visit: &Visit, name: &str) -> Result<Option<Markup>, PageContent> {
-    if visit.steward.is_none() {
+async fn locked_notice(
+    desk_request: &DeskRequest,
+    name: &str,
+) -> Result<Option<Markup>, PageContent> {
+    if desk_request.steward.is_none() {
         return Ok(None);
     }
-    Ok(unlock::access_denied_notice(visit, &visit.context().await?, name, &address(name)))
+    Ok(unlock::access_denied_notice(
+        desk_request,
+        &desk_request.context().await?,
+        name,
+        &card_url(name),
+    ))
 }
 
 async fn dataset(storage: &Storage, name: &str) -> Result<DatasetRow, PageContent> {
-    let datasets = storage.datasets().await.map_err(refused)?;
+    let datasets = storage.datasets().await.map_err(failure_page)?;
     let row = datasets.into_iter().find(|row| row.name == name);
     let text = "No such dataset is registered: see the list of cards.";
-    row.ok_or_else(|| problem(StatusCode::NOT_FOUND, "There is no such dataset", text))
+    row.ok_or_else(|| error_page(StatusCode::NOT_FOUND, "There is no such dataset", text))
 }
 
-fn editor_form(visit: &Visit, name: &str, text: &str) -> Markup {
-    let hint = "All of it is published as it is, names of columns too: take out what is not for others. Bounds and values \
-                are public knowledge, never taken from the records.";
+fn editor_form(desk_request: &DeskRequest, name: &str, text: &str) -> Markup {
+    let hint = "All of it is published, including column names: remove anything that is confidential. Bounds and values must be \
+     public knowledge, never taken from the records.";
     let field = Field { name: "text", label: "The card, in TOML", hint, value: text };
     let fields = html! { (what("look")) (field.text_area(EDITOR_LINES)) };
-    forms::post(&address(name), &visit.token, &fields, "Preview")
+    forms::post(&card_url(name), &desk_request.token, &fields, "Preview")
 }
 
-fn errors_page(visit: &Visit, name: &str, text: &str, error: &anyhow::Error) -> PageContent {
+fn errors_page(
+    desk_request: &DeskRequest,
+    name: &str,
+    text: &str,
+    error: &anyhow::Error,
+) -> PageContent {
     let mistakes: Vec<String> = match error.downcast_ref::<CardError>() {
         Some(card) => card.mistakes.iter().map(ToString::to_string).collect(),
         None => vec![format!("{error:#}")],
@@ -207,7 +242,7 @@ fn errors_page(visit: &Visit, name: &str, text: &str, error: &anyhow::Error) -> 
             h2 { "What is wrong" }
             ul { @for mistake in &mistakes { li { (mistake) } } }
         }
-        section { h2 { "Change it" } (editor_form(visit, name, text)) }
+        section { h2 { "Change it" } (editor_form(desk_request, name, text)) }
     };
     let status = StatusCode::UNPROCESSABLE_ENTITY;
     PageContent {
@@ -243,6 +278,6 @@ fn what(what: &str) -> Markup {
     html! { input type="hidden" name="what" value=(what); }
 }
 
-fn address(name: &str) -> String {
+fn card_url(name: &str) -> String {
     format!("/cards/{name}")
 }

@@ -7,17 +7,17 @@ use maud::html;
 use tributary_job::catalogue::DatasetCard;
 use tributary_render::{Table, Text};
 
-use super::{PageResult, VisitContext, run_blocking};
+use super::{PageResult, RequestContext, run_blocking};
 use crate::desk::PageContent;
-use crate::desk::gate::refused;
+use crate::desk::gate::failure_page;
 use crate::state::storage::DatasetRow;
 
 /// Renders the page.
-pub async fn page(Extension(visit): VisitContext) -> PageResult {
+pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
     run_blocking(async {
-        let storage = visit.storage().await?;
-        let datasets = storage.datasets().await.map_err(refused)?;
-        let cards = storage.cards().await.map_err(refused)?;
+        let storage = desk_request.storage().await?;
+        let datasets = storage.datasets().await.map_err(failure_page)?;
+        let cards = storage.cards().await.map_err(failure_page)?;
         let table = Table::new_text("Cards of datasets", ["dataset", "title", "card"]);
         let table = table.rows(datasets.iter().map(|dataset| row(dataset, &cards)));
         let main = html! {

@@ -5,36 +5,52 @@ use std::time::Instant;
 use axum::Extension;
 use axum::extract::Form;
 
-use super::{PageResult, VisitContext, card, decision, run_blocking};
+use super::{PageResult, RequestContext, card, decision, run_blocking};
 use crate::commands::support::context::record_event;
-use crate::desk::gate::refused;
+use crate::desk::gate::failure_page;
 use crate::desk::service::ceremony::Purpose;
-use crate::desk::service::passkey::{self, Reply, unconfirmed};
+use crate::desk::service::passkey::{self, Reply, confirmation_error};
 use crate::desk::service::unlock;
 use crate::state::audit::Event;
 
 /// Handles the authenticator's response and renders the outcome.
-pub async fn confirm(Extension(visit): VisitContext, Form(reply): Form<Reply>) -> PageResult {
+pub async fn confirm(
+    Extension(desk_request): RequestContext,
+    Form(reply): Form<Reply>,
+) -> PageResult {
     run_blocking(async {
-        let (steward, mut challenge) = (visit.signed_in()?, [0; 32]);
+        let (steward, mut challenge) = (desk_request.signed_in()?, [0; 32]);
         let purpose = hex::decode_to_slice(&reply.challenge, &mut challenge).ok();
         let purpose = purpose.and_then(|()| steward.ceremonies.take(&challenge, Instant::now()));
-        match purpose.ok_or_else(|| unconfirmed("This step has expired or was answered before"))? {
-            Purpose::Creation => passkey::store_new_passkey(&visit, &challenge, &reply).await,
-            Purpose::Unlock { next } => unlock::finish(&visit, &challenge, &reply, &next).await,
+        match purpose
+            .ok_or_else(|| confirmation_error("This step has expired or was answered before"))?
+        {
+            Purpose::Creation => {
+                passkey::store_new_passkey(&desk_request, &challenge, &reply).await
+            }
+            Purpose::Unlock { next } => {
+                unlock::finish(&desk_request, &challenge, &reply, &next).await
+            }
             Purpose::Approval { statement, last_refusal } => {
                 let signed = statement.with_assertion(reply.signed_data()?, reply.signature);
-                decision::submit(&visit, (&statement.job, &last_refusal), signed.map_err(refused)?)
-                    .await
+                decision::submit(
+                    &desk_request,
+                    (&statement.job, &last_refusal),
+                    signed.map_err(failure_page)?,
+                )
+                .await
             }
             Purpose::Card { dataset, text, before } => {
-                let context = visit.context().await?;
-                visit.check_dataset(&context, &dataset)?;
-                let key = passkey::usable(&visit, context.consent.passkeys.get(&steward.name))?;
+                let context = desk_request.context().await?;
+                desk_request.check_dataset(&context, &dataset)?;
+                let key = passkey::require_usable(
+                    &desk_request,
+                    context.consent.passkeys.get(&steward.name),
+                )?;
                 key.verify(&challenge, &reply.signed_data()?, &reply.signature)
-                    .map_err(unconfirmed)?;
+                    .map_err(confirmation_error)?;
                 if context.cards.get(&dataset).map_or("", String::as_str) != before {
-                    return Err(unconfirmed("The card has changed since you looked at it"));
+                    return Err(confirmation_error("The card has changed since you looked at it"));
                 }
                 let outcome = format!(
                     "{dataset}: a change of the card is confirmed by the passkey {}",
@@ -45,8 +61,8 @@ pub async fn confirm(Extension(visit): VisitContext, Form(reply): Form<Reply>) -
                     outcome,
                     by: steward.audit_log_name(),
                 };
-                record_event(&context.storage, &event).await.map_err(refused)?;
-                card::apply_confirmed(&visit, &dataset, text).await
+                record_event(&context.storage, &event).await.map_err(failure_page)?;
+                card::apply_confirmed(&desk_request, &dataset, text).await
             }
         }
     })

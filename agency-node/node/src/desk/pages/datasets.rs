@@ -5,20 +5,21 @@ use maud::html;
 use tributary_render::{Table, Text};
 use tributary_value::number::format_thousands;
 
-use super::{PageResult, VisitContext, run_blocking};
+use super::{PageResult, RequestContext, run_blocking};
 use crate::budget_ledger::BudgetLedger;
 use crate::commands::status::DatasetState;
 use crate::desk::PageContent;
-use crate::desk::gate::refused;
+use crate::desk::gate::failure_page;
 
 /// Renders the page.
-pub async fn page(Extension(visit): VisitContext) -> PageResult {
+pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
     run_blocking(async {
-        let storage = visit.storage().await?;
-        let ledger = BudgetLedger::replay(&storage.ledger_entries().await.map_err(refused)?)
-            .map_err(refused)?;
-        let datasets =
-            DatasetState::load_all(&visit.desk.dir, &storage, &ledger).await.map_err(refused)?;
+        let storage = desk_request.storage().await?;
+        let ledger = BudgetLedger::replay(&storage.ledger_entries().await.map_err(failure_page)?)
+            .map_err(failure_page)?;
+        let datasets = DatasetState::load_all(&desk_request.desk.dir, &storage, &ledger)
+            .await
+            .map_err(failure_page)?;
         let headings = ["dataset", "declared records", "file", "read as", "budget of", "stands"];
         let table = Table::new_text("Registered datasets", headings);
         let table = table.rows(datasets.iter().map(|dataset| row(dataset, &ledger)));
@@ -41,7 +42,7 @@ fn row(dataset: &DatasetState, ledger: &BudgetLedger) -> [Text; 6] {
         (Some(since), _, _) => format!("withdrawn since {since}"),
         (None, Some(since), _) => format!("retired since {since}"),
         (None, None, Some(problem)) => problem.clone(),
-        (None, None, None) => "on offer".to_owned(),
+        (None, None, None) => "available to jobs".to_owned(),
     };
     [
         Text::link(&row.name, format!("/cards/{}", row.name)),

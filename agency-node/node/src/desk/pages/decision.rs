@@ -1,5 +1,5 @@
-//! The forms for deciding on a job or study, and their handlers. The command layer decides whether an approval is
-//! valid.
+//! The forms with which a data steward approves or refuses a job or study in the desk (the stewards' web interface),
+//! and their handlers. The command layer decides whether an approval is valid.
 
 use aws_lc_rs::digest;
 use axum::Extension;
@@ -11,7 +11,7 @@ use tributary_render::forms::{self, Field};
 use tributary_render::{checkboxes, facts};
 use zeroize::Zeroizing;
 
-use super::{PageResult, VisitContext, run_blocking, without_command_hint};
+use super::{PageResult, RequestContext, run_blocking, without_command_hint};
 use crate::approval::steward_key::{KeyFile, KeyFileError, StewardKey};
 use crate::commands::requests::approval::{ApprovalReceipt, ApprovalTerms, Submission};
 use crate::commands::requests::decide::{
@@ -22,13 +22,13 @@ use crate::commands::requests::{RequestStatus, request_status};
 use crate::commands::support::context::CommandContext;
 use crate::consent::{ANY_VERSION, SignedApproval};
 use crate::desk::PageContent;
-use crate::desk::gate::{Visit, problem, refused};
+use crate::desk::gate::{DeskRequest, error_page, failure_page};
 use crate::desk::service::ceremony::Purpose;
 use crate::desk::service::passkey;
 use crate::state::audit;
 
-/// Days that a steward can choose among, as far as the policy allows them.
-const DAYS: [u32; 6] = [1, 7, 30, 90, 180, 365];
+/// The validity periods, in days, that the form offers, up to the policy's maximum.
+const VALIDITY_DAYS: [u32; 6] = [1, 7, 30, 90, 180, 365];
 
 /// The preselected validity, in days.
 const DEFAULT_DAYS: u32 = 30;
@@ -40,15 +40,15 @@ pub struct Subject<'a> {
     /// The last day of a study; `None` for a job.
     pub last_day: Option<&'a str>,
     /// Whether the request is a study whose jobs may use custom networks.
-    pub may_bring_networks: bool,
-    /// Why no approval would help.
+    pub allows_custom_networks: bool,
+    /// The reason, if the request is refused regardless of any approval.
     pub refused: Option<String>,
 }
 
 /// The submitted decision form.
 #[derive(Deserialize)]
 pub struct DecisionForm {
-    /// `approve`, `deny`, `revoke` or `take-back`.
+    /// The action: `approve`, `deny`, `revoke` (all approvals) or `take-back` (only this steward's approval).
     what: String,
     /// The reason for a refusal. The take-back form calls it `take_back_reason`, because each field needs a unique ID
     /// on the page.
@@ -78,47 +78,55 @@ fn secret<'de, D: Deserializer<'de>>(from: D) -> Result<Zeroizing<String>, D::Er
 }
 
 /// Renders the forms for the decisions that are currently possible.
-pub fn section(visit: &Visit, context: &CommandContext, subject: &Subject<'_>) -> Markup {
+pub fn section(
+    desk_request: &DeskRequest,
+    context: &CommandContext,
+    subject: &Subject<'_>,
+) -> Markup {
     let &RequestStatus { ref hash, state, .. } = subject.request;
     let approvals = context.consent.approvals.get(hash);
     let is_approved = approvals.is_some_and(|approvals| !approvals.is_empty());
     let is_denied = context.consent.effective_refusal(hash).is_some();
-    let many = approvals.is_some_and(|approvals| approvals.len() > 1);
-    let steward_name = own_name(visit)
+    let has_several_approvals = approvals.is_some_and(|approvals| approvals.len() > 1);
+    let steward_name = current_steward(desk_request)
         .filter(|steward_name| approvals.is_some_and(|all| all.contains_key(steward_name)));
     html! {
         section {
             h2 { "Your decision" }
             @if state == "over" {
                 p { "This request has ended: nothing is left to decide." }
-            } @else if let Err(page) = visit.check_dataset(context, &subject.request.dataset) {
+            } @else if let Err(page) = desk_request.check_dataset(context, &subject.request.dataset) {
                 (page.main)
             } @else {
                 h3 { @if steward_name.is_some() { "Approve it again" } @else { "Approve it" } }
-                (approval_form(visit, context, subject))
+                (approval_form(desk_request, context, subject))
                 @if let Some(steward_name) = &steward_name {
                     h3 { "Take your approval back" }
                     p { "This affects the approval of " (steward_name) " only. Other approvals remain valid, and the request waits if too few remain." }
-                    (refusal_form(visit, subject, "take-back", "Take it back"))
+                    (refusal_form(desk_request, subject, "take-back", "Take it back"))
                 }
                 @if is_approved {
-                    h3 { @if many { "Revoke all approvals" } @else { "Revoke the approval" } }
-                    (refusal_form(visit, subject, "revoke", "Revoke"))
+                    h3 { @if has_several_approvals { "Revoke all approvals" } @else { "Revoke the approval" } }
+                    (refusal_form(desk_request, subject, "revoke", "Revoke"))
                 } @else if !is_denied {
                     h3 { "Deny it" }
-                    (refusal_form(visit, subject, "deny", "Deny"))
+                    (refusal_form(desk_request, subject, "deny", "Deny"))
                 }
             }
         }
     }
 }
 
-fn approval_form(visit: &Visit, context: &CommandContext, subject: &Subject<'_>) -> Markup {
+fn approval_form(
+    desk_request: &DeskRequest,
+    context: &CommandContext,
+    subject: &Subject<'_>,
+) -> Markup {
     let RequestStatus { hash, dataset, .. } = subject.request;
     if let Some(problem) = &subject.refused {
         return html! { p.problem { "No approval changes this: " (problem) "." } };
     }
-    let (name, needs_passphrase) = match signer(visit, context, hash) {
+    let (name, needs_passphrase) = match signer(desk_request, context, hash) {
         Ok(signer) => signer,
         Err(remedy) => return remedy,
     };
@@ -141,23 +149,28 @@ fn approval_form(visit: &Visit, context: &CommandContext, subject: &Subject<'_>)
         input type="hidden" name="before" value=(last_refusal(context, hash));
         (valid(context.policy.approval.max_days, subject.last_day))
         (version)
-        @if subject.may_bring_networks { (networks_field()) }
+        @if subject.allows_custom_networks { (networks_field()) }
         @if needs_passphrase { (passphrase.password_input()) }
     };
     html! {
         p { "You sign as " strong { (name) } "." }
-        (forms::post(&format!("/requests/{hash}"), &visit.token, &fields, "Approve"))
+        (forms::post(&format!("/requests/{hash}"), &desk_request.token, &fields, "Approve"))
     }
 }
 
-/// The steward who would sign and whether their key needs a passphrase, or what is missing for an approval.
-fn signer(visit: &Visit, context: &CommandContext, hash: &str) -> Result<(String, bool), Markup> {
-    if let Some(steward) = &visit.steward {
-        passkey::usable(visit, context.consent.passkeys.get(&steward.name))
+/// Returns the signing steward's name and whether their key needs a passphrase. The error is markup that explains what
+/// is missing for an approval.
+fn signer(
+    desk_request: &DeskRequest,
+    context: &CommandContext,
+    hash: &str,
+) -> Result<(String, bool), Markup> {
+    if let Some(steward) = &desk_request.steward {
+        passkey::require_usable(desk_request, context.consent.passkeys.get(&steward.name))
             .map_err(|page| page.main)?;
         return Ok((steward.name.clone(), false));
     }
-    let Some(key) = &visit.desk.key else {
+    let Some(key) = &desk_request.desk.key else {
         let short = hash.get(..12).unwrap_or(hash);
         return Err(html! {
             p {
@@ -168,7 +181,7 @@ fn signer(visit: &Visit, context: &CommandContext, hash: &str) -> Result<(String
         });
     };
     let key = KeyFile::inspect(key).map_err(|error| html! { p.problem { (error.to_string()) } })?;
-    Ok((key.name, key.is_sealed))
+    Ok((key.name, key.is_encrypted))
 }
 
 /// Returns a digest that changes with every refusal of a request, or an empty string if there is none. `hash` must be
@@ -181,19 +194,19 @@ fn last_refusal(context: &CommandContext, hash: &str) -> String {
 
 /// Renders the choice of validity, up to the policy's maximum.
 fn valid(max_days: u32, last_day: Option<&str>) -> Markup {
-    let mut days: Vec<u32> = DAYS.into_iter().filter(|days| *days < max_days).collect();
+    let mut days: Vec<u32> = VALIDITY_DAYS.into_iter().filter(|days| *days < max_days).collect();
     days.push(max_days);
     let preselected =
         days.iter().copied().filter(|days| *days <= DEFAULT_DAYS).max().unwrap_or(max_days);
-    let words = |days: &u32| match days {
+    let option_for = |days: &u32| match days {
         1 => ("1d".to_owned(), "1 day".to_owned()),
         days => (format!("{days}d"), format!("{days} days")),
     };
-    let choices: Vec<(String, String)> = days.iter().map(words).collect();
+    let choices: Vec<(String, String)> = days.iter().map(option_for).collect();
     let choices: Vec<(&str, &str)> =
         choices.iter().map(|(v, w)| (v.as_str(), w.as_str())).collect();
     let hint = match last_day {
-        Some(day) => format!("It ends on the last day at the latest, {day}."),
+        Some(day) => format!("The approval expires no later than the request's last day, {day}."),
         None => String::new(),
     };
     let value = format!("{preselected}d");
@@ -203,13 +216,14 @@ fn valid(max_days: u32, last_day: Option<&str>) -> Markup {
 /// Renders the choice of dataset version for a study's approval.
 fn version_field(version: Option<&str>) -> Markup {
     // Keep the labels short, because a drop-down list truncates them in a narrow window.
-    let this = version.map(|version| (version, "Only this version"));
-    let choices: Vec<_> = this.into_iter().chain([(ANY_VERSION, "Every version")]).collect();
+    let current_option = version.map(|version| (version, "Only this version"));
+    let choices: Vec<_> =
+        current_option.into_iter().chain([(ANY_VERSION, "Every version")]).collect();
     let value = version.unwrap_or(ANY_VERSION);
-    let now = version.map_or("The dataset cannot be read now.".to_owned(), |version| {
+    let version_note = version.map_or("The dataset cannot be read now.".to_owned(), |version| {
         format!("The current version is {version}. A changed file or mapping voids an approval of only this version.")
     });
-    let hint = format!("{now} Choose every version for tables that grow.");
+    let hint = format!("{version_note} Choose every version for tables that grow.");
     Field { name: "version", label: "Version of the dataset", hint: &hint, value }.select(&choices)
 }
 
@@ -221,14 +235,21 @@ fn networks_field() -> Markup {
     checkboxes("own_networks", "Networks", hint, &[choice])
 }
 
-fn refusal_form(visit: &Visit, subject: &Subject<'_>, what: &str, button: &str) -> Markup {
+fn refusal_form(
+    desk_request: &DeskRequest,
+    subject: &Subject<'_>,
+    what: &str,
+    button: &str,
+) -> Markup {
     let hint = match (what, subject.last_day) {
-        ("deny" | "take-back", _) => "It stays in this agency's audit log.",
+        ("deny" | "take-back", _) => "The reason stays in this agency's audit log.",
         _ if subject.request.kind == "project" => {
-            "It stays in this agency's audit log. The agency leaves the project, whose jobs end here."
+            "The reason stays in this agency's audit log. The agency leaves the project, whose jobs end here."
         }
-        (_, None) => "It stays in this agency's audit log. The job ends here permanently.",
-        (_, Some(_)) => "It stays in this agency's audit log. All jobs of the study end here.",
+        (_, None) => "The reason stays in this agency's audit log. The job ends here permanently.",
+        (_, Some(_)) => {
+            "The reason stays in this agency's audit log. All jobs of the study end here."
+        }
     };
     let readers = match subject.last_day {
         Some(_) => {
@@ -254,31 +275,39 @@ fn refusal_form(visit: &Visit, subject: &Subject<'_>, what: &str, button: &str) 
         (Field { name, label: "Why", hint, value: "" }.limited_text_input(MAX_REASON))
         @if what != "take-back" { (message.limited_text_input(MAX_MESSAGE)) }
     };
-    forms::post(&format!("/requests/{}", subject.request.hash), &visit.token, &fields, button)
+    forms::post(
+        &format!("/requests/{}", subject.request.hash),
+        &desk_request.token,
+        &fields,
+        button,
+    )
 }
 
 /// Handles a submitted decision.
 pub async fn decide(
-    Extension(visit): VisitContext,
+    Extension(desk_request): RequestContext,
     Path(hash): Path<String>,
     Form(decision_form): Form<DecisionForm>,
 ) -> PageResult {
     run_blocking(async {
-        let context = visit.context().await?;
-        if visit.steward.is_some() {
-            visit.check_dataset(&context, &dataset_of(&context, &hash).await.map_err(refused)?)?;
+        let context = desk_request.context().await?;
+        if desk_request.steward.is_some() {
+            desk_request.check_dataset(
+                &context,
+                &dataset_of(&context, &hash).await.map_err(failure_page)?,
+            )?;
         }
-        let (title, words, note) = match decision_form.what.as_str() {
-            "approve" if visit.steward.is_some() => {
-                return ask_for_passkey(&visit, &context, &hash, &decision_form).await;
+        let (title, summary, note) = match decision_form.what.as_str() {
+            "approve" if desk_request.steward.is_some() => {
+                return ask_for_passkey(&desk_request, &context, &hash, &decision_form).await;
             }
             "approve" => {
-                let ApprovalReceipt { summary: words, note } =
-                    sign(&visit, &context, &hash, &decision_form).await?;
-                ("Approved", words, note)
+                let ApprovalReceipt { summary: summary, note } =
+                    sign(&desk_request, &context, &hash, &decision_form).await?;
+                ("Approved", summary, note)
             }
             what @ ("deny" | "revoke" | "take-back") => {
-                let is_long = decision_form.reason.chars().count() > MAX_REASON;
+                let is_too_long = decision_form.reason.chars().count() > MAX_REASON;
                 let (reason, message) =
                     (decision_form.reason.as_str(), decision_form.message.as_str());
                 if message.chars().count() > MAX_MESSAGE {
@@ -286,15 +315,15 @@ pub async fn decide(
                         "The message to the researcher may have at most {MAX_MESSAGE} characters."
                     )));
                 }
-                if is_long || (reason.trim().is_empty() && message.trim().is_empty()) {
+                if is_too_long || (reason.trim().is_empty() && message.trim().is_empty()) {
                     return Err(rejection_page(&format!(
                         "Say why, in at most {MAX_REASON} characters: the reason stays in this agency's audit log."
                     )));
                 }
                 if what == "take-back" {
-                    let steward_name = own_name(&visit)
+                    let steward_name = current_steward(&desk_request)
                         .ok_or_else(|| rejection_page("The desk has no key file."))?;
-                    let by = actor(&visit);
+                    let by = actor(&desk_request);
                     let outcome = withdraw_approval(
                         by,
                         &context,
@@ -306,13 +335,13 @@ pub async fn decide(
                     return Ok(confirmation_page(
                         "Taken back",
                         &hash,
-                        &outcome.map_err(refused)?,
+                        &outcome.map_err(failure_page)?,
                         None,
                     ));
                 }
                 let revoke = what == "revoke";
                 let outcome = refuse_as(
-                    actor(&visit),
+                    actor(&desk_request),
                     &context,
                     &hash,
                     Explanation { reason, message },
@@ -320,18 +349,18 @@ pub async fn decide(
                 )
                 .await;
                 let title = if revoke { "Revoked" } else { "Denied" };
-                (title, outcome.map_err(refused)?.to_owned(), None)
+                (title, outcome.map_err(failure_page)?.to_owned(), None)
             }
             _ => return Err(rejection_page("The form does not belong to this page.")),
         };
-        Ok(confirmation_page(title, &hash, &words, note.as_deref()))
+        Ok(confirmation_page(title, &hash, &summary, note.as_deref()))
     })
 }
 
 /// Renders the confirmation of a decision.
-fn confirmation_page(title: &str, hash: &str, words: &str, note: Option<&str>) -> PageContent {
+fn confirmation_page(title: &str, hash: &str, summary: &str, note: Option<&str>) -> PageContent {
     let main = html! {
-        p.lead.text { (words) "." }
+        p.lead.text { (summary) "." }
         @if let Some(note) = note { p { "Note: " (without_command_hint(note)) "." } }
         p { a href={ "/requests/" (hash) } { "Back to the request" } }
         p { a href="/requests" { "All requests" } }
@@ -348,21 +377,21 @@ async fn dataset_of(context: &CommandContext, hash: &str) -> anyhow::Result<Stri
 }
 
 /// The steward who is signed in, or whose key the desk was opened with.
-fn own_name(visit: &Visit) -> Option<String> {
-    if let Some(steward) = &visit.steward {
+fn current_steward(desk_request: &DeskRequest) -> Option<String> {
+    if let Some(steward) = &desk_request.steward {
         return Some(steward.name.clone());
     }
-    KeyFile::inspect(visit.desk.key.as_deref()?).ok().map(|key| key.name)
+    KeyFile::inspect(desk_request.desk.key.as_deref()?).ok().map(|key| key.name)
 }
 
 /// Returns the actor for the audit log. A refusal needs no signature, so the steward is the one named by the sign-in or
 /// key file.
-fn actor(visit: &Visit) -> String {
-    if let Some(steward) = &visit.steward {
+fn actor(desk_request: &DeskRequest) -> String {
+    if let Some(steward) = &desk_request.steward {
         return steward.audit_log_name();
     }
     let operator = audit::describe_account();
-    match own_name(visit) {
+    match current_steward(desk_request) {
         Some(name) => format!("{name} at the desk of {operator}"),
         None => operator,
     }
@@ -370,12 +399,12 @@ fn actor(visit: &Visit) -> String {
 
 /// Approves with the steward's key, which is decrypted only for this call.
 async fn sign(
-    visit: &Visit,
+    desk_request: &DeskRequest,
     context: &CommandContext,
     hash: &str,
     decision_form: &DecisionForm,
 ) -> Result<ApprovalReceipt, PageContent> {
-    let Some(path) = &visit.desk.key else {
+    let Some(path) = &desk_request.desk.key else {
         return Err(rejection_page(
             "The desk was opened without a steward's key file (`--key FILE`).",
         ));
@@ -386,40 +415,45 @@ async fn sign(
         KeyFileError::Passphrase { .. } => {
             rejection_page("This is not the passphrase of the key file.")
         }
-        other => refused(other),
+        other => failure_page(other),
     })?;
-    let (full_hash, _) = resolve(context, hash).await.map_err(refused)?;
+    let (full_hash, _) = resolve(context, hash).await.map_err(failure_page)?;
     check_no_new_refusal(context, &full_hash, &decision_form.before)?;
-    approve_request(context, hash, &key, decision_form.terms()?).await.map_err(refused)
+    approve_request(context, hash, &key, decision_form.terms()?).await.map_err(failure_page)
 }
 
 /// Drafts the statement, and shows it with the form that signs it by passkey.
 async fn ask_for_passkey(
-    visit: &Visit,
+    desk_request: &DeskRequest,
     context: &CommandContext,
     hash: &str,
     decision_form: &DecisionForm,
 ) -> PageResult {
-    let steward = &visit.signed_in()?.name;
-    let key = passkey::usable(visit, context.consent.passkeys.get(steward))?;
-    let statement =
-        draft_approval(context, hash, steward, decision_form.terms()?).await.map_err(refused)?;
+    let steward = &desk_request.signed_in()?.name;
+    let key = passkey::require_usable(desk_request, context.consent.passkeys.get(steward))?;
+    let statement = draft_approval(context, hash, steward, decision_form.terms()?)
+        .await
+        .map_err(failure_page)?;
     check_no_new_refusal(context, &statement.job, &decision_form.before)?;
-    let name = match resolve(context, hash).await.map_err(refused)? {
+    let name = match resolve(context, hash).await.map_err(failure_page)? {
         (_, Some(offered)) => format!("the {} {}", offered.study.noun(), offered.study.title),
         (job, None) => format!(
             "the job {}",
-            request_status(context, &context.request(&job).await.map_err(refused)?).name
+            request_status(context, &context.request(&job).await.map_err(failure_page)?).name
         ),
     };
-    let is_any = statement.dataset_version == ANY_VERSION;
+    let is_any_version = statement.dataset_version == ANY_VERSION;
     let mut signed = vec![
         ("request", name),
         ("its hash", statement.job.clone()),
         ("dataset", statement.dataset.clone()),
         (
             "version",
-            if is_any { "every version".to_owned() } else { statement.dataset_version.clone() },
+            if is_any_version {
+                "every version".to_owned()
+            } else {
+                statement.dataset_version.clone()
+            },
         ),
         ("valid until", statement.expires.clone()),
         ("steward", steward.clone()),
@@ -429,7 +463,7 @@ async fn ask_for_passkey(
             .own_networks
             .then(|| ("also covers", "jobs that use a custom network".to_owned())),
     );
-    let back = format!("/requests/{}", statement.job);
+    let request_url = format!("/requests/{}", statement.job);
     let purpose = Purpose::Approval {
         statement: Box::new(statement),
         last_refusal: decision_form.before.clone(),
@@ -437,8 +471,8 @@ async fn ask_for_passkey(
     let main = html! {
         p.lead { "Your passkey signs this approval. Nothing is decided before that." }
         (facts(&signed))
-        (passkey::form(visit, purpose, Some(key), "Sign with your passkey")?)
-        p { a href=(back) { "Back to the request" } }
+        (passkey::form(desk_request, purpose, Some(key), "Sign with your passkey")?)
+        p { a href=(request_url) { "Back to the request" } }
     };
     Ok(PageContent::new("Confirm your approval", main))
 }
@@ -446,18 +480,19 @@ async fn ask_for_passkey(
 /// Submits an approval that a passkey signed. `before` is the digest of the request's last refusal when the steward
 /// viewed it.
 pub(super) async fn submit(
-    visit: &Visit,
+    desk_request: &DeskRequest,
     (hash, before): (&str, &str),
     signed: SignedApproval,
 ) -> PageResult {
-    let context = visit.context().await?;
-    visit.check_dataset(&context, &dataset_of(&context, hash).await.map_err(refused)?)?;
+    let context = desk_request.context().await?;
+    desk_request
+        .check_dataset(&context, &dataset_of(&context, hash).await.map_err(failure_page)?)?;
     check_no_new_refusal(&context, hash, before)?;
-    let submission = Submission::with_passkey(&context.consent, signed, actor(visit));
-    let submission = submission.map_err(passkey::unconfirmed)?;
-    let ApprovalReceipt { summary: words, note } =
-        submit_approval(&context, submission).await.map_err(refused)?;
-    Ok(confirmation_page("Approved", hash, &words, note.as_deref()))
+    let submission = Submission::with_passkey(&context.consent, signed, actor(desk_request));
+    let submission = submission.map_err(passkey::confirmation_error)?;
+    let ApprovalReceipt { summary: summary, note } =
+        submit_approval(&context, submission).await.map_err(failure_page)?;
+    Ok(confirmation_page("Approved", hash, &summary, note.as_deref()))
 }
 
 /// Prevents an approval from overriding a refusal that the steward has not seen. `hash` must be the full hash.
@@ -470,7 +505,7 @@ fn check_no_new_refusal(
     match context.consent.refusal(hash).filter(|_| before != last_refusal(context, hash)) {
         Some(refusal) => {
             let text = format!("Since this page was opened: {refusal}. Look at the request again.");
-            Err(problem(StatusCode::CONFLICT, "Nothing was decided", &text))
+            Err(error_page(StatusCode::CONFLICT, "Nothing was decided", &text))
         }
         None => Ok(()),
     }
@@ -492,5 +527,5 @@ impl DecisionForm {
 }
 
 fn rejection_page(why: &str) -> PageContent {
-    problem(StatusCode::FORBIDDEN, "Nothing was decided", why)
+    error_page(StatusCode::FORBIDDEN, "Nothing was decided", why)
 }

@@ -7,13 +7,13 @@ use maud::{Markup, html};
 use tributary_render::{Tile, Tone, badge, tiles};
 use tributary_transport::pki::certificate;
 
-use super::{PageResult, VisitContext, run_blocking, without_command_hint};
+use super::{PageResult, RequestContext, run_blocking, without_command_hint};
 use crate::commands::status::daemon::Daemon;
 use crate::commands::status::{DatasetState, Overview, node_section};
 use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::desk::PageContent;
-use crate::desk::gate::refused;
+use crate::desk::gate::failure_page;
 use crate::monitoring::status_file::NOTHING_TO_DO;
 use crate::state::disk;
 
@@ -21,15 +21,15 @@ use crate::state::disk;
 const RENEWAL_GRACE_PERIOD: Duration = Duration::from_secs(3600);
 
 /// Renders the page.
-pub async fn page(Extension(visit): VisitContext) -> PageResult {
+pub async fn page(Extension(desk_request): RequestContext) -> PageResult {
     run_blocking(async {
-        let dir = &visit.desk.dir;
-        let daemon = Daemon::probe(dir).map_err(refused)?;
-        let config = dir.config().map_err(refused)?;
+        let dir = &desk_request.desk.dir;
+        let daemon = Daemon::probe(dir).map_err(failure_page)?;
+        let config = dir.config().map_err(failure_page)?;
         let overview = load_overview(dir).await;
         let main = html! {
             @if let Ok(overview) = &overview { (summary_tiles(overview)) }
-            (attention(&daemon, &overview, renewal_warning(dir, &config)))
+            (attention_section(&daemon, &overview, renewal_warning(dir, &config)))
             @for [_, running, spent] in overview.iter().map(Overview::sections) { (running) (spent) }
             (node_section(dir, &config, &daemon))
         };
@@ -46,19 +46,20 @@ async fn load_overview(dir: &DataDir) -> anyhow::Result<Overview> {
     Ok(overview)
 }
 
-/// Renders all pending requests and problems, with decisions first. This replaces the command's list of requests.
-fn attention(
+/// Renders all pending requests and problems, starting with the requests that need a decision. It takes the place of
+/// the pending section of `agency-node status`.
+fn attention_section(
     daemon: &Daemon,
     overview: &anyhow::Result<Overview>,
     extra_problem: Option<String>,
 ) -> Markup {
-    let requests = || overview.iter().flat_map(|found| &found.requests);
+    let requests = || overview.iter().flat_map(|loaded| &loaded.requests);
     let mut problems: Vec<String> =
         daemon.check_health().err().iter().map(|e| format!("{e:#}")).collect();
     let mut waits: Vec<String> = Vec::new();
     if let Daemon::Running(status) = daemon {
         let idle_reason = status.waits.iter().filter(|waits| *waits != NOTHING_TO_DO);
-        // The daemon names one request, which may be listed already.
+        // Skip the daemon's idle reason if it only repeats the reason of a listed request.
         let is_new =
             |idle_reason: &String| !requests().any(|request| idle_reason.ends_with(&request.why));
         waits.extend(
@@ -66,19 +67,20 @@ fn attention(
         );
     }
     match overview {
-        Ok(found) => {
-            problems.extend(found.clock_problem.iter().cloned().chain(found.problems()));
-            problems.extend(found.datasets.iter().filter_map(exhausted_warning));
-            let none = "no dataset is registered: `agency-node dataset add` registers one";
-            waits.extend(found.datasets.is_empty().then(|| none.to_owned()));
+        Ok(loaded) => {
+            problems.extend(loaded.clock_problem.iter().cloned().chain(loaded.problems()));
+            problems.extend(loaded.datasets.iter().filter_map(exhausted_warning));
+            let no_dataset_text =
+                "no dataset is registered: `agency-node dataset add` registers one";
+            waits.extend(loaded.datasets.is_empty().then(|| no_dataset_text.to_owned()));
         }
         Err(problem) => problems.push(format!("{problem:#}")),
     }
     problems.extend(extra_problem);
-    let request = |for_steward: bool, word: &'static str| {
+    let request = |for_steward: bool, badge_text: &'static str| {
         requests().filter(move |request| request.for_steward == for_steward).map(move |request| {
             html! {
-                (badge(if for_steward { Tone::Waiting } else { Tone::Plain }, word)) " "
+                (badge(if for_steward { Tone::Waiting } else { Tone::Plain }, badge_text)) " "
                 a href={ "/requests/" (request.job) } {
                     @if request.kind != "job" { (request.kind) ": " }
                     (request.name)
@@ -87,7 +89,7 @@ fn attention(
             }
         })
     };
-    let line = |tone, word, text: &String| html! { (badge(tone, word)) " " span.text { (text) } };
+    let line = |tone, badge_text, text: &String| html! { (badge(tone, badge_text)) " " span.text { (text) } };
     let all: Vec<Markup> = request(true, "to decide")
         .chain(problems.iter().map(|text| line(Tone::Bad, "problem", text)))
         .chain(request(false, "waits"))
@@ -121,14 +123,14 @@ fn renewal_warning(dir: &DataDir, config: &Config) -> Option<String> {
     if config.tls.is_some() && now < credentials.not_after().ok()? {
         crate::monitoring::notifications::upcoming_expiry(dir, config, now)?;
     }
-    let late = now.duration_since(credentials.renewal_due().ok()?).ok()?;
-    let end = certificate::utc(credentials.not_after().ok()?);
+    let overdue_by = now.duration_since(credentials.renewal_due().ok()?).ok()?;
+    let expiry = certificate::utc(credentials.not_after().ok()?);
     let remedy = match config.tls {
         Some(_) => "the agency's own authority has to renew it",
         None => "its renewal is overdue, and the daemon's log says why",
     };
-    (late > RENEWAL_GRACE_PERIOD)
-        .then(|| format!("the node's certificate is valid until {end}; {remedy}"))
+    (overdue_by > RENEWAL_GRACE_PERIOD)
+        .then(|| format!("the node's certificate is valid until {expiry}; {remedy}"))
 }
 
 fn summary_tiles(overview: &Overview) -> Markup {
@@ -169,18 +171,23 @@ mod tests {
 
     /// Renders the section for a daemon that reports no problem.
     async fn render_attention(dir: &DataDir) -> String {
-        attention(&daemon(NOTHING_TO_DO), &load_overview(dir).await, None).into_string()
+        attention_section(&daemon(NOTHING_TO_DO), &load_overview(dir).await, None).into_string()
     }
 
     #[tokio::test]
     async fn attention_section_is_empty_only_without_requests_or_problems() {
         let (root, dir, job) = waiting().await;
         let context = async || CommandContext::from_dir(dir.clone()).await.unwrap();
-        let link = |word: &str, hash: &str| format!("{word}</span> <a href=\"/requests/{hash}\"");
+        let link = |badge_text: &str, hash: &str| {
+            format!("{badge_text}</span> <a href=\"/requests/{hash}\"")
+        };
         assert!(render_attention(&dir).await.contains(&link("to decide", &job)));
         let jane = register(&context().await, "jane").await;
         approve(&context().await, &job, &jane, time::Duration::days(30), None).await.unwrap();
-        assert!(render_attention(&dir).await.contains(&link("waits", &job)), "for its next offer");
+        assert!(
+            render_attention(&dir).await.contains(&link("waits", &job)),
+            "an approved job waits for the aggregator's next offer"
+        );
         record_refusal(&context().await, &job, "another purpose", true).await.unwrap();
         assert!(
             render_attention(&dir).await.contains("<p>Nothing.</p>"),
@@ -188,17 +195,29 @@ mod tests {
             render_attention(&dir).await
         );
 
-        let quiet = daemon(NOTHING_TO_DO);
+        let idle_daemon = daemon(NOTHING_TO_DO);
         let changed = async |change: fn(&mut Overview)| {
             let mut overview = load_overview(&dir).await.unwrap();
             change(&mut overview);
-            attention(&quiet, &Ok(overview), None)
+            attention_section(&idle_daemon, &Ok(overview), None)
         };
         let mut pages = vec![
-            (attention(&Daemon::Down(None), &load_overview(&dir).await, None), "is not running"),
-            (attention(&daemon("<others>"), &load_overview(&dir).await, None), "&lt;others&gt;"),
-            (attention(&quiet, &load_overview(&dir).await, Some("overdue".into())), "overdue"),
-            (attention(&quiet, &Err(anyhow::anyhow!("disk full")), None), "disk full"),
+            (
+                attention_section(&Daemon::Down(None), &load_overview(&dir).await, None),
+                "is not running",
+            ),
+            (
+                attention_section(&daemon("<others>"), &load_overview(&dir).await, None),
+                "&lt;others&gt;",
+            ),
+            (
+                attention_section(&idle_daemon, &load_overview(&dir).await, Some("overdue".into())),
+                "overdue",
+            ),
+            (
+                attention_section(&idle_daemon, &Err(anyhow::anyhow!("disk full")), None),
+                "disk full",
+            ),
             (changed(|all| all.datasets.clear()).await, "no dataset is registered"),
             (changed(|all| all.datasets[0].budget.as_mut().unwrap().left = 0.0).await, "used up"),
             (changed(|all| all.clock_problem = Some("the clock".into())).await, "the clock"),

@@ -1,4 +1,4 @@
-//! The desk's pages, with one module per page or large section.
+//! The pages of the desk (the data stewards' web interface), with one module per page or large section.
 
 pub mod audit_log;
 pub mod budget;
@@ -18,11 +18,11 @@ use tokio::runtime::Handle;
 use tokio::task::block_in_place;
 
 use super::PageContent;
-use super::gate::Visit;
+use super::gate::DeskRequest;
 use crate::consent::SHOW_HINT;
 
 /// The request context that every page receives.
-type VisitContext = Extension<Visit>;
+type RequestContext = Extension<DeskRequest>;
 
 /// A page, or an error page.
 type PageResult = Result<PageContent, PageContent>;

@@ -1,5 +1,5 @@
-//! `/requests/HASH`: the brief of a job or study, its fit to the terms of use, its budget impact and the decision
-//! forms.
+//! The `/requests/HASH` page: the summary (brief) of a job or study, its compliance with the dataset's terms of use,
+//! its privacy budget impact and the decision forms.
 
 use axum::Extension;
 use axum::extract::Path;
@@ -8,7 +8,7 @@ use maud::html;
 use tributary_render::Section;
 
 use super::decision::{self, Subject};
-use super::{PageResult, VisitContext, run_blocking, without_command_hint};
+use super::{PageResult, RequestContext, run_blocking, without_command_hint};
 use crate::approval::briefs;
 use crate::commands::requests::studies::{self, OfferedStudy};
 use crate::commands::requests::{RequestStatus, TableInspection, inspect_table, request_status};
@@ -16,68 +16,74 @@ use crate::commands::support::context::CommandContext;
 use crate::consent::brief::JobBrief;
 use crate::consent::studies::read_terms;
 use crate::desk::PageContent;
-use crate::desk::gate::{Visit, problem, refused};
+use crate::desk::gate::{DeskRequest, error_page, failure_page};
 use crate::desk::service::unlock;
 
 /// Renders the page.
-pub async fn page(Extension(visit): VisitContext, Path(hash): Path<String>) -> PageResult {
+pub async fn page(Extension(desk_request): RequestContext, Path(hash): Path<String>) -> PageResult {
     run_blocking(async {
-        let context = visit.context().await?;
-        match studies::find(&context, &hash).await.map_err(refused)? {
-            Some(study) => Ok(study_page(&visit, &context, &study)),
-            None => job_page(&visit, &context, &hash).await,
+        let context = desk_request.context().await?;
+        match studies::find(&context, &hash).await.map_err(failure_page)? {
+            Some(study) => Ok(study_page(&desk_request, &context, &study)),
+            None => job_page(&desk_request, &context, &hash).await,
         }
     })
 }
 
-fn study_page(visit: &Visit, context: &CommandContext, offered: &OfferedStudy) -> PageContent {
+fn study_page(
+    desk_request: &DeskRequest,
+    context: &CommandContext,
+    offered: &OfferedStudy,
+) -> PageContent {
     let (brief, state) = (offered.brief(context), offered.state(context));
     let subject = Subject {
         request: &state,
         last_day: Some(&offered.study.until),
-        may_bring_networks: brief.may_train() && context.policy.allows_networks(),
+        allows_custom_networks: brief.may_train() && context.policy.allows_networks(),
         refused: (state.state == "excluded").then(|| state.why.clone()),
     };
     let main = html! {
         p.lead { (offered.study.purpose) }
         (status_section(&state, &offered.warnings(context)))
         @for section in briefs::study_sections(&brief) { (section) }
-        (decision::section(visit, context, &subject))
+        (decision::section(desk_request, context, &subject))
     };
     PageContent::new(state.name, main)
 }
 
-async fn job_page(visit: &Visit, context: &CommandContext, hash: &str) -> PageResult {
-    let unknown = |error: anyhow::Error| {
-        problem(StatusCode::NOT_FOUND, "There is no such request", &format!("{error:#}"))
+async fn job_page(desk_request: &DeskRequest, context: &CommandContext, hash: &str) -> PageResult {
+    let not_found_page = |error: anyhow::Error| {
+        error_page(StatusCode::NOT_FOUND, "There is no such request", &format!("{error:#}"))
     };
-    let request = context.request(hash).await.map_err(unknown)?;
-    let job = context.parse_job(&request).map_err(refused)?;
+    let request = context.request(hash).await.map_err(not_found_page)?;
+    let job = context.parse_job(&request).map_err(failure_page)?;
     let address = format!("/requests/{}", request.job);
-    let locked = unlock::access_denied_notice(visit, context, &job.spec().dataset, &address);
-    let TableInspection { rows, warnings } = match locked {
+    let access_notice =
+        unlock::access_denied_notice(desk_request, context, &job.spec().dataset, &address);
+    let TableInspection { rows, warnings } = match access_notice {
         Some(_) => TableInspection { rows: None, warnings: Vec::new() },
         None => inspect_table(context, &job),
     };
     let (brief, state) = (context.brief_with(&job, rows), request_status(context, &request));
     let refusal = context.consent.refusal(&request.job);
-    let by_policy = brief.policy.as_ref().map(|why| format!("the policy refuses the job: {why}"));
+    let policy_refusal =
+        brief.policy.as_ref().map(|why| format!("the policy refuses the job: {why}"));
     let subject = Subject {
         request: &state,
         last_day: None,
-        may_bring_networks: false,
+        allows_custom_networks: false,
         refused: refusal
-            .map(|no| format!("{no}. That ended the job here permanently"))
-            .or(by_policy),
+            .map(|refusal_text| format!("{refusal_text}. That ended the job here permanently"))
+            .or(policy_refusal),
     };
-    let terms = terms(context, &brief).await.map_err(refused)?;
+    let terms = terms(context, &brief).await.map_err(failure_page)?;
     let main = html! {
         p.lead { (brief.purpose) }
         (status_section(&state, &warnings))
-        (locked.unwrap_or_default())
+        (access_notice.unwrap_or_default())
         @for section in briefs::job_sections(&brief) { (section) }
         (terms)
-        (decision::section(visit, context, &subject))
+        (decision::section(desk_request, context, &subject))
     };
     Ok(PageContent::new(state.name, main))
 }
@@ -92,7 +98,7 @@ fn status_section(state: &RequestStatus, warnings: &[String]) -> Section {
     )
 }
 
-/// Renders a job's fit to its dataset's terms of use, which is that of its study.
+/// Renders a job's compliance with its dataset's terms of use, which is determined by the job's study.
 async fn terms(context: &CommandContext, brief: &JobBrief) -> anyhow::Result<Section> {
     let section = Section::new("Terms of the dataset");
     let offered = match &brief.study {
@@ -101,9 +107,9 @@ async fn terms(context: &CommandContext, brief: &JobBrief) -> anyhow::Result<Sec
             let terms =
                 read_terms(&context.cards, &brief.data.dataset).map_err(anyhow::Error::msg)?;
             return Ok(match terms {
-                Some(terms) => section
-                    .paragraph(format!("{}.", terms.describe()))
-                    .paragraph("This job names no study that says how it fits them."),
+                Some(terms) => section.paragraph(format!("{}.", terms.describe())).paragraph(
+                    "This job names no study whose purpose could be checked against these terms.",
+                ),
                 None => section.paragraph("There are none, since the dataset has no card."),
             });
         }

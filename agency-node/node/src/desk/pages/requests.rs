@@ -1,4 +1,4 @@
-//! `/requests`: jobs and studies that wait, and what was decided about others.
+//! The `/requests` page, which lists the jobs and studies that await a data steward's approval or have been decided.
 
 use axum::Extension;
 use axum::extract::Query;
@@ -6,25 +6,28 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use tributary_render::{Column, table};
 
-use super::{PageResult, VisitContext, run_blocking, without_command_hint};
+use super::{PageResult, RequestContext, run_blocking, without_command_hint};
 use crate::commands::requests::{RequestStatus, list_requests};
 use crate::commands::support::context::CommandContext;
 use crate::desk::PageContent;
-use crate::desk::gate::refused;
+use crate::desk::gate::failure_page;
 
 /// The filter of the request list.
 #[derive(Debug, Default, Deserialize)]
 pub struct Choice {
-    /// `yes` for all, also those that are over.
+    /// `yes` to include requests that have ended.
     #[serde(default)]
     all: String,
 }
 
 /// Renders the page.
-pub async fn page(Extension(visit): VisitContext, Query(choice): Query<Choice>) -> PageResult {
+pub async fn page(
+    Extension(desk_request): RequestContext,
+    Query(filter): Query<Choice>,
+) -> PageResult {
     run_blocking(async {
-        let main = match CommandContext::load_quietly(&visit.desk.dir).await {
-            Ok(context) => list(&context, choice.all == "yes").await.map_err(refused)?,
+        let main = match CommandContext::load_quietly(&desk_request.desk.dir).await {
+            Ok(context) => list(&context, filter.all == "yes").await.map_err(failure_page)?,
             // Without a policy nothing runs, and there is nothing to decide.
             Err(problem) => {
                 html! { p.problem { "No job can run here: " (format!("{problem:#}")) } }

@@ -1,5 +1,6 @@
-//! Requests to a steward's authenticator that wait for their answer. Each belongs to one session and is answered once,
-//! so an assertion that was seen elsewhere, as in the audit log, cannot be used again.
+//! Pending WebAuthn ceremonies: challenges that a steward's authenticator has yet to answer. Each belongs to one
+//! session and can be answered only once, so an assertion that was seen elsewhere, such as in the audit log, cannot be
+//! replayed.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -12,32 +13,32 @@ use crate::consent::Approval;
 /// Time limit for a steward's response. An approval is dated at the start of the ceremony.
 const LIFETIME: Duration = Duration::from_secs(600);
 
-/// Ceremonies of one session that may wait, one for each open tab. One more ends the oldest.
+/// Maximum number of pending ceremonies per session, one for each open tab. Starting another drops the oldest.
 const MAX_WAITING: usize = 8;
 
-/// What the answer of the authenticator is for.
+/// The action that a ceremony confirms.
 pub enum Purpose {
     /// A new passkey.
     Creation,
-    /// Checks of jobs and cards against the records, for the rest of the session.
+    /// Unlocks the checks of jobs and dataset cards against the records, for the rest of the session.
     Unlock {
         /// The page to return to.
         next: String,
     },
     /// An approval, whose hash is the challenge.
     Approval {
-        /// The statement.
+        /// The approval statement to sign.
         statement: Box<Approval>,
-        /// The request's last refusal when the statement was drafted, as the decision's form has it.
+        /// The digest of the request's last refusal when the steward viewed it, used to detect a newer refusal.
         last_refusal: String,
     },
     /// A change of a dataset's card.
     Card {
         /// The dataset.
         dataset: String,
-        /// The new card as a file; `None` withdraws it.
+        /// The new card's TOML text, or `None` to withdraw the card.
         text: Option<String>,
-        /// The published card with which the steward has compared it; empty without one.
+        /// The card that was published when the steward previewed the change, or empty if there was none.
         before: String,
     },
 }
@@ -92,7 +93,7 @@ mod tests {
                 .unwrap()
         };
         let (first, second) = (begin(), begin());
-        assert_ne!(first, second, "the same statement in the same second");
+        assert_ne!(first, second, "identical statements must get different challenges");
         assert!(ceremonies.take(&first, now).is_some() && ceremonies.take(&first, now).is_none());
         assert!(ceremonies.take(&second, now + LIFETIME).is_none());
         let all: Vec<_> = (0..=MAX_WAITING).map(|_| begin()).collect();

@@ -1,7 +1,9 @@
-//! The desk as a service: stewards sign in by the agency's OpenID Connect provider, and confirm with a passkey.
+//! Runs the desk (the data stewards' web interface) as a service. Stewards sign in through the agency's OpenID Connect
+//! provider, and confirm actions with a passkey.
 //!
-//! A sign-in lets a steward read and refuse. Everything that lets more run, which is an approval or a change of a card, also
-//! needs a passkey that the node's operator has registered. So the people who run the provider cannot approve.
+//! A sign-in lets a steward read and refuse requests. Any action that can authorise jobs (an approval or a change of a
+//! dataset card) also needs a passkey that the node's operator has registered. The identity provider's administrators
+//! therefore cannot approve anything.
 
 pub(super) mod ceremony;
 pub(super) mod passkey;
@@ -32,7 +34,7 @@ pub(super) const SCRIPT_PATH: &str = "/passkey.js";
 pub(super) struct Service {
     /// The desk's address, which is the origin of its passkeys.
     pub(super) address: String,
-    /// The issuer of the provider at the start; another one needs a restart.
+    /// The OpenID Connect issuer that was configured at startup. Changing it requires a restart.
     issuer: String,
     provider: RelyingParty,
     /// The cookie that holds a pending sign-in. It is `SameSite=Lax` so that the browser sends it on return from the
@@ -52,7 +54,8 @@ pub(super) struct Steward {
     /// When the session began, Unix seconds.
     since: i64,
     pub(super) ceremonies: Ceremonies,
-    /// The passkey that has unlocked the session. Removing that passkey locks the session again.
+    /// The passkey that has unlocked this session's checks against the records (see `unlock.rs`). Removing that passkey
+    /// locks the session again.
     unlocked_by: Mutex<Option<Passkey>>,
 }
 
@@ -73,7 +76,8 @@ impl Service {
         Ok((Self { address, issuer, provider, pending_sign_in, signed_out }, tls))
     }
 
-    /// The steward whom the settings name for a person now. They are read each time, so that a removal ends a session.
+    /// Returns the steward name that the settings currently assign to a person. The settings are reread on every call,
+    /// so that removing a steward ends their session.
     fn steward_of(
         &self,
         dir: &DataDir,
@@ -86,8 +90,8 @@ impl Service {
 
     /// Whether the settings still name a signed-in person as the same steward.
     pub(super) fn still_admits(&self, dir: &DataDir, steward: &Steward) -> bool {
-        let now = self.steward_of(dir, &steward.subject, &steward.email);
-        now.is_ok_and(|name| name.as_ref() == Some(&steward.name))
+        let current_name = self.steward_of(dir, &steward.subject, &steward.email);
+        current_name.is_ok_and(|name| name.as_ref() == Some(&steward.name))
     }
 }
 
@@ -104,7 +108,7 @@ pub(super) fn routes() -> Router<std::sync::Arc<Desk>> {
     Router::new()
         .route(SCRIPT_PATH, get(move || async move { script }))
         .route(SIGN_IN_PATH, get(sign_in::begin))
-        .route(CALLBACK_PATH, get(sign_in::back))
+        .route(CALLBACK_PATH, get(sign_in::handle_callback))
         .route(BACK_CHANNEL_LOGOUT, post(sign_in::logout_by_provider))
 }
 
@@ -126,9 +130,11 @@ pub(crate) async fn check(dir: &DataDir, config: &Config) -> Vec<String> {
         .collect();
     match Service::new(dir, desk) {
         Ok((service, _)) => {
-            let tried = tokio::task::spawn_blocking(move || service.provider.try_provider()).await;
-            problems
-                .extend(tried.ok().and_then(Result::err).map(|why| format!("desk.sign_in: {why}")));
+            let probe_result =
+                tokio::task::spawn_blocking(move || service.provider.try_provider()).await;
+            problems.extend(
+                probe_result.ok().and_then(Result::err).map(|why| format!("desk.sign_in: {why}")),
+            );
         }
         Err(problem) => problems.push(format!("{problem:#}")),
     }

@@ -1,4 +1,5 @@
-//! `/passkey`: a steward creates a passkey for the operator to register. Also the form with which other pages ask for it.
+//! The `/passkey` page, on which a steward creates a passkey for the operator to register, and the form with which
+//! other pages request a passkey confirmation.
 
 use std::time::Instant;
 
@@ -12,12 +13,12 @@ use super::ceremony::Purpose;
 use crate::consent::Passkey;
 use crate::consent::passkey::{ALGORITHMS, PasskeyError, SignedData, relying_party_id};
 use crate::desk::PageContent;
-use crate::desk::gate::{Visit, problem, refused};
+use crate::desk::gate::{DeskRequest, error_page, failure_page};
 
 /// The page's address.
 pub const PAGE: &str = "/passkey";
 
-/// Where the answers of authenticators go.
+/// The route to which the browser posts WebAuthn responses.
 pub const CONFIRM: &str = "/confirm";
 
 /// An authenticator's answer as `passkey.js` sends it. Binary values are hex.
@@ -41,16 +42,18 @@ impl Reply {
         let client_data =
             hex::decode(&self.client_data).ok().and_then(|bytes| String::from_utf8(bytes).ok());
         let client_data = client_data.filter(|text| !text.is_empty()).ok_or_else(|| {
-            unconfirmed("The browser sent no passkey response. This step needs JavaScript")
+            confirmation_error("The browser sent no passkey response. This step needs JavaScript")
         })?;
         Ok(SignedData { authenticator_data: self.authenticator_data.clone(), client_data })
     }
 }
 
 /// Renders the steward's registered passkey, or the form to create one.
-pub async fn page(Extension(visit): Extension<Visit>) -> Result<PageContent, PageContent> {
-    let (steward, storage) = (visit.signed_in()?, visit.storage().await?);
-    let registered = storage.passkeys().await.map_err(refused)?;
+pub async fn page(
+    Extension(desk_request): Extension<DeskRequest>,
+) -> Result<PageContent, PageContent> {
+    let (steward, storage) = (desk_request.signed_in()?, desk_request.storage().await?);
+    let registered = storage.passkeys().await.map_err(failure_page)?;
     if let Some(row) = registered.iter().find(|row| row.steward == steward.name) {
         let main = html! {
             p.lead { "Your passkey has been registered since " (row.added) ", for " (row.passkey.origin) "." }
@@ -60,33 +63,39 @@ pub async fn page(Extension(visit): Extension<Visit>) -> Result<PageContent, Pag
         };
         return Ok(PageContent::new("Your passkey", main));
     }
-    let is_waiting = !storage.pending_passkeys(&steward.name).await.map_err(refused)?.is_empty();
+    let is_waiting =
+        !storage.pending_passkeys(&steward.name).await.map_err(failure_page)?.is_empty();
     let main = html! {
         p.lead { "You approve with a passkey: a key on your device or security key, which only you can unlock." }
         // A waiting passkey may have been created by another person under this sign-in, so its fingerprint is not shown.
         @if is_waiting {
             p { "A passkey under your name waits for the node's operator. If you do not have its fingerprint, create another." }
         }
-        (form(&visit, Purpose::Creation, None, "Create a passkey")?)
+        (form(&desk_request, Purpose::Creation, None, "Create a passkey")?)
     };
     Ok(PageContent::new("Your passkey", main))
 }
 
-/// Keeps a new passkey for the operator, and shows its fingerprint this once.
+/// Stores a new passkey as pending until the operator registers it. Its fingerprint is shown only on this page.
 pub async fn store_new_passkey(
-    visit: &Visit,
+    desk_request: &DeskRequest,
     challenge: &[u8; 32],
     reply: &Reply,
 ) -> Result<PageContent, PageContent> {
     let passkey = Passkey {
-        origin: visit.desk.service()?.address.clone(),
+        origin: desk_request.desk.service()?.address.clone(),
         credential_id: reply.credential_id.to_ascii_lowercase(),
-        algorithm: reply.algorithm.parse().map_err(|_| unconfirmed(PasskeyError::Key))?,
+        algorithm: reply.algorithm.parse().map_err(|_| confirmation_error(PasskeyError::Key))?,
         public_key: reply.public_key.to_ascii_lowercase(),
     };
-    passkey.check_creation(challenge, &reply.signed_data()?).map_err(unconfirmed)?;
-    let (name, fingerprint) = (&visit.signed_in()?.name, passkey.fingerprint());
-    visit.storage().await?.add_pending_passkey(name, &passkey).await.map_err(refused)?;
+    passkey.check_creation(challenge, &reply.signed_data()?).map_err(confirmation_error)?;
+    let (name, fingerprint) = (&desk_request.signed_in()?.name, passkey.fingerprint());
+    desk_request
+        .storage()
+        .await?
+        .add_pending_passkey(name, &passkey)
+        .await
+        .map_err(failure_page)?;
     tracing::info!(steward = %name, "a new passkey waits for the operator");
     let main = html! {
         p.lead { "It approves nothing until the node's operator has registered it. Its fingerprint is shown only now:" }
@@ -100,10 +109,16 @@ pub async fn store_new_passkey(
     Ok(PageContent::new("Your passkey was created", main))
 }
 
-/// The registered passkey of the steward who is signed in, if this desk can ask for it.
-pub fn usable<'a>(visit: &Visit, passkey: Option<&'a Passkey>) -> Result<&'a Passkey, PageContent> {
+/// Returns the signed-in steward's registered passkey, or an error page if there is none or it is bound to another
+/// origin.
+pub fn require_usable<'a>(
+    desk_request: &DeskRequest,
+    passkey: Option<&'a Passkey>,
+) -> Result<&'a Passkey, PageContent> {
     let main = match passkey {
-        Some(passkey) if passkey.origin == visit.desk.service()?.address => return Ok(passkey),
+        Some(passkey) if passkey.origin == desk_request.desk.service()?.address => {
+            return Ok(passkey);
+        }
         Some(passkey) => html! {
             p.problem { "Your passkey is for " (passkey.origin) ", and the desk has another address now." }
             p { a href=(PAGE) { "Replace your passkey" } }
@@ -119,21 +134,23 @@ pub fn usable<'a>(visit: &Visit, passkey: Option<&'a Passkey>) -> Result<&'a Pas
     })
 }
 
-/// Begins a ceremony, and returns the form that answers it: by signing with `passkey`, or else by creating one.
+/// Starts a WebAuthn ceremony and renders its form, which signs with `passkey`, or creates a new passkey if that is
+/// `None`.
 pub fn form(
-    visit: &Visit,
+    desk_request: &DeskRequest,
     purpose: Purpose,
     passkey: Option<&Passkey>,
     button: &str,
 ) -> Result<Markup, PageContent> {
-    let (steward, site) = (visit.signed_in()?, relying_party_id(&visit.desk.service()?.address));
-    let challenge = steward.ceremonies.begin(purpose, Instant::now()).map_err(refused)?;
+    let (steward, relying_party) =
+        (desk_request.signed_in()?, relying_party_id(&desk_request.desk.service()?.address));
+    let challenge = steward.ceremonies.begin(purpose, Instant::now()).map_err(failure_page)?;
     let algorithms = ALGORITHMS.map(|algorithm| algorithm.to_string()).join(" ");
     Ok(html! {
         form method="post" action=(CONFIRM) data-passkey=(if passkey.is_some() { "get" } else { "create" })
-            data-relying-party=(site) data-steward=(steward.name) data-algorithms=(algorithms)
+            data-relying-party=(relying_party) data-steward=(steward.name) data-algorithms=(algorithms)
             data-credential=[passkey.map(|passkey| &passkey.credential_id)] {
-            input type="hidden" name="token" value=(visit.token);
+            input type="hidden" name="token" value=(desk_request.token);
             input type="hidden" name="challenge" value=(hex::encode(challenge));
             p.problem role="alert" hidden {}
             noscript { p.problem { "A passkey needs JavaScript: allow it for this site." } }
@@ -143,9 +160,9 @@ pub fn form(
     })
 }
 
-/// The page for an answer of an authenticator that is not accepted.
-pub fn unconfirmed(why: impl std::fmt::Display) -> PageContent {
-    problem(
+/// Renders the error page for a rejected WebAuthn response.
+pub fn confirmation_error(why: impl std::fmt::Display) -> PageContent {
+    error_page(
         StatusCode::FORBIDDEN,
         "Nothing was changed",
         &format!("{why}. Open the page again to repeat it."),

@@ -13,8 +13,8 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use time::OffsetDateTime;
 use tributary_daemon::sign_in::{
-    CallbackParams, Claims, Refusal, SECONDS_AT_PROVIDER, SIGN_IN_PATH, Secret, safe_return_path,
-    subject_key,
+    CallbackParams, Claims, Refusal, SIGN_IN_PATH, SIGN_IN_TIMEOUT_SECONDS, Secret,
+    safe_return_path, subject_key,
 };
 
 use super::ceremony::Ceremonies;
@@ -34,7 +34,8 @@ pub struct Logout {
     logout_token: String,
 }
 
-/// The link to the provider, for a person who wants the page at `next`. Browsers let our forms lead to no other site.
+/// Renders the sign-in link, which returns to the page at `next`. It is a link because the content security policy
+/// forbids forms that lead to another site.
 pub fn sign_in_link(next: &str) -> Markup {
     html! { p { strong { a href={ (SIGN_IN_PATH) "?next=" (safe_return_path(next)) } { "Sign in with your organisation" } } } }
 }
@@ -43,41 +44,46 @@ pub fn sign_in_link(next: &str) -> Markup {
 pub(super) async fn begin(
     State(desk): State<Arc<Desk>>,
     headers: HeaderMap,
-    Query(wanted): Query<RedirectTarget>,
+    Query(target): Query<RedirectTarget>,
 ) -> Result<Response, PageContent> {
-    let (service, next) = (desk.service()?, safe_return_path(&wanted.next));
+    let (service, next) = (desk.service()?, safe_return_path(&target.next));
     let secret =
         Secret::generate().map_err(|why| refusal_page(service, &Refusal::Internal(why), next))?;
     let cookie = Secret::new(format!("{}:{next}", secret.reveal()));
     let has_signed_out = service.signed_out.read(&headers).is_some();
     let provider = service.provider.begin(Secret::new(cookie.reveal()), has_signed_out).await;
     let provider = provider.map_err(|refusal| refusal_page(service, &refusal, next))?;
-    Ok(service.pending_sign_in.set(cookie.reveal(), SECONDS_AT_PROVIDER, Redirect::to(&provider)))
+    Ok(service.pending_sign_in.set(
+        cookie.reveal(),
+        SIGN_IN_TIMEOUT_SECONDS,
+        Redirect::to(&provider),
+    ))
 }
 
-/// Signs in the steward whom the provider has sent back.
-pub(super) async fn back(
+/// Handles the provider's callback and signs the steward in.
+pub(super) async fn handle_callback(
     State(desk): State<Arc<Desk>>,
     headers: HeaderMap,
-    Query(returned): Query<CallbackParams>,
+    Query(callback_params): Query<CallbackParams>,
 ) -> Result<Response, PageContent> {
     let service = desk.service()?;
     let cookie = service.pending_sign_in.read(&headers).map(Secret::new);
     let cookie = cookie.ok_or_else(|| refusal_page(service, &Refusal::UnknownSignIn, "/"))?;
     let next =
         safe_return_path(cookie.reveal().split_once(':').map_or("", |(_, next)| next)).to_owned();
-    let signed_in = service.provider.finish(cookie, returned).await;
+    let signed_in = service.provider.finish(cookie, callback_params).await;
     let steward = signed_in.and_then(|(claims, _)| admit(&desk, service, claims));
     let steward = steward.map_err(|refusal| refusal_page(service, &refusal, &next))?;
     tracing::info!(steward = %steward.name, subject = %steward.subject, "signed in by the provider");
-    // After a redirection the browser would count the next page as opened by the provider, and withhold the session's cookie.
+    // Use a `Refresh` header instead of a redirect. After a redirect the browser would treat the next request as
+    // cross-site and withhold the `SameSite=Strict` session cookie.
     let main =
         html! { p { "You are signed in as " (steward.name) "." } p { a href=(next) { "Go on" } } };
     let page = ([(REFRESH, format!("0; url={next}"))], PageContent::new("Signed in", main));
-    let answer =
+    let response =
         desk.sessions.sign_in_with(&headers, Some(Arc::new(steward)), page.into_response());
-    let answer = answer.map_err(|why| refusal_page(service, &Refusal::Internal(why), &next))?;
-    Ok(service.signed_out.clear(service.pending_sign_in.clear(answer)))
+    let response = response.map_err(|why| refusal_page(service, &Refusal::Internal(why), &next))?;
+    Ok(service.signed_out.clear(service.pending_sign_in.clear(response)))
 }
 
 /// Ends the sessions of the person whom a logout token names (OpenID Connect Back-Channel Logout).
@@ -94,8 +100,8 @@ pub(super) async fn logout_by_provider(
             return Ok(if status.is_server_error() { status } else { StatusCode::BAD_REQUEST });
         }
     };
-    desk.sessions.end_all(|who| {
-        who.as_ref().is_some_and(|who| who.subject == subject && who.since <= until)
+    desk.sessions.end_all(|owner| {
+        owner.as_ref().is_some_and(|owner| owner.subject == subject && owner.since <= until)
     });
     Ok(StatusCode::OK)
 }

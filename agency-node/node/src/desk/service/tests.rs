@@ -1,5 +1,5 @@
-//! What a session of the service can do with and without a passkey. The sessions are opened directly; the end-to-end tests
-//! sign in by a real provider.
+//! Tests of what a steward can do in the desk service (the stewards' web interface) with and without a passkey. The
+//! sessions are opened directly; the end-to-end tests sign in through a real identity provider.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::commands::requests::decide::record_refusal;
 use crate::commands::steward::{add_passkey, remove_passkey};
 use crate::consent::Verdict;
 use crate::desk::DeskServer;
-use crate::desk::tests::{Site, check_accessibility, header, load_context, status};
+use crate::desk::tests::{DeskClient, check_accessibility, header, load_context, status};
 use crate::fixtures::authenticator::Authenticator;
 use crate::fixtures::steward::{offer, waiting};
 use crate::state::audit;
@@ -27,12 +27,12 @@ sign_in = { issuer = "https://login.example.gov", client = "desk" }
 "#;
 
 /// Starts a service, and signs a steward in.
-async fn signed_in(dir: &DataDir, name: &str) -> Site {
+async fn signed_in(dir: &DataDir, name: &str) -> DeskClient {
     if dir.config().unwrap().desk.is_none() {
         let settings = std::fs::read_to_string(dir.config_file()).unwrap();
         std::fs::write(dir.config_file(), settings + SECTION).unwrap();
     }
-    let listening =
+    let server =
         DeskServer::bind_service(dir.clone(), &dir.config().unwrap().desk.unwrap()).await.unwrap();
     let (name, subject) = (name.to_owned(), format!("subject-of-{name}"));
     let steward = Steward {
@@ -43,13 +43,12 @@ async fn signed_in(dir: &DataDir, name: &str) -> Site {
         ceremonies: Ceremonies::default(),
         unlocked_by: Mutex::default(),
     };
-    let answer =
-        listening.desk.sessions.sign_in(&HeaderMap::new(), Some(Arc::new(steward))).unwrap();
+    let answer = server.desk.sessions.sign_in(&HeaderMap::new(), Some(Arc::new(steward))).unwrap();
     let cookie =
         answer.headers()[SET_COOKIE].to_str().unwrap().split(';').next().unwrap().to_owned();
-    let (host, socket) = (listening.desk.host.clone(), listening.listener.local_addr().unwrap());
-    tokio::spawn(listening.serve());
-    Site { host, socket, link: String::new(), cookie }
+    let (host, socket) = (server.desk.host.clone(), server.listener.local_addr().unwrap());
+    tokio::spawn(server.serve());
+    DeskClient { host, socket, link: String::new(), cookie }
 }
 
 fn challenge_in(page: &str) -> [u8; 32] {
@@ -59,33 +58,34 @@ fn challenge_in(page: &str) -> [u8; 32] {
 }
 
 /// Creates a passkey at the desk, which then waits for the operator.
-async fn create(site: &Site) -> Authenticator {
-    let (challenge, new) = (challenge_in(&site.get("/passkey").await), Authenticator::new(ADDRESS));
-    let data = new.data("webauthn.create", &challenge);
+async fn create_passkey(site: &DeskClient) -> Authenticator {
+    let (challenge, authenticator) =
+        (challenge_in(&site.get("/passkey").await), Authenticator::new(ADDRESS));
+    let data = authenticator.data("webauthn.create", &challenge);
     let (challenge, client_data) = (hex::encode(challenge), hex::encode(data.client_data));
     let fields = [
         ("challenge", challenge.as_str()),
         ("client_data", &client_data),
         ("authenticator_data", &data.authenticator_data),
-        ("credential_id", &new.passkey.credential_id),
-        ("public_key", &new.passkey.public_key),
+        ("credential_id", &authenticator.passkey.credential_id),
+        ("public_key", &authenticator.passkey.public_key),
         ("algorithm", "-7"),
     ];
     let page = site.form("/confirm", &fields).await;
-    assert!(page.contains(&new.passkey.fingerprint()), "{page}");
-    new
+    assert!(page.contains(&authenticator.passkey.fingerprint()), "{page}");
+    authenticator
 }
 
-async fn registered(dir: &DataDir, site: &Site) -> Authenticator {
-    let janes_authenticator = create(site).await;
+async fn register_janes_passkey(dir: &DataDir, site: &DeskClient) -> Authenticator {
+    let janes_authenticator = create_passkey(site).await;
     add_passkey(&load_context(dir).await, "jane", &janes_authenticator.passkey.fingerprint())
         .await
         .unwrap();
     janes_authenticator
 }
 
-/// Answers the ceremony on a page.
-async fn confirm(site: &Site, page: &str, authenticator: &Authenticator) -> String {
+/// Signs the WebAuthn challenge on a page and submits the response.
+async fn confirm(site: &DeskClient, page: &str, authenticator: &Authenticator) -> String {
     let challenge = challenge_in(page);
     let (data, signature) = authenticator.sign(&challenge);
     let (challenge, client_data) = (hex::encode(challenge), hex::encode(data.client_data));
@@ -98,7 +98,7 @@ async fn confirm(site: &Site, page: &str, authenticator: &Authenticator) -> Stri
     site.form("/confirm", &fields).await
 }
 
-async fn ask_to_approve(site: &Site, dir: &DataDir, hash: &str) -> String {
+async fn ask_to_approve(site: &DeskClient, dir: &DataDir, hash: &str) -> String {
     let version = load_context(dir).await.version("d").unwrap();
     let fields = [("what", "approve"), ("valid", "30d"), ("version", version.as_str())];
     site.form(&format!("/requests/{hash}"), &fields).await
@@ -114,9 +114,13 @@ async fn is_granted(dir: &DataDir, job: &str) -> bool {
 async fn a_sign_in_approves_nothing_without_the_passkey_that_the_operator_has_registered() {
     let (_root, dir, job) = waiting().await;
     let (jane, impostor) = (signed_in(&dir, "jane").await, signed_in(&dir, "jane").await);
-    let (janes_authenticator, foreign) = (create(&jane).await, create(&impostor).await);
+    let (janes_authenticator, impostors_authenticator) =
+        (create_passkey(&jane).await, create_passkey(&impostor).await);
     let page = jane.get("/passkey").await;
-    assert!(!page.contains(&foreign.passkey.fingerprint()), "she would pass it on as hers");
+    assert!(
+        !page.contains(&impostors_authenticator.passkey.fingerprint()),
+        "jane must not see the impostor's fingerprint, which she might report as her own"
+    );
     assert_eq!(status(&ask_to_approve(&impostor, &dir, &job).await), 403);
     add_passkey(&load_context(&dir).await, "jane", "0000").await.unwrap_err();
     add_passkey(&load_context(&dir).await, "joe", &janes_authenticator.passkey.fingerprint())
@@ -128,7 +132,9 @@ async fn a_sign_in_approves_nothing_without_the_passkey_that_the_operator_has_re
 
     let page = ask_to_approve(&impostor, &dir, &job).await;
     assert!(
-        confirm(&impostor, &page, &foreign).await.contains("not that of the registered passkey")
+        confirm(&impostor, &page, &impostors_authenticator)
+            .await
+            .contains("not that of the registered passkey")
     );
     assert!(!is_granted(&dir, &job).await);
     let page = ask_to_approve(&jane, &dir, &job).await;
@@ -137,7 +143,7 @@ async fn a_sign_in_approves_nothing_without_the_passkey_that_the_operator_has_re
     assert_eq!(
         status(&confirm(&impostor, &page, &janes_authenticator).await),
         403,
-        "another session"
+        "a challenge is valid only in its own session"
     );
     assert!(confirm(&jane, &page, &janes_authenticator).await.contains("jane approved"));
     assert!(is_granted(&dir, &job).await);
@@ -160,7 +166,7 @@ async fn a_sign_in_approves_nothing_without_the_passkey_that_the_operator_has_re
 async fn refusal_or_dataset_change_after_drafting_blocks_the_approval() {
     let (root, dir, job) = waiting().await;
     let (study, jane) = (offer(&dir, |_| {}).await, signed_in(&dir, "jane").await);
-    let janes_authenticator = registered(&dir, &jane).await;
+    let janes_authenticator = register_janes_passkey(&dir, &jane).await;
     let page = ask_to_approve(&jane, &dir, &study).await;
     record_refusal(&load_context(&dir).await, &study, "not now", false).await.unwrap();
     assert!(
@@ -179,30 +185,32 @@ async fn records_are_checked_only_for_their_steward_in_a_session_that_the_passke
     let mut cards = crate::fixtures::questions::card("x = { number = { min = 0, max = 9 } }");
     let card = tributary_job::catalogue::DatasetCard::from_canonical(&cards.remove("d").unwrap());
     let text = card.unwrap().to_toml().unwrap();
-    let revealed = async |site: &Site| {
+    let revealed = async |site: &DeskClient| {
         let preview = site.form("/cards/d", &[("what", "look"), ("text", &text)]).await;
         let request = site.get(&format!("/requests/{job}")).await;
         assert_eq!(status(&request), 200);
         [
-            preview.contains("an extreme of your records"),
+            preview.contains("the smallest or largest value in your records"),
             request.contains("rows now"),
             request.contains("the table has 4 rows"),
         ]
     };
     let (jane, impostor) = (signed_in(&dir, "jane").await, signed_in(&dir, "jane").await);
     assert_eq!(revealed(&jane).await, [false; 3]);
-    let (foreign, janes_authenticator) = (create(&impostor).await, registered(&dir, &jane).await);
+    let (impostors_authenticator, janes_authenticator) =
+        (create_passkey(&impostor).await, register_janes_passkey(&dir, &jane).await);
     let page =
         confirm(&jane, &jane.get("/unlock?next=//example.org").await, &janes_authenticator).await;
     assert!(page.contains("<a href=\"/\">Continue"), "{page}");
     assert_eq!(revealed(&jane).await, [true; 3]);
 
-    let page = confirm(&impostor, &impostor.get(unlock::PAGE).await, &foreign).await;
+    let page =
+        confirm(&impostor, &impostor.get(unlock::PAGE).await, &impostors_authenticator).await;
     assert_eq!((status(&page), revealed(&impostor).await), (403, [false; 3]));
 
     // The policy does not name joe for this dataset.
     let joe = signed_in(&dir, "joe").await;
-    let joes_authenticator = create(&joe).await;
+    let joes_authenticator = create_passkey(&joe).await;
     add_passkey(&load_context(&dir).await, "joe", &joes_authenticator.passkey.fingerprint())
         .await
         .unwrap();
@@ -210,7 +218,7 @@ async fn records_are_checked_only_for_their_steward_in_a_session_that_the_passke
     assert_eq!((status(&page), revealed(&joe).await), (200, [false; 3]));
 
     remove_passkey(&load_context(&dir).await, "jane").await.unwrap();
-    registered(&dir, &jane).await;
+    register_janes_passkey(&dir, &jane).await;
     assert_eq!(revealed(&jane).await, [false; 3]);
 }
 
@@ -231,7 +239,7 @@ async fn a_card_changes_only_with_the_passkey() {
         jane.form("/cards/d", &fields.each_ref().map(|(name, value)| (*name, value.as_str()))).await
     };
     assert!(publish().await.contains("A sign-in alone is not enough"));
-    let janes_authenticator = registered(&dir, &jane).await;
+    let janes_authenticator = register_janes_passkey(&dir, &jane).await;
     confirm(&jane, &jane.get(unlock::PAGE).await, &janes_authenticator).await;
     assert_eq!(status(&confirm(&jane, &publish().await, &Authenticator::new(ADDRESS)).await), 403);
     assert_eq!(load_context(&dir).await.cards["d"], card);

@@ -1,4 +1,4 @@
-//! Stores the audit log's head in a separate file, to detect truncation.
+//! Stores the audit log's head (its length and last hash) in a separate file, to detect truncation.
 //!
 //! The file is written after every entry under the same lock, because the daemon and commands append to one log. This
 //! module is independent of the database and of the entries' contents.
@@ -79,10 +79,10 @@ impl HeadFile {
         self.dir.join(FILE)
     }
 
-    /// Waits until no other process makes an entry; the lock ends when it is dropped.
+    /// Waits for the lock that serialises appends to the audit log. Dropping the returned file releases it.
     ///
     /// # Errors
-    /// From the file system.
+    /// Fails if the lock file cannot be opened or locked.
     pub fn lock(&self) -> Result<File, HeadError> {
         let path = self.dir.join(LOCK);
         let error = |source| HeadError::Lock { path: path.clone(), source };
@@ -116,7 +116,7 @@ impl HeadFile {
     /// Writes the head durably.
     ///
     /// # Errors
-    /// From the file system.
+    /// Fails if the file cannot be written.
     pub fn set(&self, head: &Head) -> Result<(), HeadError> {
         self.write(head, Flush::Now)
     }
@@ -124,7 +124,7 @@ impl HeadFile {
     /// Writes the head with the given flush mode.
     ///
     /// # Errors
-    /// From the file system.
+    /// Fails if the file cannot be written.
     pub fn write(&self, head: &Head, flush: Flush) -> Result<(), HeadError> {
         let text = format!("{TITLE}\n{}:{}\n", head.length, head.hash);
         Ok(tributary_files::write_marker(&self.path(), text.as_bytes(), flush)?)

@@ -1,4 +1,4 @@
-//! Maps audit events to the notification kinds of `[[follow]] only`.
+//! Maps audit events to notification kinds, by which the `only` setting of a `[[follow]]` target filters them.
 
 use tributary_daemon::notifications::EventSummary;
 use tributary_engine::audit::Event;

@@ -1,9 +1,11 @@
-//! Decides whether this node may connect. A copy of its state may have replaced it, or the aggregator may have seen a
-//! budget ledger of this agency that is not a prefix of this one. Spending would then be missing here, so the node
-//! refuses to connect until an operator acts, even after a retry or restart.
+//! Decides whether this node must *halt*, that is, refuse to connect. It halts if a copy of its state has replaced its
+//! session, or if the aggregator has seen a budget ledger of this agency that is not a prefix of this one. Privacy
+//! spending may then be missing here, so the halt lasts until an operator resolves it, even across restarts. One
+//! resolution is to *absorb* the other ledger, which adds its spending to this one.
 //!
-//! The aggregator stores the ledger's head as a mark that only this agency can interpret. A false mark can only stop
-//! the node. This module uses the ledger's head and one database row, but no job or connection.
+//! The aggregator stores the ledger's head as a *mark*: its length and a salted hash that only this agency can check. A
+//! false mark can only stop the node. This module uses the ledger's head and one database row, but no job or
+//! connection.
 
 use std::fmt;
 
@@ -42,13 +44,13 @@ impl Halt {
     /// Creates the halt for a reported ledger that is not a prefix of this one, which has `own_length` entries.
     fn behind(aggregator_mark: LedgerMark, own_length: u64) -> Self {
         let reported = aggregator_mark.entries;
-        let found = if own_length < reported {
+        let difference = if own_length < reported {
             format!("this one has {own_length}")
         } else {
             format!("entry {} of this one differs", reported.saturating_sub(1))
         };
         let why = format!(
-            "the aggregator has seen a budget ledger of this agency with {reported} entries, and {found}: an older \
+            "the aggregator has seen a budget ledger of this agency with {reported} entries, and {difference}: an older \
              state was restored, or a copy of it has run elsewhere. {ADVICE}. If neither is possible, ask the \
              central team what happened there"
         );
@@ -68,7 +70,8 @@ impl Halt {
                         return None;
                     }
                 }
-                // Only the absorbed ledger is resolved, and no other.
+                // No ledger was reported. Limit the resolution to length 0, so that it covers no ledger besides the
+                // absorbed one.
                 None => entries = entries.or(Some(0)),
             }
         }
@@ -141,8 +144,8 @@ impl ReportedHead {
     /// node again before its first job causes no halt.
     pub fn next_update(&mut self, ledger: &BudgetLedger) -> Option<LedgerMark> {
         let may_report = self.is_checked && ledger.has_released();
-        let now = self.marks.as_ref().filter(|_| may_report)?.mark(ledger.head());
-        (self.last_sent.replace(now) != Some(now)).then_some(now)
+        let current_mark = self.marks.as_ref().filter(|_| may_report)?.mark(ledger.head());
+        (self.last_sent.replace(current_mark) != Some(current_mark)).then_some(current_mark)
     }
 }
 
@@ -150,7 +153,7 @@ impl ReportedHead {
 /// returns its reason.
 ///
 /// # Errors
-/// From the database.
+/// Fails on database errors.
 pub async fn check(
     storage: &Storage,
     marks: &Marks,
@@ -189,7 +192,7 @@ pub async fn check(
 /// Returns whether the node may connect again.
 ///
 /// # Errors
-/// From the database.
+/// Fails on database errors.
 pub async fn resolve(storage: &Storage, absorbed: Option<&[Entry]>) -> Result<bool, StorageError> {
     resolve_up_to(storage, absorbed, None).await
 }
@@ -198,7 +201,7 @@ pub async fn resolve(storage: &Storage, absorbed: Option<&[Entry]>) -> Result<bo
 /// reported later causes a new halt.
 ///
 /// # Errors
-/// From the database.
+/// Fails on database errors.
 pub async fn resolve_up_to(
     storage: &Storage,
     absorbed: Option<&[Entry]>,

@@ -1,4 +1,5 @@
-//! Tests of which ledgers halt a node, and of what an operator's resolution covers.
+//! Tests of which budget ledgers, reported by the aggregator, make a node halt (refuse to connect), and of what an
+//! operator's resolution covers. A mark is a ledger's length with a salted hash of its head.
 
 use super::*;
 use crate::fixtures::enrolled_data_dir;
@@ -15,16 +16,16 @@ struct Fixture {
     _root: tempfile::TempDir,
     storage: Storage,
     marks: Marks,
-    own: u64,
+    local_length: u64,
 }
 
 impl Fixture {
-    async fn new(own: u64) -> Self {
+    async fn new(local_length: u64) -> Self {
         let (root, dir) = enrolled_data_dir();
         let storage = dir.storage().await.unwrap();
-        storage.append_all(&forked_ledger(own, own, "")).await.unwrap();
+        storage.append_all(&forked_ledger(local_length, local_length, "")).await.unwrap();
         let marks = Marks::load(&storage).await.unwrap();
-        Self { _root: root, storage, marks, own }
+        Self { _root: root, storage, marks, local_length }
     }
 
     /// Returns the mark of a ledger's latest entry.
@@ -32,8 +33,8 @@ impl Fixture {
         ledger.last().map(|last| self.marks.mark(&head_after(last)))
     }
 
-    async fn check(&self, known: Option<LedgerMark>) -> Option<String> {
-        check(&self.storage, &self.marks, known, self.own).await.unwrap()
+    async fn check(&self, reported: Option<LedgerMark>) -> Option<String> {
+        check(&self.storage, &self.marks, reported, self.local_length).await.unwrap()
     }
 }
 
@@ -49,20 +50,21 @@ async fn non_prefix_ledger_halts_the_node_until_resolved() {
     }
     assert_eq!(fixture.check(None).await, None);
     assert_eq!(fixture.storage.halt().await.unwrap(), None);
-    for (entries, fork, words) in [(7, 5, "this one has 5"), (5, 4, "entry 4 of this one differs")]
+    for (entries, fork, expected_text) in
+        [(7, 5, "this one has 5"), (5, 4, "entry 4 of this one differs")]
     {
-        let known = fixture.mark(&forked_ledger(entries, fork, "x"));
-        let why = fixture.check(known).await.unwrap();
-        assert!(why.contains(words) && why.contains("budget absorb"), "{why}");
+        let reported = fixture.mark(&forked_ledger(entries, fork, "x"));
+        let why = fixture.check(reported).await.unwrap();
+        assert!(why.contains(expected_text) && why.contains("budget absorb"), "{why}");
         assert_eq!(fixture.storage.halt().await.unwrap().unwrap().why, Some(why));
         // The operator declares that nothing is missing. That ledger no longer halts the node, but any other still
         // does.
         assert!(resolve(&fixture.storage, None).await.unwrap());
-        assert_eq!(fixture.check(known).await, None);
+        assert_eq!(fixture.check(reported).await, None);
         assert_eq!(
-            fixture.check(known).await,
+            fixture.check(reported).await,
             None,
-            "the connection broke before it heard of ours"
+            "the resolution must still apply if the aggregator reports the same ledger again"
         );
         assert!(
             fixture.check(fixture.mark(&forked_ledger(entries + 1, fork, "x"))).await.is_some()
@@ -78,14 +80,14 @@ async fn non_prefix_ledger_halts_the_node_until_resolved() {
 async fn only_absorbing_the_reported_ledger_resolves_the_halt() {
     let fixture = Fixture::new(5).await;
     let other = forked_ledger(8, 4, "x");
-    let known = fixture.mark(&other[..7]);
-    fixture.check(known).await.unwrap();
+    let reported = fixture.mark(&other[..7]);
+    fixture.check(reported).await.unwrap();
     for wrong in [forked_ledger(8, 4, "y"), other[..6].to_vec()] {
         assert!(!resolve(&fixture.storage, Some(&wrong)).await.unwrap());
         assert!(fixture.storage.halt().await.unwrap().unwrap().why.is_some());
     }
     assert!(resolve(&fixture.storage, Some(&other)).await.unwrap());
-    assert_eq!(fixture.check(known).await, None);
+    assert_eq!(fixture.check(reported).await, None);
 }
 
 #[tokio::test]
@@ -94,8 +96,8 @@ async fn previously_absorbed_ledger_causes_no_halt() {
     let other = forked_ledger(8, 4, "x");
     assert!(resolve(&fixture.storage, Some(&other)).await.unwrap());
     // The aggregator may not have seen the ledger's last entries.
-    for known in [&other[..7], &other] {
-        assert_eq!(fixture.check(fixture.mark(known)).await, None);
+    for reported in [&other[..7], &other] {
+        assert_eq!(fixture.check(fixture.mark(reported)).await, None);
     }
     for another in [forked_ledger(7, 4, "y"), forked_ledger(9, 4, "x")] {
         assert!(fixture.check(fixture.mark(&another)).await.is_some());
@@ -109,7 +111,10 @@ async fn replaced_node_resumes_only_after_absorbing_all_spending() {
     let other = forked_ledger(8, 4, "x");
     fixture.storage.set_halt(Some(&replaced())).await.unwrap();
     assert!(resolve(&fixture.storage, Some(&other[..7])).await.unwrap());
-    assert!(fixture.check(fixture.mark(&other)).await.is_some(), "it has spent more since");
+    assert!(
+        fixture.check(fixture.mark(&other)).await.is_some(),
+        "the other copy has spent more since it was absorbed"
+    );
     fixture.storage.set_halt(Some(&replaced())).await.unwrap();
     assert!(resolve(&fixture.storage, Some(&other)).await.unwrap());
     assert_eq!(fixture.check(fixture.mark(&other[..7])).await, None);
@@ -132,7 +137,7 @@ fn head_is_reported_only_after_the_check_and_a_first_release() {
     assert_eq!(
         reported_head.next_update(&ledger),
         None,
-        "what the aggregator knows may go further"
+        "nothing is reported before the check, because the aggregator may know a longer ledger"
     );
 }
 

@@ -1,7 +1,8 @@
 //! Appends to the audit log, atomically with the change that each event describes.
 //!
 //! The daemon and commands write to one log. An entry is therefore chained to the database's last line under a
-//! directory lock, and the head file is written before that lock is released.
+//! directory lock, and the head file is written before that lock is released. The head file holds the log's length and
+//! last hash outside the database, which reveals truncation.
 
 use sqlx::QueryBuilder;
 use sqlx::sqlite::SqliteConnection;
@@ -82,14 +83,14 @@ impl Storage {
     /// Checks the audit log against its head file.
     ///
     /// # Errors
-    /// What is wrong, with what to do.
+    /// Fails if the two disagree or cannot be read. The message includes the remedy.
     pub async fn check_audit(&self) -> Result<(), StorageError> {
         let _lock = acquire_lock(&self.audit_head).await?;
         let mut connection = self.pool.acquire().await?;
         checked_head(&mut connection, &self.audit_head).await.map(drop)
     }
 
-    /// Records a gap in a log with lost entries, so that it can continue.
+    /// Records a gap in a log with lost entries, so that appending can resume. Returns the head that was lost.
     ///
     /// # Errors
     /// Fails if the log is complete, or the entry cannot be written.
@@ -132,18 +133,18 @@ impl<'a> Appender<'a> {
 
     pub(super) async fn append(
         &mut self,
-        to: &mut SqliteConnection,
+        connection: &mut SqliteConnection,
         at: &str,
         event: &Event,
     ) -> Result<(), StorageError> {
         let chain = match &mut self.chain {
             Some(chain) => chain,
-            none => none.insert(Chain::resume(checked_head(to, self.file).await?)),
+            none => none.insert(Chain::resume(checked_head(connection, self.file).await?)),
         };
-        let at = monotonic_time(to, at).await?;
+        let at = monotonic_time(connection, at).await?;
         let body = event.to_body().map_err(|error| StorageError::Corrupt(error.to_string()))?;
         let entry = chain.append(&at, &event.kind(), body, |bytes| self.signer.sign(bytes));
-        insert(to, &entry.map_err(|e| StorageError::Corrupt(e.to_string()))?).await
+        insert(connection, &entry.map_err(|e| StorageError::Corrupt(e.to_string()))?).await
     }
 
     /// Writes the head file. Call this after the transaction commits.
@@ -152,7 +153,8 @@ impl<'a> Appender<'a> {
     }
 }
 
-/// Takes the lock, blocking on another thread, because its holder may be waiting for this one.
+/// Takes the directory lock. Waiting happens on another thread, because the task that holds the lock may need the
+/// current thread to make progress.
 async fn acquire_lock(head: &HeadFile) -> Result<std::fs::File, StorageError> {
     if let Some(lock) = head.try_lock() {
         return Ok(lock);
@@ -165,46 +167,59 @@ async fn acquire_lock(head: &HeadFile) -> Result<std::fs::File, StorageError> {
 }
 
 /// Returns the log's head after checking it against the head file.
-async fn checked_head(from: &mut SqliteConnection, file: &HeadFile) -> Result<Head, StorageError> {
+async fn checked_head(
+    connection: &mut SqliteConnection,
+    file: &HeadFile,
+) -> Result<Head, StorageError> {
     let last = "SELECT line FROM audit ORDER BY sequence DESC LIMIT 1";
-    let last = sqlx::query_scalar(last).fetch_optional(&mut *from).await?;
-    let head = head_of(last)?.unwrap_or_default();
+    let last = sqlx::query_scalar(last).fetch_optional(&mut *connection).await?;
+    let head = head_after_line(last)?.unwrap_or_default();
     let stored = file.read()?;
-    let at = match &stored {
+    let hash_at_stored_length = match &stored {
         Some(stored) if *stored == head => Some(stored.hash.clone()),
-        Some(stored) => hash_at(from, stored.length).await?,
+        Some(stored) => hash_at(connection, stored.length).await?,
         None => None,
     };
-    file.check(stored, head.length, at.as_deref())?;
+    file.check(stored, head.length, hash_at_stored_length.as_deref())?;
     Ok(head)
 }
 
-async fn hash_at(from: &mut SqliteConnection, length: u64) -> Result<Option<String>, StorageError> {
+async fn hash_at(
+    connection: &mut SqliteConnection,
+    length: u64,
+) -> Result<Option<String>, StorageError> {
     let Some(sequence) = length.checked_sub(1).and_then(|at| i64::try_from(at).ok()) else {
         return Ok(None);
     };
     let select = sqlx::query_scalar("SELECT line FROM audit WHERE sequence = ?").bind(sequence);
-    Ok(head_of(select.fetch_optional(from).await?)?.map(|head| head.hash))
+    Ok(head_after_line(select.fetch_optional(connection).await?)?.map(|head| head.hash))
 }
 
-/// The head after a line.
-fn head_of(line: Option<String>) -> Result<Option<Head>, StorageError> {
+/// Returns the head of a log that ends with `line`.
+fn head_after_line(line: Option<String>) -> Result<Option<Head>, StorageError> {
     let entry = line.map(|line| serde_json::from_str(&line)).transpose();
     let entry = entry.map_err(|e| StorageError::Corrupt(format!("audit log: {e}")))?;
     Ok(entry.as_ref().map(head_after))
 }
 
-async fn insert(to: &mut SqliteConnection, entry: &Entry) -> Result<(), StorageError> {
+async fn insert(connection: &mut SqliteConnection, entry: &Entry) -> Result<(), StorageError> {
     let line = entry.to_line().map_err(|e| StorageError::Corrupt(e.to_string()))?;
     let insert = sqlx::query("INSERT INTO audit (sequence, line) VALUES (?, ?)");
-    insert.bind(to_sql_integer(entry.sequence, "audit sequence")?).bind(line).execute(to).await?;
+    insert
+        .bind(to_sql_integer(entry.sequence, "audit sequence")?)
+        .bind(line)
+        .execute(connection)
+        .await?;
     Ok(())
 }
 
-/// The later of a time and the highest that was seen; both are in one form and compare as text.
-async fn monotonic_time(to: &mut SqliteConnection, at: &str) -> Result<String, StorageError> {
-    super::consent::advance_clock(to, at).await?;
-    Ok(sqlx::query_scalar("SELECT highest FROM clock").fetch_one(to).await?)
+/// Returns the later of `at` and the latest observed time. Both have the same RFC 3339 format, so they compare as text.
+async fn monotonic_time(
+    connection: &mut SqliteConnection,
+    at: &str,
+) -> Result<String, StorageError> {
+    super::consent::advance_clock(connection, at).await?;
+    Ok(sqlx::query_scalar("SELECT highest FROM clock").fetch_one(connection).await?)
 }
 
 #[cfg(test)]
@@ -297,7 +312,7 @@ mod tests {
         storage.record(AT, &event(1), Change::None).await.unwrap();
         let last = storage.audit_tail(1).await.unwrap().pop().unwrap();
         assert!(last.contains("2026-05-01T00:00:00Z"), "{last}");
-        let highest = storage.highest_time().await.unwrap();
+        let highest = storage.latest_observed_time().await.unwrap();
         assert_eq!(highest.as_deref(), Some("2026-05-01T00:00:00Z"));
         let row = crate::consent::PeerRow {
             agency: "b".into(),
@@ -323,14 +338,17 @@ mod tests {
         }
         let lines = storage.audit_lines_with(&[audit::DATASET_EVENT_MARKER]).await.unwrap();
         assert_eq!((lines.len(), &audit::dataset_versions(&lines).unwrap()["d"][..]), (2, "5"));
-        let transaction = [audit::DATASET_EVENT_MARKER, "\"round\":3"];
-        assert_eq!(storage.audit_lines_with(&transaction).await.unwrap().len(), 3);
+        let search_texts = [audit::DATASET_EVENT_MARKER, "\"round\":3"];
+        assert_eq!(storage.audit_lines_with(&search_texts).await.unwrap().len(), 3);
         sqlx::query("UPDATE audit SET line = 'cut' WHERE sequence = 0")
             .execute(&storage.pool)
             .await
             .unwrap();
         let lines = storage.audit_lines_with(&[audit::DATASET_EVENT_MARKER]).await.unwrap();
-        assert!(audit::dataset_versions(&lines).is_err(), "a broken line may have named one");
+        assert!(
+            audit::dataset_versions(&lines).is_err(),
+            "a corrupt line could have been a dataset event"
+        );
     }
 
     #[tokio::test]

@@ -7,7 +7,7 @@ use sqlx::Row;
 use super::{Storage, StorageError};
 
 impl Storage {
-    /// Published cards by their datasets.
+    /// Returns the text of each published card, by dataset name.
     ///
     /// # Errors
     /// From the database.
@@ -17,18 +17,18 @@ impl Storage {
         Ok(rows.into_iter().collect())
     }
 
-    /// Number of the newest card that a dataset has had, withdrawn or not; 0 if it has had none.
+    /// Returns the version of a dataset's newest card, even if it was withdrawn, or 0 if the dataset never had a card.
     ///
     /// # Errors
     /// From the database.
-    pub async fn newest_card(&self, dataset: &str) -> Result<u32, StorageError> {
+    pub async fn newest_card_version(&self, dataset: &str) -> Result<u32, StorageError> {
         let select = "SELECT version FROM card WHERE dataset = ?";
         let row = sqlx::query(select).bind(dataset).fetch_optional(&self.pool).await?;
         let version = row.map(|row| row.try_get::<i64, _>(0)).transpose()?.unwrap_or(0);
-        u32::try_from(version).map_err(|_| StorageError::Corrupt("number of a card".into()))
+        u32::try_from(version).map_err(|_| StorageError::Corrupt("dataset card version".into()))
     }
 
-    /// Publishes a card in place of the one before.
+    /// Publishes a dataset card, replacing the previous one.
     ///
     /// # Errors
     /// From the database.
@@ -51,8 +51,8 @@ impl Storage {
     /// From the database.
     pub async fn withdraw_card(&self, dataset: &str) -> Result<bool, StorageError> {
         let update = "UPDATE card SET text = NULL WHERE dataset = ? AND text IS NOT NULL";
-        let done = sqlx::query(update).bind(dataset).execute(&self.pool).await?;
-        Ok(done.rows_affected() > 0)
+        let result = sqlx::query(update).bind(dataset).execute(&self.pool).await?;
+        Ok(result.rows_affected() > 0)
     }
 }
 
@@ -64,7 +64,7 @@ mod tests {
     async fn newest_card_replaces_the_last_and_versions_are_never_reused() {
         let dir = tempfile::tempdir().unwrap();
         let storage = Storage::open(dir.path()).await.unwrap();
-        assert_eq!(storage.newest_card("d").await.unwrap(), 0);
+        assert_eq!(storage.newest_card_version("d").await.unwrap(), 0);
         assert!(!storage.withdraw_card("d").await.unwrap());
         storage.publish_card("d", 1, "one").await.unwrap();
         storage.publish_card("d", 2, "two").await.unwrap();
@@ -74,6 +74,10 @@ mod tests {
         assert!(storage.withdraw_card("d").await.unwrap());
         assert!(!storage.withdraw_card("d").await.unwrap());
         assert_eq!(storage.cards().await.unwrap().len(), 1);
-        assert_eq!(storage.newest_card("d").await.unwrap(), 2, "others may still know it");
+        assert_eq!(
+            storage.newest_card_version("d").await.unwrap(),
+            2,
+            "other parties may still hold the withdrawn version"
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! The aggregator's signed checkpoints, as they came: also those that contradict earlier ones, and
-//! those of jobs that are over.
+//! Reads the stored checkpoints, which are the aggregator's signatures on the heads of job logs. All are kept as
+//! received, including conflicting checkpoints and those of ended jobs.
 
 use sqlx::Row;
 use sqlx::sqlite::SqliteRow;
@@ -18,7 +18,7 @@ impl Storage {
         rows.iter().map(parse_checkpoint).collect()
     }
 
-    /// Hashes of the jobs of which there are checkpoints.
+    /// Returns the hashes of the jobs that have checkpoints.
     ///
     /// # Errors
     /// From the database.

@@ -1,4 +1,4 @@
-//! Stores stewards, requests, decisions, pinned keys and the latest observed time.
+//! Stores data stewards, approval requests, decisions, pinned keys and the latest observed time.
 //!
 //! Like the rest of the storage, this module does not interpret them. [`judge_job`](crate::consent::judge_job) decides
 //! whether an approval is valid.
@@ -15,15 +15,15 @@ use crate::consent::{
 /// A change that is committed together with an audit event.
 #[derive(Debug)]
 pub enum Change<'a> {
-    /// Nothing.
+    /// Only the audit event is written.
     None,
     /// A steward is registered.
     AddSteward(&'a StewardRow),
     /// A steward is removed.
     RemoveSteward(&'a str),
-    /// A passkey that waits is registered, and the steward's other waiting ones are dropped.
+    /// A pending passkey is registered, and the steward's other pending passkeys are deleted.
     AddPasskey(&'a PasskeyRow),
-    /// A steward's passkeys are removed, also those that wait.
+    /// A steward's passkeys are removed, including pending ones.
     RemovePasskey(&'a str),
     /// A peer's key is pinned.
     Pin(&'a PeerRow),
@@ -40,14 +40,14 @@ pub enum Change<'a> {
     DeleteClientState(&'a str),
     /// A dataset is withdrawn.
     Withdraw(&'a WithdrawnRow),
-    /// A registered dataset has another mapping.
+    /// A registered dataset's mapping is replaced.
     Map {
         /// The dataset's name.
         dataset: &'a str,
-        /// The mapping's text; `None`: its file is read as it is.
+        /// The mapping's text, or `None` to read the dataset without a mapping.
         mapping: Option<&'a str>,
     },
-    /// A registered dataset has another declared number of records.
+    /// A registered dataset's declared record count is changed.
     Declare {
         /// The dataset's name.
         dataset: &'a str,
@@ -57,7 +57,7 @@ pub enum Change<'a> {
 }
 
 pub(super) async fn apply(
-    to: &mut SqliteConnection,
+    connection: &mut SqliteConnection,
     change: Change<'_>,
 ) -> Result<(), StorageError> {
     let query = match change {
@@ -76,8 +76,8 @@ pub(super) async fn apply(
         }
         Change::RemoveSteward(name) => sqlx::query("DELETE FROM steward WHERE name = ?").bind(name),
         Change::AddPasskey(PasskeyRow { steward, passkey, added }) => {
-            let others = "DELETE FROM passkey WHERE steward = ? AND added IS NULL";
-            sqlx::query(others).bind(steward).execute(&mut *to).await?;
+            let delete_pending = "DELETE FROM passkey WHERE steward = ? AND added IS NULL";
+            sqlx::query(delete_pending).bind(steward).execute(&mut *connection).await?;
             let text = serde_json::to_string(passkey);
             let text = text.map_err(|e| StorageError::Corrupt(e.to_string()))?;
             let insert =
@@ -95,9 +95,9 @@ pub(super) async fn apply(
                 .bind(&row.added)
         }
         Change::DeleteClientState(job) => {
-            let rest = "DELETE FROM piece WHERE what = 'own' AND job IN \
+            let delete_chunks = "DELETE FROM piece WHERE what = 'own' AND job IN \
                         (SELECT hash FROM job WHERE hash = ? AND outcome IS NOT NULL)";
-            sqlx::query(rest).bind(job).execute(&mut *to).await?;
+            sqlx::query(delete_chunks).bind(job).execute(&mut *connection).await?;
             sqlx::query("UPDATE job SET own = NULL WHERE hash = ? AND outcome IS NOT NULL")
                 .bind(job)
         }
@@ -114,43 +114,46 @@ pub(super) async fn apply(
             let text = serde_json::to_string(decision);
             let text = text.map_err(|e| StorageError::Corrupt(e.to_string()))?;
             // No steward is asked again until the approval expires.
-            for answered in [
+            for clear_pending_flag in [
                 "UPDATE request SET asked = 0 WHERE job = ?",
                 "UPDATE study SET asked = 0 WHERE hash = ?",
             ] {
-                sqlx::query(answered).bind(job).execute(&mut *to).await?;
+                sqlx::query(clear_pending_flag).bind(job).execute(&mut *connection).await?;
             }
             sqlx::query("INSERT INTO decision (job, decision) VALUES (?, ?)").bind(job).bind(text)
         }
     };
-    query.execute(to).await?;
+    query.execute(connection).await?;
     Ok(())
 }
 
 /// Records an observed time, unless a later one is stored.
-pub(super) async fn advance_clock(to: &mut SqliteConnection, at: &str) -> Result<(), StorageError> {
+pub(super) async fn advance_clock(
+    connection: &mut SqliteConnection,
+    at: &str,
+) -> Result<(), StorageError> {
     let insert = "INSERT INTO clock (id, highest) VALUES (1, ?) \
                   ON CONFLICT (id) DO UPDATE SET highest = max(highest, excluded.highest)";
-    sqlx::query(insert).bind(at).execute(to).await?;
+    sqlx::query(insert).bind(at).execute(connection).await?;
     Ok(())
 }
 
 /// Stores a request unless it exists. If there are too many, the oldest are deleted: first ended ones, and then pending
 /// ones, which return if they are offered again.
 pub(super) async fn open_request(
-    to: &mut SqliteConnection,
+    connection: &mut SqliteConnection,
     (job, manifest): (&str, &str),
     at: &str,
 ) -> Result<(), StorageError> {
     let insert = "INSERT INTO request (job, manifest, first_seen) VALUES (?, ?, ?) \
                   ON CONFLICT (job) DO UPDATE SET outcome = NULL";
-    sqlx::query(insert).bind(job).bind(manifest).bind(at).execute(&mut *to).await?;
+    sqlx::query(insert).bind(job).bind(manifest).bind(at).execute(&mut *connection).await?;
     // Only requests without a decision may be deleted.
     let delete = "DELETE FROM request WHERE job IN (SELECT job FROM request WHERE job <> ? AND \
                   job NOT IN (SELECT job FROM decision) \
                   ORDER BY outcome IS NOT NULL, first_seen DESC, job LIMIT -1 OFFSET ?)";
     let keep = i64::try_from(MAX_WAITING - 1).unwrap_or(i64::MAX);
-    sqlx::query(delete).bind(job).bind(keep).execute(to).await?;
+    sqlx::query(delete).bind(job).bind(keep).execute(connection).await?;
     Ok(())
 }
 
@@ -171,7 +174,8 @@ fn requests(rows: Vec<(String, String, String, Option<String>)>) -> Vec<RequestR
 }
 
 impl Storage {
-    /// Closes requests of jobs that are over here, and that a crash or a restored state has left open.
+    /// Closes the approval requests of jobs that have ended at this node, which a crash or a restore may have left
+    /// open.
     ///
     /// # Errors
     /// From the database.
@@ -212,7 +216,7 @@ impl Storage {
         Ok(consent)
     }
 
-    /// A number that changes when another process has changed the database.
+    /// Returns SQLite's `data_version`, which changes when another process modifies the database.
     ///
     /// # Errors
     /// From the database.
@@ -242,12 +246,16 @@ impl Storage {
     pub async fn peers(&self) -> Result<Vec<PeerRow>, StorageError> {
         let select = "SELECT agency, fingerprint, how, added FROM peer ORDER BY agency";
         let rows = sqlx::query_as(select).fetch_all(&self.pool).await?;
-        let peer =
-            |(agency, fingerprint, how, added)| PeerRow { agency, fingerprint, origin: how, added };
+        let peer = |(agency, fingerprint, origin, added)| PeerRow {
+            agency,
+            fingerprint,
+            origin: origin,
+            added,
+        };
         Ok(rows.into_iter().map(peer).collect())
     }
 
-    /// Jobs that were offered and waited for an approval, the oldest first.
+    /// Returns the approval requests of offered jobs, both open and closed, oldest first.
     ///
     /// # Errors
     /// From the database.
@@ -262,17 +270,20 @@ impl Storage {
     ///
     /// # Errors
     /// From the database.
-    pub async fn earlier_jobs(&self, prefix: &str) -> Result<Vec<RequestRow>, StorageError> {
+    pub async fn jobs_without_request(
+        &self,
+        prefix: &str,
+    ) -> Result<Vec<RequestRow>, StorageError> {
         let select = "SELECT hash, manifest, '', outcome FROM job WHERE substr(hash, 1, length(?)) = ? AND \
                       hash NOT IN (SELECT job FROM request) ORDER BY rowid";
         Ok(requests(sqlx::query_as(select).bind(prefix).bind(prefix).fetch_all(&self.pool).await?))
     }
 
-    /// The highest time that this node has seen, RFC 3339.
+    /// Returns the latest time that this node has observed, in RFC 3339 format.
     ///
     /// # Errors
     /// From the database.
-    pub async fn highest_time(&self) -> Result<Option<String>, StorageError> {
+    pub async fn latest_observed_time(&self) -> Result<Option<String>, StorageError> {
         Ok(sqlx::query_scalar("SELECT highest FROM clock").fetch_optional(&self.pool).await?)
     }
 

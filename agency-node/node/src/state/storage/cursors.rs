@@ -1,4 +1,5 @@
-//! Provides the audit log as the source of `[[follow]]` notifications, and stores each target's cursor.
+//! Provides the audit log as the source of `[[follow]]` notifications, and stores each notification target's cursor,
+//! which is its position in the log.
 
 use std::collections::BTreeMap;
 

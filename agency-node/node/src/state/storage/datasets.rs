@@ -1,4 +1,4 @@
-//! Stores registered datasets: their paths, formats and mappings, which `records` interprets.
+//! Stores the paths, formats and mappings of registered datasets, without interpreting them.
 
 use tributary_files::Flush;
 use tributary_ledger::Entry;
@@ -11,21 +11,21 @@ use super::{Storage, StorageError, to_sql_integer};
 pub struct DatasetRow {
     /// The dataset's name.
     pub name: String,
-    /// The file.
+    /// The path of the dataset's file.
     pub path: String,
     /// The declared, public record count N_i.
     pub declared_records: u64,
     /// Hash of the file's bytes at registration, hex; `None` if version 0.1 registered it. Never
     /// leaves the agency.
     pub content: Option<String>,
-    /// How its records are read.
+    /// How the dataset's records are read.
     pub source: Source,
 }
 
 /// The kind of a dataset's source and its mapping.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Source {
-    /// Kind by name; empty for a file whose name says its format.
+    /// The name of the source kind. Empty if the file name determines the format.
     pub kind: String,
     /// Text of the mapping.
     pub mapping: Option<String>,
@@ -33,7 +33,7 @@ pub struct Source {
 
 impl Storage {
     /// Registers a dataset atomically with its budget ledger entry. `entry` is `None` if the ledger already has the
-    /// account.
+    /// dataset's budget account.
     ///
     /// # Errors
     /// From the database, also if the name is taken.

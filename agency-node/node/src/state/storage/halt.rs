@@ -1,5 +1,8 @@
-//! Stores the halt in one row that survives retries and restarts, and the heads of absorbed budget ledgers, which cause
-//! no halt.
+//! Stores the halt: the reason why the node refuses to connect, such as an outdated budget ledger. It is one row that
+//! survives retries and restarts.
+//!
+//! Also stores the heads of absorbed budget ledgers: other copies whose charges have been merged into this node's
+//! ledger. Those heads cause no halt.
 
 use sqlx::Row;
 use tributary_ledger::{Entry, Head};
@@ -30,7 +33,7 @@ impl Storage {
     /// # Errors
     /// From the database.
     pub async fn set_halt(&self, halt: Option<&Halt>) -> Result<(), StorageError> {
-        let set = match halt {
+        let query = match halt {
             None => sqlx::query("DELETE FROM halt"),
             Some(Halt { why, entries, mark }) => {
                 let insert =
@@ -41,7 +44,7 @@ impl Storage {
                     .bind(mark.map(|mark| mark.to_vec()))
             }
         };
-        set.execute(&self.pool).await?;
+        query.execute(&self.pool).await?;
         Ok(())
     }
 
@@ -67,10 +70,10 @@ impl Storage {
     /// As [`Storage::ledger_head_at`].
     pub async fn heads_at(&self, length: u64) -> Result<Vec<Head>, StorageError> {
         let select = sqlx::query_scalar("SELECT hash FROM counted WHERE length = ?");
-        let others = select.bind(i64::try_from(length).unwrap_or(i64::MAX));
-        let others: Vec<String> = others.fetch_all(&self.pool).await?;
-        let others = others.into_iter().map(|hash| Head { length, hash });
-        Ok(others.chain(self.ledger_head_at(length).await?).collect())
+        let absorbed = select.bind(i64::try_from(length).unwrap_or(i64::MAX));
+        let absorbed: Vec<String> = absorbed.fetch_all(&self.pool).await?;
+        let absorbed = absorbed.into_iter().map(|hash| Head { length, hash });
+        Ok(absorbed.chain(self.ledger_head_at(length).await?).collect())
     }
 
     /// Returns this ledger's head at `length`, or `None` if it is shorter.
@@ -78,13 +81,15 @@ impl Storage {
     /// # Errors
     /// From the database, or if the line is not an entry.
     pub async fn ledger_head_at(&self, length: u64) -> Result<Option<Head>, StorageError> {
-        let Some(at) = length.checked_sub(1).and_then(|at| i64::try_from(at).ok()) else {
+        let Some(sequence) =
+            length.checked_sub(1).and_then(|sequence| i64::try_from(sequence).ok())
+        else {
             return Ok(None);
         };
-        let select = sqlx::query("SELECT line FROM book WHERE sequence = ?").bind(at);
+        let select = sqlx::query("SELECT line FROM book WHERE sequence = ?").bind(sequence);
         let Some(row) = select.fetch_optional(&self.pool).await? else { return Ok(None) };
         let entry: Entry = serde_json::from_str(&row.try_get::<String, _>(0)?)
-            .map_err(|e| StorageError::Corrupt(format!("budget ledger entry {at}: {e}")))?;
+            .map_err(|e| StorageError::Corrupt(format!("budget ledger entry {sequence}: {e}")))?;
         Ok(Some(head_after(&entry)))
     }
 }

@@ -1,5 +1,6 @@
-//! Repeatedly kills a real process with SIGKILL. Everything that it printed after a charge, which stands for sending,
-//! must be charged in the ledger that the next process finds.
+//! Crash test that repeatedly kills a real process with SIGKILL. The process charges privacy budget for a round and
+//! then prints the round's number, which simulates sending a contribution. After each kill, the budget ledger must
+//! contain a charge for every printed round.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -22,16 +23,17 @@ fn identity() -> Identity {
     Identity::from_seed(&[7; 32]).unwrap()
 }
 
-async fn stored(dir: &Path) -> (Storage, Vec<Entry>) {
+async fn open_and_read_ledger(dir: &Path) -> (Storage, Vec<Entry>) {
     let storage = Storage::open(dir).await.unwrap();
     storage.check_ledger_head().await.unwrap();
     let entries = storage.ledger_entries().await.unwrap();
     (storage, entries)
 }
 
-/// Charges, persists, sends and marks attempts until the process is killed.
-async fn charge_for_ever(dir: &Path) {
-    let (storage, entries) = stored(dir).await;
+/// Loops until the process is killed: charges an attempt, persists the charge, simulates sending, and marks the attempt
+/// as sent.
+async fn charge_until_killed(dir: &Path) {
+    let (storage, entries) = open_and_read_ledger(dir).await;
     let (mut ledger, identity) = (BudgetLedger::replay(&entries).unwrap(), identity());
     let curve = tributary_dp::subsampled_gaussian(1.0, 1000.0).unwrap();
     let mut out = std::io::stdout();
@@ -50,7 +52,7 @@ async fn charge_for_ever(dir: &Path) {
 #[ignore = "the child process of the test below, which starts it"]
 async fn child() {
     if let Some(dir) = std::env::var_os(DIR) {
-        charge_for_ever(Path::new(&dir)).await;
+        charge_until_killed(Path::new(&dir)).await;
     }
 }
 
@@ -58,7 +60,7 @@ async fn child() {
 async fn a_killed_process_has_charged_whatever_it_sent() {
     let dir = tempfile::tempdir().unwrap();
     {
-        let (storage, _) = stored(dir.path()).await;
+        let (storage, _) = open_and_read_ledger(dir.path()).await;
         let mut ledger = BudgetLedger::replay(&[]).unwrap();
         let (limit, identity) = (BudgetLimit::new(8.0, 1e-6).unwrap(), identity());
         let registered = ledger.register("d", limit, AT, &identity).unwrap();
@@ -69,7 +71,7 @@ async fn a_killed_process_has_charged_whatever_it_sent() {
         storage.close().await;
     }
     let mut sent_rounds = Vec::new();
-    for kill in 1..=6 {
+    for kill_after_rounds in 1..=6 {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["state::storage::kill::child", "--exact", "--ignored", "--nocapture"])
             .env(DIR, dir.path())
@@ -84,13 +86,13 @@ async fn a_killed_process_has_charged_whatever_it_sent() {
             let Some((_, round)) = line.split_once("left ") else { continue };
             sent_rounds.push(round.trim().parse::<u32>().unwrap());
             count += 1;
-            if count == kill {
+            if count == kill_after_rounds {
                 child.kill().unwrap();
             }
         }
-        assert!(!child.wait().unwrap().success(), "it was to be killed");
-        assert!(count >= kill);
-        let (storage, entries) = stored(dir.path()).await;
+        assert!(!child.wait().unwrap().success(), "the child should have been killed");
+        assert!(count >= kill_after_rounds);
+        let (storage, entries) = open_and_read_ledger(dir.path()).await;
         BudgetLedger::replay(&entries).unwrap();
         let charged: Vec<u32> = wire::charges(&entries).iter().map(|c| c.round).collect();
         assert!(
@@ -102,5 +104,5 @@ async fn a_killed_process_has_charged_whatever_it_sent() {
     }
     let mut deduplicated = sent_rounds.clone();
     deduplicated.dedup();
-    assert_eq!(deduplicated, sent_rounds, "a round left twice");
+    assert_eq!(deduplicated, sent_rounds, "a round was sent twice");
 }

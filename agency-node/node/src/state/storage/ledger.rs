@@ -1,4 +1,6 @@
-//! Stores the budget ledger's entries in the database, and updates the head file after each.
+//! Stores the budget ledger's entries in the database, and updates the head file after each. That file holds the
+//! ledger's length and last hash, which reveals a rollback of the database. The `book` table holds the entries, and
+//! `anchor` holds the first sequence number that was written with a head file.
 
 use sqlx::sqlite::SqliteConnection;
 use tributary_files::Flush;
@@ -11,7 +13,7 @@ impl Storage {
     /// Checks the budget ledger against its head file.
     ///
     /// # Errors
-    /// [`StorageError::LedgerHead`] says what to do.
+    /// [`StorageError::LedgerHead`] if the two disagree. Its message includes the remedy.
     pub async fn check_ledger_head(&self) -> Result<(), StorageError> {
         let head = self.ledger_head.read()?;
         let select = sqlx::query_scalar("SELECT since FROM anchor");
@@ -79,21 +81,21 @@ impl Storage {
     }
 }
 
-/// Adds an entry in a transaction; [`Storage::advance_head`] comes after it.
+/// Inserts an entry within a transaction. Call [`Storage::advance_head`] after the commit.
 pub(super) async fn insert_entry(
-    to: &mut SqliteConnection,
+    connection: &mut SqliteConnection,
     entry: &Entry,
 ) -> Result<(), StorageError> {
-    let sequence = to_sql_integer(entry.sequence, "book sequence")?;
+    let sequence = to_sql_integer(entry.sequence, "budget ledger sequence")?;
     let line = entry.to_line().map_err(|e| StorageError::Corrupt(e.to_string()))?;
     sqlx::query("INSERT INTO book (sequence, line) VALUES (?, ?)")
         .bind(sequence)
         .bind(line)
-        .execute(&mut *to)
+        .execute(&mut *connection)
         .await?;
     sqlx::query("INSERT OR IGNORE INTO anchor (id, since) VALUES (1, ?)")
         .bind(sequence)
-        .execute(to)
+        .execute(connection)
         .await?;
     Ok(())
 }

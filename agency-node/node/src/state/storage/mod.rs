@@ -163,12 +163,12 @@ impl Storage {
     /// The jobs in progress, the newest last.
     ///
     /// # Errors
-    /// From the database.
+    /// Fails on database errors.
     pub async fn open_jobs(&self) -> Result<Vec<StoredJob>, StorageError> {
         self.jobs(None).await
     }
 
-    /// The job with this hash, hex; without one, those in progress.
+    /// Loads the job with this hex hash, or all jobs in progress if `hash` is `None`.
     async fn jobs(&self, hash: Option<&str>) -> Result<Vec<StoredJob>, StorageError> {
         // Read from one snapshot, because a daemon may be writing the next state.
         let mut transaction = self.pool.begin().await?;
@@ -202,18 +202,18 @@ impl Storage {
 }
 
 /// Converts a number to SQLite's signed integer type.
-fn to_sql_integer(number: u64, what: &str) -> Result<i64, StorageError> {
-    i64::try_from(number).map_err(|_| StorageError::Corrupt(what.to_owned()))
+fn to_sql_integer(number: u64, field_name: &str) -> Result<i64, StorageError> {
+    i64::try_from(number).map_err(|_| StorageError::Corrupt(field_name.to_owned()))
 }
 
 /// Reads a chunked value, given its first chunk.
 async fn read_chunked(
-    from: &mut SqliteConnection,
+    connection: &mut SqliteConnection,
     key: (&str, &str),
     first: Option<Vec<u8>>,
 ) -> Result<Option<Vec<u8>>, sqlx::Error> {
     match first {
-        Some(first) => pieces::read(from, key, first).await.map(Some),
+        Some(first) => pieces::read(connection, key, first).await.map(Some),
         None => Ok(None),
     }
 }

@@ -3,19 +3,19 @@
 use super::{Storage, StorageError};
 use crate::engine::StoredJob;
 
-/// A job of which a certified state is here.
+/// A job for which this node stores a certified state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ModelRow {
     /// The job's hash, hex.
     pub job: String,
     /// Canonical manifest.
     pub manifest: String,
-    /// How it ended; `None` while it is in progress.
+    /// The job's outcome, or `None` while it is running.
     pub outcome: Option<String>,
 }
 
 impl Storage {
-    /// The jobs of which there are models, the newest last.
+    /// Returns the jobs that have a stored model, newest last.
     ///
     /// # Errors
     /// From the database.

@@ -1,4 +1,5 @@
-//! Tracks which requests need a data steward, and which have been notified.
+//! Tracks which approval requests need a data steward's decision (the `asked` column), and for which of them the hook,
+//! the configured command that notifies stewards, has run (the `told` column).
 
 use hex::FromHex as _;
 use tributary_wire::limits::MAX_WAITING_JOBS;
@@ -14,7 +15,7 @@ impl Storage {
     pub async fn mark_steward_asked(&self, hash: &str) -> Result<bool, StorageError> {
         let job = "UPDATE request SET asked = 1, told = 0 WHERE job = ? AND asked = 0";
         let study = "UPDATE study SET asked = 1, told = 0 WHERE hash = ? AND asked = 0";
-        self.change_either([job, study], hash).await
+        self.update_job_or_study([job, study], hash).await
     }
 
     /// Marks a job or study (hex hash) as needing no decision, and returns whether that is a change.
@@ -24,19 +25,19 @@ impl Storage {
     pub async fn mark_steward_not_asked(&self, hash: &str) -> Result<bool, StorageError> {
         let job = "UPDATE request SET asked = 0 WHERE job = ? AND asked = 1";
         let study = "UPDATE study SET asked = 0 WHERE hash = ? AND asked = 1";
-        self.change_either([job, study], hash).await
+        self.update_job_or_study([job, study], hash).await
     }
 
     /// Updates the job or study with this hash, and returns whether a row changed.
-    async fn change_either(
+    async fn update_job_or_study(
         &self,
         updates: [&'static str; 2],
         hash: &str,
     ) -> Result<bool, StorageError> {
         let mut has_changed = false;
         for update in updates {
-            let done = sqlx::query(update).bind(hash).execute(&self.pool).await?;
-            has_changed |= done.rows_affected() > 0;
+            let result = sqlx::query(update).bind(hash).execute(&self.pool).await?;
+            has_changed |= result.rows_affected() > 0;
         }
         Ok(has_changed)
     }
@@ -55,7 +56,7 @@ impl Storage {
     ///
     /// # Errors
     /// From the database.
-    pub async fn not_notified(&self) -> Result<Vec<(String, String)>, StorageError> {
+    pub async fn jobs_not_notified(&self) -> Result<Vec<(String, String)>, StorageError> {
         let select = "SELECT job, manifest FROM request WHERE asked = 1 AND told = 0 AND outcome IS NULL \
                       ORDER BY first_seen, job";
         Ok(sqlx::query_as(select).fetch_all(&self.pool).await?)
@@ -68,7 +69,7 @@ impl Storage {
     pub async fn mark_notified(&self, hash: &str) -> Result<(), StorageError> {
         let job = "UPDATE request SET told = 1 WHERE job = ?";
         let study = "UPDATE study SET told = 1 WHERE hash = ?";
-        self.change_either([job, study], hash).await.map(drop)
+        self.update_job_or_study([job, study], hash).await.map(drop)
     }
 
     /// How many jobs wait for a data steward.
@@ -80,8 +81,8 @@ impl Storage {
         Ok(sqlx::query_scalar(select).fetch_one(&self.pool).await?)
     }
 
-    /// Returns the hashes of the newest jobs that were offered but have neither been accepted nor ended. A hello frame
-    /// holds at most `MAX_WAITING_JOBS` of them.
+    /// Returns the hashes of the newest jobs that were offered but have neither been accepted nor ended. The hello
+    /// frame that opens a session holds at most `MAX_WAITING_JOBS` of them.
     ///
     /// # Errors
     /// From the database.
@@ -114,10 +115,14 @@ mod tests {
         let requested =
             || StateChange::Requested { job: "j".into(), manifest: "{}".into(), at: "now".into() };
         storage.persist(&requested()).await.unwrap();
-        assert_eq!(storage.count_pending_jobs().await.unwrap(), 0, "it may wait for the hour");
-        assert_eq!(storage.not_notified().await.unwrap(), []);
+        assert_eq!(
+            storage.count_pending_jobs().await.unwrap(),
+            0,
+            "the job may only be waiting for the allowed hours"
+        );
+        assert_eq!(storage.jobs_not_notified().await.unwrap(), []);
         assert!(storage.mark_steward_asked("j").await.unwrap());
-        assert_eq!(storage.not_notified().await.unwrap(), [("j".to_owned(), "{}".to_owned())]);
+        assert_eq!(storage.jobs_not_notified().await.unwrap(), [("j".to_owned(), "{}".to_owned())]);
         storage.mark_notified("j").await.unwrap();
         // Offered again in the next session.
         storage.persist(&requested()).await.unwrap();
@@ -125,7 +130,11 @@ mod tests {
             !storage.mark_steward_asked("j").await.unwrap()
                 && !storage.mark_steward_asked("other").await.unwrap()
         );
-        assert_eq!(storage.not_notified().await.unwrap(), [], "once for each request");
+        assert_eq!(
+            storage.jobs_not_notified().await.unwrap(),
+            [],
+            "the hook runs once per request"
+        );
         assert_eq!(storage.count_pending_jobs().await.unwrap(), 1);
         let closed = StateChange::RequestClosed { job: "j".into(), outcome: "cancelled".into() };
         storage.persist(&closed).await.unwrap();
@@ -142,7 +151,7 @@ mod tests {
         storage.persist(&requested).await.unwrap();
         storage.mark_steward_asked("j").await.unwrap();
         storage.mark_notified("j").await.unwrap();
-        // This holds for any decision.
+        // Any decision clears the pending mark; a denial is used here.
         let decision = Decision::Denied { by: "joe".into(), at, reason, message: None };
         let mut connection = storage.pool.acquire().await.unwrap();
         let change = Change::Decide { job: "j", decision: &decision };
@@ -152,10 +161,10 @@ mod tests {
         let accepted =
             StateChange::Accepted { entry: None, job: "j".into(), manifest: "{}".into() };
         storage.persist(&accepted).await.unwrap();
-        // The node judges again, and finds that the decision does not hold any more.
+        // The node re-evaluates the job and finds that the decision is no longer valid.
         storage.persist(&requested).await.unwrap();
         assert!(storage.mark_steward_asked("j").await.unwrap());
-        assert_eq!(storage.not_notified().await.unwrap().len(), 1);
+        assert_eq!(storage.jobs_not_notified().await.unwrap().len(), 1);
         assert_eq!(storage.waiting_for_steward().await.unwrap(), ["j"]);
         // A different policy requires no approval.
         assert!(storage.mark_steward_not_asked("j").await.unwrap());

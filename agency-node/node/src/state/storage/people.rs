@@ -8,7 +8,8 @@ use serde::de::DeserializeOwned;
 use super::{Storage, StorageError};
 use crate::consent::{Passkey, Requester};
 
-/// Passkeys of one steward that may wait for the operator. One more replaces the oldest.
+/// Maximum number of passkeys per steward that await registration by the operator. A further passkey replaces the
+/// oldest.
 const MAX_PENDING: i64 = 10;
 
 /// A passkey that the operator has registered.
@@ -38,7 +39,8 @@ impl Storage {
         rows.into_iter().map(row).collect()
     }
 
-    /// Keeps a passkey that was created at the desk until the operator registers it. It approves nothing yet.
+    /// Stores a passkey that was created at the desk, the stewards' web interface. The passkey cannot sign approvals
+    /// until the operator registers it.
     ///
     /// # Errors
     /// From the database.
@@ -56,7 +58,7 @@ impl Storage {
         Ok(())
     }
 
-    /// A steward's passkeys that wait for the operator.
+    /// Returns a steward's passkeys that await registration by the operator.
     ///
     /// # Errors
     /// From the database, or if a row was not written by this software.

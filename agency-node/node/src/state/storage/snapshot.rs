@@ -8,19 +8,19 @@ use tributary_daemon::database;
 use super::{Storage, StorageError};
 
 impl Storage {
-    /// Writes a consistent copy to a new file and checks it. The jobs' keys are removed, because an older state with
-    /// them could send a second vector for the same attempt.
+    /// Writes a consistent copy of the database to a new file and checks its integrity. The jobs' key-epoch secrets are
+    /// removed, because a node restored with them could send a second masked vector for the same attempt.
     ///
     /// # Errors
     /// If there is such a file already, or it cannot be written.
     pub async fn snapshot(&self, path: &Path) -> Result<(), StorageError> {
         database::copy(&self.pool, path).await?;
         // Overwrite deleted content.
-        let copy = SqliteConnectOptions::new().filename(path).pragma("secure_delete", "on");
-        let pool = SqlitePoolOptions::new().max_connections(1).connect_with(copy).await?;
+        let options = SqliteConnectOptions::new().filename(path).pragma("secure_delete", "on");
+        let pool = SqlitePoolOptions::new().max_connections(1).connect_with(options).await?;
         sqlx::query("UPDATE job SET epoch = NULL").execute(&pool).await?;
-        let is_whole = database::is_intact(&pool).await?;
+        let is_intact = database::is_intact(&pool).await?;
         pool.close().await;
-        if is_whole { Ok(()) } else { Err(StorageError::Corrupt("copy".into())) }
+        if is_intact { Ok(()) } else { Err(StorageError::Corrupt("copy".into())) }
     }
 }

@@ -1,4 +1,6 @@
 //! Applies the engine's state changes to the database, within the caller's transaction.
+//!
+//! In the `job` table, `own` is the client state, `start` the initial state and `epoch` the key-epoch secret.
 
 use sqlx::sqlite::SqliteConnection;
 use tributary_daemon::database::pieces;
@@ -9,22 +11,22 @@ use crate::engine::StateChange;
 
 /// Applies one state change. `chunk_bytes` is the maximum chunk size of a large value, in bytes.
 pub(super) async fn apply(
-    to: &mut SqliteConnection,
-    record: &StateChange,
+    connection: &mut SqliteConnection,
+    change: &StateChange,
     chunk_bytes: usize,
 ) -> Result<(), StorageError> {
-    let query = match record {
-        StateChange::Ledger(entry) => return insert_entry(to, entry).await,
+    let query = match change {
+        StateChange::Ledger(entry) => return insert_entry(connection, entry).await,
         StateChange::Accepted { entry, job, manifest } => {
             if let Some(entry) = entry {
-                insert_entry(to, entry).await?;
+                insert_entry(connection, entry).await?;
             }
-            // A job that is known already is an error: one that ended must not come back.
+            // Inserting a known job fails on purpose, so that an ended job cannot be accepted again.
             sqlx::query("INSERT INTO job (hash, manifest) VALUES (?, ?)").bind(job).bind(manifest)
         }
         StateChange::Released { entry, job } => {
-            insert_entry(to, entry).await?;
-            pieces::delete(to, (job, START)).await?;
+            insert_entry(connection, entry).await?;
+            pieces::delete(connection, (job, START)).await?;
             sqlx::query("DELETE FROM job WHERE hash = ?").bind(job)
         }
         StateChange::Epoch { job, secret } => {
@@ -36,26 +38,28 @@ pub(super) async fn apply(
             sqlx::query(update).bind(i64::from(*epoch)).bind(i64::from(*restart)).bind(job)
         }
         StateChange::State { job, state, certificate, client_state } => {
-            let state = pieces::write(to, (job, STATE), state, chunk_bytes).await?;
+            let state = pieces::write(connection, (job, STATE), state, chunk_bytes).await?;
             let client_bytes = match client_state {
                 Some(client_bytes) => Some(
-                    pieces::write(to, (job, CLIENT_STATE), &client_bytes.0, chunk_bytes).await?,
+                    pieces::write(connection, (job, CLIENT_STATE), &client_bytes.0, chunk_bytes)
+                        .await?,
                 ),
                 None => None,
             };
             // A certified state supersedes the initial state.
-            pieces::delete(to, (job, START)).await?;
+            pieces::delete(connection, (job, START)).await?;
             let update = "UPDATE job SET state = ?, certificate = ?, own = COALESCE(?, own), \
                           start = NULL WHERE hash = ?";
             sqlx::query(update).bind(state).bind(certificate).bind(client_bytes).bind(job)
         }
         StateChange::Start { job, state } => {
-            let state = pieces::write(to, (job, START), state, chunk_bytes).await?;
+            let state = pieces::write(connection, (job, START), state, chunk_bytes).await?;
             sqlx::query("UPDATE job SET start = ? WHERE hash = ?").bind(state).bind(job)
         }
         StateChange::ClientState { job, client_state } => {
             let client_bytes =
-                pieces::write(to, (job, CLIENT_STATE), &client_state.0, chunk_bytes).await?;
+                pieces::write(connection, (job, CLIENT_STATE), &client_state.0, chunk_bytes)
+                    .await?;
             sqlx::query("UPDATE job SET own = ? WHERE hash = ?").bind(client_bytes).bind(job)
         }
         StateChange::HeldOut { job, table } => {
@@ -69,25 +73,26 @@ pub(super) async fn apply(
                 .bind(to_sql_integer(*length, "length of a checkpoint")?);
             insert.bind(head.as_slice()).bind(signature.as_slice()).bind(conflict)
         }
-        StateChange::Ended { entry, job, outcome, keeps_tensors: keeps } => {
+        StateChange::Ended { entry, job, outcome, keeps_tensors: keeps_tensors } => {
             if let Some(entry) = entry {
-                insert_entry(to, entry).await?;
+                insert_entry(connection, entry).await?;
             }
-            pieces::delete(to, (job, START)).await?;
-            if !keeps {
-                pieces::delete(to, (job, CLIENT_STATE)).await?;
+            pieces::delete(connection, (job, START)).await?;
+            if !keeps_tensors {
+                pieces::delete(connection, (job, CLIENT_STATE)).await?;
             }
-            // Close the request now, because no later hello frame names the job.
+            // Close the approval request now, because the node will not list this job when it next connects to the
+            // aggregator.
             let close = sqlx::query("UPDATE request SET outcome = ? WHERE job = ?");
-            close.bind(outcome).bind(job).execute(&mut *to).await?;
+            close.bind(outcome).bind(job).execute(&mut *connection).await?;
             // Erase the keys, which have no further legitimate use. Also erase the client state, unless it is this
             // agency's part of the model.
             let end_job = "UPDATE job SET outcome = ?, epoch = NULL, start = NULL, \
                         own = CASE WHEN ? THEN own END WHERE hash = ?";
-            sqlx::query(end_job).bind(outcome).bind(keeps).bind(job)
+            sqlx::query(end_job).bind(outcome).bind(keeps_tensors).bind(job)
         }
         StateChange::Requested { job, manifest, at } => {
-            return consent::open_request(to, (job, manifest), at).await;
+            return consent::open_request(connection, (job, manifest), at).await;
         }
         StateChange::RequestClosed { job, outcome } => {
             // Keep the recorded outcome of a job that ended at this node.
@@ -103,13 +108,13 @@ pub(super) async fn apply(
             insert.bind(&row.origin).bind(&row.added)
         }
         StateChange::StudyOffered { study, text, until, at } => {
-            return studies::insert(to, (study, text), until, at).await;
+            return studies::insert(connection, (study, text), until, at).await;
         }
         StateChange::StudyEnded { study, decision, forgotten } => {
-            consent::apply(to, Change::Decide { job: study, decision }).await?;
-            return studies::delete_ended(to, forgotten).await;
+            consent::apply(connection, Change::Decide { job: study, decision }).await?;
+            return studies::delete_ended(connection, forgotten).await;
         }
     };
-    query.execute(to).await?;
+    query.execute(connection).await?;
     Ok(())
 }

@@ -1,6 +1,7 @@
-//! Studies that were offered, as text that only `tributary_job::catalogue` understands, and which of them wait.
+//! Stores the studies (data access requests) that were offered to this node, and tracks which are pending. Each is
+//! stored as text, which `tributary_job::catalogue` interprets.
 //!
-//! Decisions about them are kept with those about jobs.
+//! Decisions about studies share a table with decisions about jobs.
 
 use std::collections::BTreeMap;
 
@@ -31,15 +32,15 @@ impl StudyRow {
 
 /// Deletes ended studies together with the decision that ended them. A study with any other decision is kept.
 pub(super) async fn delete_ended(
-    to: &mut SqliteConnection,
+    connection: &mut SqliteConnection,
     studies: &[String],
 ) -> Result<(), StorageError> {
     for study in studies {
         let delete = "DELETE FROM study WHERE hash IN \
                       (SELECT job FROM decision WHERE job = ? GROUP BY job HAVING count(*) = 1)";
-        if sqlx::query(delete).bind(study).execute(&mut *to).await?.rows_affected() > 0 {
+        if sqlx::query(delete).bind(study).execute(&mut *connection).await?.rows_affected() > 0 {
             let delete = sqlx::query("DELETE FROM decision WHERE job = ?").bind(study);
-            delete.execute(&mut *to).await?;
+            delete.execute(&mut *connection).await?;
         }
     }
     Ok(())
@@ -47,16 +48,16 @@ pub(super) async fn delete_ended(
 
 /// Stores a study unless it exists, and deletes expired studies without a decision.
 pub(super) async fn insert(
-    to: &mut SqliteConnection,
+    connection: &mut SqliteConnection,
     (hash, text): (&str, &str),
     until: &str,
     at: &str,
 ) -> Result<(), StorageError> {
     let delete = "DELETE FROM study WHERE until < substr(?, 1, 10) AND \
                   hash NOT IN (SELECT job FROM decision)";
-    sqlx::query(delete).bind(at).execute(&mut *to).await?;
+    sqlx::query(delete).bind(at).execute(&mut *connection).await?;
     let insert = "INSERT OR IGNORE INTO study (hash, text, until, first_seen) VALUES (?, ?, ?, ?)";
-    sqlx::query(insert).bind(hash).bind(text).bind(until).bind(at).execute(to).await?;
+    sqlx::query(insert).bind(hash).bind(text).bind(until).bind(at).execute(connection).await?;
     Ok(())
 }
 
@@ -78,7 +79,7 @@ impl Storage {
         Ok(self.studies().await?.into_iter().filter_map(known).collect())
     }
 
-    /// Returns the hash and text of each pending study for which the hook has not run, oldest first.
+    /// Returns the hash and text of each pending study for which the notification hook has not run, oldest first.
     ///
     /// # Errors
     /// From the database.
@@ -88,7 +89,7 @@ impl Storage {
         Ok(sqlx::query_as(select).fetch_all(&self.pool).await?)
     }
 
-    /// How many studies wait for a data steward, who has not decided about them yet.
+    /// Counts the studies that await a data steward's decision.
     ///
     /// # Errors
     /// From the database.
@@ -146,19 +147,23 @@ mod tests {
         let storage = Storage::open(dir.path()).await.unwrap();
         storage.record_time("2026-01-02T00:00:00Z").await.unwrap();
         offer(&storage, "a", "2026-01-02", "2026-01-01T00:00:00Z").await;
-        assert_eq!(storage.count_pending_studies().await.unwrap(), 0, "its dataset may be unknown");
+        assert_eq!(
+            storage.count_pending_studies().await.unwrap(),
+            0,
+            "no steward has been asked yet, as the study's dataset may be unknown"
+        );
         assert!(storage.mark_steward_asked("a").await.unwrap());
         assert!(!storage.mark_steward_asked("a").await.unwrap());
         assert_eq!(storage.count_pending_studies().await.unwrap(), 1);
-        let waits = [("a".to_owned(), "{}".to_owned())];
-        assert_eq!(storage.studies_not_notified().await.unwrap(), waits);
+        let pending = [("a".to_owned(), "{}".to_owned())];
+        assert_eq!(storage.studies_not_notified().await.unwrap(), pending);
         storage.mark_notified("a").await.unwrap();
         // Offered again in the next session.
         offer(&storage, "a", "2026-01-02", "2026-01-02T00:00:00Z").await;
         assert_eq!(storage.studies_not_notified().await.unwrap(), []);
         assert_eq!(storage.count_pending_studies().await.unwrap(), 1);
         storage.record_time("2026-01-03T00:00:00Z").await.unwrap();
-        assert_eq!(storage.count_pending_studies().await.unwrap(), 0, "it is over");
+        assert_eq!(storage.count_pending_studies().await.unwrap(), 0, "the study has expired");
     }
 
     #[tokio::test]
@@ -170,7 +175,7 @@ mod tests {
         storage.mark_notified("a").await.unwrap();
         deny(&storage, "a").await;
         assert_eq!(storage.count_pending_studies().await.unwrap(), 0, "the study is decided");
-        // The node judges again, and finds that the decision does not hold any more.
+        // The node re-evaluates the study and finds that the decision is no longer valid.
         assert!(storage.mark_steward_asked("a").await.unwrap());
         assert_eq!(storage.waiting_for_steward().await.unwrap(), ["a"]);
         assert_eq!(storage.studies_not_notified().await.unwrap().len(), 1);
@@ -212,6 +217,6 @@ mod tests {
         assert_eq!(hashes(&storage).await, ["a", "b", "c", "d"]);
         offer(&storage, "e", "2026-02-01", "2026-01-03T00:00:00Z").await;
         assert_eq!(hashes(&storage).await, ["b", "d", "e"]);
-        assert!(storage.consent().await.unwrap().studies.is_empty(), "none of them can be read");
+        assert!(storage.consent().await.unwrap().studies.is_empty(), "no study has valid text");
     }
 }

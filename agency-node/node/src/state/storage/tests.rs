@@ -29,7 +29,10 @@ async fn jobs_and_datasets_survive_reopening() {
     let source = Source { kind: "jsonl".into(), mapping: Some("missing = []".into()) };
     let row = DatasetRow { name, path, declared_records: 9, content: Some("0".into()), source };
     storage.add_dataset(&row, Some(&entry(0))).await.unwrap();
-    assert!(storage.add_dataset(&row, Some(&entry(1))).await.is_err(), "a name is given once");
+    assert!(
+        storage.add_dataset(&row, Some(&entry(1))).await.is_err(),
+        "a dataset name must be unique"
+    );
     storage.persist(&accepted(1, "j")).await.unwrap();
     let client_state = |byte| Some(Secret(vec![byte].into()));
     let state = |byte, client_state| StateChange::State {
@@ -41,10 +44,14 @@ async fn jobs_and_datasets_survive_reopening() {
     storage.persist(&state(8, client_state(3))).await.unwrap();
     storage.persist(&state(1, None)).await.unwrap();
     let open = storage.open_jobs().await.unwrap().remove(0);
-    assert_eq!((open.state.unwrap().0, open.client_state), (vec![1], Some(vec![3])), "it stays");
-    let ahead =
+    assert_eq!(
+        (open.state.unwrap().0, open.client_state),
+        (vec![1], Some(vec![3])),
+        "a state change without a client state keeps the stored one"
+    );
+    let client_state_change =
         StateChange::ClientState { job: "j".into(), client_state: client_state(4).unwrap() };
-    storage.persist(&ahead).await.unwrap();
+    storage.persist(&client_state_change).await.unwrap();
     assert_eq!(storage.open_jobs().await.unwrap().remove(0).answered, None);
     let answered = StateChange::EpochAnswered { job: "j".into(), number: (3, 1) };
     storage.persist(&answered).await.unwrap();
@@ -58,9 +65,12 @@ async fn jobs_and_datasets_survive_reopening() {
     let ended = StateChange::Ended { entry, job, outcome: "done".into(), keeps_tensors: false };
     storage.persist(&ended).await.unwrap();
     assert!(storage.open_jobs().await.unwrap().is_empty());
-    let left = sqlx::query("SELECT own IS NULL AND epoch IS NULL FROM job");
-    let left = left.fetch_one(&storage.pool).await.unwrap();
-    assert!(left.get::<bool, _>(0), "nothing of it is kept");
+    let secrets_erased = sqlx::query("SELECT own IS NULL AND epoch IS NULL FROM job");
+    let secrets_erased = secrets_erased.fetch_one(&storage.pool).await.unwrap();
+    assert!(
+        secrets_erased.get::<bool, _>(0),
+        "the client state and key-epoch secret must be erased"
+    );
     assert_eq!(storage.ledger_lines().await.unwrap().len(), 3);
     // A finished job can never be accepted again.
     assert!(storage.persist(&accepted(3, "j")).await.is_err());
@@ -74,11 +84,11 @@ async fn large_values_are_chunked_and_stale_chunks_are_deleted() {
     storage.persist(&accepted(0, "j")).await.unwrap();
     let value = |length: u8| (0..length).collect::<Vec<u8>>();
     let client_state = |length| Secret(value(length).into());
-    let pieces = async |what: &str| -> i64 {
-        let count = sqlx::query("SELECT count(*) FROM piece WHERE what = ?").bind(what);
+    let chunk_count = async |kind: &str| -> i64 {
+        let count = sqlx::query("SELECT count(*) FROM piece WHERE what = ?").bind(kind);
         count.fetch_one(&storage.pool).await.unwrap().get(0)
     };
-    for (length, rest) in [(3, 0), (4, 0), (5, 1), (30, 7), (9, 2)] {
+    for (length, extra_chunks) in [(3, 0), (4, 0), (5, 1), (30, 7), (9, 2)] {
         let (job, state, certificate) = ("j".to_owned(), value(length), vec![2]);
         let record = StateChange::State {
             job,
@@ -90,7 +100,11 @@ async fn large_values_are_chunked_and_stale_chunks_are_deleted() {
         let open = storage.open_jobs().await.unwrap().remove(0);
         assert_eq!(open.state.unwrap().0, value(length));
         assert_eq!(open.client_state, Some(value(length)));
-        assert_eq!((pieces("state").await, pieces("own").await), (rest, rest), "{length}");
+        assert_eq!(
+            (chunk_count("state").await, chunk_count("own").await),
+            (extra_chunks, extra_chunks),
+            "{length}"
+        );
     }
     storage
         .persist(&StateChange::ClientState { job: "j".into(), client_state: client_state(21) })
@@ -100,7 +114,7 @@ async fn large_values_are_chunked_and_stale_chunks_are_deleted() {
     let (entry, job) = (Some(entry(1)), "j".to_owned());
     let ended = StateChange::Ended { entry, job, outcome: "done".into(), keeps_tensors: false };
     storage.persist(&ended).await.unwrap();
-    assert_eq!(pieces("own").await, 0);
+    assert_eq!(chunk_count("own").await, 0);
     let model = storage.model("j").await.unwrap().unwrap();
     assert_eq!((model.state.unwrap().0, model.client_state), (value(9), None));
 }
@@ -110,19 +124,19 @@ async fn initial_state_is_kept_until_a_round_is_certified() {
     let dir = tempfile::tempdir().unwrap();
     let storage = Storage { chunk_bytes: 4, ..Storage::open(dir.path()).await.unwrap() };
     let start = |job: &str| StateChange::Start { job: job.into(), state: (0..9).collect() };
-    let found = async || storage.open_jobs().await.unwrap().remove(0).start;
-    let pieces = async || -> i64 {
+    let stored_initial_state = async || storage.open_jobs().await.unwrap().remove(0).start;
+    let chunk_count = async || -> i64 {
         let count = sqlx::query("SELECT count(*) FROM piece WHERE what = 'start'");
         count.fetch_one(&storage.pool).await.unwrap().get(0)
     };
     storage.persist(&accepted(0, "j")).await.unwrap();
-    assert_eq!(found().await, None);
+    assert_eq!(stored_initial_state().await, None);
     storage.persist(&start("j")).await.unwrap();
-    assert_eq!(found().await, Some((0..9).collect()));
+    assert_eq!(stored_initial_state().await, Some((0..9).collect()));
     let (state, certificate, client_state) = (vec![1], vec![2], None);
     let certified = StateChange::State { job: "j".into(), state, certificate, client_state };
     storage.persist(&certified).await.unwrap();
-    assert_eq!((found().await, pieces().await), (None, 0));
+    assert_eq!((stored_initial_state().await, chunk_count().await), (None, 0));
     // The initial state is also deleted if the job ends before any round is certified.
     let ended = |job: &str| {
         let (entry, outcome) = (None, "done".to_owned());
@@ -132,23 +146,25 @@ async fn initial_state_is_kept_until_a_round_is_certified() {
     storage.persist(&accepted(1, "k")).await.unwrap();
     storage.persist(&start("k")).await.unwrap();
     storage.persist(&ended("k")).await.unwrap();
-    let left = sqlx::query("SELECT count(*) FROM job WHERE start IS NOT NULL");
-    let left: i64 = left.fetch_one(&storage.pool).await.unwrap().get(0);
-    assert_eq!((left, pieces().await), (0, 0));
+    let initial_state_count = sqlx::query("SELECT count(*) FROM job WHERE start IS NOT NULL");
+    let initial_state_count: i64 =
+        initial_state_count.fetch_one(&storage.pool).await.unwrap().get(0);
+    assert_eq!((initial_state_count, chunk_count().await), (0, 0));
 }
 
-/// The schema of version 0.1.0, filled, opened by this version.
+/// Fills a database that has the schema of version 0.1.0, and opens it with the current version.
 #[tokio::test]
-async fn a_database_of_the_previous_schema_is_brought_up_to_date_with_everything_in_it() {
+async fn migration_from_an_old_schema_preserves_all_data() {
     let dir = tempfile::tempdir().unwrap();
     let options = SqliteConnectOptions::new().filename(dir.path().join(FILE));
     let pool = SqlitePoolOptions::new().connect_with(options.create_if_missing(true));
     let pool = pool.await.unwrap();
-    let mut previous = database::migrator(schema::STEPS);
-    let old: Vec<_> = previous.migrations.iter().filter(|m| m.version <= 3).cloned().collect();
-    assert_eq!(old.len(), 3);
-    previous.migrations = old.into();
-    previous.run(&pool).await.unwrap();
+    let mut old_migrator = database::migrator(schema::STEPS);
+    let old_migrations: Vec<_> =
+        old_migrator.migrations.iter().filter(|m| m.version <= 3).cloned().collect();
+    assert_eq!(old_migrations.len(), 3);
+    old_migrator.migrations = old_migrations.into();
+    old_migrator.run(&pool).await.unwrap();
     let line = entry(0).to_line().unwrap();
     for statement in [
         &format!("INSERT INTO book VALUES (0, '{line}')"),
@@ -188,8 +204,9 @@ async fn conflicting_checkpoints_are_stored_too() {
         storage.persist(&record).await.unwrap();
     }
     let stored = storage.checkpoints("j").await.unwrap();
-    let seen: Vec<_> = stored.iter().map(|k| (k.length, k.head[0], k.conflict.is_some())).collect();
-    assert_eq!(seen, [(3, 1, false), (3, 9, true), (5, 2, false)]);
+    let summaries: Vec<_> =
+        stored.iter().map(|k| (k.length, k.head[0], k.conflict.is_some())).collect();
+    assert_eq!(summaries, [(3, 1, false), (3, 9, true), (5, 2, false)]);
     assert_eq!(storage.checkpointed_jobs().await.unwrap(), ["j"]);
 }
 
@@ -198,7 +215,7 @@ async fn a_job_and_its_reservation_are_durable_together_or_not_at_all() {
     let dir = tempfile::tempdir().unwrap();
     let storage = Storage::open(dir.path()).await.unwrap();
     storage.persist(&accepted(0, "j")).await.unwrap();
-    // The ledger entry's number is taken, so the job must not be stored either.
+    // The ledger entry's sequence number is already in use, so the job must not be stored either.
     assert!(storage.persist(&accepted(0, "k")).await.is_err());
     storage.persist(&accepted(1, "k")).await.unwrap();
     // The job already exists, so its second reservation must not be stored.
@@ -238,7 +255,7 @@ async fn request_of_an_ended_job_is_closed() {
     persist(StateChange::Accepted { entry: None, job: job.clone(), manifest }).await;
     let outcome = "completed".to_owned();
     persist(StateChange::Ended { entry: None, job, outcome, keeps_tensors: false }).await;
-    // The other job ended in a state that was lost, so only the ledger records it.
+    // The job `lost` has no row in the job table, as after a restore, so only the budget ledger would record its end.
     persist(requested("here")).await;
     persist(requested("lost")).await;
     assert_eq!(outcomes().await, [None, None]);

@@ -34,11 +34,11 @@ impl Storage {
     pub async fn withdrawn(&self) -> Result<BTreeMap<String, WithdrawnRow>, StorageError> {
         let select = "SELECT dataset, unix_seconds, signature, reason FROM withdrawal";
         let rows = sqlx::query(select).fetch_all(&self.pool).await?;
-        rows.iter().map(row).collect()
+        rows.iter().map(parse_withdrawal).collect()
     }
 }
 
-fn row(row: &SqliteRow) -> Result<(String, WithdrawnRow), StorageError> {
+fn parse_withdrawal(row: &SqliteRow) -> Result<(String, WithdrawnRow), StorageError> {
     let corrupt = || StorageError::Corrupt("withdrawal of a dataset".into());
     let name: String = row.try_get(0)?;
     let signature: Vec<u8> = row.try_get(2)?;

@@ -1,5 +1,5 @@
-//! Writes state changes and audit events in one transaction, and then updates the head files of the budget ledger and
-//! audit log.
+//! Writes state changes and audit events in one transaction, and then updates the head files, which hold the length and
+//! last hash of the budget ledger and of the audit log.
 
 use sqlx::sqlite::SqliteConnection;
 use tributary_files::Flush;
@@ -105,20 +105,23 @@ impl Durable for Storage {
         };
         let mut transaction = self.pool.begin_with("BEGIN IMMEDIATE").await?;
         for write in writes {
-            let to: &mut SqliteConnection = &mut transaction;
+            let connection: &mut SqliteConnection = &mut transaction;
             match (write, &mut appender) {
                 (Write::Record(change), _) => {
-                    state_changes::apply(to, change, self.chunk_bytes).await?
+                    state_changes::apply(connection, change, self.chunk_bytes).await?
                 }
-                (Write::Audit(at, event), Some(appender)) => appender.append(to, at, event).await?,
+                (Write::Audit(at, event), Some(appender)) => {
+                    appender.append(connection, at, event).await?
+                }
                 (Write::Audit(..), None) => {}
             }
         }
         transaction.commit().await?;
-        // A head file may lag behind its log, but never behind an entry on which something depends.
+        // A head file is flushed immediately unless all new entries of its log are deferrable.
         let flush = |belongs_to_log: fn(&Write<'_>) -> bool| {
-            let is_due = writes.iter().any(|write| belongs_to_log(write) && !write.is_deferrable());
-            if is_due { Flush::Now } else { Flush::Later }
+            let must_flush =
+                writes.iter().any(|write| belongs_to_log(write) && !write.is_deferrable());
+            if must_flush { Flush::Now } else { Flush::Later }
         };
         let newest = writes.iter().rev().find_map(Write::ledger_entry);
         self.advance_head(newest, flush(|write| write.ledger_entry().is_some()))?;
@@ -158,10 +161,10 @@ mod tests {
             .unwrap();
         assert_eq!(lengths().await, (2, 2, 2, 2));
         // The last entry is already in the ledger.
-        let twice = [audit_write, Write::Record(&third), Write::Record(&second)];
-        assert!(storage.write(&twice).await.is_err());
+        let writes_with_duplicate = [audit_write, Write::Record(&third), Write::Record(&second)];
+        assert!(storage.write(&writes_with_duplicate).await.is_err());
         assert_eq!(lengths().await, (2, 2, 2, 2));
-        storage.write(&twice[..2]).await.unwrap();
+        storage.write(&writes_with_duplicate[..2]).await.unwrap();
         assert_eq!(lengths().await, (3, 3, 3, 3));
     }
 }

@@ -8,7 +8,7 @@ use tributary_job::family::ModelSpec;
 use tributary_job::family::graph::Graph;
 use tributary_training::{Rows, Trainer, conformance};
 
-use super::{GraphTrainer, clipped, distance, graph, norm};
+use super::{GraphTrainer, clipped_sum_of_rows, distance, graph, norm};
 
 /// An odd width misaligns row views in memory, which may change how kernels round.
 const WIDTH: usize = 7;
@@ -35,7 +35,7 @@ fn weights() -> (Vec<f32>, Vec<f32>) {
 }
 
 /// Returns a network whose body is a base model, frozen or fine-tuned, and the assets with its weights.
-fn tuned(folder: &tempfile::TempDir, is_frozen: bool) -> (Graph, Assets) {
+fn network_with_base(folder: &tempfile::TempDir, is_frozen: bool) -> (Graph, Assets) {
     let bytes: Vec<u8> = weights().0.iter().flat_map(|value| value.to_le_bytes()).collect();
     let view = TensorView::new(Dtype::F32, vec![3, WIDTH], &bytes).unwrap();
     let path = folder.path().join("model.safetensors");
@@ -59,28 +59,29 @@ fn rows() -> Vec<f32> {
 }
 
 #[test]
-fn gradients_are_those_of_the_same_network_with_all_its_weights() {
+fn gradients_match_the_fully_trainable_network() {
     let ((body, head), inputs) = (weights(), rows());
     let labels = [0.0, 1.0, 1.0];
     let mut reference = GraphTrainer::new(&fully_trainable(), WIDTH, 2, &Assets::none()).unwrap();
-    let all = [&body[..], &head].concat();
-    let (expected, _) = clipped(&mut reference, &all, &inputs, &labels, 1e3);
+    let all_weights = [&body[..], &head].concat();
+    let (expected, _) = clipped_sum_of_rows(&mut reference, &all_weights, &inputs, &labels, 1e3);
     let folder = tempfile::tempdir().unwrap();
-    let (network, assets) = tuned(&folder, true);
+    let (network, assets) = network_with_base(&folder, true);
     let mut frozen = GraphTrainer::new(&network, WIDTH, 2, &assets).unwrap();
     // The second pass uses the cache.
     for _ in 0..2 {
-        let (found, _) = clipped(&mut frozen, &head, &inputs, &labels, 1e3);
+        let (found, _) = clipped_sum_of_rows(&mut frozen, &head, &inputs, &labels, 1e3);
         assert!(distance(&found, &expected[3 * WIDTH..]) < 1e-6 * norm(&expected));
     }
-    let (network, assets) = tuned(&folder, false);
+    let (network, assets) = network_with_base(&folder, false);
     let mut fine_tuned = GraphTrainer::new(&network, WIDTH, 2, &assets).unwrap();
-    let start = [&vec![0.0; 3 * WIDTH][..], &head].concat();
-    let (found, _) = clipped(&mut fine_tuned, &start, &inputs, &labels, 1e3);
+    let initial_parameters = [&vec![0.0; 3 * WIDTH][..], &head].concat();
+    let (found, _) =
+        clipped_sum_of_rows(&mut fine_tuned, &initial_parameters, &inputs, &labels, 1e3);
     assert!(distance(&found, &expected) < 1e-6 * norm(&expected));
     let rows = Rows::new(&inputs, WIDTH).unwrap();
-    let expected_predictions = reference.predict(&all, rows).unwrap();
-    for (mut trainer, parameters) in [(frozen, head), (fine_tuned, start)] {
+    let expected_predictions = reference.predict(&all_weights, rows).unwrap();
+    for (mut trainer, parameters) in [(frozen, head), (fine_tuned, initial_parameters)] {
         let found = trainer.predict(&parameters, rows).unwrap();
         assert!(expected_predictions.iter().zip(&found).all(|(a, b)| (a - b).abs() < 1e-6));
     }
@@ -89,8 +90,8 @@ fn gradients_are_those_of_the_same_network_with_all_its_weights() {
 #[test]
 fn the_cache_of_frozen_steps_grows_only_while_writes_are_allowed() {
     let folder = tempfile::tempdir().unwrap();
-    let (mut network, assets) = tuned(&folder, true);
-    // With a step of its own the network shares its cache with no other test.
+    let (mut network, assets) = network_with_base(&folder, true);
+    // A unique `leaky_relu` slope gives this network a cache that no other test shares.
     let step = json!({ "op": "map", "x": 1, "f": "leaky_relu", "with": [0.123] });
     network.steps[1] = serde_json::from_value(step).unwrap();
     let mut trainer = GraphTrainer::new(&network, WIDTH, 2, &assets).unwrap();
@@ -101,7 +102,7 @@ fn the_cache_of_frozen_steps_grows_only_while_writes_are_allowed() {
 fn frozen_and_fine_tuned_bases_pass_conformance() {
     let folder = tempfile::tempdir().unwrap();
     for is_frozen in [true, false] {
-        let (network, assets) = tuned(&folder, is_frozen);
+        let (network, assets) = network_with_base(&folder, is_frozen);
         conformance::suite_without_oracle(
             &|model, inputs, outputs| crate::trainer(model, inputs, outputs, &assets).unwrap(),
             &[(ModelSpec::Graph(network), WIDTH, 2)],
@@ -112,19 +113,19 @@ fn frozen_and_fine_tuned_bases_pass_conformance() {
 #[test]
 fn missing_base_file_or_tensor_is_reported() {
     let folder = tempfile::tempdir().unwrap();
-    let (network, assets) = tuned(&folder, true);
-    let refused = |network: &Graph, assets: &Assets| {
+    let (network, assets) = network_with_base(&folder, true);
+    let error_message = |network: &Graph, assets: &Assets| {
         GraphTrainer::new(network, WIDTH, 2, assets).unwrap_err().to_string()
     };
     let mut other = network.clone();
     other.base.as_mut().unwrap().file.sha256 = "f".repeat(64);
-    let missing = refused(&other, &assets);
-    assert!(missing.contains("base model"), "{missing}");
+    let missing_file = error_message(&other, &assets);
+    assert!(missing_file.contains("base model"), "{missing_file}");
     let mut other = network;
     other.base.as_mut().unwrap().frozen[0].from = Some("layer.bias".to_owned());
-    let lacks = refused(&other, &assets);
+    let missing_tensor = error_message(&other, &assets);
     assert!(
-        lacks.contains("has no tensor layer.bias; the nearest name in it is layer.weight"),
-        "{lacks}"
+        missing_tensor.contains("has no tensor layer.bias; the nearest name in it is layer.weight"),
+        "{missing_tensor}"
     );
 }

@@ -5,7 +5,7 @@ use tributary_data::Assets;
 use tributary_job::family::graph::{Graph, Step};
 use tributary_training::{Rows, Trainer};
 
-use super::{GraphTrainer, clipped, distance, graph, norm};
+use super::{GraphTrainer, clipped_sum_of_rows, distance, graph, norm};
 
 const WIDTH: usize = 12;
 
@@ -18,8 +18,8 @@ fn network(rate: f64) -> Graph {
     graph(&json!([{ "shape": [1, WIDTH] }]), &steps, &[("a", &[20, 12]), ("b", &[1, 20])])
 }
 
-fn values(count: usize, salt: f32) -> Vec<f32> {
-    (0..count).map(|i| (i as f32 * 0.9 + salt).sin()).collect()
+fn values(count: usize, phase: f32) -> Vec<f32> {
+    (0..count).map(|i| (i as f32 * 0.9 + phase).sin()).collect()
 }
 
 #[test]
@@ -28,19 +28,19 @@ fn dropout_mask_is_determined_by_record_and_parameters() {
     let (parameters, rows) = (values(260, 0.0), values(3 * WIDTH, 1.0));
     let mut gradient_of = |parameters: &[f32], rows: &[f32]| {
         let labels = vec![1.0; rows.len() / WIDTH];
-        clipped(&mut trainer, parameters, rows, &labels, 1e3).0
+        clipped_sum_of_rows(&mut trainer, parameters, rows, &labels, 1e3).0
     };
     let found = gradient_of(&parameters, &rows);
     assert_eq!(found, gradient_of(&parameters, &rows));
     // Each record is computed separately, and has its own dropout mask.
-    let alone: Vec<Vec<f64>> =
+    let row_gradients: Vec<Vec<f64>> =
         rows.chunks(WIDTH).map(|row| gradient_of(&parameters, row)).collect();
-    let sum: Vec<f64> = (0..260).map(|at| alone.iter().map(|row| row[at]).sum()).collect();
+    let sum: Vec<f64> = (0..260).map(|at| row_gradients.iter().map(|row| row[at]).sum()).collect();
     assert!(distance(&found, &sum) < 1e-12 * norm(&sum));
     let dropout_mask = |gradient: &[f64]| -> Vec<bool> {
-        gradient[240..].iter().map(|by_last| *by_last == 0.0).collect()
+        gradient[240..].iter().map(|last_layer_gradient| *last_layer_gradient == 0.0).collect()
     };
-    let (first, second) = (dropout_mask(&alone[0]), dropout_mask(&alone[1]));
+    let (first, second) = (dropout_mask(&row_gradients[0]), dropout_mask(&row_gradients[1]));
     assert!(first.contains(&true) && first.contains(&false) && first != second);
     let mut perturbed = parameters.clone();
     perturbed[0] += 1e-6;
@@ -50,11 +50,11 @@ fn dropout_mask_is_determined_by_record_and_parameters() {
 #[test]
 fn prediction_applies_no_dropout() {
     let (parameters, rows) = (values(260, 0.0), values(3 * WIDTH, 1.0));
-    let [with, without] = [0.5, 0.0].map(|rate| {
+    let [with_dropout, without_dropout] = [0.5, 0.0].map(|rate| {
         let model = network(rate);
         assert!(matches!(model.steps[1], Step::Dropout(_)));
         let mut trainer = GraphTrainer::new(&model, WIDTH, 1, &Assets::none()).unwrap();
         trainer.predict(&parameters, Rows::new(&rows, WIDTH).unwrap()).unwrap()
     });
-    assert_eq!(with, without);
+    assert_eq!(with_dropout, without_dropout);
 }

@@ -26,8 +26,8 @@ fn graph(inputs: &Value, steps: &Value, tensors: &[(&str, &[u32])]) -> Graph {
     }
 }
 
-/// The sum of clipped gradients, and how many rows were not finite.
-fn clipped(
+/// Returns the sum of the clipped gradients and the number of non-finite rows.
+fn clipped_sum_of_rows(
     trainer: &mut GraphTrainer,
     parameters: &[f32],
     rows: &[f32],
@@ -83,11 +83,14 @@ fn regression_targets_come_from_the_row_not_the_label() {
     let (parameters, row) = ([0.5, -1.0], [2.0, 1.0, 3.0]);
     let expected = vec![-12.0, -6.0];
     for label in [0.0, 1.0] {
-        let found = clipped(&mut trainer, &parameters, &row, &[label], 1e3);
+        let found = clipped_sum_of_rows(&mut trainer, &parameters, &row, &[label], 1e3);
         assert_eq!(found, (expected.clone(), 0));
     }
     let rows = [row, [2.0, 1.0, f32::NAN]].concat();
-    assert_eq!(clipped(&mut trainer, &parameters, &rows, &[0.0; 2], 1e3), (expected, 1));
+    assert_eq!(
+        clipped_sum_of_rows(&mut trainer, &parameters, &rows, &[0.0; 2], 1e3),
+        (expected, 1)
+    );
     let rows = Rows::new(&rows, 3).unwrap();
     let losses = trainer.window_losses(&parameters, rows).unwrap();
     assert_eq!((losses[0].nats, losses[0].tokens, losses[0].correct), (9.0, 1, 0));
@@ -113,15 +116,18 @@ fn invalid_embedding_index_contributes_exact_zeros() {
         let model = graph(&json!([input]), &steps, &[("e", &[5, 2])]);
         let mut trainer = GraphTrainer::new(&model, 3, 2, &Assets::none()).unwrap();
         let parameters: Vec<f32> = (0..10).map(|i| (i as f32 * 0.7).sin()).collect();
-        let (expected, _) = clipped(&mut trainer, &parameters, &good, &[1.0], 0.1);
+        let (expected, _) = clipped_sum_of_rows(&mut trainer, &parameters, &good, &[1.0], 0.1);
         assert!(norm(&expected) > 0.0);
-        for number in bad {
-            let rows = [good, [good[0], number, good[1]]].concat();
-            let found = clipped(&mut trainer, &parameters, &rows, &[1.0, 0.0], 0.1);
-            assert_eq!(found, (expected.clone(), 1), "{number}");
+        for invalid_index in bad {
+            let rows = [good, [good[0], invalid_index, good[1]]].concat();
+            let found = clipped_sum_of_rows(&mut trainer, &parameters, &rows, &[1.0, 0.0], 0.1);
+            assert_eq!(found, (expected.clone(), 1), "{invalid_index}");
             let predicted = trainer.predict(&parameters, Rows::new(&rows, 3).unwrap()).unwrap();
             assert!(predicted[..2].iter().all(|p| p.is_finite()));
-            assert!(predicted[2..].iter().all(|p| p.is_nan()), "nothing is said about it");
+            assert!(
+                predicted[2..].iter().all(|p| p.is_nan()),
+                "the invalid row's predictions must be NaN"
+            );
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Compares every step with PyTorch results that `tests/graphs.py` recorded.
+//! Compares every operation (step) of custom networks with PyTorch results that `tests/graphs.py` recorded.
 
 use serde_json::Value;
 use tch::{Device, Kind};
@@ -7,7 +7,7 @@ use tributary_job::family::ModelSpec;
 use tributary_job::family::graph::Graph;
 use tributary_training::{Batch, Rows, Trainer};
 
-use super::{GraphTrainer, clipped, distance, norm};
+use super::{GraphTrainer, clipped_sum_of_rows, distance, norm};
 use crate::graph::network::Interpreter;
 use crate::private::{Parameters, probe_independence};
 use crate::unit_trainer::Family as _;
@@ -19,7 +19,7 @@ struct Sample {
     parameters: Vec<f32>,
     rows: Vec<Vec<f32>>,
     labels: Vec<f32>,
-    answers: Vec<Vec<f64>>,
+    expected_outputs: Vec<Vec<f64>>,
     gradients: Vec<Vec<f64>>,
 }
 
@@ -38,7 +38,7 @@ fn samples() -> Vec<Sample> {
             parameters: serde_json::from_value(take("parameters")).unwrap(),
             rows: serde_json::from_value(take("rows")).unwrap(),
             labels: serde_json::from_value(take("labels")).unwrap(),
-            answers: serde_json::from_value(take("answers")).unwrap(),
+            expected_outputs: serde_json::from_value(take("answers")).unwrap(),
             gradients: serde_json::from_value(take("gradients")).unwrap(),
         }
     };
@@ -47,9 +47,9 @@ fn samples() -> Vec<Sample> {
 
 impl Sample {
     fn trainer(&self) -> GraphTrainer {
-        let made =
+        let result =
             GraphTrainer::new(&self.model, self.rows[0].len(), self.outputs, &Assets::none());
-        made.unwrap_or_else(|error| panic!("{}: {error}", self.name))
+        result.unwrap_or_else(|error| panic!("{}: {error}", self.name))
     }
 
     /// Returns probabilities, or each row's mean squared error for a regression network.
@@ -68,9 +68,9 @@ impl Sample {
 fn there_is_a_sample_for_every_step() {
     let samples = samples();
     let steps = samples.iter().flat_map(|sample| &sample.model.steps);
-    let known: std::collections::BTreeSet<&str> = steps.map(|step| step.name()).collect();
-    // Dropout has tests of its own.
-    assert_eq!(known.len(), 22, "{known:?}");
+    let covered_steps: std::collections::BTreeSet<&str> = steps.map(|step| step.name()).collect();
+    // The samples cover every step type except dropout, which has its own tests.
+    assert_eq!(covered_steps.len(), 22, "{covered_steps:?}");
 }
 
 #[test]
@@ -81,18 +81,26 @@ fn outputs_and_gradients_match_pytorch() {
         let width = sample.rows[0].len();
         let all = sample.rows.concat();
         let found = sample.predictions(&mut trainer, Rows::new(&all, width).unwrap());
-        let expected = sample.answers.concat();
+        let expected = sample.expected_outputs.concat();
         assert!(distance(&found, &expected) < 2e-5, "{name}: {found:?} {expected:?}");
-        let close = |found: &[f64], expected: &[f64], what: &str| {
+        let assert_close = |found: &[f64], expected: &[f64], case: &str| {
             let error = distance(found, expected);
-            assert!(error < 5e-5 * norm(expected) + 1e-6, "{name}, {what}: off by {error}");
+            assert!(error < 5e-5 * norm(expected) + 1e-6, "{name}, {case}: off by {error}");
         };
         let rows = sample.rows.iter().zip(&sample.labels).zip(&sample.gradients);
         for ((row, label), expected) in rows {
             let label = [*label];
             let batch = Batch::new(Rows::new(row, width).unwrap(), &label).unwrap();
-            close(&trainer.gradient_sum(parameters, &batch).unwrap(), expected, "an ordinary pass");
-            close(&clipped(&mut trainer, parameters, row, &label, 1e9).0, expected, "a record");
+            assert_close(
+                &trainer.gradient_sum(parameters, &batch).unwrap(),
+                expected,
+                "unclipped gradient",
+            );
+            assert_close(
+                &clipped_sum_of_rows(&mut trainer, parameters, row, &label, 1e9).0,
+                expected,
+                "per-record gradient",
+            );
         }
         // Choose a clip norm that clips some gradients but not all.
         let mut norms: Vec<f64> = sample.gradients.iter().map(|gradient| norm(gradient)).collect();
@@ -103,7 +111,11 @@ fn outputs_and_gradients_match_pytorch() {
             let factor = (clip / norm(gradient)).min(1.0);
             expected.iter_mut().zip(gradient).for_each(|(sum, v)| *sum += factor * v);
         }
-        close(&clipped(&mut trainer, parameters, &all, &sample.labels, clip).0, &expected, "a sum");
+        assert_close(
+            &clipped_sum_of_rows(&mut trainer, parameters, &all, &sample.labels, clip).0,
+            &expected,
+            "clipped sum",
+        );
     }
 }
 

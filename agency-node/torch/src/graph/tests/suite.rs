@@ -9,8 +9,8 @@ use tributary_training::{Trainer, conformance};
 use super::{GraphTrainer, graph};
 use crate::graph::gradient_strategy;
 
-/// Two layers, a shortcut around the second one and a bare parameter; outputs grow with the inputs, so that some
-/// predictions saturate.
+/// Returns a network with two hidden layers, a residual connection around the second, and a parameter that is used
+/// elementwise. Its outputs grow with its inputs, so that some predictions saturate.
 fn network(outputs: u32) -> Graph {
     let steps = json!([
         { "op": "linear", "x": 0, "weight": "a.weight", "bias": "a.bias" },
@@ -33,7 +33,7 @@ fn network(outputs: u32) -> Graph {
     graph(&json!([{ "shape": [1, 5] }]), &steps, &tensors)
 }
 
-/// A variant that uses one tensor both as a weight matrix and as a bare parameter.
+/// A variant that uses one tensor both as a weight matrix and directly as a value.
 fn with_mixed_uses() -> Graph {
     let steps = json!([
         { "op": "linear", "x": 0, "weight": "a" },
@@ -107,15 +107,23 @@ fn separate_passes_sum_the_individually_clipped_gradients() {
     let parameters: Vec<f32> = (0..48).map(|i| (i as f32 * 0.8).cos() / 2.0).collect();
     let rows: Vec<f32> = (0..30).map(|i| (i as f32 * 1.3).sin()).collect();
     let labels = [0.0, 1.0, 2.0, 0.0, 1.0, 2.0];
-    let rows_alone: Vec<Vec<f64>> = (0..6)
+    let row_gradients: Vec<Vec<f64>> = (0..6)
         .map(|i| {
-            super::clipped(&mut trainer, &parameters, &rows[i * 5..][..5], &labels[i..=i], 0.5).0
+            super::clipped_sum_of_rows(
+                &mut trainer,
+                &parameters,
+                &rows[i * 5..][..5],
+                &labels[i..=i],
+                0.5,
+            )
+            .0
         })
         .collect();
-    let norms: Vec<f64> = rows_alone.iter().map(|row| super::norm(row)).collect();
+    let norms: Vec<f64> = row_gradients.iter().map(|row| super::norm(row)).collect();
     assert!(norms.iter().all(|norm| *norm <= 0.5 && *norm > 0.0), "{norms:?}");
-    let sum: Vec<f64> = (0..48).map(|at| rows_alone.iter().map(|row| row[at]).sum()).collect();
-    let (found, non_finite) = super::clipped(&mut trainer, &parameters, &rows, &labels, 0.5);
+    let sum: Vec<f64> = (0..48).map(|at| row_gradients.iter().map(|row| row[at]).sum()).collect();
+    let (found, non_finite) =
+        super::clipped_sum_of_rows(&mut trainer, &parameters, &rows, &labels, 0.5);
     assert!(non_finite == 0 && super::distance(&found, &sum) < 1e-12);
     assert_eq!(trainer.dimension(), 48);
 }

@@ -1,5 +1,5 @@
-//! Gradients that are sums of outer products over positions: of linear maps over sequences, and of
-//! convolutions.
+//! Per-privacy-unit gradients that are sums of outer products over positions, as for convolutions and for linear layers
+//! over sequences.
 
 use std::ops::Range;
 
@@ -12,29 +12,41 @@ use crate::private::kernels::{
     COLUMNS, ROWS, Tile, add_weighted, outer_sums, pack, squared_norm, tiles,
 };
 
-/// `sum_t left_t right_t^T`, for every unit.
+/// Each unit's gradient `sum_t left_t right_t^T`, where `t` ranges over positions.
 pub(super) struct Matrix {
     left: Tensor,
     right: Tensor,
-    /// A table that is also a linear map (tied embeddings).
+    /// The embedding gradient of the same parameter, if it is also an embedding table (tied embeddings).
     table: Option<Table>,
     terms: usize,
     rows: usize,
     columns: usize,
     unit_tiles: Vec<Tile>,
     buffers: [Vec<f32>; 2],
-    lefts: Vec<[f32; ROWS]>,
-    rights: Vec<[f32; COLUMNS]>,
+    left_panels: Vec<[f32; ROWS]>,
+    right_panels: Vec<[f32; COLUMNS]>,
 }
 
 impl Matrix {
-    /// Left `[U, T, d]`, right `[U, T, p]`, f32.
+    /// Creates the gradients from f32 factors `left`, `[units, positions, rows]`, and `right`,
+    /// `[units, positions, columns]`.
     pub(super) fn new(left: Tensor, right: Tensor, table: Option<Table>) -> Self {
         let [terms, rows] = [1, 2].map(|at| left.size()[at] as usize);
         let columns = right.size()[2] as usize;
-        let (unit_tiles, lefts, rights) = (Vec::new(), Vec::new(), Vec::new());
+        let (unit_tiles, left_panels, right_panels) = (Vec::new(), Vec::new(), Vec::new());
         let buffers = [Vec::new(), Vec::new()];
-        Self { left, right, table, terms, rows, columns, unit_tiles, buffers, lefts, rights }
+        Self {
+            left,
+            right,
+            table,
+            terms,
+            rows,
+            columns,
+            unit_tiles,
+            buffers,
+            left_panels,
+            right_panels,
+        }
     }
 
     fn tiles(&self) -> usize {
@@ -48,38 +60,43 @@ impl UnitGradients for Matrix {
     }
 
     fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PerSampleError> {
-        let size = self.tiles();
+        let tiles_per_unit = self.tiles();
         let [left, right] = &mut self.buffers;
         copy_units(&self.left, &units, left)?;
         copy_units(&self.right, &units, right)?;
         self.unit_tiles.clear();
-        self.unit_tiles.reserve(units.len() * size);
-        let sides = left
+        self.unit_tiles.reserve(units.len() * tiles_per_unit);
+        let factors = left
             .chunks_exact(self.terms * self.rows)
             .zip(right.chunks_exact(self.terms * self.columns));
-        for (left, right) in sides {
-            pack(left, self.rows, &mut self.lefts, |_, v| v);
-            pack(right, self.columns, &mut self.rights, |_, v| v);
-            outer_sums(&self.lefts, &self.rights, self.terms, &mut self.unit_tiles);
+        for (left, right) in factors {
+            pack(left, self.rows, &mut self.left_panels, |_, v| v);
+            pack(right, self.columns, &mut self.right_panels, |_, v| v);
+            outer_sums(&self.left_panels, &self.right_panels, self.terms, &mut self.unit_tiles);
         }
         if let Some(table) = &mut self.table {
             let (unit_tiles, tile_rows) = (&mut self.unit_tiles, self.rows.div_ceil(ROWS));
             table.for_each(&units, |unit, row, value| {
                 for (tile_column, part) in value.chunks(COLUMNS).enumerate() {
-                    let tile = &mut unit_tiles[unit * size + tile_column * tile_rows + row / ROWS];
+                    let tile = &mut unit_tiles
+                        [unit * tiles_per_unit + tile_column * tile_rows + row / ROWS];
                     tile[row % ROWS].iter_mut().zip(part).for_each(|(sum, v)| *sum += v);
                 }
             })?;
         }
-        for (squared, unit_tiles) in squared.iter_mut().zip(self.unit_tiles.chunks_exact(size)) {
+        for (squared, unit_tiles) in
+            squared.iter_mut().zip(self.unit_tiles.chunks_exact(tiles_per_unit))
+        {
             *squared += squared_norm(unit_tiles.as_flattened().as_flattened());
         }
         Ok(())
     }
 
     fn add(&mut self, weights: &[Option<f64>], sum: &mut [f64]) {
-        let size = self.tiles();
-        for (weight, unit_tiles) in weights.iter().zip(self.unit_tiles.chunks_exact_mut(size)) {
+        let tiles_per_unit = self.tiles();
+        for (weight, unit_tiles) in
+            weights.iter().zip(self.unit_tiles.chunks_exact_mut(tiles_per_unit))
+        {
             if weight.is_none() {
                 unit_tiles.fill(Tile::default());
             }

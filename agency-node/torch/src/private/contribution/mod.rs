@@ -1,4 +1,5 @@
-//! Per-unit gradients of one parameter, computed for a few units at a time and held until their weights are known.
+//! Each privacy unit's gradient of one parameter, computed for a few units at a time and held until their weights are
+//! known.
 //!
 //! All uses of a parameter are summed before the norm. If a parameter is used at several positions, its gradient is
 //! materialised in f32, and the norm is taken of exactly the values that are later added. Rounding therefore cannot
@@ -79,7 +80,7 @@ fn concatenate(parts: Vec<Tensor>) -> Result<Tensor, PerSampleError> {
     }
 }
 
-/// The values of some units in f32.
+/// Copies the f32 values of the given units into `out`.
 fn copy_units(
     values: &Tensor,
     units: &Range<usize>,

@@ -1,7 +1,7 @@
-//! Gradients that are one outer product a unit: of linear maps over single vectors.
+//! Gradients that are one outer product per privacy unit, as for a linear layer applied to a single vector.
 //!
-//! They are never materialised (Goodfellow 2015): the norm is the product of the sides' norms, and the weighted
-//! sum is one product of matrices in f64, where a product of two f32 is exact.
+//! They are never materialised (Goodfellow 2015). The norm is the product of the two factors' norms, and the weighted
+//! sum is one matrix product in f64, in which the product of two f32 values is exact.
 
 use std::ops::Range;
 
@@ -21,9 +21,9 @@ pub(super) struct Product {
 }
 
 impl Product {
-    /// Left `[U, 1, d]`, right `[U, 1, p]`, f32.
+    /// Creates the gradients from f32 factors `left`, `[units, 1, rows]`, and `right`, `[units, 1, columns]`.
     pub(super) fn new(left: &Tensor, right: &Tensor) -> Result<Self, PerSampleError> {
-        let [rows, columns] = [left, right].map(|side| side.size()[2] as usize);
+        let [rows, columns] = [left, right].map(|factor| factor.size()[2] as usize);
         let units = 0..left.size()[0] as usize;
         let mut new = Self { left: Vec::new(), right: Vec::new(), rows, columns, units: 0..0 };
         copy_units(left, &units, &mut new.left)?;
@@ -32,7 +32,7 @@ impl Product {
     }
 
     /// Returns the left and right factors of the current units, one row per unit.
-    fn sides(&self) -> (&[f32], &[f32]) {
+    fn factors(&self) -> (&[f32], &[f32]) {
         let Range { start, end } = self.units;
         (
             &self.left[start * self.rows..end * self.rows],
@@ -48,7 +48,7 @@ impl UnitGradients for Product {
 
     fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PerSampleError> {
         self.units = units;
-        let (left, right) = self.sides();
+        let (left, right) = self.factors();
         let rows = left.chunks_exact(self.rows).zip(right.chunks_exact(self.columns));
         for (squared, (left, right)) in squared.iter_mut().zip(rows) {
             *squared += squared_norm(left) * squared_norm(right);
@@ -57,14 +57,16 @@ impl UnitGradients for Product {
     }
 
     fn add(&mut self, weights: &[Option<f64>], sum: &mut [f64]) {
-        let (left, right) = self.sides();
-        let (mut lefts, mut rights) = (Vec::new(), Vec::new());
+        let (left, right) = self.factors();
+        let (mut left_panels, mut right_panels) = (Vec::new(), Vec::new());
         // Zero both factors of a skipped unit, because zero times infinity is NaN.
         let weight = |unit: usize| weights.get(unit).copied().flatten();
-        pack(left, self.rows, &mut lefts, |unit, v| weight(unit).map_or(0.0, |w| w * f64::from(v)));
-        pack(right, self.columns, &mut rights, |unit, v| {
+        pack(left, self.rows, &mut left_panels, |unit, v| {
+            weight(unit).map_or(0.0, |w| w * f64::from(v))
+        });
+        pack(right, self.columns, &mut right_panels, |unit, v| {
             weight(unit).map_or(0.0, |_| f64::from(v))
         });
-        add_outer_sums(&lefts, &rights, weights.len(), sum, self.columns);
+        add_outer_sums(&left_panels, &right_panels, weights.len(), sum, self.columns);
     }
 }

@@ -1,4 +1,4 @@
-//! Gradients of an embedding table: one row for each index that a unit looked up.
+//! Gradients of an embedding table: one row for each index that a privacy unit looked up.
 
 use std::ops::Range;
 
@@ -8,7 +8,7 @@ use super::{UnitGradients, copy_units};
 use crate::private::PerSampleError;
 use crate::private::kernels::{add_row, squared_norm};
 
-/// `sum_t e_(index_t) value_t^T`, for every unit.
+/// Each unit's gradient `sum_t e_(index_t) value_t^T`, where `t` ranges over positions and `e_i` is a one-hot vector.
 pub(super) struct Table {
     /// The looked-up indices, `[U, T]` for U units and T positions.
     indices: Vec<i64>,
@@ -16,9 +16,9 @@ pub(super) struct Table {
     values: Tensor,
     terms: usize,
     width: usize,
-    /// For each held row, its unit (relative to the current range) and its table index.
-    places: Vec<(usize, usize)>,
-    held: Vec<f32>,
+    /// For each row of `gradient_rows`, its unit (relative to the current range) and its table index.
+    row_keys: Vec<(usize, usize)>,
+    gradient_rows: Vec<f32>,
     buffer: Vec<f32>,
 }
 
@@ -29,12 +29,12 @@ impl Table {
         let indices = indices.f_to_kind(Kind::Int64)?;
         let mut list = vec![0i64; indices.numel()];
         indices.f_copy_data(&mut list, indices.numel())?;
-        let (places, held, buffer) = (Vec::new(), Vec::new(), Vec::new());
-        Ok(Self { indices: list, values, terms, width, places, held, buffer })
+        let (row_keys, gradient_rows, buffer) = (Vec::new(), Vec::new(), Vec::new());
+        Ok(Self { indices: list, values, terms, width, row_keys, gradient_rows, buffer })
     }
 
-    /// Calls `visit` for every position of some units: the unit, counted from the first, the index and
-    /// the value.
+    /// Calls `visit` for every position of `units`, with the unit's offset in that range, the table index and the
+    /// output gradient.
     pub(super) fn for_each(
         &mut self,
         units: &Range<usize>,
@@ -57,8 +57,8 @@ impl UnitGradients for Table {
 
     fn compute(&mut self, units: Range<usize>, squared: &mut [f64]) -> Result<(), PerSampleError> {
         copy_units(&self.values, &units, &mut self.buffer)?;
-        self.places.clear();
-        self.held.clear();
+        self.row_keys.clear();
+        self.gradient_rows.clear();
         let terms = self.terms.max(1);
         let indices = self.indices.chunks_exact(terms).skip(units.start);
         let values = self.buffer.chunks_exact(terms * self.width.max(1));
@@ -66,28 +66,34 @@ impl UnitGradients for Table {
         for (unit, ((indices, values), squared)) in indices.zip(values).zip(squared).enumerate() {
             // Positions with the same index are added in their order.
             order.sort_unstable_by_key(|position| (indices[*position], *position));
-            let begin = self.held.len();
-            for same in order.chunk_by(|a, b| indices[*a] == indices[*b]) {
-                let start = self.held.len();
-                for (number, position) in same.iter().enumerate() {
+            let begin = self.gradient_rows.len();
+            for positions_with_index in order.chunk_by(|a, b| indices[*a] == indices[*b]) {
+                let start = self.gradient_rows.len();
+                for (occurrence, position) in positions_with_index.iter().enumerate() {
                     let value = &values[position * self.width..][..self.width];
-                    match number {
-                        0 => self.held.extend_from_slice(value),
-                        _ => {
-                            self.held[start..].iter_mut().zip(value).for_each(|(sum, v)| *sum += v)
-                        }
+                    match occurrence {
+                        0 => self.gradient_rows.extend_from_slice(value),
+                        _ => self.gradient_rows[start..]
+                            .iter_mut()
+                            .zip(value)
+                            .for_each(|(sum, v)| *sum += v),
                     }
                 }
-                self.places
-                    .extend(same.first().map(|position| (unit, indices[*position] as usize)));
+                self.row_keys.extend(
+                    positions_with_index
+                        .first()
+                        .map(|position| (unit, indices[*position] as usize)),
+                );
             }
-            *squared += squared_norm(&self.held[begin..]);
+            *squared += squared_norm(&self.gradient_rows[begin..]);
         }
         Ok(())
     }
 
     fn add(&mut self, weights: &[Option<f64>], sum: &mut [f64]) {
-        for ((unit, index), row) in self.places.iter().zip(self.held.chunks_exact(self.width)) {
+        for ((unit, index), row) in
+            self.row_keys.iter().zip(self.gradient_rows.chunks_exact(self.width))
+        {
             if let (Some(Some(weight)), Some(sum)) =
                 (weights.get(*unit), sum.get_mut(index * self.width..))
             {

@@ -1,4 +1,4 @@
-//! Gradients that are sums of vectors over positions: of biases and scales.
+//! Per-privacy-unit gradients of biases and scales, which are sums of vectors over positions.
 
 use std::ops::Range;
 
@@ -11,23 +11,23 @@ use crate::private::kernels::add_rows;
 /// Number of values read at once, chosen to fit the CPU cache.
 const CHUNK_VALUES: usize = 1 << 16;
 
-/// `sum_t value_t`, for every unit.
+/// Each unit's gradient `sum_t value_t`, where `t` ranges over positions.
 pub(super) struct Vector {
-    /// Row major, one row a unit.
+    /// The gradients in row-major order, one row per unit.
     sums: Vec<f64>,
     width: usize,
     units: Range<usize>,
 }
 
 impl Vector {
-    /// Values `[U, T, n]`, f32.
+    /// Sums f32 `values` of shape `[units, positions, width]` over positions.
     pub(super) fn new(values: &Tensor) -> Result<Self, PerSampleError> {
         let [units, terms, width] = [0, 1, 2].map(|at| values.size()[at] as usize);
         let (mut sums, mut buffer) = (vec![0.0; units * width], Vec::new());
-        let step = (CHUNK_VALUES / (terms * width).max(1)).max(1);
-        for (number, sums) in sums.chunks_mut((step * width).max(1)).enumerate() {
-            let start = number * step;
-            copy_units(values, &(start..units.min(start + step)), &mut buffer)?;
+        let units_per_chunk = (CHUNK_VALUES / (terms * width).max(1)).max(1);
+        for (chunk, sums) in sums.chunks_mut((units_per_chunk * width).max(1)).enumerate() {
+            let start = chunk * units_per_chunk;
+            copy_units(values, &(start..units.min(start + units_per_chunk)), &mut buffer)?;
             let values = buffer.chunks_exact((terms * width).max(1));
             sums.chunks_exact_mut(width).zip(values).for_each(|(sum, v)| add_rows(v, sum));
         }

@@ -8,7 +8,7 @@ use crate::private::{Parameters, PerSampleError, Tape};
 /// Shape of an attention layer.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct AttentionOptions {
-    /// Width of the sequence; a multiple of `heads`.
+    /// Embedding width, a multiple of `heads`.
     pub width: i64,
     /// Number of attention heads.
     pub heads: i64,
@@ -16,7 +16,7 @@ pub struct AttentionOptions {
     pub causal: bool,
     /// Whether the projections have a bias.
     pub bias: bool,
-    /// Base of rotary positions (usually 10000), if there are any.
+    /// Base of the rotary position embedding (usually 10000), or `None` to disable it.
     pub rotary_base: Option<f64>,
 }
 
@@ -34,7 +34,8 @@ pub struct Attention {
     options: AttentionOptions,
 }
 
-/// Rotary positions (Su et al. 2021, section 3.2.2), halves paired as in Hugging Face's models.
+/// Rotary position embedding (Su et al. 2021, section 3.2.2). As in Hugging Face's models, each coordinate in the first
+/// half of a head is paired with its counterpart in the second half.
 #[derive(Debug)]
 pub struct Rotary {
     cos: Tensor,
@@ -100,7 +101,9 @@ impl Rotary {
     pub fn rotate(&self, values: &Tensor) -> Result<Tensor, PerSampleError> {
         let halves = values.f_chunk(2, -1)?;
         let [first, second] = &halves[..] else {
-            return Err(PerSampleError::Network("a head without two halves".into()));
+            return Err(PerSampleError::Network(
+                "an attention head cannot be split into two halves".into(),
+            ));
         };
         let swapped = Tensor::f_cat(&[second, first], -1)?;
         Ok(values.f_mul(&self.cos)?.f_addcmul(&swapped, &self.sin)?)
@@ -142,13 +145,15 @@ impl Attention {
     ) -> Result<Self, PerSampleError> {
         let AttentionOptions { width, heads, .. } = options;
         if heads < 1 || width % heads != 0 {
-            return Err(PerSampleError::Network(format!("{heads} heads over a width of {width}")));
+            return Err(PerSampleError::Network(format!(
+                "a width of {width} cannot be divided among {heads} attention heads"
+            )));
         }
         Ok(Self { query, key, value, output, options })
     }
 
-    /// `[B, T, width]`, same shape out. `mask` `[B, 1, 1, T]` (bool, true where a position may be
-    /// seen) hides padding; it cannot be combined with `causal`.
+    /// Applies self-attention to `[B, T, width]`, preserving the shape. The boolean `mask`, `[B, 1, 1, T]`, is false at
+    /// padding positions. It cannot be combined with `causal`.
     ///
     /// # Errors
     /// Shapes that do not fit, or a failure of libtorch.

@@ -37,7 +37,7 @@ pub struct Block {
 }
 
 impl Block {
-    /// Adds the block's parameters below `NAME`.
+    /// Adds the block's parameters, with `name` as the prefix of their names.
     ///
     /// # Errors
     /// As [`Attention::new`].
@@ -70,7 +70,7 @@ impl Block {
         Ok(Self { attention, gate, up, down, norms: [first, second] })
     }
 
-    /// `[B, T, width]`, same shape out; `mask` as [`Attention::forward`].
+    /// Applies the block to `[B, T, width]`, preserving the shape. See [`Attention::forward`] for `mask`.
     ///
     /// # Errors
     /// Shapes that do not fit, or a failure of libtorch.

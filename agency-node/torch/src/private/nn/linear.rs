@@ -1,4 +1,4 @@
-//! A linear map, optionally with a low-rank adapter.
+//! A linear layer, optionally with a low-rank adapter.
 
 use tch::Tensor;
 
@@ -48,7 +48,7 @@ impl Linear {
         Ok(Self { weight, bias, lora: None })
     }
 
-    /// Adds an adapter as `NAME.lora_A.weight` and `NAME.lora_B.weight` and freezes the rest.
+    /// Adds an adapter as `NAME.lora_A.weight` and `NAME.lora_B.weight` and freezes the layer's weight and bias.
     ///
     /// # Errors
     /// A rank below 1, duplicate parameter names, or a failure of libtorch.
@@ -61,7 +61,9 @@ impl Linear {
     ) -> Result<(), PerSampleError> {
         let size = parameters.value(self.weight)?.size();
         let &[outputs, inputs] = &size[..] else {
-            return Err(PerSampleError::Network(format!("{name} has the shape {size:?}")));
+            return Err(PerSampleError::Network(format!(
+                "{name} has the shape {size:?}, but an adapter needs a matrix"
+            )));
         };
         let init = Init::Uniform(1.0 / (inputs as f64).sqrt());
         let a = parameters.add(&format!("{name}.lora_A.weight"), &[rank, inputs], init)?;
@@ -72,15 +74,15 @@ impl Linear {
         Ok(())
     }
 
-    /// `[B, ..., in]` to `[B, ..., out]`.
+    /// Maps `[B, ..., in]` to `[B, ..., out]`.
     ///
     /// # Errors
     /// Shapes that do not fit, or a failure of libtorch.
     pub fn forward(&self, tape: &mut Tape<'_>, input: &Tensor) -> Result<Tensor, PerSampleError> {
         let output = tape.linear(input, self.weight, self.bias)?;
         let Some(Lora { a, b, scale }) = self.lora else { return Ok(output) };
-        let inner = tape.linear(input, a, None)?;
-        let adapted = tape.linear(&inner, b, None)?;
+        let low_rank = tape.linear(input, a, None)?;
+        let adapted = tape.linear(&low_rank, b, None)?;
         Ok(output.f_add(&adapted.f_mul_scalar(scale)?)?)
     }
 }

@@ -1,5 +1,5 @@
-//! Layers made of the tape's operations: linear maps with adapters, normalisation, attention, and
-//! the block of a transformer.
+//! Neural network layers: linear layers with adapters, normalisation, attention and transformer blocks. They run on the
+//! tape, which records operations to compute per-row gradients.
 //!
 //! This module is independent of clipping.
 
@@ -57,9 +57,9 @@ pub fn label_loss(logits: &Tensor, labels: &Tensor) -> Result<Tensor, PerSampleE
     }
     // A tensor's tail may be rounded differently. Pad to whole SIMD blocks, so that no row is in the tail.
     let rows = labels.numel() as i64;
-    let missing = (SIMD_BLOCK - rows % SIMD_BLOCK) % SIMD_BLOCK;
-    let filled = |values: &Tensor| values.f_constant_pad_nd([0, missing]);
-    let (logit, labels) = (filled(&logits.f_squeeze_dim(1)?)?, filled(labels)?);
+    let padding = (SIMD_BLOCK - rows % SIMD_BLOCK) % SIMD_BLOCK;
+    let pad = |values: &Tensor| values.f_constant_pad_nd([0, padding]);
+    let (logit, labels) = (pad(&logits.f_squeeze_dim(1)?)?, pad(labels)?);
     let is_labelled = labels.f_ge(0)?.f_to_kind(logit.kind())?;
     let label = labels.f_clamp_min(0)?.f_to_kind(logit.kind())?;
     let none = None::<Tensor>;

@@ -1,4 +1,4 @@
-//! Normalisation over the last dimension, of both kinds that transformers use.
+//! LayerNorm and RMSNorm over the last dimension.
 
 use tch::Tensor;
 
@@ -7,7 +7,7 @@ use crate::private::{Init, ParameterId, Parameters, PerSampleError, Tape};
 /// Layer or root-mean-square normalisation.
 #[derive(Debug, Clone)]
 pub enum Norm {
-    /// Zero mean and unit variance, scale and shift.
+    /// LayerNorm: normalises to zero mean and unit variance, then scales and shifts.
     Layer {
         /// Scale `[width]`.
         weight: ParameterId,
@@ -16,7 +16,7 @@ pub enum Norm {
         /// Added to the variance.
         eps: f64,
     },
-    /// Unit root mean square, scale.
+    /// RMSNorm: normalises to unit root mean square, then scales.
     Rms {
         /// Scale `[width]`.
         weight: ParameterId,
@@ -55,7 +55,7 @@ impl Norm {
         Ok(Self::Rms { weight, eps })
     }
 
-    /// `[B, ..., width]`, same shape out.
+    /// Normalises `[B, ..., width]` over the last dimension.
     ///
     /// # Errors
     /// Shapes that do not fit, or a failure of libtorch.

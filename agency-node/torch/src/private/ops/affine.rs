@@ -1,14 +1,14 @@
 //! Normalisation over the last dimension, with scale and shift.
 //!
-//! The gradient of a row with respect to the scale is `sum_t g_t * n_t` with the normalised input n, and with respect
-//! to the shift `sum_t g_t`.
+//! Let `g_t` be the output gradient and `n_t` the normalised input at position `t`. A row's gradient is
+//! `sum_t g_t * n_t` for the scale and `sum_t g_t` for the shift.
 
 use tch::{Kind, Tensor};
 
-use super::{GradientForm, positions};
+use super::{GradientForm, flatten_positions};
 use crate::private::PerSampleError;
 
-/// Zero mean, unit variance (Ba et al. 2016), then scale and shift if given.
+/// Normalises to zero mean and unit variance (Ba et al. 2016), then applies the scale and shift, if given.
 pub(crate) fn layer_norm(
     input: &Tensor,
     scale: Option<&Tensor>,
@@ -19,21 +19,21 @@ pub(crate) fn layer_norm(
     Ok(input.f_layer_norm([width], scale, shift, eps, false)?)
 }
 
-/// Unit root mean square (Zhang and Sennrich 2019).
+/// Normalises to unit root mean square (Zhang and Sennrich 2019).
 pub(crate) fn rms_norm(input: &Tensor, eps: f64) -> Result<Tensor, PerSampleError> {
-    let mean = input.f_square()?.f_mean_dim(-1, true, None::<Kind>)?;
-    Ok(input.f_mul(&mean.f_add_scalar(eps)?.f_rsqrt()?)?)
+    let mean_square = input.f_square()?.f_mean_dim(-1, true, None::<Kind>)?;
+    Ok(input.f_mul(&mean_square.f_add_scalar(eps)?.f_rsqrt()?)?)
 }
 
-pub(crate) fn forms(
+pub(crate) fn gradient_forms(
     normed: &Tensor,
     gradient: &Tensor,
     (scale, shift): (bool, bool),
 ) -> Result<(Option<GradientForm>, Option<GradientForm>), PerSampleError> {
-    let summed = |values: &Tensor| -> Result<GradientForm, PerSampleError> {
-        Ok(GradientForm::Vector { values: positions(values)? })
+    let sum_over_positions = |values: &Tensor| -> Result<GradientForm, PerSampleError> {
+        Ok(GradientForm::Vector { values: flatten_positions(values)? })
     };
-    let scale = if scale { Some(summed(&normed.f_mul(gradient)?)?) } else { None };
-    let shift = if shift { Some(summed(gradient)?) } else { None };
+    let scale = if scale { Some(sum_over_positions(&normed.f_mul(gradient)?)?) } else { None };
+    let shift = if shift { Some(sum_over_positions(gradient)?) } else { None };
     Ok((scale, shift))
 }

@@ -1,8 +1,8 @@
-//! Convolution in two dimensions.
+//! Two-dimensional convolution.
 //!
-//! Unfolded, a convolution is a linear map over the positions of the output, so its gradient has
-//! the same form. Positions come before channels here, which is libtorch's channels-last layout:
-//! its pooling and convolution are faster there.
+//! After unfolding (im2col), a convolution is a linear layer applied at each of the `L` output positions, so its
+//! gradient has the same form. Tensors use libtorch's channels-last layout, in which pooling and convolution are
+//! faster.
 
 use tch::Tensor;
 
@@ -11,7 +11,7 @@ use crate::private::PerSampleError;
 /// Stride and zero padding of a convolution, the same in both directions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Geometry {
-    /// Distance of neighbouring positions.
+    /// The step between successive kernel positions.
     pub stride: i64,
     /// Zeros added on each side.
     pub padding: i64,
@@ -28,7 +28,7 @@ pub(crate) fn forward(
     Ok(input.f_conv2d(weight, bias, [stride; 2], [padding; 2], [1, 1], 1)?)
 }
 
-/// The inputs of each output position: `[B, L, C * kernel * kernel]`.
+/// Returns the input patch of each output position, `[B, L, C * kernel * kernel]`.
 pub(crate) fn unfold(
     input: &Tensor,
     kernel: &[i64],
@@ -69,7 +69,7 @@ pub(crate) fn forward_unfolded(
     Ok(unfolded.f_linear(&weight.f_flatten(1, -1)?, bias)?)
 }
 
-/// `[B, L, out]` as `[B, out, H, W]`, channels last in memory.
+/// Views `[B, L, out]` as `[B, out, H, W]` with channels-last memory layout.
 pub(crate) fn as_image(output: &Tensor, size: &[i64; 2]) -> Result<Tensor, PerSampleError> {
     let &[rows, _, channels] = &output.size()[..] else {
         return Err(shape_error(output.size(), size));
@@ -77,7 +77,7 @@ pub(crate) fn as_image(output: &Tensor, size: &[i64; 2]) -> Result<Tensor, PerSa
     Ok(output.f_view([rows, size[0], size[1], channels])?.f_permute([0, 3, 1, 2])?)
 }
 
-/// `[B, out, H, W]` as `[B, L, out]`: no copy where channels are last in memory.
+/// Reshapes `[B, out, H, W]` to `[B, L, out]`, without a copy if the memory layout is channels-last.
 pub(crate) fn as_positions(gradient: &Tensor) -> Result<Tensor, PerSampleError> {
     let &[rows, channels, ..] = &gradient.size()[..] else {
         return Err(shape_error(gradient.size(), &[]));
@@ -86,6 +86,7 @@ pub(crate) fn as_positions(gradient: &Tensor) -> Result<Tensor, PerSampleError> 
 }
 
 fn shape_error(input: Vec<i64>, kernel: &[i64]) -> PerSampleError {
-    let message = format!("a convolution by {kernel:?} was given the shape {input:?}");
+    let message =
+        format!("a convolution with kernel shape {kernel:?} cannot take the input shape {input:?}");
     PerSampleError::Network(message)
 }

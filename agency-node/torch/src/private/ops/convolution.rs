@@ -1,22 +1,22 @@
 //! Convolutions of custom networks: in one to three dimensions, grouped, dilated or transposed.
 //!
-//! Unfolded, a convolution is a linear map over its output positions. A transposed convolution is that map's transpose,
-//! so its output gradient is unfolded instead of its input. Each group has its own map, so the gradient of a grouped
-//! weight is materialised here. Predefined networks use `conv.rs`.
+//! Unfolded, a convolution is a linear map over its `L` output positions. A transposed convolution is that map's
+//! transpose, so its output gradient is unfolded instead of its input. Each group has its own map, so the gradient of a
+//! grouped weight is materialised here. Predefined networks use `conv.rs`.
 
 use tch::Tensor;
 
 use super::GradientForm;
 use crate::private::PerSampleError;
 
-/// How a convolution moves over its input; one number for each dimension.
+/// The geometry of a convolution. Each vector has one entry per spatial dimension.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Convolution {
-    /// Distance of neighbouring positions.
+    /// The step between successive kernel positions.
     pub stride: Vec<i64>,
     /// Zeros added on each side.
     pub padding: Vec<i64>,
-    /// Distance of neighbouring weights.
+    /// The spacing between kernel elements.
     pub dilation: Vec<i64>,
     /// Number of independent channel groups.
     pub groups: i64,
@@ -24,7 +24,7 @@ pub struct Convolution {
     pub transposed: Option<Vec<i64>>,
 }
 
-/// Input `[B, n, channels, ..]`: n images of each row. Output `[B, n, out, ..]`.
+/// Convolves `[B, n, channels, ..]`, which has `n` images per row, to `[B, n, out, ..]`.
 pub(crate) fn forward(
     input: &Tensor,
     weight: &Tensor,
@@ -32,8 +32,8 @@ pub(crate) fn forward(
     convolution: &Convolution,
 ) -> Result<Tensor, PerSampleError> {
     let Convolution { stride, padding, dilation, groups, transposed } = convolution;
-    let none = vec![0; stride.len()];
-    let output_padding = transposed.as_ref().unwrap_or(&none);
+    let no_padding = vec![0; stride.len()];
+    let output_padding = transposed.as_ref().unwrap_or(&no_padding);
     let images = input.f_flatten(0, 1)?;
     let output = images.f_convolution(
         weight,
@@ -50,7 +50,7 @@ pub(crate) fn forward(
 }
 
 /// Returns the factored gradients; `kernel` is the weight's shape.
-pub(crate) fn forms(
+pub(crate) fn gradient_forms(
     (input, gradient): (&Tensor, &Tensor),
     kernel: &[i64],
     convolution: &Convolution,
@@ -64,21 +64,23 @@ pub(crate) fn forms(
     }
     // The weight's first dimension pairs with one operand, and its other dimensions with windows over the other
     // operand.
-    let (one, other) = match convolution.transposed {
+    let (pointwise, windowed) = match convolution.transposed {
         None => (gradient, input),
         Some(_) => (input, gradient),
     };
-    let (left, right) = (positions(one)?, windows(other, one, kernel, convolution)?);
+    let (left, right) = (positions(pointwise)?, windows(windowed, pointwise, kernel, convolution)?);
     if convolution.groups == 1 {
         return Ok((Some(GradientForm::Outer { left, right }), bias));
     }
-    let by_group = |side: &Tensor| side.f_reshape([rows, side.size()[1], convolution.groups, -1]);
+    let by_group =
+        |factor: &Tensor| factor.f_reshape([rows, factor.size()[1], convolution.groups, -1]);
     let (left, right) = (by_group(&left)?, by_group(&right)?);
-    let made = left.f_permute([0, 2, 3, 1])?.f_matmul(&right.f_permute([0, 2, 1, 3])?)?;
-    Ok((Some(GradientForm::Vector { values: made.f_reshape([rows, 1, -1])? }), bias))
+    let group_gradients =
+        left.f_permute([0, 2, 3, 1])?.f_matmul(&right.f_permute([0, 2, 1, 3])?)?;
+    Ok((Some(GradientForm::Vector { values: group_gradients.f_reshape([rows, 1, -1])? }), bias))
 }
 
-/// `[B, n, channels, ..]` as `[B, n * L, channels]`.
+/// Reshapes `[B, n, channels, ..]` to `[B, n * L, channels]`.
 fn positions(values: &Tensor) -> Result<Tensor, PerSampleError> {
     let &[rows, _, channels, ..] = &values.size()[..] else {
         return Err(shape_error(values));
@@ -86,37 +88,37 @@ fn positions(values: &Tensor) -> Result<Tensor, PerSampleError> {
     Ok(values.f_flatten(3, -1)?.f_transpose(2, 3)?.f_reshape([rows, -1, channels])?)
 }
 
-/// Unfolds the window of `other` for each position of `one`: `[B, n * L, channels * kernel]`.
+/// Unfolds the window of `windowed` for each position of `pointwise`, giving `[B, n * L, channels * kernel]`.
 fn windows(
-    other: &Tensor,
-    one: &Tensor,
+    windowed: &Tensor,
+    pointwise: &Tensor,
     kernel: &[i64],
     convolution: &Convolution,
 ) -> Result<Tensor, PerSampleError> {
-    let (size, counts) = (other.size(), one.size());
-    let (&[rows, _, channels, ..], Some(sides)) = (&size[..], kernel.get(2..)) else {
-        return Err(shape_error(other));
+    let (size, counts) = (windowed.size(), pointwise.size());
+    let (&[rows, _, channels, ..], Some(kernel_sizes)) = (&size[..], kernel.get(2..)) else {
+        return Err(shape_error(windowed));
     };
     // libtorch expects padding from the last dimension to the first.
     let padding: Vec<i64> = convolution.padding.iter().rev().flat_map(|p| [*p, *p]).collect();
-    let mut windows = other.f_flatten(0, 1)?;
+    let mut windows = windowed.f_flatten(0, 1)?;
     if padding.iter().any(|p| *p > 0) {
         windows = windows.f_constant_pad_nd(padding)?;
     }
     let steps = convolution.stride.iter().zip(&convolution.dilation);
-    for ((at, side), (stride, dilation)) in (2..).zip(sides).zip(steps) {
-        windows = windows.f_unfold(at, dilation * (side - 1) + 1, *stride)?;
+    for ((dim, kernel_size), (stride, dilation)) in (2..).zip(kernel_sizes).zip(steps) {
+        windows = windows.f_unfold(dim, dilation * (kernel_size - 1) + 1, *stride)?;
         // A transposed convolution's output padding may add surplus windows.
-        let count = counts.get(at as usize + 1).copied().unwrap_or(0);
-        windows = windows.f_narrow(at, 0, count)?;
+        let count = counts.get(dim as usize + 1).copied().unwrap_or(0);
+        windows = windows.f_narrow(dim, 0, count)?;
         if *dilation > 1 {
             windows = windows.f_slice(-1, None::<i64>, None::<i64>, *dilation)?;
         }
     }
-    // `[B * n, channels, L.., kernel..]`, positions first.
-    let dims = sides.len() as i64;
+    // The shape is now `[B * n, channels, L.., kernel..]`. Move the position dimensions before the channels.
+    let dims = kernel_sizes.len() as i64;
     let order = [0].into_iter().chain(2..2 + dims).chain([1]).chain(2 + dims..2 + 2 * dims);
-    let width = channels * sides.iter().product::<i64>();
+    let width = channels * kernel_sizes.iter().product::<i64>();
     Ok(windows.f_permute(order.collect::<Vec<_>>())?.f_reshape([rows, -1, width])?)
 }
 

@@ -1,19 +1,23 @@
-//! A table of vectors, looked up by index.
+//! Embedding lookup.
 //!
-//! The gradient of a row is `sum_t e_(index_t) g_t^T`: positions with the same index add up.
+//! A row's gradient is `sum_t e_(index_t) g_t^T`, where `e_i` is a one-hot vector and `g_t` is the output gradient at
+//! position `t`. Positions with the same index add up.
 
 use tch::Tensor;
 
-use super::{GradientForm, positions};
+use super::{GradientForm, flatten_positions};
 use crate::private::PerSampleError;
 
-/// Indices `[B, ...]`, weight `[V, width]`.
+/// Looks up indices `[B, ...]` in the embedding table `weight`, `[vocabulary, width]`.
 pub(crate) fn forward(indices: &Tensor, weight: &Tensor) -> Result<Tensor, PerSampleError> {
     Ok(Tensor::f_embedding(weight, indices, -1, false, false)?)
 }
 
-pub(crate) fn form(indices: &Tensor, gradient: &Tensor) -> Result<GradientForm, PerSampleError> {
-    let values = positions(gradient)?;
+pub(crate) fn gradient_form(
+    indices: &Tensor,
+    gradient: &Tensor,
+) -> Result<GradientForm, PerSampleError> {
+    let values = flatten_positions(gradient)?;
     let indices = indices.f_reshape([values.size()[0], values.size()[1]])?;
     Ok(GradientForm::Table { indices, values })
 }

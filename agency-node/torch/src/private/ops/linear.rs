@@ -1,32 +1,32 @@
-//! A linear map over the last dimension: `y = x W^T + b`.
+//! A linear layer over the last dimension: `y = x W^T + b`.
 //!
-//! The gradient of a row with respect to W is the sum over positions of `g_t x_t^T`, and with respect to b the sum of
-//! `g_t`.
+//! Let `g_t` be the output gradient at position `t`. A row's gradient is `sum_t g_t x_t^T` for `W` and `sum_t g_t` for
+//! `b`.
 
 use std::sync::LazyLock;
 
 use tch::{Device, Kind, Tensor};
 
-use super::{GradientForm, positions};
+use super::{GradientForm, flatten_positions};
 use crate::private::PerSampleError;
 
-/// Input `[B, ..., in]`, weight `[out, in]`; the product is computed in the data type `products`, and the output has
-/// the input's type.
+/// Applies `weight`, `[out, in]`, to `input`, `[B, ..., in]`. The product is computed in the data type `matmul_kind`,
+/// and the output has the input's type.
 pub(crate) fn forward(
     input: &Tensor,
     weight: &Tensor,
     bias: Option<&Tensor>,
-    products: Kind,
+    matmul_kind: Kind,
 ) -> Result<Tensor, PerSampleError> {
-    if products == input.kind() {
+    if matmul_kind == input.kind() {
         let uses_onednn = *ONEDNN_IS_FASTER && weight.numel() >= MIN_ONEDNN_WEIGHTS;
         let images = if uses_onednn { as_images(input, weight)? } else { None };
         return match images {
-            Some(images) => convolved(&images, input, weight, bias),
+            Some(images) => linear_via_convolution(&images, input, weight, bias),
             None => Ok(input.f_linear(weight, bias)?),
         };
     }
-    let (low_precision, weight) = (input.f_to_kind(products)?, weight.f_to_kind(products)?);
+    let (low_precision, weight) = (input.f_to_kind(matmul_kind)?, weight.f_to_kind(matmul_kind)?);
     let output = low_precision.f_linear(&weight, None::<&Tensor>)?.f_to_kind(input.kind())?;
     Ok(match bias {
         Some(bias) => output.f_add(bias)?,
@@ -45,16 +45,19 @@ const ONEDNN_BATCH: i64 = 16;
 fn as_images(input: &Tensor, weight: &Tensor) -> Result<Option<Tensor>, PerSampleError> {
     let (size, kind) = (input.size(), input.kind());
     let width = size.last().copied().unwrap_or(0).max(1);
-    let points = input.numel() as i64 / width;
-    let fits = kind == Kind::Float && points % ONEDNN_BATCH == 0 && points > 0 && weight.dim() == 2;
+    let vector_count = input.numel() as i64 / width;
+    let fits = kind == Kind::Float
+        && vector_count % ONEDNN_BATCH == 0
+        && vector_count > 0
+        && weight.dim() == 2;
     if !fits || input.device() != Device::Cpu {
         return Ok(None);
     }
-    let images = input.f_reshape([ONEDNN_BATCH, points / ONEDNN_BATCH, 1, width])?;
+    let images = input.f_reshape([ONEDNN_BATCH, vector_count / ONEDNN_BATCH, 1, width])?;
     Ok(Some(images.f_permute([0, 3, 1, 2])?))
 }
 
-fn convolved(
+fn linear_via_convolution(
     images: &Tensor,
     input: &Tensor,
     weight: &Tensor,
@@ -79,12 +82,12 @@ static ONEDNN_IS_FASTER: LazyLock<bool> = LazyLock::new(|| {
 #[cfg(not(target_arch = "x86_64"))]
 static ONEDNN_IS_FASTER: LazyLock<bool> = LazyLock::new(|| false);
 
-pub(crate) fn forms(
+pub(crate) fn gradient_forms(
     input: &Tensor,
     gradient: &Tensor,
     (weight, bias): (bool, bool),
 ) -> Result<(Option<GradientForm>, Option<GradientForm>), PerSampleError> {
-    let (left, right) = (positions(gradient)?, positions(input)?);
+    let (left, right) = (flatten_positions(gradient)?, flatten_positions(input)?);
     let bias = bias.then(|| GradientForm::Vector { values: left.shallow_clone() });
     Ok((weight.then_some(GradientForm::Outer { left, right }), bias))
 }
@@ -105,26 +108,26 @@ mod tests {
                 .map(|tensor| tensor.set_requires_grad(true));
             let bias = bias.then(|| values(&[24], 5.0));
             let images = as_images(&input, &weight).unwrap()?;
-            let ways = [
-                convolved(&images, &input, &weight, bias.as_ref()).unwrap(),
+            let outputs = [
+                linear_via_convolution(&images, &input, &weight, bias.as_ref()).unwrap(),
                 input.linear(&weight, bias.as_ref()),
             ];
-            let [found, wanted] = ways.map(|output| {
+            let [found, expected] = outputs.map(|output| {
                 let loss = (&output * values(&output.size(), 9.0)).sum(Kind::Float);
                 let gradients = Tensor::run_backward(&[loss], &[&input, &weight], false, false);
                 std::iter::once(output).chain(gradients).collect::<Vec<_>>()
             });
-            assert_eq!(found.len(), wanted.len());
-            for (found, wanted) in found.iter().zip(&wanted) {
-                assert_eq!(found.size(), wanted.size());
-                assert!(found.allclose(wanted, 1e-5, 1e-4, false), "{found} {wanted}");
+            assert_eq!(found.len(), expected.len());
+            for (found, expected) in found.iter().zip(&expected) {
+                assert_eq!(found.size(), expected.size());
+                assert!(found.allclose(expected, 1e-5, 1e-4, false), "{found} {expected}");
             }
             Some(())
         };
         assert!(
             compare_paths(&[4, 8, 12], true).is_some() && compare_paths(&[16, 12], false).is_some()
         );
-        // An input that cannot be split into that many images.
+        // These 15 vectors cannot be split into `ONEDNN_BATCH` images.
         assert!(compare_paths(&[5, 3, 12], true).is_none());
     }
 }

@@ -17,13 +17,13 @@ use super::tape::RecordedOp;
 /// The kind of a recorded operation.
 #[derive(Debug, Clone)]
 pub(crate) enum Op {
-    /// Outer products of output gradients and inputs.
+    /// A linear layer, whose gradient consists of outer products of output gradients and inputs.
     Linear,
     /// A 2D convolution: outer products of output gradients and unfolded inputs.
     Conv { geometry: conv::Geometry, kernel: Vec<i64> },
     /// A convolution in any number of dimensions; `kernel` is the weight's shape.
     Convolution { convolution: convolution::Convolution, kernel: Vec<i64> },
-    /// Rows of a table.
+    /// A lookup in an embedding table.
     Embedding,
     /// Normalised inputs times a scale, plus a shift.
     LayerNorm { eps: f64 },
@@ -45,29 +45,29 @@ pub(crate) enum GradientForm {
     Vector { values: Tensor },
 }
 
-/// The forms of the weight's and the bias's gradient, for those that are trained; `gradient` is
-/// that of the summed loss with respect to the operation's output.
-pub(crate) fn forms(
+/// Returns the factored gradients of an operation's weight and bias, each only if it is trainable. `gradient` is the
+/// gradient of the summed loss with respect to the operation's output.
+pub(crate) fn gradient_forms(
     record: &RecordedOp,
     gradient: &Tensor,
 ) -> Result<(Option<GradientForm>, Option<GradientForm>), PerSampleError> {
-    let wants = (record.weight.is_some(), record.bias.is_some());
+    let is_trainable = (record.weight.is_some(), record.bias.is_some());
     let input = &record.input;
     match &record.op {
-        Op::Linear => linear::forms(input, gradient, wants),
+        Op::Linear => linear::gradient_forms(input, gradient, is_trainable),
         Op::Conv { geometry, kernel } => {
             let right = conv::unfold(input, kernel, *geometry)?;
-            linear::forms(&right, &conv::as_positions(gradient)?, wants)
+            linear::gradient_forms(&right, &conv::as_positions(gradient)?, is_trainable)
         }
         Op::Convolution { convolution, kernel } => {
-            convolution::forms((input, gradient), kernel, convolution, wants)
+            convolution::gradient_forms((input, gradient), kernel, convolution, is_trainable)
         }
-        Op::Embedding => Ok((Some(embedding::form(input, gradient)?), None)),
+        Op::Embedding => Ok((Some(embedding::gradient_form(input, gradient)?), None)),
         Op::LayerNorm { eps } => {
             let normed = affine::layer_norm(input, None, None, *eps)?;
-            affine::forms(&normed, gradient, wants)
+            affine::gradient_forms(&normed, gradient, is_trainable)
         }
-        Op::Scale => affine::forms(input, gradient, wants),
+        Op::Scale => affine::gradient_forms(input, gradient, is_trainable),
         Op::Copy => {
             let rows = gradient.size().first().copied().unwrap_or(0);
             Ok((Some(GradientForm::Vector { values: gradient.f_reshape([rows, 1, -1])? }), None))
@@ -75,8 +75,8 @@ pub(crate) fn forms(
     }
 }
 
-/// `[B, ..., n]` as `[B, T, n]`; T is 1 if there is nothing between.
-pub(crate) fn positions(values: &Tensor) -> Result<Tensor, PerSampleError> {
+/// Reshapes `[B, ..., n]` to `[B, T, n]` by flattening the middle dimensions. `T` is 1 if there are none.
+pub(crate) fn flatten_positions(values: &Tensor) -> Result<Tensor, PerSampleError> {
     let size = values.size();
     match size[..] {
         [_, _, _] => Ok(values.shallow_clone()),

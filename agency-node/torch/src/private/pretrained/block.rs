@@ -47,38 +47,38 @@ impl Block {
             network.head_width,
         ]
         .map(i64::from);
-        let (queries, keys) = (heads * head_width, kv_heads * head_width);
-        let named = |part: &str| format!("{name}.{part}");
+        let (query_width, key_width) = (heads * head_width, kv_heads * head_width);
+        let full_name = |part: &str| format!("{name}.{part}");
         let mut linear = |part: &str, inputs, outputs, bias| {
-            Linear::new(parameters, &named(part), inputs, outputs, bias)
+            Linear::new(parameters, &full_name(part), inputs, outputs, bias)
         };
-        let (bias, inner) = (network.query_bias, network.hidden_bias);
+        let (bias, feed_forward_bias) = (network.query_bias, network.hidden_bias);
         let (attention, output, gate, up, down, norms) = match network.kind {
             DecoderKind::Gpt2 => (
                 vec![linear("attn.c_attn", width, 3 * width, bias)?],
                 linear("attn.c_proj", width, width, network.output_bias)?,
                 None,
-                linear("mlp.c_fc", width, hidden, inner)?,
-                linear("mlp.c_proj", hidden, width, inner)?,
+                linear("mlp.c_fc", width, hidden, feed_forward_bias)?,
+                linear("mlp.c_proj", hidden, width, feed_forward_bias)?,
                 ["ln_1", "ln_2"],
             ),
             DecoderKind::Llama => (
                 vec![
-                    linear("self_attn.q_proj", width, queries, bias)?,
-                    linear("self_attn.k_proj", width, keys, bias)?,
-                    linear("self_attn.v_proj", width, keys, bias)?,
+                    linear("self_attn.q_proj", width, query_width, bias)?,
+                    linear("self_attn.k_proj", width, key_width, bias)?,
+                    linear("self_attn.v_proj", width, key_width, bias)?,
                 ],
-                linear("self_attn.o_proj", queries, width, network.output_bias)?,
-                Some(linear("mlp.gate_proj", width, hidden, inner)?),
-                linear("mlp.up_proj", width, hidden, inner)?,
-                linear("mlp.down_proj", hidden, width, inner)?,
+                linear("self_attn.o_proj", query_width, width, network.output_bias)?,
+                Some(linear("mlp.gate_proj", width, hidden, feed_forward_bias)?),
+                linear("mlp.up_proj", width, hidden, feed_forward_bias)?,
+                linear("mlp.down_proj", hidden, width, feed_forward_bias)?,
                 ["input_layernorm", "post_attention_layernorm"],
             ),
         };
-        let [first, second] = norms.map(|part| norm(parameters, &named(part), network, width));
+        let [first, second] = norms.map(|part| norm(parameters, &full_name(part), network, width));
         let head_norms = if network.head_norm {
             let [query, key] = ["self_attn.q_norm", "self_attn.k_norm"]
-                .map(|part| norm(parameters, &named(part), network, head_width));
+                .map(|part| norm(parameters, &full_name(part), network, head_width));
             Some([query?, key?])
         } else {
             None
@@ -87,7 +87,7 @@ impl Block {
         Ok(Self { norms, attention, head_norms, output, gate, up, down })
     }
 
-    /// All linear maps.
+    /// Returns all of the block's linear layers.
     pub(super) fn linear_layers(&self) -> impl Iterator<Item = &Linear> {
         let others = [Some(&self.output), self.gate.as_ref(), Some(&self.up), Some(&self.down)];
         self.attention.iter().chain(others.into_iter().flatten())
@@ -113,11 +113,11 @@ impl Block {
         input: &Tensor,
         rotary: Option<&Rotary>,
         network: &DecoderNetwork,
-        past: Option<&mut BlockCache>,
+        kv_cache: Option<&mut BlockCache>,
     ) -> Result<Tensor, PerSampleError> {
         let [first, second] = &self.norms;
         let normed = first.forward(tape, input)?;
-        let attended = self.attend(tape, &normed, (rotary, past), network)?;
+        let attended = self.attend(tape, &normed, (rotary, kv_cache), network)?;
         let value = input.f_add(&self.output.forward(tape, &attended)?)?;
         let normed = second.forward(tape, &value)?;
         let hidden = match &self.gate {
@@ -130,16 +130,19 @@ impl Block {
         Ok(value.f_add(&self.down.forward(tape, &hidden)?)?)
     }
 
-    /// `[B, T, width]` to `[B, T, heads * head_width]`.
+    /// Applies causal self-attention to `[B, T, width]`, giving `[B, T, heads * head_width]`.
     fn attend(
         &self,
         tape: &mut Tape<'_>,
         input: &Tensor,
-        (rotary, past): (Option<&Rotary>, Option<&mut BlockCache>),
+        (rotary, kv_cache): (Option<&Rotary>, Option<&mut BlockCache>),
         network: &DecoderNetwork,
     ) -> Result<Tensor, PerSampleError> {
         let &[rows, length, _] = &input.size()[..] else {
-            return Err(PerSampleError::Network(format!("attention over {:?}", input.size())));
+            return Err(PerSampleError::Network(format!(
+                "attention needs three dimensions, but was given the shape {:?}",
+                input.size()
+            )));
         };
         let [heads, kv_heads, head_width] =
             [network.heads, network.key_value_heads, network.head_width].map(i64::from);
@@ -147,8 +150,8 @@ impl Block {
         for linear in &self.attention {
             parts.push(linear.forward(tape, input)?);
         }
-        if let [all] = &parts[..] {
-            parts = all.f_split(heads * head_width, -1)?;
+        if let [fused] = &parts[..] {
+            parts = fused.f_split(heads * head_width, -1)?;
         }
         let split = |values: &Tensor, heads: i64| {
             values.f_reshape([rows, length, heads, head_width])?.f_transpose(1, 2)
@@ -166,13 +169,13 @@ impl Block {
         }
         // With cached keys, the one new token attends to all positions and needs no causal mask.
         let mut is_causal = true;
-        if let Some(past) = past {
-            is_causal = past.is_none();
-            if let Some((keys, values)) = past.take() {
+        if let Some(kv_cache) = kv_cache {
+            is_causal = kv_cache.is_none();
+            if let Some((keys, values)) = kv_cache.take() {
                 key = Tensor::f_cat(&[&keys, &key], 2)?;
                 value = Tensor::f_cat(&[&values, &value], 2)?;
             }
-            *past = Some((key.shallow_clone(), value.shallow_clone()));
+            *kv_cache = Some((key.shallow_clone(), value.shallow_clone()));
         }
         let attended = Tensor::f_scaled_dot_product_attention(
             &query,

@@ -7,7 +7,7 @@ use crate::private::{Parameters, PerSampleError};
 /// Keys and values of a block, `[1, heads, T, head_width]`; none before the first token.
 pub(super) type BlockCache = Option<(Tensor, Tensor)>;
 
-/// A text with each block's keys and values.
+/// The tokens of a text, with each block's cached keys and values for them.
 #[derive(Debug, Default)]
 pub(super) struct KvCache {
     tokens: Vec<i64>,
@@ -26,11 +26,11 @@ impl KvCache {
     ) -> Result<Self, PerSampleError> {
         let adapters = || parameters.trainable().map(|(_, _, value)| value);
         let extends_cache = text.split_last().is_some_and(|(_, before)| before == self.tokens);
-        let mut is_same = extends_cache && !self.tokens.is_empty();
-        for (was, is) in self.adapters.iter().zip(adapters()) {
-            is_same = is_same && was.f_equal(is)?;
+        let mut is_reusable = extends_cache && !self.tokens.is_empty();
+        for (cached, current) in self.adapters.iter().zip(adapters()) {
+            is_reusable = is_reusable && cached.f_equal(current)?;
         }
-        if is_same {
+        if is_reusable {
             return Ok(self);
         }
         let adapters = adapters().map(Tensor::shallow_clone).collect();
@@ -42,11 +42,11 @@ impl KvCache {
     }
 
     /// Returns a block's cached keys and values.
-    pub(super) fn block_mut(&mut self, number: usize) -> &mut BlockCache {
-        if self.blocks.len() <= number {
-            self.blocks.resize_with(number + 1, || None);
+    pub(super) fn block_mut(&mut self, index: usize) -> &mut BlockCache {
+        if self.blocks.len() <= index {
+            self.blocks.resize_with(index + 1, || None);
         }
-        &mut self.blocks[number]
+        &mut self.blocks[index]
     }
 
     /// Records the tokens that the cache now covers.

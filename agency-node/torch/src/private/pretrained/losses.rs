@@ -1,7 +1,7 @@
 //! Batched losses of several texts, without gradients.
 //!
 //! For a short text, loading the base model's weights dominates the time, and batching shares that cost. Logits are
-//! computed in vocabulary chunks that fit the CPU cache. Do not use this on an agency's records: the last bits depend
+//! computed in vocabulary chunks that fit the CPU cache. Do not use this on an agency's records: rounding errors depend
 //! on the other texts in the batch.
 
 use tch::{Kind, Tensor};
@@ -17,7 +17,7 @@ const MAX_BATCH_POSITIONS: usize = if cfg!(test) { 40 } else { 1024 };
 /// Number of vocabulary entries per chunk of logits.
 const VOCABULARY_CHUNK: i64 = if cfg!(test) { 8 } else { 2048 };
 
-/// Products of matrices are fastest where their rows are a multiple of this.
+/// Matrix products are fastest when the row count is a multiple of this value.
 const ROW_MULTIPLE: usize = 16;
 
 impl PretrainedDecoder {
@@ -41,25 +41,27 @@ impl PretrainedDecoder {
         let mut out = vec![TokenLosses::default(); rows.len()];
         let batch_size =
             1usize << (MAX_BATCH_POSITIONS / longest(&rows).unwrap_or(1)).max(1).ilog2();
-        for (number, (rows, out)) in
+        for (batch_index, (rows, out)) in
             rows.chunks(batch_size).zip(out.chunks_mut(batch_size)).enumerate()
         {
             let Some(min_length) = longest(rows) else { continue };
             let fits = |length: &usize| (length * rows.len()).is_multiple_of(ROW_MULTIPLE);
             let length = (min_length..context).find(fits).unwrap_or(context);
-            let own = tokens.f_narrow(0, (number * batch_size) as i64, rows.len() as i64)?;
-            let value =
-                self.hidden_states(tape, &own.f_narrow(1, 0, length as i64)?)?.f_flatten(0, 1)?;
-            let all = rows.iter().flat_map(|row| &row[..length]).copied();
+            let selected =
+                tokens.f_narrow(0, (batch_index * batch_size) as i64, rows.len() as i64)?;
+            let value = self
+                .hidden_states(tape, &selected.f_narrow(1, 0, length as i64)?)?
+                .f_flatten(0, 1)?;
+            let batch_targets = rows.iter().flat_map(|row| &row[..length]).copied();
             let (positions, targets): (Vec<i64>, Vec<i64>) =
-                (0..).zip(all).filter(|(_, target)| *target >= 0).unzip();
-            for (place, (nats, is_correct)) in
+                (0..).zip(batch_targets).filter(|(_, target)| *target >= 0).unzip();
+            for (position, (nats, is_correct)) in
                 positions.iter().zip(self.losses_at(tape, &value, &positions, &targets)?)
             {
-                let own = &mut out[*place as usize / length];
-                own.nats += nats;
-                own.tokens += 1;
-                own.correct += u64::from(is_correct);
+                let selected = &mut out[*position as usize / length];
+                selected.nats += nats;
+                selected.tokens += 1;
+                selected.correct += u64::from(is_correct);
             }
         }
         Ok(out)
@@ -74,51 +76,54 @@ impl PretrainedDecoder {
         targets: &[i64],
     ) -> Result<Vec<(f64, bool)>, PerSampleError> {
         let parameters = tape.parameters();
-        let filled = |values: &[i64]| {
+        let padded_tensor = |values: &[i64]| {
             let mut values = values.to_vec();
             values.resize(values.len().next_multiple_of(ROW_MULTIPLE), 0);
             Tensor::f_from_slice(&values)?.f_to(parameters.device())
         };
-        let (value, target_ids) =
-            (value.f_index_select(0, &filled(positions)?)?, filled(targets)?.f_unsqueeze(1)?);
-        let weight = parameters.value(self.output.unwrap_or(self.tokens))?;
-        let mut totals = vec![OnlineSoftmax::NONE; positions.len()];
+        let (value, target_ids) = (
+            value.f_index_select(0, &padded_tensor(positions)?)?,
+            padded_tensor(targets)?.f_unsqueeze(1)?,
+        );
+        let weight = parameters.value(self.output.unwrap_or(self.token_embeddings))?;
+        let mut totals = vec![OnlineSoftmax::EMPTY; positions.len()];
         for (first, weight) in
             (0i64..).step_by(VOCABULARY_CHUNK as usize).zip(weight.f_split(VOCABULARY_CHUNK, 0)?)
         {
             let size = weight.size().first().copied().unwrap_or(1);
-            let mut logits = linear::forward(&value, &weight, None, parameters.products())?;
-            let own = logits.f_gather(
+            let mut logits = linear::forward(&value, &weight, None, parameters.matmul_kind())?;
+            let target_logits = logits.f_gather(
                 1,
                 &target_ids.f_sub_scalar(first)?.f_clamp(0, size - 1)?,
                 false,
             )?;
             let max_logit = logits.f_amax([1], true)?;
-            let [own, largest] = [&own, &max_logit].map(crate::tensors::to_f32);
-            let (own, largest) = (own?, largest?);
+            let [target_logits, max_logits] =
+                [&target_logits, &max_logit].map(crate::tensors::to_f32);
+            let (target_logits, max_logits) = (target_logits?, max_logits?);
             // Argmax is slow, and is needed only where the target's logit equals the maximum.
             let mut is_argmax = Vec::with_capacity(positions.len());
             for (row, target) in targets.iter().enumerate() {
                 let may_be_argmax =
-                    (first..first + size).contains(target) && own[row] == largest[row];
-                let place =
+                    (first..first + size).contains(target) && target_logits[row] == max_logits[row];
+                let argmax =
                     || logits.f_select(0, row as i64)?.f_argmax(0, false)?.f_int64_value(&[]);
-                is_argmax.push(may_be_argmax && first + place()? == *target);
+                is_argmax.push(may_be_argmax && first + argmax()? == *target);
             }
             let sums =
                 logits.f_sub_(&max_logit)?.f_exp_()?.f_sum_dim_intlist(1, false, None::<Kind>)?;
             for (row, (total, sum)) in
                 totals.iter_mut().zip(crate::tensors::to_f32(&sums)?).enumerate()
             {
-                total.add(f64::from(largest[row]), f64::from(sum), is_argmax[row]);
+                total.add(f64::from(max_logits[row]), f64::from(sum), is_argmax[row]);
                 if (first..first + size).contains(&targets[row]) {
-                    total.target = f64::from(own[row]);
+                    total.target_logit = f64::from(target_logits[row]);
                 }
             }
         }
         Ok(totals
             .iter()
-            .map(|total| (total.max_logit + total.sum.ln() - total.target, total.is_correct))
+            .map(|total| (total.max_logit + total.sum.ln() - total.target_logit, total.is_correct))
             .collect())
     }
 }
@@ -130,14 +135,14 @@ struct OnlineSoftmax {
     /// The largest logit, and the sum of `exp(logit - max_logit)`.
     max_logit: f64,
     sum: f64,
-    /// The target's logit, and whether it is the first of the largest.
-    target: f64,
+    /// The target's logit. `is_correct` records whether the target is the argmax, with ties going to the lowest index.
+    target_logit: f64,
     is_correct: bool,
 }
 
 impl OnlineSoftmax {
-    const NONE: Self =
-        Self { max_logit: f64::NEG_INFINITY, sum: 0.0, target: f64::NAN, is_correct: false };
+    const EMPTY: Self =
+        Self { max_logit: f64::NEG_INFINITY, sum: 0.0, target_logit: f64::NAN, is_correct: false };
 
     /// Merges the statistics of another vocabulary chunk.
     fn add(&mut self, max_logit: f64, sum: f64, is_correct: bool) {

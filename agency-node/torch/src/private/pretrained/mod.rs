@@ -19,11 +19,11 @@ use crate::frozen_cache::FrozenCache;
 use block::{Block, norm};
 use kv_cache::KvCache;
 
-/// The network: token indices `[B, T]` to logits.
+/// A pretrained decoder, which maps token indices `[B, T]` to logits.
 #[derive(Debug)]
 pub struct PretrainedDecoder {
-    tokens: ParameterId,
-    /// Learned positions, `[positions, width]`.
+    token_embeddings: ParameterId,
+    /// The learned position embeddings, `[positions, width]`, if the architecture has them.
     positions: Option<ParameterId>,
     blocks: Vec<Block>,
     norm: Norm,
@@ -31,7 +31,7 @@ pub struct PretrainedDecoder {
     output: Option<ParameterId>,
     network: DecoderNetwork,
     /// Number of blocks below the first adapter.
-    frozen: usize,
+    frozen_blocks: usize,
     /// The cache of the frozen blocks' output for each text.
     pub(crate) frozen_cache: Option<FrozenCache>,
     /// The key-value cache of the most recent text, for generation.
@@ -39,7 +39,7 @@ pub struct PretrainedDecoder {
 }
 
 impl PretrainedDecoder {
-    /// Adds the base's parameters; all of them are to be set from its files, and frozen.
+    /// Adds the base model's parameters. The caller must load them from the checkpoint and freeze them.
     ///
     /// # Errors
     /// Duplicate parameter names, or a failure of libtorch.
@@ -50,7 +50,7 @@ impl PretrainedDecoder {
         let [width, vocabulary, positions] =
             [network.width, network.vocabulary, network.positions].map(i64::from);
         let mut table = |name: &str, rows: i64| parameters.add(name, &[rows, width], Init::Zeros);
-        let (tokens, positions, last) = match network.kind {
+        let (tokens, positions, final_norm_name) = match network.kind {
             DecoderKind::Gpt2 => {
                 let tokens = table("transformer.wte.weight", vocabulary)?;
                 (tokens, Some(table("transformer.wpe.weight", positions)?), "transformer.ln_f")
@@ -63,24 +63,24 @@ impl PretrainedDecoder {
         let blocks =
             (0..network.layers).map(|i| Block::new(parameters, &network.block_name(i), network));
         let blocks = blocks.collect::<Result<_, _>>()?;
-        let norm = norm(parameters, last, network, width)?;
-        let (network, past) = (network.clone(), Mutex::default());
+        let norm = norm(parameters, final_norm_name, network, width)?;
+        let (network, kv_cache) = (network.clone(), Mutex::default());
         Ok(Self {
-            tokens,
+            token_embeddings: tokens,
             positions,
             blocks,
             norm,
             output,
             network,
-            frozen: 0,
+            frozen_blocks: 0,
             frozen_cache: None,
-            kv_cache: past,
+            kv_cache: kv_cache,
         })
     }
 
     /// Returns the weights that are used only in matrix products.
     pub(crate) fn linear_weights(&self) -> Vec<ParameterId> {
-        let linear = self.blocks.iter().flat_map(Block::linear_layers).map(|map| map.weight);
+        let linear = self.blocks.iter().flat_map(Block::linear_layers).map(|layer| layer.weight);
         linear.chain(self.output).collect()
     }
 
@@ -93,16 +93,20 @@ impl PretrainedDecoder {
         parameters: &mut Parameters,
         lora: &LoraSpec,
     ) -> Result<(), PerSampleError> {
-        for number in lora.blocks(self.network.layers) {
-            let own = self.network.block_name(number);
-            for map in self.network.adapted_layers(number, &lora.targets) {
-                let part = map.name.strip_prefix(&own).unwrap_or_default().trim_start_matches('.');
-                let block = self.blocks.get_mut(number as usize);
+        for block_index in lora.blocks(self.network.layers) {
+            let block_name = self.network.block_name(block_index);
+            for layer in self.network.adapted_layers(block_index, &lora.targets) {
+                let part = layer
+                    .name
+                    .strip_prefix(&block_name)
+                    .unwrap_or_default()
+                    .trim_start_matches('.');
+                let block = self.blocks.get_mut(block_index as usize);
                 let linear = block.and_then(|block| block.linear_layer_mut(part));
                 let linear = linear.ok_or_else(|| {
-                    PerSampleError::Network(format!("there is no linear layer {}", map.name))
+                    PerSampleError::Network(format!("there is no linear layer {}", layer.name))
                 })?;
-                let name = format!("{PREFIX}.{}", map.name);
+                let name = format!("{PREFIX}.{}", layer.name);
                 linear.adapt(parameters, &name, i64::from(lora.rank), lora.alpha)?;
             }
         }
@@ -112,15 +116,15 @@ impl PretrainedDecoder {
     /// Enables caching of the frozen blocks' output. `base` must identify everything besides the text that the output
     /// depends on.
     pub(crate) fn enable_cache(&mut self, lora: &LoraSpec, base: &str) {
-        self.frozen = lora.blocks(self.network.layers).start as usize;
-        self.frozen_cache =
-            (self.frozen > 0).then(|| FrozenCache::shared(format!("{base} {}", self.frozen)));
+        self.frozen_blocks = lora.blocks(self.network.layers).start as usize;
+        self.frozen_cache = (self.frozen_blocks > 0)
+            .then(|| FrozenCache::shared(format!("{base} {}", self.frozen_blocks)));
     }
 
     /// Returns the final hidden states, `[B, T, width]`.
     ///
     /// # Errors
-    /// More tokens than it has positions for, or a failure of libtorch.
+    /// More tokens than the model's maximum sequence length, or a failure of libtorch.
     pub fn hidden_states(
         &self,
         tape: &mut Tape<'_>,
@@ -130,7 +134,7 @@ impl PretrainedDecoder {
             Some(frozen_cache) => self.frozen_outputs(tape.parameters(), tokens, frozen_cache)?,
             None => self.embed(tape.parameters(), tokens, 0)?,
         };
-        let value = self.run_blocks(tape, value, self.frozen..self.blocks.len())?;
+        let value = self.run_blocks(tape, value, self.frozen_blocks..self.blocks.len())?;
         self.norm.forward(tape, &value)
     }
 
@@ -145,13 +149,17 @@ impl PretrainedDecoder {
         let mut texts = Vec::new();
         for row in 0..rows {
             let row_index = Tensor::f_from_slice(&[row])?.f_to(parameters.device())?;
-            let own = tokens.f_index_select(0, &row_index)?;
-            let record = crate::tensors::to_f32(&own)?;
-            let make = || {
-                let value = self.embed(parameters, &own, 0)?;
-                Ok(vec![self.run_blocks(&mut Tape::plain(parameters), value, 0..self.frozen)?])
+            let row_tokens = tokens.f_index_select(0, &row_index)?;
+            let record = crate::tensors::to_f32(&row_tokens)?;
+            let compute = || {
+                let value = self.embed(parameters, &row_tokens, 0)?;
+                Ok(vec![self.run_blocks(
+                    &mut Tape::plain(parameters),
+                    value,
+                    0..self.frozen_blocks,
+                )?])
             };
-            texts.extend(frozen_cache.fetch_or_compute(&record, || no_grad(make))?);
+            texts.extend(frozen_cache.fetch_or_compute(&record, || no_grad(compute))?);
         }
         Ok(Tensor::f_cat(&texts, 0)?)
     }
@@ -164,15 +172,19 @@ impl PretrainedDecoder {
         first: i64,
     ) -> Result<Tensor, PerSampleError> {
         let &[_, length] = &tokens.size()[..] else {
-            return Err(PerSampleError::Examples(format!("tokens of shape {:?}", tokens.size())));
+            return Err(PerSampleError::Examples(format!(
+                "tokens must have two dimensions, but have the shape {:?}",
+                tokens.size()
+            )));
         };
         if first + length > i64::from(self.network.positions) {
-            let (all, limit) = (first + length, self.network.positions);
-            let message = format!("{all} tokens, but the base model reads at most {limit}");
+            let (total_length, limit) = (first + length, self.network.positions);
+            let message =
+                format!("{total_length} tokens, but the base model reads at most {limit}");
             return Err(PerSampleError::Examples(message));
         }
         let mut tape = Tape::plain(parameters);
-        let value = tape.embedding(tokens, self.tokens)?;
+        let value = tape.embedding(tokens, self.token_embeddings)?;
         let Some(positions) = self.positions else { return Ok(value) };
         Ok(value.f_add(&parameters.value(positions)?.f_narrow(0, first, length)?)?)
     }
@@ -203,22 +215,23 @@ impl PretrainedDecoder {
         tokens: &Tensor,
     ) -> Result<Tensor, PerSampleError> {
         let text = Vec::<i64>::try_from(tokens.f_flatten(0, -1)?)?;
-        let mut last = self.kv_cache.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut past = std::mem::take(&mut *last).reuse_for(&text, tape.parameters())?;
-        let (first, all) = (past.len() as i64, text.len() as i64);
-        let new = tokens.f_narrow(1, first, all - first)?;
-        let mut value = self.embed(tape.parameters(), &new, first)?;
-        let rotary = self.rotary(all, (value.kind(), value.device()))?;
+        let mut stored_cache = self.kv_cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kv_cache =
+            std::mem::take(&mut *stored_cache).reuse_for(&text, tape.parameters())?;
+        let (first, total_length) = (kv_cache.len() as i64, text.len() as i64);
+        let new_tokens = tokens.f_narrow(1, first, total_length - first)?;
+        let mut value = self.embed(tape.parameters(), &new_tokens, first)?;
+        let rotary = self.rotary(total_length, (value.kind(), value.device()))?;
         let rotary = rotary.map(|rotary| rotary.starting_at(first)).transpose()?;
-        for (number, block) in self.blocks.iter().enumerate() {
-            let block_cache = Some(past.block_mut(number));
+        for (block_index, block) in self.blocks.iter().enumerate() {
+            let block_cache = Some(kv_cache.block_mut(block_index));
             value = block.forward(tape, &value, rotary.as_ref(), &self.network, block_cache)?;
         }
-        *last = past.with_tokens(text);
+        *stored_cache = kv_cache.with_tokens(text);
         self.norm.forward(tape, &value.f_select(1, -1)?)
     }
 
-    /// Projects hidden states `[.., width]` to logits `[.., tokens]`.
+    /// Projects hidden states `[.., width]` to logits `[.., vocabulary]`.
     ///
     /// # Errors
     /// A failure of libtorch.
@@ -227,7 +240,7 @@ impl PretrainedDecoder {
         tape: &mut Tape<'_>,
         value: &Tensor,
     ) -> Result<Tensor, PerSampleError> {
-        tape.linear(value, self.output.unwrap_or(self.tokens), None)
+        tape.linear(value, self.output.unwrap_or(self.token_embeddings), None)
     }
 
     fn rotary(
@@ -241,7 +254,7 @@ impl PretrainedDecoder {
     }
 }
 
-/// Angles per position, one for each pair of coordinates of a head.
+/// Returns the rotary embedding frequencies in radians per position, one for each coordinate pair of an attention head.
 fn frequencies(width: u32, base: f64, scaling: Option<RotaryScaling>) -> Vec<f64> {
     let unscaled = (0..width / 2).map(|i| base.powf(-2.0 * f64::from(i) / f64::from(width)));
     match scaling {
@@ -255,9 +268,9 @@ fn frequencies(width: u32, base: f64, scaling: Option<RotaryScaling>) -> Vec<f64
         }) => {
             let scaled = |angle: f64| {
                 // Interpolate by the number of wavelengths that fit the original training context.
-                let waves = f64::from(original_positions) * angle / std::f64::consts::TAU;
-                let part = ((waves - low) / (high - low)).clamp(0.0, 1.0);
-                (1.0 - part) * angle / factor + part * angle
+                let wavelengths = f64::from(original_positions) * angle / std::f64::consts::TAU;
+                let blend = ((wavelengths - low) / (high - low)).clamp(0.0, 1.0);
+                (1.0 - blend) * angle / factor + blend * angle
             };
             unscaled.map(scaled).collect()
         }

@@ -1,9 +1,10 @@
-//! A clipped unit never exceeds the clip norm, also where its positions cancel.
+//! Tests that a privacy unit's clipped gradient never exceeds the clip norm, even if the terms of its sequence
+//! positions nearly cancel.
 
 use proptest::prelude::*;
 use tch::{Kind, Tensor};
 
-use super::{Net, bounds, clipped, naive, norm, values};
+use super::{Net, bounds, clipped_tensor_sum, naive_gradients, norm, values};
 use crate::private::nn::Linear;
 use crate::private::{Init, Parameters, Tape, models};
 
@@ -30,11 +31,11 @@ proptest! {
         });
         let x = values(&[1, terms, width], seed, Kind::Float) * 10f64.powf(scale);
         let inputs = [x];
-                let sum = clipped(&network, &p, (&inputs, None), clip, 1).unwrap();
+                let sum = clipped_tensor_sum(&network, &p, (&inputs, None), clip, 1).unwrap();
         let found = norm(&sum.sum);
         prop_assert!(found <= clip, "{found} > {clip}");
-        let true_norm = norm(&naive(&network, &p, &inputs, &[1])[0]);
-        // Not needlessly small either.
+        let true_norm = norm(&naive_gradients(&network, &p, &inputs, &[1])[0]);
+        // Clipping must not shrink the gradient more than necessary.
         prop_assert!(found >= clip.min(true_norm) * (1.0 - 1e-4), "{found} of {true_norm}");
     }
 }
@@ -51,28 +52,34 @@ fn cancelling_positions_do_not_escape_the_clip() {
     });
     let half = values(&[1, 2, 8], 2, Kind::Float);
     let weights = values(&[1, 2, 8], 3, Kind::Float);
-    let nearly = &half * (1.0 + 1e-6);
-    let inputs =
-        [Tensor::cat(&[&half, &nearly], 1) * 1e4, Tensor::cat(&[&weights, &(-&weights)], 1) * 1e4];
-    let sum = |clip: f64| norm(&clipped(&network, &p, (&inputs, None), clip, 1).unwrap().sum);
-    // Nothing is clipped here: this is the gradient as it is computed.
-    let (whole, bound) = (sum(1e30), bounds(&network, &p, &inputs)[0]);
-    assert!(whole > 0.0 && (1.0..1.0 + 1e-12).contains(&(bound / whole)), "{bound} {whole}");
-    for clip in [1e-3, whole / 2.0] {
+    let perturbed_half = &half * (1.0 + 1e-6);
+    let inputs = [
+        Tensor::cat(&[&half, &perturbed_half], 1) * 1e4,
+        Tensor::cat(&[&weights, &(-&weights)], 1) * 1e4,
+    ];
+    let sum =
+        |clip: f64| norm(&clipped_tensor_sum(&network, &p, (&inputs, None), clip, 1).unwrap().sum);
+    // The huge clip norm leaves the computed gradient unclipped.
+    let (unclipped_norm, bound) = (sum(1e30), bounds(&network, &p, &inputs)[0]);
+    assert!(
+        unclipped_norm > 0.0 && (1.0..1.0 + 1e-12).contains(&(bound / unclipped_norm)),
+        "{bound} {unclipped_norm}"
+    );
+    for clip in [1e-3, unclipped_norm / 2.0] {
         assert!((1.0 - 1e-8..=1.0).contains(&(sum(clip) / clip)));
     }
 }
 
 #[test]
 fn norms_are_upper_bounds_and_tight() {
-    for (kind, loose) in [(Kind::Double, 1e-12), (Kind::Float, 1e-6)] {
+    for (kind, tolerance) in [(Kind::Double, 1e-12), (Kind::Float, 1e-6)] {
         let mut p = Parameters::new(kind, 1);
         let network = models::embedding_classifier(&mut p, 50, 16, 24, 10).unwrap();
         let inputs = [super::indices(&[6, 12], 50, 2), super::indices(&[6], 10, 3)];
-        let exact = naive(&network, &p, &inputs, &[1; 6]);
+        let exact = naive_gradients(&network, &p, &inputs, &[1; 6]);
         for (bound, exact) in bounds(&network, &p, &inputs).iter().zip(exact) {
             let ratio = bound / norm(&exact);
-            assert!((ratio - 1.0).abs() < loose, "{kind:?}: {ratio}");
+            assert!((ratio - 1.0).abs() < tolerance, "{kind:?}: {ratio}");
         }
     }
 }

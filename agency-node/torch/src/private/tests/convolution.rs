@@ -1,15 +1,15 @@
-//! Compares the tape operations that only custom networks use with a naive loop.
+//! Compares the per-row gradients of operations that only custom networks use with a naive autograd loop.
 
 use tch::{Kind, Tensor};
 
-use super::{KINDS, Net, assert_matches_naive, assert_matches_naive_by_person, probe_loss, values};
+use super::{KINDS, Net, assert_matches_naive, assert_matches_naive_by_person, sine_loss, values};
 use crate::private::{Convolution, Init, Parameters, Tape};
 
 /// Stacks two convolutions, so that gradients also propagate through one.
 #[test]
 fn all_convolution_kinds_match_the_naive_loop() {
     for kind in KINDS {
-        for (sides, groups, is_transposed) in [
+        for (spatial_sizes, groups, is_transposed) in [
             (&[7][..], 1, false),
             (&[5, 4], 1, false),
             (&[3, 4, 3], 2, false),
@@ -17,7 +17,7 @@ fn all_convolution_kinds_match_the_naive_loop() {
             (&[3, 2], 1, true),
             (&[2, 2, 2], 1, true),
         ] {
-            let dims = sides.len();
+            let dims = spatial_sizes.len();
             let convolution = Convolution {
                 stride: (0..dims).map(|dim| 1 + dim as i64 % 2).collect(),
                 padding: vec![1; dims],
@@ -32,10 +32,10 @@ fn all_convolution_kinds_match_the_naive_loop() {
             let second = tensor("w2", &kernel);
             let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
                 let value = t.convolution(&x[0], first.0, Some(first.1), &convolution)?.tanh();
-                Ok(probe_loss(&t.convolution(&value, second, None, &convolution)?))
+                Ok(sine_loss(&t.convolution(&value, second, None, &convolution)?))
             });
             // The shape is 6 records, 2 images each, 4 channels, then the spatial sizes.
-            let inputs = [values(&[&[6, 2, 4][..], sides].concat(), 2, kind)];
+            let inputs = [values(&[&[6, 2, 4][..], spatial_sizes].concat(), 2, kind)];
             assert_matches_naive(&network, &p, &inputs);
             assert_matches_naive_by_person(&network, &p, &inputs, &[2, 1, 3], &[6, 2]);
         }
@@ -48,13 +48,13 @@ fn scales_and_broadcast_parameters_match_the_naive_loop() {
         let mut p = Parameters::new(kind, 1);
         let mut tensor = |name, shape: &[i64]| p.add(name, shape, Init::Uniform(0.5)).unwrap();
         let (weight, bias) = (tensor("w", &[2, 3]), tensor("b", &[6]));
-        let (matrix, number) = (tensor("m", &[6, 3]), tensor("n", &[]));
+        let (matrix, scalar) = (tensor("m", &[6, 3]), tensor("n", &[]));
         let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
             let rows = x[0].size()[0];
             let value = t.scale(&x[0], Some(weight), Some(bias))?.tanh();
             let value =
                 t.scale(&value, None, Some(bias))?.matmul(&t.broadcast_parameter(matrix, rows)?);
-            Ok(probe_loss(&(value * t.broadcast_parameter(number, rows)?.view([-1, 1, 1]))))
+            Ok(sine_loss(&(value * t.broadcast_parameter(scalar, rows)?.view([-1, 1, 1]))))
         });
         let inputs = [values(&[6, 4, 6], 2, kind)];
         assert_matches_naive(&network, &p, &inputs);

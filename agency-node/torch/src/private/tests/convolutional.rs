@@ -1,4 +1,5 @@
-//! The convolutional network of jobs against a naive loop, with convolutions of both kinds.
+//! Compares the clipped gradient sums of the `cnn` family's network with a naive autograd loop. The cases cover both
+//! the first convolution, which is unfolded, and a later one.
 
 use tch::Kind;
 use tributary_job::spec::{CnnShape, ImageShape};
@@ -16,7 +17,7 @@ fn network(kind: Kind, channels: &[u32], outputs: i64) -> (Parameters, Convoluti
     (p, network)
 }
 
-/// Per-record sums equal a loop over records to 1e-6, and so do units of several.
+/// Clipped sums match the naive loop to 1e-6, both per record and per person.
 #[test]
 fn sums_are_those_of_a_loop_over_records() {
     for kind in KINDS {

@@ -56,7 +56,7 @@ fn texts(rows: i64) -> Tensor {
 }
 
 #[test]
-fn every_part_of_an_encoder_is_clipped_as_by_a_loop() {
+fn fully_trained_encoder_matches_the_naive_loop() {
     for kind in KINDS {
         for outputs in [1, 3] {
             let (p, network) = classifier(kind, outputs);
@@ -114,5 +114,5 @@ fn padding_has_no_effect_and_an_empty_text_has_zero_loss() {
     assert!(losses.double_value(&[0]) > 0.0 && losses.double_value(&[1]) == 0.0);
     let too_long = Tensor::from_slice(&[1i64; 8]).view([1, 8]);
     let error = network.logits(&mut Tape::plain(&p), &too_long).unwrap_err().to_string();
-    assert!(error.contains("8 tokens, the encoder has 7 positions"), "{error}");
+    assert!(error.contains("8 tokens, but the encoder has only 7 positions"), "{error}");
 }

@@ -1,8 +1,9 @@
-//! Every operation with parameters, alone and in the predefined networks.
+//! Compares the clipped gradients of every operation with parameters, alone and in the predefined networks, with a
+//! naive autograd loop.
 
 use tch::{Kind, Tensor};
 
-use super::{KINDS, Net, assert_matches_naive, clipped, indices, probe_loss, values};
+use super::{KINDS, Net, assert_matches_naive, clipped_tensor_sum, indices, sine_loss, values};
 use crate::private::nn::Linear;
 use crate::private::{Geometry, Init, Parameters, Tape, models};
 
@@ -13,7 +14,7 @@ fn linear_over_rows_matches_the_naive_loop() {
             let mut p = Parameters::new(kind, 1);
             let layer = Linear::new(&mut p, "l", 7, 5, bias).unwrap();
             let network =
-                Net(|t: &mut Tape<'_>, x: &[Tensor]| Ok(probe_loss(&layer.forward(t, &x[0])?)));
+                Net(|t: &mut Tape<'_>, x: &[Tensor]| Ok(sine_loss(&layer.forward(t, &x[0])?)));
             assert_matches_naive(&network, &p, &[values(&[6, 7], 2, kind)]);
         }
     }
@@ -22,14 +23,14 @@ fn linear_over_rows_matches_the_naive_loop() {
 #[test]
 fn linear_over_sequences_matches_the_naive_loop() {
     for kind in KINDS {
-        // The last has two dimensions of positions.
+        // The last input shape has two position dimensions.
         for (inputs, outputs, shape) in
             [(12, 9, vec![6, 5, 12]), (3, 4, vec![6, 5, 3]), (12, 9, vec![6, 2, 3, 12])]
         {
             let mut p = Parameters::new(kind, 1);
             let layer = Linear::new(&mut p, "l", inputs, outputs, true).unwrap();
             let network =
-                Net(|t: &mut Tape<'_>, x: &[Tensor]| Ok(probe_loss(&layer.forward(t, &x[0])?)));
+                Net(|t: &mut Tape<'_>, x: &[Tensor]| Ok(sine_loss(&layer.forward(t, &x[0])?)));
             assert_matches_naive(&network, &p, &[values(&shape, 2, kind)]);
         }
     }
@@ -47,7 +48,7 @@ fn stacked_convolutions_match_the_naive_loop() {
             let b2 = p.add("b2", &[4], Init::Uniform(0.5)).unwrap();
             let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
                 let value = t.conv2d(&x[0], w1, Some(b1), geometry)?.tanh();
-                Ok(probe_loss(&t.conv2d(&value, w2, Some(b2), geometry)?))
+                Ok(sine_loss(&t.conv2d(&value, w2, Some(b2), geometry)?))
             });
             assert_matches_naive(&network, &p, &[values(&[5, 2, 7, 6], 2, kind)]);
         }
@@ -60,7 +61,7 @@ fn embedding_with_repeated_indices_matches_the_naive_loop() {
         let mut p = Parameters::new(kind, 1);
         let table = p.add("table", &[4, 3], Init::Uniform(1.0)).unwrap();
         let network =
-            Net(|t: &mut Tape<'_>, x: &[Tensor]| Ok(probe_loss(&t.embedding(&x[0], table)?)));
+            Net(|t: &mut Tape<'_>, x: &[Tensor]| Ok(sine_loss(&t.embedding(&x[0], table)?)));
         // Nine positions over four indices: every row repeats some.
         assert_matches_naive(&network, &p, &[indices(&[6, 9], 4, 2)]);
         assert_matches_naive(&network, &p, &[indices(&[6], 4, 2)]);
@@ -76,7 +77,7 @@ fn layer_and_rms_norm_match_the_naive_loop() {
         let scale = p.add("s", &[5], Init::Uniform(1.0)).unwrap();
         let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
             let value = t.layer_norm(&x[0], weight, Some(bias), 1e-5)?.tanh();
-            Ok(probe_loss(&t.rms_norm(&value, scale, 1e-6)?))
+            Ok(sine_loss(&t.rms_norm(&value, scale, 1e-6)?))
         });
         assert_matches_naive(&network, &p, &[values(&[6, 4, 5], 2, kind)]);
         assert_matches_naive(&network, &p, &[values(&[6, 5], 3, kind)]);
@@ -99,7 +100,7 @@ fn lora_adapters_match_the_naive_loop() {
         assert_eq!(p.dimension(), 2 * (6 + 8) + 3 * (8 + 7));
         let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
             let value = first.forward(t, &x[0])?.tanh();
-            Ok(probe_loss(&second.forward(t, &value)?))
+            Ok(sine_loss(&second.forward(t, &value)?))
         });
         assert_matches_naive(&network, &p, &[values(&[6, 4, 6], 2, kind)]);
         assert_matches_naive(&network, &p, &[values(&[6, 6], 2, kind)]);
@@ -116,7 +117,7 @@ fn frozen_parameters_have_no_gradient_and_no_record_below_the_first_trained_one(
     let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
         let value = first.forward(t, &x[0])?.tanh();
         assert!(!value.requires_grad() || t.leaves().len() == 1);
-        Ok(probe_loss(&second.forward(t, &value)?))
+        Ok(sine_loss(&second.forward(t, &value)?))
     });
     assert_matches_naive(&network, &p, &[values(&[6, 6], 2, Kind::Double)]);
 }
@@ -128,7 +129,7 @@ fn layer_used_twice_is_summed_before_the_norm() {
         let layer = Linear::new(&mut p, "l", 6, 6, true).unwrap();
         let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
             let value = layer.forward(t, &x[0])?.tanh();
-            Ok(probe_loss(&layer.forward(t, &value)?))
+            Ok(sine_loss(&layer.forward(t, &value)?))
         });
         assert_matches_naive(&network, &p, &[values(&[6, 6], 2, kind)]);
         assert_matches_naive(&network, &p, &[values(&[6, 4, 6], 2, kind)]);
@@ -143,7 +144,7 @@ fn tied_embedding_norm_includes_cross_terms() {
             let table = p.add("table", &[tokens, width], Init::Uniform(1.0)).unwrap();
             let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
                 let value = t.embedding(&x[0], table)?;
-                Ok(probe_loss(&t.linear(&value, table, None)?))
+                Ok(sine_loss(&t.linear(&value, table, None)?))
             });
             assert_matches_naive(&network, &p, &[indices(&[6, 5], tokens, 2)]);
         }
@@ -163,7 +164,8 @@ fn benchmark_networks_have_expected_sizes_and_gradients() {
     let mut p = Parameters::new(Kind::Float, 1);
     models::embedding_classifier(&mut p, 10_000, 128, 512, 10).unwrap();
     assert_eq!(p.dimension(), 1_413_514);
-    // Smaller ones of the same kind: a naive loop over millions takes long.
+    // Check gradients on smaller versions of these networks, because the naive loop is slow with millions of
+    // parameters.
     let mut p = Parameters::new(Kind::Float, 1);
     let network = models::mlp(&mut p, &[20, 16, 16, 10]).unwrap();
     assert_matches_naive(&network, &p, &[values(&[5, 20], 2, Kind::Float), labels.copy()]);
@@ -178,17 +180,19 @@ fn row_mixing_empty_microbatch_and_frozen_network_are_refused() {
     let layer = Linear::new(&mut p, "l", 6, 6, true).unwrap();
     let inputs = [values(&[4, 6], 2, Kind::Float)];
     let sum = |network: &dyn crate::private::Network, p: &Parameters, microbatch| {
-        clipped(network, p, (&inputs, None), 1.0, microbatch).map(drop).map_err(|e| e.to_string())
+        clipped_tensor_sum(network, p, (&inputs, None), 1.0, microbatch)
+            .map(drop)
+            .map_err(|e| e.to_string())
     };
-    // Rows mixed, so that a loss does not belong to a row.
+    // This network averages over rows, so it has no per-row loss.
     let mean = Net(|t: &mut Tape<'_>, x: &[Tensor]| Ok(layer.forward(t, &x[0])?.mean(None)));
-    assert!(sum(&mean, &p, 4).unwrap_err().contains("losses of shape"));
-    // Rows moved to another dimension before a map.
+    assert!(sum(&mean, &p, 4).unwrap_err().contains("the losses have the shape"));
+    // This network moves the rows to another dimension before a linear layer.
     let moved = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
-        Ok(probe_loss(&layer.forward(t, &x[0].unsqueeze(0))?.squeeze_dim(0)))
+        Ok(sine_loss(&layer.forward(t, &x[0].unsqueeze(0))?.squeeze_dim(0)))
     });
-    assert!(sum(&moved, &p, 4).unwrap_err().contains("rows first"));
-    let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| Ok(probe_loss(&layer.forward(t, &x[0])?)));
+    assert!(sum(&moved, &p, 4).unwrap_err().contains("the first dimension must be the batch size"));
+    let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| Ok(sine_loss(&layer.forward(t, &x[0])?)));
     sum(&network, &p, 4).unwrap();
     assert!(sum(&network, &p, 0).is_err());
     p.freeze_all();

@@ -1,4 +1,4 @@
-//! Private gradients against a naive loop over units with ordinary autograd.
+//! Compares clipped gradient sums with a naive loop that runs ordinary autograd for each privacy unit.
 
 mod bounds;
 mod convolution;
@@ -37,15 +37,15 @@ pub(super) fn values(shape: &[i64], seed: u64, kind: Kind) -> Tensor {
     p.value(id).unwrap().copy()
 }
 
-/// Indices below `below`, a function of the seed.
-pub(super) fn indices(shape: &[i64], below: i64, seed: u64) -> Tensor {
-    let values = (values(shape, seed, Kind::Double) + 1.0) * (below as f64 / 2.0);
-    values.floor().clamp(0.0, (below - 1) as f64).to_kind(Kind::Int64)
+/// Returns pseudorandom indices in `0..limit`, a function of the seed.
+pub(super) fn indices(shape: &[i64], limit: i64, seed: u64) -> Tensor {
+    let values = (values(shape, seed, Kind::Double) + 1.0) * (limit as f64 / 2.0);
+    values.floor().clamp(0.0, (limit - 1) as f64).to_kind(Kind::Int64)
 }
 
-/// The clipped sum over tensors of any shape, which pass as rows. `persons` has the rows of each unit, where units are not
-/// rows.
-pub(super) fn clipped(
+/// Returns the clipped gradient sum for input tensors of any shape, whose first dimension is the row. `persons` gives
+/// each person's row count, or is `None` if each row is a privacy unit.
+pub(super) fn clipped_tensor_sum(
     network: &dyn Network,
     parameters: &Parameters,
     (tensors, persons): (&[Tensor], Option<&[usize]>),
@@ -53,7 +53,7 @@ pub(super) fn clipped(
     microbatch: usize,
 ) -> Result<ClippedSum, PerSampleError> {
     let rows = tensors[0].size()[0] as usize;
-    let (mut inputs, mut forms) = (Inputs::new(vec![false; rows]), Vec::new());
+    let (mut inputs, mut shapes_and_kinds) = (Inputs::new(vec![false; rows]), Vec::new());
     for tensor in tensors {
         let mut shape = tensor.size();
         let (flat, width) = (tensor.flatten(0, -1), shape[1..].iter().product::<i64>() as usize);
@@ -62,43 +62,51 @@ pub(super) fn clipped(
             _ => inputs.with_floats(flat.try_into()?, width),
         };
         shape[0] = -1;
-        forms.push((shape, tensor.kind()));
+        shapes_and_kinds.push((shape, tensor.kind()));
     }
     if let Some(persons) = persons {
-        let (any, lengths): (_, Vec<_>) =
+        let (dummy_values, lengths): (_, Vec<_>) =
             (vec![0.0; rows], persons.iter().map(|n| *n as u32).collect());
-        let batch = Batch::with_units(Rows::new(&any, 1).unwrap(), &any, &lengths).unwrap();
+        let batch =
+            Batch::with_units(Rows::new(&dummy_values, 1).unwrap(), &dummy_values, &lengths)
+                .unwrap();
         inputs = inputs.with_units_of(&batch);
     }
-    let shaped = Net(|tape: &mut Tape<'_>, rows: &[Tensor]| {
+    let reshaping_network = Net(|tape: &mut Tape<'_>, rows: &[Tensor]| {
         let tensors = rows
             .iter()
-            .zip(&forms)
+            .zip(&shapes_and_kinds)
             .map(|(rows, (shape, kind))| rows.view(&shape[..]).to_kind(*kind));
         network.losses(tape, &tensors.collect::<Vec<_>>())
     });
-    clipped_sum(&shaped, parameters, &inputs, ClipNorm::new(clip_norm).unwrap(), microbatch)
+    clipped_sum(
+        &reshaping_network,
+        parameters,
+        &inputs,
+        ClipNorm::new(clip_norm).unwrap(),
+        microbatch,
+    )
 }
 
-/// Gradient of each unit by ordinary autograd, flat, f64.
-pub(super) fn naive(
+/// Returns each unit's flattened gradient in f64, computed by ordinary autograd.
+pub(super) fn naive_gradients(
     network: &dyn Network,
     parameters: &Parameters,
     inputs: &[Tensor],
     lengths: &[usize],
 ) -> Vec<Vec<f64>> {
     let mut row = 0;
-    let mut all = Vec::new();
+    let mut unit_gradients = Vec::new();
     for &length in lengths {
         let part: Vec<Tensor> =
             inputs.iter().map(|input| input.narrow(0, row, length as i64)).collect();
         let sums = plain_gradient(network, parameters, &part).unwrap();
-        all.push(
+        unit_gradients.push(
             sums.iter().flat_map(|sum| Vec::<f64>::try_from(sum.flatten(0, -1)).unwrap()).collect(),
         );
         row += length as i64;
     }
-    all
+    unit_gradients
 }
 
 pub(super) fn norm(values: &[f64]) -> f64 {
@@ -115,7 +123,7 @@ pub(super) fn naive_clipped(gradients: &[Vec<f64>], clip: f64) -> Vec<f64> {
     sum
 }
 
-/// Upper bounds of the rows' norms, as clipping takes them.
+/// Returns the upper bounds on the rows' gradient norms that clipping uses.
 pub(super) fn bounds(
     network: &dyn Network,
     parameters: &Parameters,
@@ -124,11 +132,11 @@ pub(super) fn bounds(
     let rows = inputs[0].size()[0] as usize;
     let mut found = gradients(network, parameters, inputs, rows).unwrap();
     let mut norms = Vec::new();
-    let keep = |_, squared: f64| {
+    let record_norm = |_, squared: f64| {
         norms.push(squared.sqrt());
         None
     };
-    found.add_to(&mut Sums::zeros(parameters), keep).unwrap();
+    found.add_to(&mut Sums::zeros(parameters), record_norm).unwrap();
     norms
 }
 
@@ -137,8 +145,8 @@ pub(super) fn distance(a: &[f64], b: &[f64]) -> f64 {
     norm(&a.iter().zip(b).map(|(a, b)| a - b).collect::<Vec<_>>())
 }
 
-/// Asserts that private sums equal the naive ones: units are rows, several clips (some units
-/// clipped and some not), several microbatches.
+/// Asserts that per-row clipped sums equal the naive ones, for several microbatch sizes and for clip norms that clip
+/// all, some or none of the rows.
 pub(super) fn assert_matches_naive(
     network: &dyn Network,
     parameters: &Parameters,
@@ -168,24 +176,26 @@ fn assert_matches_naive_with(
     microbatches: &[usize],
 ) {
     let rows = vec![1; inputs[0].size()[0] as usize];
-    let gradients = naive(network, parameters, inputs, persons.unwrap_or(&rows));
+    let gradients = naive_gradients(network, parameters, inputs, persons.unwrap_or(&rows));
     let mut norms: Vec<f64> = gradients.iter().map(|g| norm(g)).collect();
     norms.sort_by(f64::total_cmp);
-    assert!(norms[0] > 0.0, "a gradient without a norm tells nothing");
+    assert!(norms[0] > 0.0, "a zero gradient would make the comparison meaningless");
     for clip in [norms[0] / 3.0, norms[norms.len() / 2], norms[norms.len() - 1] * 2.0] {
         let expected = naive_clipped(&gradients, clip);
         for &microbatch in microbatches {
-            let found = clipped(network, parameters, (inputs, persons), clip, microbatch).unwrap();
+            let found =
+                clipped_tensor_sum(network, parameters, (inputs, persons), clip, microbatch)
+                    .unwrap();
             assert_eq!(found.non_finite, 0);
             let error = distance(&found.sum, &expected) / norm(&expected);
-            let allowed = if parameters.kind() == Kind::Double { 1e-8 } else { 1e-6 };
-            assert!(error < allowed, "clip {clip}, microbatch {microbatch}: {error:e}");
+            let tolerance = if parameters.kind() == Kind::Double { 1e-8 } else { 1e-6 };
+            assert!(error < tolerance, "clip {clip}, microbatch {microbatch}: {error:e}");
         }
     }
 }
 
-/// A loss that depends on everything unevenly: `sum(sin(value * weights))` of each row.
-pub(super) fn probe_loss(value: &Tensor) -> Tensor {
+/// Returns a test loss with a different gradient for every element: each row's `sum(sin(value * weights))`.
+pub(super) fn sine_loss(value: &Tensor) -> Tensor {
     let flat = value.flatten(1, -1);
     let weights = values(&[flat.size()[1]], 77, value.kind()) * 2.0;
     (flat * weights).sin().sum_dim_intlist(1, false, None::<Kind>)
@@ -203,9 +213,9 @@ fn the_naive_loop_itself_is_right() {
         Ok(y.square().squeeze_dim(1) / 2.0)
     });
     let inputs = [Tensor::from_slice(&[0.5f64, 2.0, -3.0]).view([3, 1])];
-    let gradients = naive(&network, &parameters, &inputs, &[1, 1, 1]);
+    let gradients = naive_gradients(&network, &parameters, &inputs, &[1, 1, 1]);
     assert_eq!(gradients, [[0.25], [4.0], [9.0]]);
     assert_eq!(naive_clipped(&gradients, 1.0), [2.25]);
-    let found = clipped(&network, &parameters, (&inputs, None), 1.0, 2);
+    let found = clipped_tensor_sum(&network, &parameters, (&inputs, None), 1.0, 2);
     assert!((found.unwrap().sum[0] - 2.25).abs() < 1e-6);
 }

@@ -1,4 +1,4 @@
-//! A pretrained decoder whose linear layers are stored in bfloat16.
+//! Tests of pretrained decoders: bfloat16 weight storage and batched losses.
 
 use tch::{Device, Kind, Tensor};
 use tributary_job::family::pretrained::DecoderNetwork;
@@ -6,7 +6,8 @@ use tributary_job::family::pretrained::DecoderNetwork;
 use crate::private::pretrained::PretrainedDecoder;
 use crate::private::{Parameters, Tape};
 
-/// With bfloat16 products, bfloat16 storage gives identical bits in half the memory, close to full precision.
+/// When matrix products use bfloat16, storing the weights in bfloat16 gives bit-identical logits in about half the
+/// memory. The logits stay close to those of full precision.
 #[test]
 fn bfloat16_weight_storage_gives_identical_logits() {
     let config = serde_json::json!({
@@ -14,8 +15,8 @@ fn bfloat16_weight_storage_gives_identical_logits() {
         "intermediate_size": 48, "vocab_size": 29, "max_position_embeddings": 16, "rms_norm_eps": 1e-5, "hidden_act": "silu",
     });
     let network = DecoderNetwork::from_config(&config).unwrap();
-    let build = |products| {
-        let mut parameters = Parameters::new(Kind::Float, 1).with_device(Device::Cpu, products);
+    let build = |matmul_kind| {
+        let mut parameters = Parameters::new(Kind::Float, 1).with_device(Device::Cpu, matmul_kind);
         let decoder = PretrainedDecoder::new(&mut parameters, &network).unwrap();
         let values: Vec<f32> =
             (0..parameters.dimension()).map(|i| 0.3 * (i as f32 * 0.37).sin()).collect();
@@ -38,8 +39,8 @@ fn bfloat16_weight_storage_gives_identical_logits() {
         parameters.all().map(|(_, _, value)| size(value)).sum()
     };
     let before = bytes(&mixed);
-    for map in decoder.linear_weights() {
-        mixed.cast_to_product_kind(map).unwrap();
+    for weight_id in decoder.linear_weights() {
+        mixed.cast_to_product_kind(weight_id).unwrap();
     }
     assert_eq!(logits(&mixed, &decoder), converted);
     assert!(bytes(&mixed) < before * 6 / 10, "{} of {before}", bytes(&mixed));
@@ -60,19 +61,22 @@ fn batched_losses_equal_per_text_losses() {
         "model_type": "gpt2", "n_embd": 32, "n_head": 4, "n_layer": 2, "vocab_size": 29, "n_positions": 16,
         "layer_norm_epsilon": 1e-5, "activation_function": "gelu_new",
     });
-    for (config, size) in [(&llama, 0.3), (&gpt2, 0.3), (&gpt2, 0.0)] {
+    for (config, weight_scale) in [(&llama, 0.3), (&gpt2, 0.3), (&gpt2, 0.0)] {
         let mut parameters = Parameters::new(Kind::Float, 1);
         let decoder =
             PretrainedDecoder::new(&mut parameters, &DecoderNetwork::from_config(config).unwrap())
                 .unwrap();
-        let values: Vec<f32> =
-            (0..parameters.dimension()).map(|i| size * ((i * i % 1009) as f32).sin()).collect();
+        let values: Vec<f32> = (0..parameters.dimension())
+            .map(|i| weight_scale * ((i * i % 1009) as f32).sin())
+            .collect();
         parameters.set_flat(&values).unwrap();
         parameters.freeze_all();
         let mut tape = Tape::plain(&parameters);
-        let (mut tokens, mut targets, mut wanted) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut tokens, mut targets, mut expected) = (Vec::new(), Vec::new(), Vec::new());
         // The positions that the loss covers. The fifth and sixth texts, which share a batch, have none.
-        for (row, learned) in [0..12, 3..5, 0..1, 6..11, 0..0, 0..0, 2..9].into_iter().enumerate() {
+        for (row, target_positions) in
+            [0..12, 3..5, 0..1, 6..11, 0..0, 0..0, 2..9].into_iter().enumerate()
+        {
             let text: Vec<i64> = (0..CONTEXT).map(|i| ((i * 7 + row * 3) % 29) as i64).collect();
             let value =
                 decoder.hidden_states(&mut tape, &Tensor::from_slice(&text).unsqueeze(0)).unwrap();
@@ -86,22 +90,26 @@ fn batched_losses_equal_per_text_losses() {
                 let best = log_probabilities.get(position).argmax(0, false).int64_value(&[]);
                 let target =
                     if position % 2 == 0 { best } else { (position * 5 + row as i64) % 29 };
-                let is_learned = learned.contains(&position);
-                targets.push(if is_learned { target } else { -100 });
-                if is_learned {
+                let is_target = target_positions.contains(&position);
+                targets.push(if is_target { target } else { -100 });
+                if is_target {
                     nats -= log_probabilities.double_value(&[position, target]);
                     correct_count += u64::from(target == best);
                 }
             }
             tokens.extend(text);
-            wanted.push((nats, learned.count() as u64, correct_count));
+            expected.push((nats, target_positions.count() as u64, correct_count));
         }
         let [tokens, targets] =
             [tokens, targets].map(|all| Tensor::from_slice(&all).view([-1, CONTEXT as i64]));
         let found = decoder.losses(&mut tape, &tokens, &targets).unwrap();
-        assert_eq!(found.len(), wanted.len());
-        for (found, (nats, tokens, correct_count)) in found.iter().zip(wanted) {
-            assert_eq!((found.tokens, found.correct), (tokens, correct_count), "{config} {size}");
+        assert_eq!(found.len(), expected.len());
+        for (found, (nats, tokens, correct_count)) in found.iter().zip(expected) {
+            assert_eq!(
+                (found.tokens, found.correct),
+                (tokens, correct_count),
+                "{config} {weight_scale}"
+            );
             assert!((found.nats - nats).abs() < 1e-4, "{} {nats}", found.nats);
         }
     }

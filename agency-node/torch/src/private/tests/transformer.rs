@@ -1,10 +1,11 @@
-//! Whole blocks: attention of both kinds, tied embeddings, adapters.
+//! Compares the clipped gradients of transformer blocks with a naive autograd loop, covering causal and masked
+//! attention, tied embeddings and adapters.
 
 use tch::{Device, Kind, Tensor};
 
 use super::{
-    KINDS, Net, assert_matches_naive, assert_matches_naive_by_person, clipped, distance, indices,
-    norm, probe_loss, values,
+    KINDS, Net, assert_matches_naive, assert_matches_naive_by_person, clipped_tensor_sum, distance,
+    indices, norm, sine_loss, values,
 };
 use crate::private::nn::{Attention, AttentionOptions, BlockOptions, Rotary, cross_entropy};
 use crate::private::{Network, Parameters, Tape, models};
@@ -23,7 +24,7 @@ fn causal_and_masked_attention_match_the_naive_loop() {
             let layer = Attention::new(&mut p, "a", options).unwrap();
             let network = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
                 let mask = (!options.causal).then(|| x[1].view([-1, 1, 1, 5]).gt(0));
-                Ok(probe_loss(&layer.forward(t, &x[0], mask.as_ref())?))
+                Ok(sine_loss(&layer.forward(t, &x[0], mask.as_ref())?))
             });
             // The first position of each row is never masked.
             let mask = indices(&[6, 5], 2, 5).index_fill(1, &Tensor::from_slice(&[0i64]), 1);
@@ -77,7 +78,7 @@ fn decoder_with_tied_embeddings_matches_the_naive_loop() {
 fn per_person_decoder_sums_with_padding_match_the_naive_loop() {
     let (p, network) = decoder(Kind::Float, true);
     let targets = indices(&[7, 6], 13, 3);
-    // Padding is marked by the target -100; whole rows may be padding but for one position.
+    // The target -100 marks padding. Every position of a row except the first may be padding.
     let padded = indices(&[7, 6], 2, 4).index_fill(1, &Tensor::from_slice(&[0i64]), 1).eq(0);
     let targets = targets.masked_fill(&padded, -100);
     let inputs = [indices(&[7, 6], 13, 2), targets];
@@ -110,7 +111,7 @@ fn decoder_adapters_match_the_naive_loop() {
 fn trained_tied_embeddings_with_adapters_match_the_naive_loop() {
     let (mut p, mut network) = decoder(Kind::Double, true);
     p.freeze_all();
-    // A table of its own that is trained, beside adapters.
+    // Replace the frozen embedding table with a trainable one, and add an adapter.
     let table = p.add("table", &[13, 8], crate::private::Init::Uniform(0.5)).unwrap();
     network.table = table;
     network.blocks[0].attention.key.adapt(&mut p, "k", 2, 4.0).unwrap();
@@ -135,7 +136,7 @@ fn bfloat16_products_change_the_clipped_sum_slightly() {
     let sum = |products| {
         let mut p = Parameters::new(Kind::Float, 1).with_device(Device::Cpu, products);
         let network = models::decoder(&mut p, 11, 2, options).unwrap();
-        let sum = clipped(&network, &p, (&inputs, None), 0.5, 4).unwrap();
+        let sum = clipped_tensor_sum(&network, &p, (&inputs, None), 0.5, 4).unwrap();
         assert_eq!(sum.non_finite, 0);
         sum.sum
     };

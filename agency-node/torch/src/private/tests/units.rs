@@ -1,9 +1,10 @@
-//! Tests of multi-row units, non-finite values, and independence of rows.
+//! Tests of privacy units with several rows, non-finite values, and independence of rows.
 
 use tch::{Kind, Tensor};
 
 use super::{
-    Net, assert_matches_naive_by_person, clipped, distance, indices, norm, probe_loss, values,
+    Net, assert_matches_naive_by_person, clipped_tensor_sum, distance, indices, norm, sine_loss,
+    values,
 };
 use crate::private::nn::Linear;
 use crate::private::{Geometry, Init, Parameters, Tape, models, probe_independence};
@@ -22,7 +23,7 @@ fn persons_are_summed_before_the_norm_by_every_kind_of_operation() {
         let words = t.embedding(&x[1], table)?;
         let words = linear.forward(t, &words)?;
         let words = t.rms_norm(&words.tanh(), scale, 1e-6)?;
-        Ok(probe_loss(&image) + probe_loss(&words))
+        Ok(sine_loss(&image) + sine_loss(&words))
     });
     let inputs = [values(&[8, 1, 4, 4], 2, kind), indices(&[8, 3], 5, 3)];
     assert_matches_naive_by_person(&network, &p, &inputs, &[1, 3, 2, 1, 1], &[8, 3, 2]);
@@ -37,26 +38,30 @@ fn classifier() -> (Parameters, models::EmbeddingClassifier, [Tensor; 2]) {
 #[test]
 fn the_microbatch_does_not_change_the_sum() {
     let (p, network, inputs) = classifier();
-    let sum_with =
-        |microbatch| clipped(&network, &p, (&inputs, None), 0.5, microbatch).unwrap().sum;
-    let whole = sum_with(8);
+    let sum_with = |microbatch| {
+        clipped_tensor_sum(&network, &p, (&inputs, None), 0.5, microbatch).unwrap().sum
+    };
+    let single_batch_sum = sum_with(8);
     for microbatch in [1, 3, 5, 64] {
-        assert!(distance(&sum_with(microbatch), &whole) < 1e-6 * norm(&whole), "{microbatch}");
+        assert!(
+            distance(&sum_with(microbatch), &single_batch_sum) < 1e-6 * norm(&single_batch_sum),
+            "{microbatch}"
+        );
     }
 }
 
 #[test]
 fn no_rows_give_exact_zeros() {
     let (p, network, inputs) = classifier();
-    let none = inputs.map(|input| input.narrow(0, 0, 0));
-    let sum = clipped(&network, &p, (&none, None), 1.0, 4).unwrap();
+    let no_rows = inputs.map(|input| input.narrow(0, 0, 0));
+    let sum = clipped_tensor_sum(&network, &p, (&no_rows, None), 1.0, 4).unwrap();
     assert_eq!((sum.unclipped, sum.non_finite), (0, 0));
     assert!(sum.sum.iter().all(|v| *v == 0.0));
 }
 
 #[test]
 fn values_that_are_not_finite_add_exact_zeros() {
-    // With several threads, libtorch's convolutions treat slots differently.
+    // With several threads, libtorch's convolutions round differently depending on a row's position in the batch.
     crate::use_single_thread();
     let mut p = Parameters::new(Kind::Float, 1);
     let network = models::cnn(&mut p).unwrap();
@@ -64,26 +69,26 @@ fn values_that_are_not_finite_add_exact_zeros() {
     let labels = indices(&[6], 10, 3);
     let sum = |images: &Tensor, labels: &Tensor| {
         let inputs = [images.shallow_clone(), labels.shallow_clone()];
-        clipped(&network, &p, (&inputs, None), 1.0, 6).unwrap()
+        clipped_tensor_sum(&network, &p, (&inputs, None), 1.0, 6).unwrap()
     };
-    // The other rows keep their slots, next to two rows without a loss.
-    let without = labels.copy();
+    // For the expected sum, ignore the labels of rows 1 and 4, so that the other rows keep their positions.
+    let masked_labels = labels.copy();
     for row in [1, 4] {
-        let _ = without.select(0, row).fill_(-100);
+        let _ = masked_labels.select(0, row).fill_(-100);
     }
-    let good = sum(&images, &without).sum;
+    let expected = sum(&images, &masked_labels).sum;
     for bad in [f64::NAN, f64::INFINITY, f64::NEG_INFINITY] {
-        let spoiled = images.copy();
+        let corrupted = images.copy();
         for row in [1, 4] {
-            let _ = spoiled.select(0, row).narrow(1, 3, 9).fill_(bad);
+            let _ = corrupted.select(0, row).narrow(1, 3, 9).fill_(bad);
         }
-        let found = sum(&spoiled, &labels);
+        let found = sum(&corrupted, &labels);
         assert_eq!(found.non_finite, 2, "{bad}");
-        let error = distance(&found.sum, &good);
-        assert!(error < 1e-9 * norm(&good), "{bad}: {error}");
+        let error = distance(&found.sum, &expected);
+        assert!(error < 1e-9 * norm(&expected), "{bad}: {error}");
     }
-    let all = images.full_like(f64::NAN);
-    let found = sum(&all, &labels);
+    let nan_images = images.full_like(f64::NAN);
+    let found = sum(&nan_images, &labels);
     assert!(found.sum.iter().all(|v| *v == 0.0));
     assert_eq!(found.non_finite, 6);
 }
@@ -94,10 +99,10 @@ fn a_person_with_one_bad_row_adds_exact_zeros() {
     let network = models::mlp(&mut p, &[4, 6, 3]).unwrap();
     let inputs = [values(&[5, 4], 2, Kind::Float), indices(&[5], 3, 3)];
     let _ = inputs[0].select(0, 1).fill_(f64::NAN);
-    let found = clipped(&network, &p, (&inputs, Some(&[2, 2, 1])), 1.0, 5).unwrap();
+    let found = clipped_tensor_sum(&network, &p, (&inputs, Some(&[2, 2, 1])), 1.0, 5).unwrap();
     assert_eq!(found.non_finite, 1);
     let rest = inputs.map(|input| input.narrow(0, 2, 3));
-    let wanted = clipped(&network, &p, (&rest, Some(&[2, 1])), 1.0, 5).unwrap().sum;
+    let wanted = clipped_tensor_sum(&network, &p, (&rest, Some(&[2, 1])), 1.0, 5).unwrap().sum;
     assert!(distance(&found.sum, &wanted) < 1e-9 * norm(&wanted));
 }
 
@@ -118,18 +123,18 @@ fn probe_detects_dependence_on_other_rows_and_on_position() {
     let mut p = Parameters::new(Kind::Float, 1);
     let layer = Linear::new(&mut p, "l", 4, 6, true).unwrap();
     let inputs = [values(&[6, 4], 2, Kind::Float)];
-    // Batch normalisation by hand.
+    // Subtract the batch mean, which makes each row depend on the others.
     let normed = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
         let value = layer.forward(t, &x[0])?;
         let mean = value.mean_dim(0, true, None::<Kind>);
-        Ok(probe_loss(&(value - mean)))
+        Ok(sine_loss(&(value - mean)))
     });
     assert!(!probe_independence(&normed, &p, &inputs, 12).unwrap().of_other_rows);
-    // A slot that is treated differently.
+    // Scale each row by a factor that depends on its position in the batch.
     let position_dependent = Net(|t: &mut Tape<'_>, x: &[Tensor]| {
         let value = layer.forward(t, &x[0])?;
         let slots = Tensor::arange(12, (Kind::Float, tch::Device::Cpu)).view([12, 1]);
-        Ok(probe_loss(&(value * (slots * 1e-6 + 1.0))))
+        Ok(sine_loss(&(value * (slots * 1e-6 + 1.0))))
     });
     let found = probe_independence(&position_dependent, &p, &inputs, 12).unwrap();
     assert!(found.of_other_rows && !found.of_position);

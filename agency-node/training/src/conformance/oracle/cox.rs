@@ -1,6 +1,7 @@
 //! The oracle for survival models, which loops over the time intervals.
 
-/// Ends of intervals, and how many features come before the baseline.
+/// A proportional hazards model with the given interval ends. Its parameters are `inputs` feature coefficients,
+/// followed by one log baseline hazard per interval.
 pub(in crate::conformance) struct Cox {
     ends: Vec<f64>,
     inputs: usize,
@@ -16,30 +17,30 @@ impl Cox {
     }
 
     /// The logarithm of a record's hazard in each interval.
-    fn hazards(&self, parameters: &[f64], row: &[f32]) -> Vec<f64> {
+    fn log_hazards(&self, parameters: &[f64], row: &[f32]) -> Vec<f64> {
         let score = self.score(parameters, row);
-        parameters[self.inputs..].iter().map(|alpha| alpha + score).collect()
+        parameters[self.inputs..].iter().map(|log_baseline| log_baseline + score).collect()
     }
 
     pub(super) fn loss(&self, parameters: &[f64], row: &[f32], label: f32) -> f64 {
-        loss(&self.ends, &self.hazards(parameters, row), label)
+        loss(&self.ends, &self.log_hazards(parameters, row), label)
     }
 
     pub(super) fn probability(&self, parameters: &[f64], row: &[f32]) -> f64 {
-        probability(&self.hazards(parameters, row))
+        probability(&self.log_hazards(parameters, row))
     }
 }
 
 /// Returns the negative log-likelihood of surviving until the observed time and, if it occurred, of the event. Time is
 /// measured in intervals.
-pub(super) fn loss(ends: &[f64], hazards: &[f64], label: f32) -> f64 {
+pub(super) fn loss(ends: &[f64], log_hazards: &[f64], label: f32) -> f64 {
     let (time, event) = (f64::from(label.abs()), label > 0.0);
     let (mut loss, mut start) = (0.0, 0.0);
-    for (end, logarithm) in ends.iter().zip(hazards) {
-        let hazard = logarithm.exp();
+    for (end, log_hazard) in ends.iter().zip(log_hazards) {
+        let hazard = log_hazard.exp();
         if time <= *end {
-            let share = (time - start) / (end - start);
-            return loss + share * hazard - if event { hazard.ln() } else { 0.0 };
+            let observed_fraction = (time - start) / (end - start);
+            return loss + observed_fraction * hazard - if event { hazard.ln() } else { 0.0 };
         }
         loss += hazard;
         start = *end;
@@ -48,7 +49,8 @@ pub(super) fn loss(ends: &[f64], hazards: &[f64], label: f32) -> f64 {
 }
 
 /// Returns the probability of the event by the end of the last interval.
-pub(super) fn probability(hazards: &[f64]) -> f64 {
-    let survived: f64 = hazards.iter().map(|logarithm| (-logarithm.exp()).exp()).product();
-    1.0 - survived
+pub(super) fn probability(log_hazards: &[f64]) -> f64 {
+    let survival_probability: f64 =
+        log_hazards.iter().map(|log_hazard| (-log_hazard.exp()).exp()).product();
+    1.0 - survival_probability
 }

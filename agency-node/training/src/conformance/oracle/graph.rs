@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tributary_job::family::graph::{Function, Graph, Operator, Step, Target};
 
-/// A network, and where its tensors are among the parameters.
+/// A custom network, with each tensor's range in the flat parameter vector.
 pub(in crate::conformance) struct Network {
     graph: Graph,
     tensors: BTreeMap<String, std::ops::Range<usize>>,
@@ -37,8 +37,8 @@ impl Network {
 
     /// Number of leading values of a row that the network reads.
     fn input_width(&self) -> usize {
-        let numbers = self.graph.inputs.iter().map(|input| input.shape.iter().product::<u32>());
-        numbers.sum::<u32>() as usize
+        let input_sizes = self.graph.inputs.iter().map(|input| input.shape.iter().product::<u32>());
+        input_sizes.sum::<u32>() as usize
     }
 
     /// Returns the network's output for one row.
@@ -47,7 +47,7 @@ impl Network {
         // All supported steps are elementwise or act on the last dimension, so shapes are not tracked.
         let mut values = vec![row[..self.input_width()].to_vec()];
         for step in &self.graph.steps {
-            let value = |number: u32| &values[number as usize];
+            let value = |index: u32| &values[index as usize];
             let output: Vec<f64> = match step {
                 Step::Map(map) if map.f == Function::Relu => {
                     value(map.x).iter().map(|x| x.max(0.0)).collect()
@@ -62,25 +62,27 @@ impl Network {
                         None => products.collect(),
                     }
                 }
-                Step::Combine(both) => {
-                    let pairs = value(both.x).iter().zip(value(both.y.expect("two values")));
-                    match both.f {
+                Step::Combine(combine) => {
+                    let pairs = value(combine.x)
+                        .iter()
+                        .zip(value(combine.y.expect("the oracle needs two tensor operands")));
+                    match combine.f {
                         Operator::Add => pairs.map(|(x, y)| x + y).collect(),
                         Operator::Mul => pairs.map(|(x, y)| x * y).collect(),
-                        other => panic!("the oracle does not know {other:?}"),
+                        other => panic!("the oracle does not implement {other:?}"),
                     }
                 }
-                Step::Parameter(whole) => tensor(&whole.weight).to_vec(),
+                Step::Parameter(parameter) => tensor(&parameter.weight).to_vec(),
                 Step::Matmul(product) => {
                     let (x, matrix) = (value(product.x), value(product.y));
                     let columns = matrix.len() / x.len();
                     let column = |at| x.iter().zip(matrix.iter().skip(at).step_by(columns));
                     (0..columns).map(|at| column(at).map(|(x, m)| x * m).sum()).collect()
                 }
-                other => panic!("the oracle does not know {other:?}"),
+                other => panic!("the oracle does not implement {other:?}"),
             };
             values.push(output);
         }
-        values.pop().expect("an answer")
+        values.pop().expect("the network should have an output")
     }
 }

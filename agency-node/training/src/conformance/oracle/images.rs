@@ -1,4 +1,4 @@
-//! Convolutions as seven nested loops over an image's pixels.
+//! The conformance suite's f64 reference implementation of convolutional networks, as nested loops over pixels.
 
 use tributary_job::spec::ImageShape;
 
@@ -23,7 +23,7 @@ impl Images {
         Self { image, filters, kernel, pool, outputs }
     }
 
-    /// The logits of one row, whose values are the pixels row by row, the channels of a pixel together.
+    /// Returns the logits of one flattened image, which is row major with interleaved channels.
     pub(super) fn logits(&self, parameters: &[f64], row: &[f64]) -> Vec<f64> {
         let [mut channels, mut height, mut width] = self.image;
         // Convert to channel-major order.
@@ -39,10 +39,12 @@ impl Images {
         for filters in &self.filters {
             let (weights, after) = rest.split_at(filters * channels * k * k);
             let (biases, after) = after.split_at(*filters);
-            let (high, wide) = ((height + 1 - k) / p, (width + 1 - k) / p);
-            let mut pooled = vec![0.0; filters * high * wide];
+            let (pooled_height, pooled_width) = ((height + 1 - k) / p, (width + 1 - k) / p);
+            let mut pooled = vec![0.0; filters * pooled_height * pooled_width];
             for f in 0..*filters {
-                for (y, x) in (0..high).flat_map(|y| (0..wide).map(move |x| (y, x))) {
+                for (y, x) in
+                    (0..pooled_height).flat_map(|y| (0..pooled_width).map(move |x| (y, x)))
+                {
                     let mut largest = 0.0f64;
                     for (py, px) in (0..p).flat_map(|py| (0..p).map(move |px| (py, px))) {
                         let (top, left) = (y * p + py, x * p + px);
@@ -56,10 +58,10 @@ impl Images {
                         }
                         largest = largest.max(sum);
                     }
-                    pooled[(f * high + y) * wide + x] = largest;
+                    pooled[(f * pooled_height + y) * pooled_width + x] = largest;
                 }
             }
-            (channels, height, width) = (*filters, high, wide);
+            (channels, height, width) = (*filters, pooled_height, pooled_width);
             (values, rest) = (pooled, after);
         }
         let (weights, biases) = rest.split_at(self.outputs * values.len());

@@ -21,7 +21,7 @@ impl LabelKind {
         if self == Self::Count { 2 } else { 1 }
     }
 
-    /// Loss of one record by its logits, up to a constant.
+    /// Returns one record's loss from its logits, up to an additive constant.
     pub(super) fn loss(self, logits: &[f64], label: &[f32]) -> f64 {
         let (z, observed) = (logits[0], f64::from(label[0]));
         match self {

@@ -1,4 +1,4 @@
-//! The models as nested loops in f64: slow, obvious, and independent of every trainer.
+//! The conformance suite's oracle: slow, simple f64 implementations of the models that share no code with any trainer.
 
 mod cox;
 mod graph;
@@ -14,7 +14,7 @@ pub use label_kind::LabelKind;
 pub(super) enum OracleModel {
     /// Fully connected layers.
     Perceptron(MlpShape, LabelKind),
-    /// Convolutions and a head.
+    /// A convolutional network with a linear head.
     Images(images::Images),
     /// A proportional hazards model.
     Cox(cox::Cox),
@@ -35,8 +35,8 @@ impl OracleModel {
                 Self::Perceptron(MlpShape::new(model, inputs, outputs), label_kind)
             }
             ModelSpec::Cnn(Cnn { image, channels, kernel, pool, .. }) => {
-                let sides = (*kernel as usize, *pool as usize);
-                Self::Images(images::Images::new(*image, channels, sides, outputs))
+                let window_sizes = (*kernel as usize, *pool as usize);
+                Self::Images(images::Images::new(*image, channels, window_sizes, outputs))
             }
             ModelSpec::Cox(model) => Self::Cox(cox::Cox::new(&model.intervals, inputs)),
             ModelSpec::Graph(model) => Self::Graph(Box::new(graph::Network::new(model))),
@@ -58,7 +58,7 @@ impl OracleModel {
             Self::Perceptron(shape, _) => perceptron(shape, parameters, row),
             Self::Images(images) => images.logits(parameters, &row),
             Self::Graph(network) => network.forward(parameters, &row),
-            Self::Cox(_) => panic!("hazards are no logits"),
+            Self::Cox(_) => panic!("a Cox model has no logits"),
         }
     }
 
@@ -85,7 +85,11 @@ impl OracleModel {
         let Self::Graph(network) = self else { return None };
         let targets = network.targets(row)?;
         let outputs = self.logits(parameters, row);
-        assert_eq!(outputs.len(), targets.len(), "a number for each that is learned");
+        assert_eq!(
+            outputs.len(),
+            targets.len(),
+            "the network must have one output per target value"
+        );
         let squares = outputs.iter().zip(targets).map(|(a, w)| (a - f64::from(*w)).powi(2));
         Some(squares.sum::<f64>() / targets.len() as f64)
     }
@@ -113,18 +117,18 @@ fn perceptron(shape: &MlpShape, parameters: &[f64], mut values: Vec<f64>) -> Vec
 
 /// Returns the expected prediction: class or event probabilities, the raw output for numeric and count targets, or the
 /// squared error if the model predicts values of the row itself.
-pub(super) fn probabilities(subject: &OracleModel, parameters: &[f64], row: &[f32]) -> Vec<f64> {
-    if let OracleModel::Cox(cox) = subject {
+pub(super) fn probabilities(model: &OracleModel, parameters: &[f64], row: &[f32]) -> Vec<f64> {
+    if let OracleModel::Cox(cox) = model {
         return vec![cox.probability(parameters, row)];
     }
-    if let Some(error) = subject.squared_error(parameters, row) {
+    if let Some(error) = model.squared_error(parameters, row) {
         return vec![error];
     }
-    let logits = subject.logits(parameters, row);
-    if subject.intervals().is_some() {
+    let logits = model.logits(parameters, row);
+    if model.intervals().is_some() {
         return vec![cox::probability(&logits)];
     }
-    if let OracleModel::Perceptron(_, LabelKind::Number | LabelKind::Count) = subject {
+    if let OracleModel::Perceptron(_, LabelKind::Number | LabelKind::Count) = model {
         return logits;
     }
     if let [z] = logits[..] {
@@ -141,7 +145,7 @@ fn log_sum_exp(logits: &[f64]) -> f64 {
 
 /// Central finite differences of the loss with respect to the given coordinates.
 pub(super) fn gradient(
-    subject: &OracleModel,
+    model: &OracleModel,
     parameters: &[f64],
     row: &[f32],
     label: &[f32],
@@ -152,9 +156,9 @@ pub(super) fn gradient(
     coordinates
         .map(|i| {
             perturbed[i] = parameters[i] + STEP;
-            let above = subject.loss(&perturbed, row, label);
+            let above = model.loss(&perturbed, row, label);
             perturbed[i] = parameters[i] - STEP;
-            let below = subject.loss(&perturbed, row, label);
+            let below = model.loss(&perturbed, row, label);
             perturbed[i] = parameters[i];
             (i, (above - below) / (2.0 * STEP))
         })

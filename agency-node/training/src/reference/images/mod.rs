@@ -22,7 +22,7 @@ const NAME: &str = "images";
 /// `threads`.
 ///
 /// # Errors
-/// Images of another size.
+/// Fails if `inputs` differs from the model's image size.
 pub fn image_trainer(
     model: &Cnn,
     inputs: usize,
@@ -33,7 +33,7 @@ pub fn image_trainer(
     Ok(Box::new(RecordTrainer::new(shape, threads)))
 }
 
-/// A gradient has two matrices for each map: `[outputs, inputs]` and one row for the bias.
+/// A gradient has two matrices for each layer: `[outputs, inputs]` for the weights, and one row for the bias.
 impl Network for Shape {
     const NAME: &'static str = NAME;
 
@@ -46,44 +46,59 @@ impl Network for Shape {
     }
 
     fn matrices(&self) -> Vec<[usize; 2]> {
-        self.maps().flat_map(|map| [[map.outputs, map.inputs], [1, map.outputs]]).collect()
+        self.layers()
+            .flat_map(|layer| [[layer.outputs, layer.inputs], [1, layer.outputs]])
+            .collect()
     }
 
     fn weights(&self, parameters: &[f32]) -> Vec<Weights> {
-        self.maps().map(|map| Weights::from_parameters(map, parameters)).collect()
+        self.layers().map(|layer| Weights::from_parameters(layer, parameters)).collect()
     }
 
     fn pass(&self) -> Pass {
         Pass::new(self)
     }
 
-    fn forward<'a>(&self, maps: &Vec<Weights>, pass: &'a mut Pass, image: &[f32]) -> &'a [f32] {
-        pass.forward(self, maps, image);
+    fn forward<'a>(
+        &self,
+        layer_weights: &Vec<Weights>,
+        pass: &'a mut Pass,
+        image: &[f32],
+    ) -> &'a [f32] {
+        pass.forward(self, layer_weights, image);
         &pass.output
     }
 
-    fn backward(&self, maps: &Vec<Weights>, pass: &mut Pass, label: f32, out: &mut Gradient<f32>) {
-        pass.backward(self, maps, label, out);
+    fn backward(
+        &self,
+        layer_weights: &Vec<Weights>,
+        pass: &mut Pass,
+        label: f32,
+        out: &mut Gradient<f32>,
+    ) {
+        pass.backward(self, layer_weights, label, out);
     }
 
-    fn step(&self, maps: &mut Vec<Weights>, gradient: &Gradient<f32>, factor: f32) {
-        for (map, matrices) in maps.iter_mut().zip(gradient.0.chunks_exact(2)) {
-            map.step(&matrices[0], &matrices[1], factor);
+    fn step(&self, layer_weights: &mut Vec<Weights>, gradient: &Gradient<f32>, factor: f32) {
+        for (layer, matrices) in layer_weights.iter_mut().zip(gradient.0.chunks_exact(2)) {
+            layer.step(&matrices[0], &matrices[1], factor);
         }
     }
 
-    fn write(&self, maps: &Vec<Weights>, parameters: &mut [f32]) {
-        self.maps().zip(maps).for_each(|(map, weights)| weights.write(map, parameters));
+    fn write(&self, layer_weights: &Vec<Weights>, parameters: &mut [f32]) {
+        self.layers()
+            .zip(layer_weights)
+            .for_each(|(layer, weights)| weights.write(layer, parameters));
     }
 
     fn flatten(&self, sum: &Gradient<f64>, out: &mut [f64]) {
-        for (map, matrices) in self.maps().zip(sum.0.chunks_exact(2)) {
-            let LinearMap { inputs, outputs, .. } = *map;
-            let (mut ordered, mut bias) = (vec![0.0; inputs * outputs], vec![0.0; outputs]);
-            let filters = ordered.chunks_exact_mut(inputs).enumerate();
+        for (layer, matrices) in self.layers().zip(sum.0.chunks_exact(2)) {
+            let LinearMap { inputs, outputs, .. } = *layer;
+            let (mut channels_last, mut bias) = (vec![0.0; inputs * outputs], vec![0.0; outputs]);
+            let filters = channels_last.chunks_exact_mut(inputs).enumerate();
             filters.for_each(|(filter, row)| matrices[0].read_row(filter, row));
             matrices[1].read_row(0, &mut bias);
-            map.write(&ordered, &bias, out);
+            layer.write(&channels_last, &bias, out);
         }
     }
 }

@@ -6,7 +6,7 @@
 use pulp::{Arch, Simd, WithSimd};
 
 use super::shape::{Block, Shape};
-use super::sparse::{Lines, add_patches, add_product};
+use super::sparse::{PatchLines, add_patches, add_product};
 use super::sparse_matrix::SparseMatrix;
 use super::weights::Weights;
 use crate::numerics::softmax;
@@ -45,13 +45,13 @@ struct BlockPass {
 impl Pass {
     pub(super) fn new(shape: &Shape) -> Self {
         let block = |block: &Block| {
-            let (positions, map) = (block.positions(), &block.map);
-            let panels = map.outputs.div_ceil(LANES);
+            let (positions, layer) = (block.positions(), &block.map);
+            let panels = layer.outputs.div_ceil(LANES);
             let pixels = block.pooled[0] * block.pooled[1];
             BlockPass {
                 image: Vec::new(),
-                patches: Panels::new(positions, map.inputs),
-                convolved: Panels::new(positions, map.outputs),
+                patches: Panels::new(positions, layer.inputs),
+                convolved: Panels::new(positions, layer.outputs),
                 argmax: vec![[NO_POSITION; LANES]; panels * pixels],
             }
         };
@@ -68,14 +68,16 @@ impl Pass {
     }
 
     /// The logits of an image.
-    pub(super) fn forward(&mut self, shape: &Shape, maps: &[Weights], image: &[f32]) {
+    pub(super) fn forward(&mut self, shape: &Shape, layer_weights: &[Weights], image: &[f32]) {
         self.row.clear();
         self.row.extend_from_slice(image);
-        for ((block, map), block_pass) in shape.blocks.iter().zip(maps).zip(&mut self.blocks) {
+        for ((block, layer), block_pass) in
+            shape.blocks.iter().zip(layer_weights).zip(&mut self.blocks)
+        {
             std::mem::swap(&mut block_pass.image, &mut self.row);
             block.unfold(&block_pass.image, &mut self.patch, &mut block_pass.patches);
-            let (start, positions) = (Some(&map.bias), block.positions());
-            let (patches, filters) = (&block_pass.patches, &map.forward);
+            let (start, positions) = (Some(&layer.bias), block.positions());
+            let (patches, filters) = (&block_pass.patches, &layer.forward);
             product(
                 patches,
                 filters,
@@ -86,7 +88,7 @@ impl Pass {
             );
             block.pool(&block_pass.convolved, &mut block_pass.argmax, &mut self.row);
         }
-        let Some(head) = maps.last() else { return };
+        let Some(head) = layer_weights.last() else { return };
         self.head_input.write_row(0, &self.row);
         product(
             &self.head_input,
@@ -99,11 +101,11 @@ impl Pass {
         self.logits.read_row(0, &mut self.output);
     }
 
-    /// Adds the gradient of the image's loss. Comes after [`Self::forward`].
+    /// Adds the gradient of the image's loss to `out`. Call this after [`Self::forward`].
     pub(super) fn backward(
         &mut self,
         shape: &Shape,
-        maps: &[Weights],
+        layer_weights: &[Weights],
         label: f32,
         out: &mut Gradient<f32>,
     ) {
@@ -112,29 +114,34 @@ impl Pass {
             row => softmax::gradient(row, label),
         }
         let Self { blocks, gradients: output_gradients, by_position, row, .. } = self;
-        let (Some(head), [.., weight, bias]) = (maps.last(), &mut out.0[..]) else { return };
+        let (Some(head), [.., weight, bias]) = (layer_weights.last(), &mut out.0[..]) else {
+            return;
+        };
         output_gradients.clear(self.output.len());
-        self.output.iter().for_each(|slope| output_gradients.push([(Some(0), *slope)].into_iter()));
+        self.output
+            .iter()
+            .for_each(|derivative| output_gradients.push([(Some(0), *derivative)].into_iter()));
         add_layer_gradient(output_gradients, &self.head_input, (weight, bias));
         by_position.transpose(output_gradients, 1);
         row.clear();
         row.resize(shape.head.inputs, 0.0);
-        let whole = Lines { length: shape.head.inputs, count: 1, stride: 0 };
-        add_patches(by_position, &head.filters, whole, |_| 0, row);
+        let whole_input = PatchLines { length: shape.head.inputs, count: 1, stride: 0 };
+        add_patches(by_position, &head.filters, whole_input, |_| 0, row);
         let gradients = out.0.chunks_exact_mut(2);
-        let blocks = shape.blocks.iter().zip(maps).zip(blocks).zip(gradients).enumerate().rev();
-        for (number, (((block, map), block_pass), gradient)) in blocks {
+        let blocks =
+            shape.blocks.iter().zip(layer_weights).zip(blocks).zip(gradients).enumerate().rev();
+        for (block_index, (((block, layer), block_pass), gradient)) in blocks {
             block.pool_backward(row, &block_pass.argmax, output_gradients);
             if let [weight, bias] = gradient {
                 add_layer_gradient(output_gradients, &block_pass.patches, (weight, bias));
             }
             // The gradient with respect to the input image is not needed.
-            if number > 0 {
+            if block_index > 0 {
                 by_position.transpose(output_gradients, block.positions());
                 row.clear();
                 row.resize(block_pass.image.len(), 0.0);
-                let first = |position| block.patch_offset(position);
-                add_patches(by_position, &map.filters, block.lines(), first, row);
+                let patch_start = |position| block.patch_offset(position);
+                add_patches(by_position, &layer.filters, block.lines(), patch_start, row);
             }
         }
     }
@@ -161,10 +168,10 @@ impl WithSimd for Kernel<'_> {
 }
 
 impl Block {
-    /// The lines of a patch.
-    fn lines(&self) -> Lines {
+    /// Returns the layout of a patch within the image's rows.
+    fn lines(&self) -> PatchLines {
         let (length, stride) = (self.kernel * self.channels, self.width * self.channels);
-        Lines { length, count: self.kernel, stride }
+        PatchLines { length, count: self.kernel, stride }
     }
 
     /// Extracts the patch of each output position (im2col). `patch` is a scratch buffer.
@@ -179,7 +186,7 @@ impl Block {
 
     #[inline(always)]
     fn unfold_positions(&self, image: &[f32], patch: &mut Vec<f32>, out: &mut Panels<f32>) {
-        let Lines { length, stride, .. } = self.lines();
+        let PatchLines { length, stride, .. } = self.lines();
         if length <= LANES {
             return self.unfold_elements(image, out);
         }
@@ -198,7 +205,7 @@ impl Block {
     /// Unfolds one patch element at a time over all positions, which is faster than copying short lines.
     #[inline(always)]
     fn unfold_elements(&self, image: &[f32], out: &mut Panels<f32>) {
-        let Lines { length, stride, .. } = self.lines();
+        let PatchLines { length, stride, .. } = self.lines();
         let [height, width] = self.convolved;
         for input in 0..self.map.inputs {
             let (panel, lane) = (out.panel_mut(input / LANES), input % LANES);
@@ -228,7 +235,7 @@ impl Block {
     ) {
         let (filters, pixels) = (self.map.outputs, self.pooled[0] * self.pooled[1]);
         image.clear();
-        image.resize(self.values(), 0.0);
+        image.resize(self.pooled_len(), 0.0);
         for (number, panel) in convolved.panels().enumerate() {
             let lanes = number * LANES..filters.min((number + 1) * LANES);
             for pixel in 0..pixels {
@@ -247,10 +254,11 @@ impl Block {
                             let is_greater = simd.less_than_f32s(best[part], value);
                             // Only NaN differs from itself, and no value compares greater than NaN.
                             let number = simd.equal_f32s(value, value);
-                            let kept = simd.select_f32s(is_greater, value, best[part]);
-                            best[part] = simd.select_f32s(number, kept, value);
-                            let kept = simd.select_u32s(is_greater, position, best_positions[part]);
-                            best_positions[part] = simd.select_u32s(number, kept, position);
+                            let selected = simd.select_f32s(is_greater, value, best[part]);
+                            best[part] = simd.select_f32s(number, selected, value);
+                            let selected =
+                                simd.select_u32s(is_greater, position, best_positions[part]);
+                            best_positions[part] = simd.select_u32s(number, selected, position);
                         }
                     }
                 }
@@ -277,9 +285,9 @@ impl Block {
         for filter in 0..filters {
             let argmax = &argmax[filter / LANES * pixels..][..pixels];
             let image = image[filter..].iter().step_by(filters);
-            output_gradients.push(argmax.iter().zip(image).map(|(positions, slope)| {
+            output_gradients.push(argmax.iter().zip(image).map(|(positions, derivative)| {
                 let position = positions[filter % LANES];
-                ((position != NO_POSITION).then_some(position), *slope)
+                ((position != NO_POSITION).then_some(position), *derivative)
             }));
         }
     }
@@ -294,6 +302,6 @@ fn add_layer_gradient(
     add_product(output_gradients, inputs, weight);
     for row in 0..output_gradients.rows() {
         let sum = &mut bias.lanes_mut(row / LANES, 0)[row % LANES];
-        output_gradients.row(row).iter().for_each(|(_, slope)| *sum += slope);
+        output_gradients.row(row).iter().for_each(|(_, derivative)| *sum += derivative);
     }
 }

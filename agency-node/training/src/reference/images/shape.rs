@@ -16,7 +16,7 @@ pub(super) struct LinearMap {
     pub(super) outputs: usize,
     weight: Range<usize>,
     bias: Range<usize>,
-    /// For each input, its index within a filter of the flat vector.
+    /// For each input in channels-last order, its channels-first index within a filter of the flat vector.
     order: Vec<usize>,
 }
 
@@ -39,34 +39,35 @@ pub(super) struct Shape {
     pub(super) blocks: Vec<Block>,
     pub(super) head: LinearMap,
     pub(super) dimension: usize,
-    /// Values of an image.
+    /// Number of values per image.
     pub(super) inputs: usize,
 }
 
 impl Shape {
     pub(super) fn new(model: &Cnn, inputs: usize, outputs: usize) -> Result<Self, TrainerError> {
         let size = |value: u64| usize::try_from(value).unwrap_or(usize::MAX);
-        let expected = size(model.image.values());
+        let expected = size(model.image.value_count());
         if expected != inputs {
             return Err(TrainerError::FeatureWidth { expected, found: inputs });
         }
-        let refused = |message| TrainerError::Backend { trainer: super::NAME, message };
-        let shape = model.shape().map_err(|error| refused(error.to_string()))?;
+        let model_error = |message| TrainerError::Backend { trainer: super::NAME, message };
+        let shape = model.shape().map_err(|error| model_error(error.to_string()))?;
         let layout = model.layout(inputs, outputs);
         let pairs: Vec<_> = layout.tensors().chunks_exact(2).collect();
-        let place = |number: usize| {
-            let [weight, bias] = pairs.get(number).copied()? else { return None };
+        let tensor_ranges = |layer_index: usize| {
+            let [weight, bias] = pairs.get(layer_index).copied()? else { return None };
             let flat_range = |tensor: &tributary_job::model::layout::TensorSpec| {
                 tensor.offset..tensor.offset + tensor.len()
             };
             Some((flat_range(weight), flat_range(bias)))
         };
-        let missing = || refused("the job's layout has other tensors".to_owned());
+        let missing =
+            || model_error("the job's parameter layout does not match the network".to_owned());
         let (kernel, pool) = (model.kernel as usize, model.pool as usize);
         let mut width = model.image.width as usize;
         let mut blocks = Vec::new();
-        for (number, block) in shape.blocks.iter().enumerate() {
-            let (weight, bias) = place(number).ok_or_else(missing)?;
+        for (layer_index, block) in shape.blocks.iter().enumerate() {
+            let (weight, bias) = tensor_ranges(layer_index).ok_or_else(missing)?;
             let channels = size(block.inputs);
             // A patch is stored row by row, pixel by pixel, channel by channel.
             let order = |input_index: usize| {
@@ -79,7 +80,7 @@ impl Shape {
             blocks.push(Block { map, width, channels, kernel, convolved, pool, pooled });
             width = pooled[1];
         }
-        let (weight, bias) = place(blocks.len()).ok_or_else(missing)?;
+        let (weight, bias) = tensor_ranges(blocks.len()).ok_or_else(missing)?;
         let (values, filters) =
             (size(shape.head_inputs), blocks.last().map_or(1, |block| block.map.outputs));
         let pixels = values / filters.max(1);
@@ -90,20 +91,20 @@ impl Shape {
         Ok(Self { blocks, head, dimension: layout.total(), inputs })
     }
 
-    /// The maps, first to last.
-    pub(super) fn maps(&self) -> impl Iterator<Item = &LinearMap> {
+    /// Returns the convolutions and then the head.
+    pub(super) fn layers(&self) -> impl Iterator<Item = &LinearMap> {
         self.blocks.iter().map(|block| &block.map).chain([&self.head])
     }
 }
 
 impl Block {
-    /// Positions of the convolution.
+    /// Returns the number of the convolution's output positions.
     pub(super) fn positions(&self) -> usize {
         self.convolved[0] * self.convolved[1]
     }
 
-    /// Values after pooling.
-    pub(super) fn values(&self) -> usize {
+    /// Returns the number of values after pooling.
+    pub(super) fn pooled_len(&self) -> usize {
         self.pooled[0] * self.pooled[1] * self.map.outputs
     }
 }
@@ -113,7 +114,7 @@ impl LinearMap {
     pub(super) fn read<'a>(&self, flat: &'a [f32], ordered: &mut Vec<f32>) -> &'a [f32] {
         ordered.clear();
         for filter in flat[self.weight.clone()].chunks_exact(self.inputs) {
-            ordered.extend(self.order.iter().map(|place| filter[*place]));
+            ordered.extend(self.order.iter().map(|index| filter[*index]));
         }
         &flat[self.bias.clone()]
     }
@@ -122,8 +123,8 @@ impl LinearMap {
     pub(super) fn write<T: Copy>(&self, ordered: &[T], bias: &[T], flat: &mut [T]) {
         let filters = flat[self.weight.clone()].chunks_exact_mut(self.inputs);
         for (filter, ordered) in filters.zip(ordered.chunks_exact(self.inputs)) {
-            for (place, value) in self.order.iter().zip(ordered) {
-                filter[*place] = *value;
+            for (index, value) in self.order.iter().zip(ordered) {
+                filter[*index] = *value;
             }
         }
         flat[self.bias.clone()].copy_from_slice(bias);

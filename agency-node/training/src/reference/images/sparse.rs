@@ -46,18 +46,22 @@ impl Product<'_> {
             while first < count {
                 let at = (first, row);
                 first += match count - first {
-                    n if n >= PANELS => strip::<S, PANELS, PARTS>(simd, gradients, right, at, out),
-                    n if n >= 2 => strip::<S, 2, PARTS>(simd, gradients, right, at, out),
-                    _ => strip::<S, 1, PARTS>(simd, gradients, right, at, out),
+                    n if n >= PANELS => {
+                        accumulate_panels::<S, PANELS, PARTS>(simd, gradients, right, at, out)
+                    }
+                    n if n >= 2 => {
+                        accumulate_panels::<S, 2, PARTS>(simd, gradients, right, at, out)
+                    }
+                    _ => accumulate_panels::<S, 1, PARTS>(simd, gradients, right, at, out),
                 };
             }
         }
     }
 }
 
-/// One row of the product in PANELS panels from `first` on; returns PANELS.
+/// Accumulates `PANELS` 16-column panels of one row of the product, starting at panel `first`, and returns `PANELS`.
 #[inline(always)]
-fn strip<S: Simd, const PANELS: usize, const PARTS: usize>(
+fn accumulate_panels<S: Simd, const PANELS: usize, const PARTS: usize>(
     simd: S,
     gradients: &[(u32, f32)],
     right: &Panels<f32>,
@@ -72,8 +76,8 @@ fn strip<S: Simd, const PANELS: usize, const PARTS: usize>(
             sums[i] = *parts;
         }
     }
-    for number in 0..gradients.len() {
-        let (inner, gradient) = gradients[number];
+    for entry in 0..gradients.len() {
+        let (inner, gradient) = gradients[entry];
         let gradient = simd.splat_f32s(gradient);
         for i in 0..PANELS {
             let (right, _) = S::as_simd_f32s(&panels[i][inner as usize].0);
@@ -91,14 +95,14 @@ fn strip<S: Simd, const PANELS: usize, const PARTS: usize>(
     PANELS
 }
 
-/// The patch of an image that a position reads, as pieces of the image's lines.
+/// The layout of the patch that one convolution position reads. Each line is a segment of one image row.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Lines {
-    /// Numbers in a line of the patch.
+pub(super) struct PatchLines {
+    /// Number of values in each line.
     pub(super) length: usize,
-    /// Lines of the patch.
+    /// Number of lines.
     pub(super) count: usize,
-    /// Numbers from the start of one line to that of the next.
+    /// Offset in values between the starts of successive lines.
     pub(super) stride: usize,
 }
 
@@ -107,7 +111,7 @@ pub(super) struct Lines {
 pub(super) fn add_patches(
     gradients: &SparseMatrix,
     filters: &[f32],
-    lines: Lines,
+    lines: PatchLines,
     first: impl Fn(usize) -> usize,
     image: &mut [f32],
 ) {
@@ -117,7 +121,7 @@ pub(super) fn add_patches(
 struct Patches<'a, F> {
     gradients: &'a SparseMatrix,
     filters: &'a [f32],
-    lines: Lines,
+    lines: PatchLines,
     first: F,
     image: &'a mut [f32],
 }
@@ -127,7 +131,7 @@ impl<F: Fn(usize) -> usize> WithSimd for Patches<'_, F> {
 
     #[inline(always)]
     fn with_simd<S: Simd>(self, simd: S) {
-        let Self { gradients, filters, lines: Lines { length, count, stride }, first, image } =
+        let Self { gradients, filters, lines: PatchLines { length, count, stride }, first, image } =
             self;
         for position in 0..gradients.rows() {
             let (gradients, start) = (gradients.row(position), first(position));
@@ -167,8 +171,8 @@ fn add_simd_run<S: Simd, const COUNT: usize>(
         return length;
     };
     let mut sums = *image;
-    for number in 0..gradients.len() {
-        let (filter, gradient) = gradients[number];
+    for entry in 0..gradients.len() {
+        let (filter, gradient) = gradients[entry];
         let filter = &filters[filter as usize * inputs + first..][..length];
         let Some(filter) = S::as_simd_f32s(filter).0.first_chunk::<COUNT>() else { break };
         let gradient = simd.splat_f32s(gradient);
@@ -187,8 +191,8 @@ fn add_remainder(
     (filters, inputs, first): (&[f32], usize, usize),
     image: &mut [f32],
 ) -> usize {
-    for number in 0..gradients.len() {
-        let (filter, gradient) = gradients[number];
+    for entry in 0..gradients.len() {
+        let (filter, gradient) = gradients[entry];
         let filter = &filters[filter as usize * inputs + first..][..image.len()];
         for i in 0..image.len() {
             image[i] += gradient * filter[i];

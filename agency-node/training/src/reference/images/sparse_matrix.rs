@@ -5,7 +5,7 @@
 pub(super) struct SparseMatrix {
     /// Where each row ends in `values`.
     ends: Vec<usize>,
-    /// Columns with their entries; whatever comes after the last row is unused.
+    /// The entries as (column, value) pairs. Elements after the last row's end are unused.
     values: Vec<(u32, f32)>,
 }
 
@@ -13,16 +13,16 @@ impl SparseMatrix {
     /// Removes all rows and reserves space for `capacity` entries.
     pub(super) fn clear(&mut self, capacity: usize) {
         self.ends.clear();
-        // One more, because `push` also writes absent entries, which the next one overwrites.
+        // Reserve one extra element, because `push` also writes skipped entries, which the next entry overwrites.
         self.values.resize(self.values.len().max(capacity + 1), (0, 0.0));
     }
 
-    /// Appends a row: its entries, by rising column; those without a column are absent.
-    pub(super) fn push(&mut self, numbers: impl Iterator<Item = (Option<u32>, f32)>) {
+    /// Appends a row from entries in increasing column order. Entries whose column is `None` are skipped.
+    pub(super) fn push(&mut self, entries: impl Iterator<Item = (Option<u32>, f32)>) {
         let mut end = self.ends.last().copied().unwrap_or(0);
-        for (column, number) in numbers {
-            // Without a branch, which would be unpredictable.
-            self.values[end] = (column.unwrap_or(0), number);
+        for (column, value) in entries {
+            // Write unconditionally, to avoid an unpredictable branch.
+            self.values[end] = (column.unwrap_or(0), value);
             end += usize::from(column.is_some());
         }
         self.ends.push(end);
@@ -48,13 +48,13 @@ impl SparseMatrix {
         }
         (1..=columns).for_each(|column| self.ends[column] += self.ends[column - 1]);
         for row in 0..from.rows() {
-            for (column, number) in from.row(row) {
-                let place = &mut self.ends[*column as usize];
-                self.values[*place] = (row as u32, *number);
-                *place += 1;
+            for (column, value) in from.row(row) {
+                let next_index = &mut self.ends[*column as usize];
+                self.values[*next_index] = (row as u32, *value);
+                *next_index += 1;
             }
         }
-        // Each row's start has moved on to its end.
+        // Filling the rows has advanced each row's start offset to its end offset.
         self.ends.truncate(columns);
     }
 }

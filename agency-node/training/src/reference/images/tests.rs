@@ -6,8 +6,8 @@ use super::*;
 use crate::batch::{Batch, MICROBATCH, Rows};
 use crate::conformance;
 
-fn model(height: u32, width: u32, depth: u32, channels: &[u32], kernel: u32) -> Cnn {
-    let image = ImageShape { height, width, channels: depth };
+fn model(height: u32, width: u32, input_channels: u32, channels: &[u32], kernel: u32) -> Cnn {
+    let image = ImageShape { height, width, channels: input_channels };
     Cnn { image, channels: channels.to_vec(), kernel, pool: 2, microbatch: 32 }
 }
 
@@ -52,6 +52,6 @@ fn results_are_bit_identical_for_any_thread_count() {
         let clipped = trainer.clipped_gradient_sum(&parameters, &batch, 0.1).unwrap();
         (clipped, trainer.predict(&parameters, batch.rows()).unwrap())
     };
-    let one = results(1);
-    assert!([2, 3, 64].iter().all(|threads| results(*threads) == one));
+    let single_threaded = results(1);
+    assert!([2, 3, 64].iter().all(|threads| results(*threads) == single_threaded));
 }

@@ -1,4 +1,5 @@
-//! The weights of a convolution or of the head, laid out for the forward and the backward pass.
+//! The weights of a convolution or of the final linear layer (the head), laid out for the forward and the backward
+//! pass.
 
 use super::shape::LinearMap;
 use crate::reference::panels::Panels;
@@ -15,12 +16,12 @@ pub(in crate::reference) struct Weights {
 
 impl Weights {
     /// Reads a layer's weights from the flat parameter vector.
-    pub(super) fn from_parameters(map: &LinearMap, parameters: &[f32]) -> Self {
+    pub(super) fn from_parameters(layer: &LinearMap, parameters: &[f32]) -> Self {
         let mut filters = Vec::new();
-        let values = map.read(parameters, &mut filters);
-        let mut bias = Panels::new(1, map.outputs);
+        let values = layer.read(parameters, &mut filters);
+        let mut bias = Panels::new(1, layer.outputs);
         bias.fill(values);
-        let mut forward = Panels::new(map.inputs, map.outputs);
+        let mut forward = Panels::new(layer.inputs, layer.outputs);
         forward.fill_transposed(&filters);
         Self { filters, forward, bias }
     }
@@ -28,18 +29,18 @@ impl Weights {
     /// Adds a gradient, `[outputs, inputs]` and one row for the bias, times a factor.
     pub(super) fn step(&mut self, weight: &Panels<f32>, bias: &Panels<f32>, factor: f32) {
         let mut row = vec![0.0; self.forward.rows()];
-        for (number, filter) in self.filters.chunks_exact_mut(row.len()).enumerate() {
-            weight.read_row(number, &mut row);
-            filter.iter_mut().zip(&row).for_each(|(value, slope)| *value += factor * slope);
+        for (filter_index, filter) in self.filters.chunks_exact_mut(row.len()).enumerate() {
+            weight.read_row(filter_index, &mut row);
+            filter.iter_mut().zip(&row).for_each(|(value, gradient)| *value += factor * gradient);
         }
         self.forward.fill_transposed(&self.filters);
         self.bias.add_scaled(bias, factor);
     }
 
     /// Writes the weights back into the flat vector.
-    pub(super) fn write(&self, map: &LinearMap, parameters: &mut [f32]) {
-        let mut bias = vec![0.0; map.outputs];
+    pub(super) fn write(&self, layer: &LinearMap, parameters: &mut [f32]) {
+        let mut bias = vec![0.0; layer.outputs];
         self.bias.read_row(0, &mut bias);
-        map.write(&self.filters, &bias, parameters);
+        layer.write(&self.filters, &bias, parameters);
     }
 }

@@ -1,4 +1,4 @@
-//! Gradients in the layout of a network's weights: that of one unit, and sums over units.
+//! Gradients in the layout of a network's weights: f32 for one privacy unit, and f64 for sums over units.
 
 use crate::reference::panels::Panels;
 
@@ -6,7 +6,7 @@ use crate::reference::panels::Panels;
 pub(in crate::reference) struct Gradient<T>(pub(in crate::reference) Vec<Panels<T>>);
 
 impl<T: Copy + Default> Gradient<T> {
-    /// Zeros for matrices of these sizes.
+    /// Returns a zero gradient for matrices of the given shapes.
     pub(super) fn new(sizes: &[[usize; 2]]) -> Self {
         Self(sizes.iter().map(|[rows, width]| Panels::new(*rows, *width)).collect())
     }

@@ -1,7 +1,7 @@
 //! A trainer that computes record by record, for any `Network`.
 //!
-//! The bits of a record's gradient depend on that record and the parameters alone, because its pass sees nothing else.
-//! Sums over units are in f64, first within a microbatch and then over microbatches, on several threads.
+//! Each record has its own pass, so its gradient depends, bit for bit, only on that record and the parameters. Sums
+//! over privacy units are in f64, first within a microbatch and then over microbatches, on several threads.
 
 mod gradient;
 
@@ -17,7 +17,7 @@ use crate::numerics::target::sigmoid;
 use crate::trainer::{Batches, ClippedSum, Trainer, TrainerError, check_call, check_parameters};
 pub(super) use gradient::Gradient;
 
-/// A network as it is computed for one record.
+/// A network that processes one record at a time.
 pub(super) trait Network: Send + Sync {
     /// [`Trainer::name`].
     const NAME: &'static str;
@@ -33,7 +33,7 @@ pub(super) trait Network: Send + Sync {
 
     fn sizes(&self) -> Sizes;
 
-    /// Rows and columns of each matrix of a gradient.
+    /// Returns the row and column count of each matrix of a gradient.
     fn matrices(&self) -> Vec<[usize; 2]>;
 
     fn weights(&self, parameters: &[f32]) -> Self::Weights;
@@ -56,7 +56,7 @@ pub(super) trait Network: Send + Sync {
         record: &[f32],
     ) -> &'a [f32];
 
-    /// Adds the gradient of the record's loss. Comes after [`Network::forward`].
+    /// Adds the gradient of the record's loss to `out`. Call this after [`Network::forward`].
     fn backward(
         &self,
         weights: &Self::Weights,
@@ -71,11 +71,11 @@ pub(super) trait Network: Send + Sync {
     /// Writes weights back into the flat parameter vector.
     fn write(&self, weights: &Self::Weights, parameters: &mut [f32]);
 
-    /// A sum of gradients in the order of the flat vector.
+    /// Copies a gradient sum to `out`, in the order of the flat parameter vector.
     fn flatten(&self, sum: &Gradient<f64>, out: &mut [f64]);
 }
 
-/// Inputs of a record, logits, and trained parameters.
+/// The numbers of inputs per record, of logits and of trainable parameters.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sizes {
     pub(super) inputs: usize,
@@ -94,7 +94,7 @@ pub(super) struct RecordTrainer<N: Network> {
 /// The buffers and counters of one thread.
 struct Worker<P> {
     pass: P,
-    unit: Gradient<f32>,
+    unit_gradient: Gradient<f32>,
     sum: Gradient<f64>,
     non_finite: usize,
     unclipped: usize,
@@ -109,15 +109,15 @@ impl<N: Network> RecordTrainer<N> {
 
     fn ensure_workers(&mut self, count: usize) {
         let (network, matrices) = (&self.network, self.network.matrices());
-        let new = || Worker {
+        let new_worker = || Worker {
             pass: network.pass(),
-            unit: Gradient::new(&matrices),
+            unit_gradient: Gradient::new(&matrices),
             sum: Gradient::new(&matrices),
             non_finite: 0,
             unclipped: 0,
         };
         let missing = count.saturating_sub(self.workers.len());
-        self.workers.extend((0..missing).map(|_| new()));
+        self.workers.extend((0..missing).map(|_| new_worker()));
     }
 
     fn weighted_sum(
@@ -128,21 +128,21 @@ impl<N: Network> RecordTrainer<N> {
     ) -> Result<ClippedSum, TrainerError> {
         check_call(self.sizes.dimension, self.sizes.inputs, parameters, batch.rows())?;
         let mut out = ClippedSum::zeros(self.sizes.dimension);
-        let parts: Vec<Batch<'_>> = batch.microbatches().collect();
-        if parts.is_empty() {
+        let microbatches: Vec<Batch<'_>> = batch.microbatches().collect();
+        if microbatches.is_empty() {
             return Ok(out);
         }
-        let threads = self.threads.get().min(parts.len());
+        let threads = self.threads.get().min(microbatches.len());
         self.ensure_workers(threads);
         let Self { network, workers, .. } = self;
         let weights = network.weights(parameters);
         let mut total = Gradient::new(&network.matrices());
-        for parts in parts.chunks(threads) {
-            let pieces = workers.iter_mut().zip(parts);
-            run_in_parallel(pieces, |(worker, part)| {
-                worker.sum_microbatch(network, &weights, part, weighting)
+        for microbatches in microbatches.chunks(threads) {
+            let pieces = workers.iter_mut().zip(microbatches);
+            run_in_parallel(pieces, |(worker, microbatch)| {
+                worker.sum_microbatch(network, &weights, microbatch, weighting)
             });
-            for worker in &mut workers[..parts.len()] {
+            for worker in &mut workers[..microbatches.len()] {
                 total.merge(&worker.sum);
                 out.non_finite += worker.non_finite;
                 out.unclipped += worker.unclipped;
@@ -162,20 +162,20 @@ impl<P> Worker<P> {
         batch: &Batch<'_>,
         weighting: Weighting,
     ) {
-        let Self { pass, unit, sum, non_finite, unclipped } = self;
+        let Self { pass, unit_gradient, sum, non_finite, unclipped } = self;
         let Sizes { inputs, dimension, .. } = network.sizes();
         (*non_finite, *unclipped) = (0, 0);
         sum.clear();
         for rows in batch.unit_ranges() {
-            unit.clear();
+            unit_gradient.clear();
             for row in rows {
                 let record = &batch.rows().values()[row * inputs..(row + 1) * inputs];
                 network.forward(weights, pass, record);
-                network.backward(weights, pass, batch.labels()[row], unit);
+                network.backward(weights, pass, batch.labels()[row], unit_gradient);
             }
-            let weight = weighting.factor(unit.squared_norm(dimension));
+            let weight = weighting.factor(unit_gradient.squared_norm(dimension));
             match weight {
-                Some(weight) => sum.add(unit, weight),
+                Some(weight) => sum.add(unit_gradient, weight),
                 None => *non_finite += 1,
             }
             *unclipped += usize::from(weight == Some(1.0));
@@ -231,20 +231,22 @@ impl<N: Network> Trainer for RecordTrainer<N> {
         check_parameters(self.sizes.dimension, parameters)?;
         self.ensure_workers(1);
         let Self { network, workers, sizes, .. } = self;
-        let Some(Worker { pass, unit, .. }) = workers.first_mut() else { return Ok(false) };
+        let Some(Worker { pass, unit_gradient, .. }) = workers.first_mut() else {
+            return Ok(false);
+        };
         let mut weights = network.weights(parameters);
         while let Some(batch) = batches.next()? {
             if batch.rows().width() != sizes.inputs {
                 let (expected, found) = (sizes.inputs, batch.rows().width());
                 return Err(TrainerError::FeatureWidth { expected, found });
             }
-            unit.clear();
+            unit_gradient.clear();
             let records = batch.rows().values().chunks_exact(sizes.inputs);
             for (record, label) in records.zip(batch.labels()) {
                 network.forward(&weights, pass, record);
-                network.backward(&weights, pass, *label, unit);
+                network.backward(&weights, pass, *label, unit_gradient);
             }
-            network.step(&mut weights, unit, -learning_rate / batch.len().max(1) as f32);
+            network.step(&mut weights, unit_gradient, -learning_rate / batch.len().max(1) as f32);
         }
         network.write(&weights, parameters);
         if parameters.iter().fold(true, |finite, value| finite & value.is_finite()) {

@@ -5,11 +5,11 @@ use crate::reference::outer::accumulate;
 use crate::reference::panels::{LANES, Panels};
 use crate::reference::product::{Epilogue, product};
 
-/// One head, with what its backward pass needs.
+/// The activations of one attention head, which are kept for its backward pass.
 #[derive(Default)]
 pub(super) struct Head {
     /// Queries (divided by the square root of the head's width), keys and values, `[tokens, width]` each.
-    parts: [Panels<f32>; 3],
+    qkv: [Panels<f32>; 3],
     /// Attention weights, `[tokens, tokens]`.
     weights: Panels<f32>,
     /// Buffers: the transpose of keys or values, the head's output, and gradients.
@@ -23,16 +23,16 @@ impl Head {
     /// heads.
     pub(super) fn forward(
         &mut self,
-        number: usize,
+        head_index: usize,
         width: usize,
         projections: [&Panels<f32>; 3],
         out: &mut Panels<f32>,
     ) {
-        let (first, tokens) = (number * width, out.rows());
-        for (part, projections) in self.parts.iter_mut().zip(projections) {
+        let (first, tokens) = (head_index * width, out.rows());
+        for (part, projections) in self.qkv.iter_mut().zip(projections) {
             extract_columns(projections, first, width, part);
         }
-        let [queries, keys, values] = &mut self.parts;
+        let [queries, keys, values] = &mut self.qkv;
         scale(queries, 1.0 / (width as f32).sqrt());
         transpose(keys, &mut self.transposed);
         self.weights.resize(tokens, tokens);
@@ -46,19 +46,19 @@ impl Head {
     /// Backpropagates this head's columns of `gradient` to its columns of the query, key and value gradients.
     pub(super) fn backward(
         &mut self,
-        number: usize,
+        head_index: usize,
         width: usize,
         gradient: &Panels<f32>,
         out: [&mut Panels<f32>; 3],
     ) {
-        let (first, tokens) = (number * width, gradient.rows());
-        let [queries, keys, values] = &self.parts;
+        let (first, tokens) = (head_index * width, gradient.rows());
+        let [queries, keys, values] = &self.qkv;
         extract_columns(gradient, first, width, &mut self.output);
         let [query_gradients, key_gradients, value_gradients] = out;
-        let sum = |weights: &Panels<f32>, with: &Panels<f32>, out: &mut Panels<f32>| {
-            let mut all = Panels::new(tokens, width);
-            accumulate(weights, with, tokens, &mut all);
-            insert_columns(&all, first, out);
+        let sum = |weights: &Panels<f32>, right: &Panels<f32>, out: &mut Panels<f32>| {
+            let mut products = Panels::new(tokens, width);
+            accumulate(weights, right, tokens, &mut products);
+            insert_columns(&products, first, out);
         };
         sum(&self.weights, &self.output, value_gradients);
         transpose(values, &mut self.transposed);
@@ -136,31 +136,32 @@ mod tests {
     fn head_columns_round_trip_for_any_head_width() {
         const TOKENS: usize = 18;
         for width in [1, 4, 15, 16, 17, 20, 26, 32, 40] {
-            let all = 3 * width;
-            let values: Vec<f32> = (1..=TOKENS * all).map(|v| v as f32).collect();
-            let (mut projections, mut back) = (Panels::new(TOKENS, all), Panels::new(TOKENS, all));
+            let total_width = 3 * width;
+            let values: Vec<f32> = (1..=TOKENS * total_width).map(|v| v as f32).collect();
+            let (mut projections, mut reassembled) =
+                (Panels::new(TOKENS, total_width), Panels::new(TOKENS, total_width));
             projections.fill(&values);
             let (mut head, mut transposed) = (Panels::default(), Panels::default());
-            let (mut row, mut whole) = (vec![0.0; width], vec![0.0; all]);
-            for number in 0..3 {
-                extract_columns(&projections, number * width, width, &mut head);
+            let (mut row, mut full_row) = (vec![0.0; width], vec![0.0; total_width]);
+            for head_index in 0..3 {
+                extract_columns(&projections, head_index * width, width, &mut head);
                 transpose(&head, &mut transposed);
-                insert_columns(&head, number * width, &mut back);
-                for (token, wanted) in values.chunks(all).enumerate() {
+                insert_columns(&head, head_index * width, &mut reassembled);
+                for (token, expected) in values.chunks(total_width).enumerate() {
                     head.read_row(token, &mut row);
-                    assert_eq!(row, wanted[number * width..][..width], "{width}");
+                    assert_eq!(row, expected[head_index * width..][..width], "{width}");
                     let column = |at| transposed.lanes(token / LANES, at)[token % LANES];
                     assert!(row.iter().enumerate().all(|(at, value)| column(at) == *value));
                 }
                 for matrix in [&head, &transposed] {
                     let lanes = matrix.panels().flatten().flat_map(|lanes| lanes.0);
                     let nonzero_count = lanes.filter(|value| *value != 0.0).count();
-                    assert_eq!(nonzero_count, TOKENS * width, "what fills registers up is zero");
+                    assert_eq!(nonzero_count, TOKENS * width, "padding lanes must be zero");
                 }
             }
-            for (token, wanted) in values.chunks(all).enumerate() {
-                back.read_row(token, &mut whole);
-                assert_eq!(whole, wanted);
+            for (token, expected) in values.chunks(total_width).enumerate() {
+                reassembled.read_row(token, &mut full_row);
+                assert_eq!(full_row, expected);
             }
         }
     }

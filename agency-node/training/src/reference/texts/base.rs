@@ -14,8 +14,8 @@ use crate::cache::RecordCache;
 use crate::checkpoint;
 use crate::reference::panels::{LANES, Panels};
 
-/// The linear maps of a block, in the order in which they are read.
-pub(super) const MAPS: [LoraTarget; 6] = [
+/// The linear layers of a block, in the order in which they are read from a checkpoint.
+pub(super) const LINEAR_LAYERS: [LoraTarget; 6] = [
     LoraTarget::Query,
     LoraTarget::Key,
     LoraTarget::Value,
@@ -36,12 +36,12 @@ pub(super) struct Linear {
 
 /// One block: `norm(x + attention(x))`, then `norm(x + down(gelu(up(x))))`.
 pub(super) struct Block {
-    /// In the order of [`MAPS`].
-    pub(super) maps: [Linear; 6],
+    /// The linear layers, in the order of [`LINEAR_LAYERS`].
+    pub(super) linear_layers: [Linear; 6],
     pub(super) norms: [Norm; 2],
 }
 
-/// The encoder.
+/// The frozen base encoder.
 pub(super) struct Base {
     /// Embeddings of tokens, positions and token types, row major; every token has the first type.
     tables: [Vec<f32>; 3],
@@ -49,8 +49,9 @@ pub(super) struct Base {
     pub(super) blocks: Vec<Block>,
     pub(super) width: usize,
     pub(super) heads: usize,
-    pub(super) tokens: usize,
-    /// Outputs of the blocks below the first adapter, which no training changes, by the number of blocks and the text's tokens.
+    pub(super) vocabulary_size: usize,
+    /// Cached outputs of the frozen blocks below the first adapter, keyed by the number of those blocks and the text's
+    /// tokens.
     pub(super) cache: RecordCache<(usize, Vec<u32>), Arc<Panels<f32>>>,
 }
 
@@ -94,47 +95,55 @@ impl Base {
         let (width, hidden) = (size(model.width), size(model.hidden));
         let table =
             |part: &str, rows| (format!("embeddings.{part}_embeddings.weight"), vec![rows, width]);
-        let (kind, skipped) = (model.kind, size(model.kind.skipped_positions()));
-        let mut wanted = vec![
+        let (kind, position_offset) = (model.kind, size(model.kind.skipped_positions()));
+        let mut required_tensors = vec![
             table("word", size(model.vocabulary)),
-            table("position", size(model.positions) + skipped),
+            table("position", size(model.positions) + position_offset),
         ];
         let types = size(kind.token_types());
-        wanted.extend((types > 0).then(|| table("token_type", types)));
+        required_tensors.extend((types > 0).then(|| table("token_type", types)));
         let norm = |name: String| {
             ["weight", "bias"].map(|part| (format!("{name}LayerNorm.{part}"), vec![width]))
         };
-        wanted.extend(norm("embeddings.".to_owned()));
+        required_tensors.extend(norm("embeddings.".to_owned()));
         for block in 0..model.layers {
             let name = format!("encoder.layer.{block}.");
-            for map in MAPS {
-                let (map, inputs, outputs) = map.linear_layer(width, hidden);
-                wanted.push((format!("{name}{map}.weight"), vec![outputs, inputs]));
-                wanted.push((format!("{name}{map}.bias"), vec![outputs]));
+            for layer in LINEAR_LAYERS {
+                let (layer, inputs, outputs) = layer.linear_layer(width, hidden);
+                required_tensors.push((format!("{name}{layer}.weight"), vec![outputs, inputs]));
+                required_tensors.push((format!("{name}{layer}.bias"), vec![outputs]));
             }
-            wanted.extend(norm(format!("{name}attention.output.")));
-            wanted.extend(norm(format!("{name}output.")));
+            required_tensors.extend(norm(format!("{name}attention.output.")));
+            required_tensors.extend(norm(format!("{name}output.")));
         }
-        let mut tensors = checkpoint::read(path, kind, &wanted)?.into_iter();
+        let mut tensors = checkpoint::read(path, kind, &required_tensors)?.into_iter();
         // `checkpoint::read` returns one tensor per request.
         let mut next = || tensors.next().unwrap_or_default();
         let (words, mut positions) = (next(), next());
-        positions.drain(..(skipped * width).min(positions.len()));
+        positions.drain(..(position_offset * width).min(positions.len()));
         let tables = [words, positions, if types > 0 { next() } else { vec![0.0; width] }];
         let epsilon = kind.epsilon() as f32;
         let norm = Norm::new(&next(), &next(), epsilon);
         let blocks = (0..model.layers).map(|_| Block {
-            maps: std::array::from_fn(|_| Linear::new(&next(), &next())),
+            linear_layers: std::array::from_fn(|_| Linear::new(&next(), &next())),
             norms: std::array::from_fn(|_| Norm::new(&next(), &next(), epsilon)),
         });
         let blocks = blocks.collect();
         let (heads, tokens) = (size(model.heads), size(model.vocabulary));
-        Ok(Self { tables, norm, blocks, width, heads, tokens, cache: RecordCache::default() })
+        Ok(Self {
+            tables,
+            norm,
+            blocks,
+            width,
+            heads,
+            vocabulary_size: tokens,
+            cache: RecordCache::default(),
+        })
     }
 
     /// The input of the first block, `[tokens, width]`.
     pub(super) fn embed(&self, tokens: &[u32], out: &mut Panels<f32>) {
-        let (width, [words, positions, kind]) = (self.width, &self.tables);
+        let (width, [words, positions, type_embedding]) = (self.width, &self.tables);
         out.resize(tokens.len(), width);
         // Write the padding lanes too: a previous text may have left NaN there, and the sums read them.
         let mut row = vec![0.0; out.panel_count() * LANES];
@@ -142,7 +151,7 @@ impl Base {
             let word = &words[*token as usize * width..][..width];
             let position_embedding = &positions[position * width..][..width];
             for (at, value) in row[..width].iter_mut().enumerate() {
-                *value = word[at] + position_embedding[at] + kind[at];
+                *value = word[at] + position_embedding[at] + type_embedding[at];
             }
             out.write_padded_row(position, &row);
         }

@@ -1,4 +1,4 @@
-//! The forward and the backward pass of one text through a block.
+//! The forward and the backward pass of one text through a transformer encoder block with LoRA adapters.
 
 use super::attention::Head;
 use super::base::Block;
@@ -7,7 +7,7 @@ use super::weights::Adapters;
 use crate::reference::panels::Panels;
 use crate::reference::product::{Epilogue, product};
 
-/// Indices into [`MAPS`](super::base::MAPS).
+/// Indices into a block's `linear_layers`.
 const QUERY: usize = 0;
 const KEY: usize = 1;
 const VALUE: usize = 2;
@@ -24,12 +24,13 @@ pub(super) struct BlockPass {
     /// Queries, keys and values; after the backward pass the gradients with respect to them.
     projections: [Panels<f32>; 3],
     heads: Vec<Head>,
-    /// Inputs of the linear layers after attention.
+    /// The inputs of the attention output projection (`attended`) and of the two feed-forward layers (`middle`,
+    /// `hidden`).
     attended: Panels<f32>,
     middle: Panels<f32>,
     hidden: Panels<f32>,
     /// Each adapter's low-rank activations, between A and B.
-    inner: [Panels<f32>; 6],
+    low_rank: [Panels<f32>; 6],
     /// Derivatives of GELU.
     gelu_derivatives: Panels<f32>,
     norms: [NormState; 2],
@@ -43,38 +44,39 @@ impl BlockPass {
     /// Computes [`Self::output`] from [`Self::input`].
     pub(super) fn forward(&mut self, block: &Block, heads: usize, adapters: &Adapters) {
         let (tokens, width) = (self.input.rows(), self.input.width());
-        let mut map = |number: usize, input: &Panels<f32>, out: &mut Panels<f32>| {
-            let linear = &block.maps[number];
+        let mut apply_layer = |index: usize, input: &Panels<f32>, out: &mut Panels<f32>| {
+            let linear = &block.linear_layers[index];
             out.resize(tokens, linear.forward.width());
             product(input, &linear.forward, Some(&linear.bias), Epilogue::Identity, tokens, out);
-            if let Some(adapter) = &adapters[number] {
-                adapter.forward(input, &mut self.inner[number], out);
+            if let Some(adapter) = &adapters[index] {
+                adapter.forward(input, &mut self.low_rank[index], out);
             }
         };
-        for (number, part) in [QUERY, KEY, VALUE].into_iter().zip(&mut self.projections) {
-            map(number, &self.input, part);
+        for (index, part) in [QUERY, KEY, VALUE].into_iter().zip(&mut self.projections) {
+            apply_layer(index, &self.input, part);
         }
         self.attended.resize(tokens, width);
         self.heads.resize_with(heads, Head::default);
         let [queries, keys, values] = &self.projections;
-        for (number, head) in self.heads.iter_mut().enumerate() {
-            head.forward(number, width / heads, [queries, keys, values], &mut self.attended);
+        for (index, head) in self.heads.iter_mut().enumerate() {
+            head.forward(index, width / heads, [queries, keys, values], &mut self.attended);
         }
-        let ([first, second], [before, after]) = (&block.norms, &mut self.norms);
-        map(OUTPUT, &self.attended, &mut self.middle);
+        let ([first_norm, second_norm], [first_state, second_state]) =
+            (&block.norms, &mut self.norms);
+        apply_layer(OUTPUT, &self.attended, &mut self.middle);
         self.middle.add_scaled(&self.input, 1.0);
-        first.forward(&mut self.middle, before);
-        map(UP, &self.middle, &mut self.hidden);
+        first_norm.forward(&mut self.middle, first_state);
+        apply_layer(UP, &self.middle, &mut self.hidden);
         self.gelu_derivatives.resize(tokens, self.hidden.width());
         gelu(&mut self.hidden, &mut self.gelu_derivatives);
-        map(DOWN, &self.hidden, &mut self.output);
+        apply_layer(DOWN, &self.hidden, &mut self.output);
         self.output.add_scaled(&self.middle, 1.0);
-        second.forward(&mut self.output, after);
+        second_norm.forward(&mut self.output, second_state);
     }
 
-    /// Adds the gradients with respect to the adapters to `out`. `gradient` is the one with respect to
-    /// [`Self::output`]; with `needs_input_gradient` it is replaced by the one with respect to [`Self::input`]. Comes
-    /// after [`Self::forward`].
+    /// Adds the adapters' gradients to `out`. On entry, `gradient` is the gradient with respect to [`Self::output`]. If
+    /// `needs_input_gradient` is set, it is replaced by the gradient with respect to [`Self::input`]. Call this after
+    /// [`Self::forward`].
     pub(super) fn backward(
         &mut self,
         block: &Block,
@@ -85,11 +87,11 @@ impl BlockPass {
     ) {
         // Backpropagates through one linear layer and its adapter. The input gradient is computed only on request.
         let mut backward_layer =
-            |number: usize,
+            |index: usize,
              [input, output_gradient]: [&Panels<f32>; 2],
              mut input_gradient: Option<&mut Panels<f32>>| {
                 if let Some(input_gradient) = &mut input_gradient {
-                    let weight = &block.maps[number].backward;
+                    let weight = &block.linear_layers[index].backward;
                     input_gradient.resize(output_gradient.rows(), weight.width());
                     product(
                         output_gradient,
@@ -100,21 +102,21 @@ impl BlockPass {
                         input_gradient,
                     );
                 }
-                if let Some(adapter) = &adapters[number] {
+                if let Some(adapter) = &adapters[index] {
                     adapter.backward(
-                        [input, &self.inner[number], output_gradient],
+                        [input, &self.low_rank[index], output_gradient],
                         input_gradient,
                         out,
                     );
                 }
             };
-        let ([first, second], [before, after]) = (&block.norms, &self.norms);
-        second.backward(after, gradient);
+        let ([first_norm, second_norm], [first_state, second_state]) = (&block.norms, &self.norms);
+        second_norm.backward(second_state, gradient);
         backward_layer(DOWN, [&self.hidden, gradient], Some(&mut self.hidden_gradient));
         multiply(&mut self.hidden_gradient, &self.gelu_derivatives);
         backward_layer(UP, [&self.middle, &self.hidden_gradient], Some(&mut self.middle_gradient));
         self.middle_gradient.add_scaled(gradient, 1.0);
-        first.backward(before, &mut self.middle_gradient);
+        first_norm.backward(first_state, &mut self.middle_gradient);
         backward_layer(
             OUTPUT,
             [&self.attended, &self.middle_gradient],
@@ -123,17 +125,17 @@ impl BlockPass {
         // The heads hold their own copies, so these buffers can receive the gradients.
         let [queries, keys, values] = &mut self.projections;
         let heads = self.heads.len().max(1);
-        for (number, head) in self.heads.iter_mut().enumerate() {
+        for (index, head) in self.heads.iter_mut().enumerate() {
             let width = self.attended_gradient.width() / heads;
             let parts = [&mut *queries, &mut *keys, &mut *values];
-            head.backward(number, width, &self.attended_gradient, parts);
+            head.backward(index, width, &self.attended_gradient, parts);
         }
         if needs_input_gradient {
             gradient.copy_from(&self.middle_gradient);
         }
-        for (number, part) in [QUERY, KEY, VALUE].into_iter().zip(&self.projections) {
+        for (index, part) in [QUERY, KEY, VALUE].into_iter().zip(&self.projections) {
             backward_layer(
-                number,
+                index,
                 [&self.input, part],
                 needs_input_gradient.then_some(&mut self.attended_gradient),
             );

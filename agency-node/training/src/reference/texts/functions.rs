@@ -1,6 +1,7 @@
 //! Vectorised GELU, softmax and layer normalisation, with their derivatives.
 //!
-//! Compiled for several instruction sets, one of which is chosen at run time. Each row's bits depend on that row alone.
+//! The kernels are compiled for several instruction sets, one of which is chosen at run time. Each row's result is
+//! bitwise independent of other rows. Matrices are stored in panels of `LANES` columns, the last of which is padded.
 #![expect(clippy::needless_range_loop, reason = "iterators are not inlined in builds without LTO")]
 
 use pulp::{Arch, Simd, WithSimd};
@@ -63,51 +64,53 @@ pub(super) fn multiply(values: &mut Panels<f32>, by: &Panels<f32>) {
 /// As `expf` of the Cephes library: a power of two times a polynomial of the remainder.
 #[inline(always)]
 fn exp<S: Simd>(simd: S, x: S::f32s) -> S::f32s {
-    // 1.5 * 2^23: adding it rounds to a whole number, which is then in the last bits.
+    // Adding 1.5 * 2^23 rounds a value to an integer, which ends up in the low bits of the mantissa.
     const ROUND: f32 = 12_582_912.0;
-    let number = |value| simd.splat_f32s(value);
-    let (low, high) = (number(-87.0), number(88.0));
+    let splat = |value| simd.splat_f32s(value);
+    let (low, high) = (splat(-87.0), splat(88.0));
     let x = simd.select_f32s(simd.less_than_f32s(x, low), low, x);
     let x = simd.select_f32s(simd.less_than_f32s(high, x), high, x);
-    let rounded = simd.mul_add_e_f32s(x, number(std::f32::consts::LOG2_E), number(ROUND));
-    let power = simd.sub_f32s(rounded, number(ROUND));
-    let rest = simd.mul_add_e_f32s(power, number(-0.693_359_4), x);
-    let rest = simd.mul_add_e_f32s(power, number(2.121_944_4e-4), rest);
-    let mut sum = number(1.987_569_1e-4);
-    for next in [1.398_199_9e-3, 8.333_452e-3, 4.166_579_6e-2, 1.666_666_5e-1, 0.5] {
-        sum = simd.mul_add_e_f32s(sum, rest, number(next));
+    let rounded = simd.mul_add_e_f32s(x, splat(std::f32::consts::LOG2_E), splat(ROUND));
+    let power = simd.sub_f32s(rounded, splat(ROUND));
+    let remainder = simd.mul_add_e_f32s(power, splat(-0.693_359_4), x);
+    let remainder = simd.mul_add_e_f32s(power, splat(2.121_944_4e-4), remainder);
+    let mut sum = splat(1.987_569_1e-4);
+    for coefficient in [1.398_199_9e-3, 8.333_452e-3, 4.166_579_6e-2, 1.666_666_5e-1, 0.5] {
+        sum = simd.mul_add_e_f32s(sum, remainder, splat(coefficient));
     }
-    let sum = simd.mul_add_e_f32s(simd.mul_f32s(sum, rest), rest, rest);
+    let sum = simd.mul_add_e_f32s(simd.mul_f32s(sum, remainder), remainder, remainder);
     let bits = simd.transmute_u32s_f32s(rounded);
     let exponent = simd.splat_u32s(127u32.wrapping_sub(ROUND.to_bits()));
     let bits = simd.wrapping_dyn_shl_u32s(simd.add_u32s(bits, exponent), simd.splat_u32s(23));
-    simd.mul_f32s(simd.add_f32s(sum, number(1.0)), simd.transmute_f32s_u32s(bits))
+    simd.mul_f32s(simd.add_f32s(sum, splat(1.0)), simd.transmute_f32s_u32s(bits))
 }
 
-/// The error function by Abramowitz and Stegun, 7.1.26, with an error below 1.5e-7.
+/// Computes GELU and its derivative. The error function is approximated by Abramowitz and Stegun's formula 7.1.26, with
+/// an error below 1.5e-7.
 #[inline(always)]
 fn gelu_rows<S: Simd>(simd: S, values: &mut Panels<f32>, derivatives: &mut Panels<f32>) {
-    let number = |value| simd.splat_f32s(value);
+    let splat = |value| simd.splat_f32s(value);
     for panel in 0..values.panel_count() {
         for row in 0..values.rows() {
             let (numbers, _) = S::as_mut_simd_f32s(values.lanes_mut(panel, row));
             let (derivatives, _) = S::as_mut_simd_f32s(derivatives.lanes_mut(panel, row));
             for part in 0..numbers.len() {
                 let x = numbers[part];
-                let size = simd.mul_f32s(simd.abs_f32s(x), number(std::f32::consts::FRAC_1_SQRT_2));
-                let t = simd.mul_add_e_f32s(size, number(0.327_591_1), number(1.0));
-                let t = simd.div_f32s(number(1.0), t);
-                let mut sum = number(1.061_405_4);
-                for next in [-1.453_152, 1.421_413_8, -0.284_496_74, 0.254_829_6, 0.0] {
-                    sum = simd.mul_add_e_f32s(sum, t, number(next));
+                let erf_argument =
+                    simd.mul_f32s(simd.abs_f32s(x), splat(std::f32::consts::FRAC_1_SQRT_2));
+                let t = simd.mul_add_e_f32s(erf_argument, splat(0.327_591_1), splat(1.0));
+                let t = simd.div_f32s(splat(1.0), t);
+                let mut sum = splat(1.061_405_4);
+                for coefficient in [-1.453_152, 1.421_413_8, -0.284_496_74, 0.254_829_6, 0.0] {
+                    sum = simd.mul_add_e_f32s(sum, t, splat(coefficient));
                 }
-                let bell = exp(simd, simd.mul_f32s(simd.neg_f32s(size), size));
-                let tail = simd.mul_f32s(simd.mul_f32s(sum, bell), number(0.5));
-                let negative = simd.less_than_f32s(x, number(0.0));
-                let cdf = simd.select_f32s(negative, tail, simd.sub_f32s(number(1.0), tail));
+                let gaussian = exp(simd, simd.mul_f32s(simd.neg_f32s(erf_argument), erf_argument));
+                let tail = simd.mul_f32s(simd.mul_f32s(sum, gaussian), splat(0.5));
+                let negative = simd.less_than_f32s(x, splat(0.0));
+                let cdf = simd.select_f32s(negative, tail, simd.sub_f32s(splat(1.0), tail));
                 numbers[part] = simd.mul_f32s(x, cdf);
                 // The normal density is `exp(-x^2 / 2) / sqrt(2 pi)`.
-                let density = simd.mul_f32s(bell, number(0.398_942_3));
+                let density = simd.mul_f32s(gaussian, splat(0.398_942_3));
                 derivatives[part] = simd.mul_add_e_f32s(x, density, cdf);
             }
         }
@@ -126,8 +129,8 @@ fn softmax_rows<S: Simd>(simd: S, values: &mut Panels<f32>) {
             let (numbers, _) = S::as_simd_f32s(values.lanes(panel, row));
             let (maxima, _) = S::as_mut_simd_f32s(&mut maxima);
             for part in 0..maxima.len() {
-                let more = simd.less_than_f32s(maxima[part], numbers[part]);
-                maxima[part] = simd.select_f32s(more, numbers[part], maxima[part]);
+                let is_greater = simd.less_than_f32s(maxima[part], numbers[part]);
+                maxima[part] = simd.select_f32s(is_greater, numbers[part], maxima[part]);
             }
         }
         let mut largest = f32::NEG_INFINITY;
@@ -216,10 +219,10 @@ fn multiply_rows<S: Simd>(simd: S, values: &mut Panels<f32>, by: &Panels<f32>) {
 
 /// Layer normalisation over the columns: zero mean and unit variance, then scale and shift.
 pub(super) struct Norm {
-    /// One row each; `present` is 1 in every column and 0 in the padding.
+    /// The scale, shift and column mask, one row each. The mask is 1 in every column and 0 in the padding.
     weight: Panels<f32>,
     bias: Panels<f32>,
-    present: Panels<f32>,
+    column_mask: Panels<f32>,
     /// Added to the variance before the square root.
     epsilon: f32,
 }
@@ -227,19 +230,19 @@ pub(super) struct Norm {
 /// State saved for the backward pass: the normalised rows, and the inverse standard deviation of each.
 #[derive(Default)]
 pub(super) struct NormState {
-    scaled: Panels<f32>,
-    inverse: Vec<f32>,
+    normalised: Panels<f32>,
+    inverse_std: Vec<f32>,
 }
 
 impl Norm {
     pub(super) fn new(weight: &[f32], bias: &[f32], epsilon: f32) -> Self {
-        let of = |values: &[f32]| {
+        let as_row = |values: &[f32]| {
             let mut row = Panels::new(1, values.len());
             row.fill(values);
             row
         };
-        let present = of(&vec![1.0; weight.len()]);
-        Self { weight: of(weight), bias: of(bias), present, epsilon }
+        let column_mask = as_row(&vec![1.0; weight.len()]);
+        Self { weight: as_row(weight), bias: as_row(bias), column_mask, epsilon }
     }
 
     pub(super) fn forward(&self, values: &mut Panels<f32>, state: &mut NormState) {
@@ -254,8 +257,8 @@ impl Norm {
     #[inline(always)]
     fn forward_rows<S: Simd>(&self, simd: S, values: &mut Panels<f32>, state: &mut NormState) {
         let (rows, count, width) = (values.rows(), values.panel_count(), values.width() as f32);
-        state.scaled.resize(rows, values.width());
-        state.inverse.clear();
+        state.normalised.resize(rows, values.width());
+        state.inverse_std.clear();
         for row in 0..rows {
             let mut sums = [0.0; LANES];
             for panel in 0..count {
@@ -268,25 +271,26 @@ impl Norm {
             let (mean, mut squares) = (simd.splat_f32s(sum_lanes(&sums) / width), [0.0; LANES]);
             for panel in 0..count {
                 let (numbers, _) = S::as_mut_simd_f32s(values.lanes_mut(panel, row));
-                let (present, _) = S::as_simd_f32s(self.present.lanes(panel, 0));
+                let (column_mask, _) = S::as_simd_f32s(self.column_mask.lanes(panel, 0));
                 let (squares, _) = S::as_mut_simd_f32s(&mut squares);
                 for part in 0..squares.len() {
-                    let centred = simd.mul_f32s(simd.sub_f32s(numbers[part], mean), present[part]);
+                    let centred =
+                        simd.mul_f32s(simd.sub_f32s(numbers[part], mean), column_mask[part]);
                     squares[part] = simd.mul_add_e_f32s(centred, centred, squares[part]);
                     numbers[part] = centred;
                 }
             }
-            let inverse = 1.0 / (sum_lanes(&squares) / width + self.epsilon).sqrt();
-            state.inverse.push(inverse);
-            let inverse = simd.splat_f32s(inverse);
+            let inverse_std = 1.0 / (sum_lanes(&squares) / width + self.epsilon).sqrt();
+            state.inverse_std.push(inverse_std);
+            let inverse_std = simd.splat_f32s(inverse_std);
             for panel in 0..count {
                 let (numbers, _) = S::as_mut_simd_f32s(values.lanes_mut(panel, row));
-                let (scaled, _) = S::as_mut_simd_f32s(state.scaled.lanes_mut(panel, row));
+                let (normalised, _) = S::as_mut_simd_f32s(state.normalised.lanes_mut(panel, row));
                 let (weight, _) = S::as_simd_f32s(self.weight.lanes(panel, 0));
                 let (bias, _) = S::as_simd_f32s(self.bias.lanes(panel, 0));
                 for part in 0..numbers.len() {
-                    scaled[part] = simd.mul_f32s(numbers[part], inverse);
-                    numbers[part] = simd.mul_add_e_f32s(scaled[part], weight[part], bias[part]);
+                    normalised[part] = simd.mul_f32s(numbers[part], inverse_std);
+                    numbers[part] = simd.mul_add_e_f32s(normalised[part], weight[part], bias[part]);
                 }
             }
         }
@@ -299,7 +303,7 @@ impl Norm {
             let (mut sums, mut products) = ([0.0; LANES], [0.0; LANES]);
             for panel in 0..count {
                 let (derivatives, _) = S::as_mut_simd_f32s(gradient.lanes_mut(panel, row));
-                let (scaled, _) = S::as_simd_f32s(state.scaled.lanes(panel, row));
+                let (normalised, _) = S::as_simd_f32s(state.normalised.lanes(panel, row));
                 let (weight, _) = S::as_simd_f32s(self.weight.lanes(panel, 0));
                 let (sums, _) = S::as_mut_simd_f32s(&mut sums);
                 let (products, _) = S::as_mut_simd_f32s(&mut products);
@@ -307,27 +311,28 @@ impl Norm {
                     derivatives[part] = simd.mul_f32s(derivatives[part], weight[part]);
                     sums[part] = simd.add_f32s(sums[part], derivatives[part]);
                     products[part] =
-                        simd.mul_add_e_f32s(derivatives[part], scaled[part], products[part]);
+                        simd.mul_add_e_f32s(derivatives[part], normalised[part], products[part]);
                 }
             }
             let mean = simd.splat_f32s(sum_lanes(&sums) / width);
             let product = simd.splat_f32s(-sum_lanes(&products) / width);
-            let inverse = simd.splat_f32s(state.inverse[row]);
+            let inverse_std = simd.splat_f32s(state.inverse_std[row]);
             for panel in 0..count {
                 let (derivatives, _) = S::as_mut_simd_f32s(gradient.lanes_mut(panel, row));
-                let (scaled, _) = S::as_simd_f32s(state.scaled.lanes(panel, row));
-                let (present, _) = S::as_simd_f32s(self.present.lanes(panel, 0));
+                let (normalised, _) = S::as_simd_f32s(state.normalised.lanes(panel, row));
+                let (column_mask, _) = S::as_simd_f32s(self.column_mask.lanes(panel, 0));
                 for part in 0..derivatives.len() {
                     let slope = simd.sub_f32s(derivatives[part], mean);
-                    let slope = simd.mul_add_e_f32s(scaled[part], product, slope);
-                    derivatives[part] = simd.mul_f32s(simd.mul_f32s(slope, inverse), present[part]);
+                    let slope = simd.mul_add_e_f32s(normalised[part], product, slope);
+                    derivatives[part] =
+                        simd.mul_f32s(simd.mul_f32s(slope, inverse_std), column_mask[part]);
                 }
             }
         }
     }
 }
 
-/// The sum of a register, always in the same order: halves are added until one number is left.
+/// Sums the lanes pairwise, in the same order for every instruction set.
 #[inline(always)]
 fn sum_lanes(lanes: &[f32; LANES]) -> f32 {
     let mut lanes = *lanes;
@@ -349,15 +354,15 @@ mod tests {
         out
     }
 
-    fn read(of: &Panels<f32>) -> Vec<f64> {
-        let mut out = vec![0.0; of.width()];
-        of.read_row(0, &mut out);
+    fn read(matrix: &Panels<f32>) -> Vec<f64> {
+        let mut out = vec![0.0; matrix.width()];
+        matrix.read_row(0, &mut out);
         out.into_iter().map(f64::from).collect()
     }
 
     #[test]
     fn simd_exp_is_within_its_relative_error_bound() {
-        /// On whatever registers this machine has.
+        /// Applies `exp` with this machine's instruction set.
         struct Exp<'a>(&'a mut [f32]);
         impl WithSimd for Exp<'_> {
             type Output = ();
@@ -367,7 +372,7 @@ mod tests {
                 numbers.iter_mut().for_each(|x| *x = exp(simd, *x));
             }
         }
-        // Whole registers of any width.
+        // The length is a multiple of every SIMD register width.
         let values: Vec<f32> = (-8700..8788).map(|i| i as f32 * 0.01).collect();
         assert_eq!(values.len() % LANES, 0);
         let mut found = values.clone();
@@ -376,9 +381,9 @@ mod tests {
             let (found, expected) = (f64::from(found), f64::from(*x).exp());
             assert!((found / expected - 1.0).abs() < 3e-7, "{x}: {found} {expected}");
         }
-        let mut ends = [f32::NAN, f32::NEG_INFINITY].repeat(LANES);
-        Arch::new().dispatch(Exp(&mut ends));
-        assert!(ends[0].is_nan() && ends[1] < 1e-37);
+        let mut special_values = [f32::NAN, f32::NEG_INFINITY].repeat(LANES);
+        Arch::new().dispatch(Exp(&mut special_values));
+        assert!(special_values[0].is_nan() && special_values[1] < 1e-37);
     }
 
     #[test]
@@ -386,13 +391,15 @@ mod tests {
         let values: Vec<f32> = (0..37).map(|i| (i as f32 * 0.7).sin() * 4.0).collect();
         let (mut found, mut derivatives) = (row(&values), Panels::new(1, 37));
         gelu(&mut found, &mut derivatives);
-        // P(X <= x) by Simpson's rule from -12 on.
+        // Integrate the standard normal density from -12 to `x` with Simpson's rule.
         let cdf = |x: f64| {
             let step = (x + 12.0) / 2000.0;
-            let bell = |i: usize| (-0.5 * (-12.0 + i as f64 * step).powi(2)).exp();
+            let gaussian = |i: usize| (-0.5 * (-12.0 + i as f64 * step).powi(2)).exp();
             let weigh = |i: usize| if i % 2 == 1 { 4.0 } else { 2.0 };
-            let inner: f64 = (1..2000).map(|i| weigh(i) * bell(i)).sum();
-            (bell(0) + inner + bell(2000)) * step / 3.0 / (2.0 * std::f64::consts::PI).sqrt()
+            let inner: f64 = (1..2000).map(|i| weigh(i) * gaussian(i)).sum();
+            (gaussian(0) + inner + gaussian(2000)) * step
+                / 3.0
+                / (2.0 * std::f64::consts::PI).sqrt()
         };
         for ((x, found), slope) in values.iter().zip(read(&found)).zip(read(&derivatives)) {
             let x = f64::from(*x);
@@ -404,32 +411,32 @@ mod tests {
         let weights = row(&values.iter().map(|v| v.cos()).collect::<Vec<_>>());
         let norm = Norm::new(&[1.5; 37], &[0.25; 37], 1e-12);
         type Function<'a> = &'a dyn Fn(&mut Panels<f32>) -> NormState;
-        let soft: Function<'_> = &|values| {
+        let apply_softmax: Function<'_> = &|values| {
             softmax(values);
             NormState::default()
         };
-        let normal: Function<'_> = &|values| {
+        let apply_norm: Function<'_> = &|values| {
             let mut state = NormState::default();
             norm.forward(values, &mut state);
             state
         };
-        for (number, function) in [soft, normal].into_iter().enumerate() {
-            let (mut given, mut gradient) = (row(&values), weights.clone());
-            let state = function(&mut given);
-            match number {
-                0 => softmax_backward(&given, &mut gradient),
+        for (case, function) in [apply_softmax, apply_norm].into_iter().enumerate() {
+            let (mut outputs, mut gradient) = (row(&values), weights.clone());
+            let state = function(&mut outputs);
+            match case {
+                0 => softmax_backward(&outputs, &mut gradient),
                 _ => norm.backward(&state, &mut gradient),
             }
             for (at, slope) in read(&gradient).into_iter().enumerate().step_by(5) {
-                let moved = |by: f32| {
+                let perturbed_loss = |by: f32| {
                     let mut values = values.clone();
                     values[at] += by;
-                    let mut given = row(&values);
-                    function(&mut given);
-                    read(&given).iter().zip(read(&weights)).map(|(a, b)| a * b).sum::<f64>()
+                    let mut outputs = row(&values);
+                    function(&mut outputs);
+                    read(&outputs).iter().zip(read(&weights)).map(|(a, b)| a * b).sum::<f64>()
                 };
-                let expected = (moved(0.01) - moved(-0.01)) / 0.02;
-                assert!((slope - expected).abs() < 2e-4, "{number}, {at}: {slope} {expected}");
+                let expected = (perturbed_loss(0.01) - perturbed_loss(-0.01)) / 0.02;
+                assert!((slope - expected).abs() < 2e-4, "{case}, {at}: {slope} {expected}");
             }
         }
     }

@@ -1,7 +1,8 @@
-//! Adapters on a frozen encoder, with a classification head, in plain Rust and text by text.
+//! LoRA adapters on a frozen encoder (the base model), with a classification head, in plain Rust and one text at a
+//! time.
 //!
-//! A text has as many rows as tokens, so nothing is computed for padding. A record that is not tokens followed by padding
-//! has no gradient.
+//! Activations have one row per token, so nothing is computed for padding. A valid record consists of tokens followed
+//! by padding, and any other record contributes no gradient.
 
 mod attention;
 mod base;
@@ -29,12 +30,12 @@ use weights::Weights;
 
 const NAME: &str = "texts";
 
-/// A trainer for adapters and a head over texts of `context` tokens with `outputs` logits, whose results are
-/// bit-identical for any number of `threads`.
+/// Creates a trainer for adapters and a classification head that map texts of `context` tokens to `outputs` logits.
+/// Results are bit-identical for any number of `threads`.
 ///
 /// # Errors
-/// An encoder without a base or adapters, or with fewer positions than tokens; a base that is not among the assets or
-/// does not fit.
+/// Fails if the encoder has no base model or no adapters, if it has fewer positions than `context`, or if the base
+/// model is missing from `assets` or has different shapes.
 pub fn text_trainer(
     model: &Encoder,
     context: usize,
@@ -42,20 +43,21 @@ pub fn text_trainer(
     assets: &Assets,
     threads: NonZeroUsize,
 ) -> Result<Box<dyn Trainer>, TrainerError> {
-    let refused = |message| TrainerError::Backend { trainer: NAME, message };
+    let model_error = |message| TrainerError::Backend { trainer: NAME, message };
     let (Some(hash), Some(lora), None) = (&model.base, &model.lora, model.masking) else {
         let what = "train an encoder without a base";
         return Err(TrainerError::Unsupported { trainer: NAME, what });
     };
-    // A released model's description supplies both values, and they have not been checked against each other yet.
+    // The context length and position count may come from an exported model's description, which has not been
+    // validated yet.
     if context > model.positions as usize {
         let positions = model.positions;
-        return Err(refused(format!(
+        return Err(model_error(format!(
             "texts of {context} tokens; the model has {positions} positions"
         )));
     }
-    let path = assets.find("base model", hash).map_err(|e| refused(e.to_string()))?;
-    let base = Base::load(hash, &path, model).map_err(refused)?;
+    let path = assets.find("base model", hash).map_err(|e| model_error(e.to_string()))?;
+    let base = Base::load(hash, &path, model).map_err(model_error)?;
     let frozen_blocks = lora.blocks(model.layers).start as usize;
     let dimension = model.layout(context, outputs).total();
     let sizes = Sizes { inputs: context, outputs, dimension };
@@ -79,9 +81,10 @@ struct TextClassifier {
 struct Pass {
     tokens: Vec<u32>,
     /// Whether the record is a valid text.
-    is_text: bool,
+    is_valid_text: bool,
     blocks: Vec<BlockPass>,
-    /// The mean over its tokens, the logits, and gradients with respect to the mean and the last block's output.
+    /// The mean-pooled embedding, the logits, and the gradients with respect to that embedding and the last block's
+    /// output.
     mean: Panels<f32>,
     logits: Panels<f32>,
     mean_gradient: Panels<f32>,
@@ -116,15 +119,15 @@ impl TextClassifier {
     /// Copies a gradient into the order of the flat parameter vector.
     fn flatten_gradient<T: Copy + Default>(&self, gradient: &Gradient<T>, out: &mut [T]) {
         let mut rest = out;
-        // B is stored as its transpose; A and the head are not.
+        // Each adapter's matrix B is stored transposed; its matrix A and the head are not.
         let head = gradient.0.len().saturating_sub(2);
-        for (number, matrix) in gradient.0.iter().enumerate() {
+        for (index, matrix) in gradient.0.iter().enumerate() {
             let (rows, width) = (matrix.rows(), matrix.width());
-            let (own, after) = std::mem::take(&mut rest).split_at_mut(rows * width);
-            if number < head && number % 2 == 1 {
-                matrix.read_transposed(own);
+            let (matrix_values, after) = std::mem::take(&mut rest).split_at_mut(rows * width);
+            if index < head && index % 2 == 1 {
+                matrix.read_transposed(matrix_values);
             } else {
-                let rows = own.chunks_exact_mut(width).enumerate();
+                let rows = matrix_values.chunks_exact_mut(width).enumerate();
                 rows.for_each(|(row, out)| matrix.read_row(row, out));
             }
             rest = after;
@@ -156,13 +159,15 @@ impl Network for TextClassifier {
     /// For each adapter A, `[rank, inputs]`, and the transpose of B, `[rank, outputs]`; then the head and its bias.
     fn matrices(&self) -> Vec<[usize; 2]> {
         let (width, rank) = (self.base.width, self.lora.rank as usize);
-        let hidden = self.base.blocks.first().map_or(0, |block| block.maps[4].forward.width());
-        let maps = self.lora.targets.iter().flat_map(|target| {
+        let hidden =
+            self.base.blocks.first().map_or(0, |block| block.linear_layers[4].forward.width());
+        let adapter_shapes = self.lora.targets.iter().flat_map(|target| {
             let (_, inputs, outputs) = target.linear_layer(width, hidden);
             [[rank, inputs], [rank, outputs]]
         });
-        let one: Vec<_> = maps.collect();
-        let blocks = self.base.blocks[self.frozen_blocks..].iter().flat_map(|_| one.clone());
+        let block_shapes: Vec<_> = adapter_shapes.collect();
+        let blocks =
+            self.base.blocks[self.frozen_blocks..].iter().flat_map(|_| block_shapes.clone());
         blocks.chain([[self.sizes.outputs, width], [1, self.sizes.outputs]]).collect()
     }
 
@@ -178,7 +183,7 @@ impl Network for TextClassifier {
         let (width, outputs) = (self.base.width, self.sizes.outputs);
         Pass {
             tokens: Vec::new(),
-            is_text: false,
+            is_valid_text: false,
             blocks: self.base.blocks[self.frozen_blocks..]
                 .iter()
                 .map(|_| BlockPass::default())
@@ -192,16 +197,16 @@ impl Network for TextClassifier {
     }
 
     fn forward<'a>(&self, weights: &Weights, pass: &'a mut Pass, text: &[f32]) -> &'a [f32] {
-        pass.read_tokens(text, self.base.tokens);
+        pass.read_tokens(text, self.base.vocabulary_size);
         pass.mean.clear_row(0);
-        if pass.is_text {
+        if pass.is_valid_text {
             let mut activations = std::mem::take(&mut pass.output_gradient);
             self.run_frozen_blocks(&pass.tokens, &mut activations);
             let blocks = self.base.blocks[self.frozen_blocks..].iter().zip(&weights.blocks);
-            for ((block, adapters), own) in blocks.zip(&mut pass.blocks) {
-                own.input.copy_from(&activations);
-                own.forward(block, self.base.heads, adapters);
-                activations.copy_from(&own.output);
+            for ((block, adapters), block_pass) in blocks.zip(&mut pass.blocks) {
+                block_pass.input.copy_from(&activations);
+                block_pass.forward(block, self.base.heads, adapters);
+                activations.copy_from(&block_pass.output);
             }
             add_mean(&activations, &mut pass.mean);
             pass.output_gradient = activations;
@@ -213,7 +218,7 @@ impl Network for TextClassifier {
     }
 
     fn backward(&self, weights: &Weights, pass: &mut Pass, label: f32, out: &mut Gradient<f32>) {
-        if !pass.is_text || softmax::class(label, self.sizes.outputs.max(2)).is_none() {
+        if !pass.is_valid_text || softmax::class(label, self.sizes.outputs.max(2)).is_none() {
             return out.mark_non_finite();
         }
         match &mut pass.output[..] {
@@ -230,18 +235,19 @@ impl Network for TextClassifier {
         if pass.blocks.is_empty() {
             return;
         }
-        let back = &weights.head.backward;
-        product(&pass.logits, back, None, Epilogue::Identity, 1, &mut pass.mean_gradient);
+        let head_weights = &weights.head.backward;
+        product(&pass.logits, head_weights, None, Epilogue::Identity, 1, &mut pass.mean_gradient);
         let inverse_count = 1.0 / pass.tokens.len() as f32;
         let mut gradient = std::mem::take(&mut pass.output_gradient);
         for panel in 0..gradient.panel_count() {
-            let mean = pass.mean_gradient.lanes(panel, 0).map(|slope| slope * inverse_count);
+            let mean =
+                pass.mean_gradient.lanes(panel, 0).map(|derivative| derivative * inverse_count);
             (0..gradient.rows()).for_each(|row| *gradient.lanes_mut(panel, row) = mean);
         }
         let blocks = self.base.blocks[self.frozen_blocks..].iter().zip(&weights.blocks);
         let blocks = blocks.zip(&mut pass.blocks).enumerate().rev();
-        for (number, ((block, maps), own)) in blocks {
-            own.backward(block, maps, &mut gradient, number > 0, adapters);
+        for (index, ((block, block_adapters), block_pass)) in blocks {
+            block_pass.backward(block, block_adapters, &mut gradient, index > 0, adapters);
         }
         pass.output_gradient = gradient;
     }
@@ -249,8 +255,8 @@ impl Network for TextClassifier {
     fn step(&self, weights: &mut Weights, gradient: &Gradient<f32>, factor: f32) {
         let mut flat_gradient = vec![0.0; weights.flat.len()];
         self.flatten_gradient(gradient, &mut flat_gradient);
-        let moved = weights.flat.iter_mut().zip(&flat_gradient);
-        moved.for_each(|(value, slope)| *value += factor * slope);
+        let updates = weights.flat.iter_mut().zip(&flat_gradient);
+        updates.for_each(|(value, derivative)| *value += factor * derivative);
         weights.refresh();
     }
 
@@ -275,11 +281,12 @@ fn add_mean(rows: &Panels<f32>, out: &mut Panels<f32>) {
 }
 
 impl Pass {
-    /// Reads the tokens of a record, for a vocabulary of `tokens`.
-    fn read_tokens(&mut self, row: &[f32], tokens: usize) {
-        let is_token = |v: &&f32| **v >= 0.0 && v.fract() == 0.0 && (**v as usize) < tokens;
+    /// Reads the tokens of a record, for a vocabulary of `vocabulary_size`.
+    fn read_tokens(&mut self, row: &[f32], vocabulary_size: usize) {
+        let is_token =
+            |v: &&f32| **v >= 0.0 && v.fract() == 0.0 && (**v as usize) < vocabulary_size;
         let length = row.iter().take_while(is_token).count();
-        self.is_text = length > 0 && row[length..].iter().all(|value| *value == PADDING);
+        self.is_valid_text = length > 0 && row[length..].iter().all(|value| *value == PADDING);
         self.tokens.clear();
         self.tokens.extend(row[..length].iter().map(|token| *token as u32));
     }

@@ -14,11 +14,12 @@ use tributary_data::assets::file_sha256;
 const CONTEXT: usize = 5;
 
 /// A token whose embedding is finite but overflows when summed.
-const HUGE: usize = 3;
+const OVERFLOWING_TOKEN: usize = 3;
 
-/// Writes a base into the folder, and returns the model that names it. Its width leaves padding lanes.
+/// Writes a synthetic base model into `folder` and returns a model specification that refers to it. The width is not a
+/// multiple of 16, so the SIMD kernels' padding is exercised.
 fn model(folder: &Path) -> Encoder {
-    let whole = Encoder {
+    let encoder = Encoder {
         kind: EncoderKind::Bert,
         origin: None,
         base: None,
@@ -33,10 +34,10 @@ fn model(folder: &Path) -> Encoder {
         pairs: false,
         microbatch: 4,
     };
-    let layout = whole.layout(CONTEXT, 1);
+    let layout = encoder.layout(CONTEXT, 1);
     let mut values = layout.initial_parameters(3);
     // The token embeddings come first.
-    values[HUGE * 24..][..24].fill(3e38);
+    values[OVERFLOWING_TOKEN * 24..][..24].fill(3e38);
     let bytes: Vec<u8> = values.iter().flat_map(|value| value.to_le_bytes()).collect();
     let views = layout.tensors().iter().map(|tensor| {
         let bytes = &bytes[4 * tensor.offset..4 * (tensor.offset + tensor.len())];
@@ -47,7 +48,7 @@ fn model(folder: &Path) -> Encoder {
     std::fs::write(&path, safetensors::serialize(views, None).unwrap()).unwrap();
     let targets = vec![LoraTarget::Query, LoraTarget::Down];
     let lora = LoraSpec { rank: 2, alpha: 4.0, targets, layers: None };
-    Encoder { base: Some(file_sha256(&path).unwrap()), lora: Some(lora), ..whole }
+    Encoder { base: Some(file_sha256(&path).unwrap()), lora: Some(lora), ..encoder }
 }
 
 /// Returns non-zero parameters for the adapters and the head.
@@ -69,16 +70,16 @@ fn sum(trainer: &mut dyn Trainer, parameters: &[f32], texts: &[[f32; CONTEXT]]) 
 #[test]
 fn invalid_text_does_not_affect_the_next_text() {
     const NONE: f32 = PADDING;
-    let huge = HUGE as f32;
+    let huge = OVERFLOWING_TOKEN as f32;
     let folder = tempfile::tempdir().unwrap();
-    let (all, assets) = (model(folder.path()), Assets::new(folder.path()));
-    let mut last = all.clone();
-    if let Some(lora) = &mut last.lora {
+    let (all_blocks, assets) = (model(folder.path()), Assets::new(folder.path()));
+    let mut last_block = all_blocks.clone();
+    if let Some(lora) = &mut last_block.lora {
         lora.layers = Some(1);
     }
-    let mut head = all.clone();
+    let mut head = all_blocks.clone();
     head.lora.iter_mut().for_each(|lora| lora.layers = Some(0));
-    for model in [all, last, head] {
+    for model in [all_blocks, last_block, head] {
         let make = || text_trainer(&model, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap();
         let (parameters, mut trainer) = (parameters(&model), make());
         for text in
@@ -86,7 +87,7 @@ fn invalid_text_does_not_affect_the_next_text() {
         {
             let alone = sum(&mut *make(), &parameters, &[text]);
             assert!(alone.non_finite == 0 && alone.sum.iter().any(|value| *value != 0.0));
-            for before in [
+            for invalid_text in [
                 [NONE; CONTEXT],
                 [f32::NAN; CONTEXT],
                 [f32::INFINITY, 1.0, NONE, NONE, NONE],
@@ -96,9 +97,9 @@ fn invalid_text_does_not_affect_the_next_text() {
                 [1.0, huge, 2.0, NONE, NONE],
                 [5.0, 4.0, huge, 1.0, 0.0],
             ] {
-                let found = sum(&mut *trainer, &parameters, &[before, text]);
-                assert_eq!(found.non_finite, 1, "{before:?}");
-                assert!(found.sum == alone.sum, "{before:?} before {text:?}");
+                let found = sum(&mut *trainer, &parameters, &[invalid_text, text]);
+                assert_eq!(found.non_finite, 1, "{invalid_text:?}");
+                assert!(found.sum == alone.sum, "{invalid_text:?} before {text:?}");
             }
         }
     }
@@ -110,7 +111,7 @@ fn the_cache_of_frozen_blocks_grows_only_while_writes_are_allowed() {
     for is_remote in [false, true] {
         let folder = tempfile::tempdir().unwrap();
         let (mut model, assets) = (model(folder.path()), Assets::new(folder.path()));
-        // No other test has so many heads, and so none shares the loaded base and its cache.
+        // No other test uses four attention heads, so none shares the loaded base model and its cache.
         model.heads = 4;
         let make = |model: &Encoder| -> Box<dyn Trainer> {
             if is_remote {
@@ -158,14 +159,21 @@ fn gradients_match_finite_differences() {
     for tensor in model.layout(CONTEXT, 1).tensors() {
         // The directional derivative along a tensor's gradient equals the norm of that gradient.
         let tensor_range = tensor.offset..tensor.offset + tensor.len();
-        let length = gradient[tensor_range.clone()].iter().map(|v| v * v).sum::<f64>().sqrt();
+        let gradient_norm =
+            gradient[tensor_range.clone()].iter().map(|v| v * v).sum::<f64>().sqrt();
         let mut loss = |step: f64| {
             let mut perturbed = parameters.clone();
-            tensor_range.clone().for_each(|i| perturbed[i] += (step * gradient[i] / length) as f32);
+            tensor_range
+                .clone()
+                .for_each(|i| perturbed[i] += (step * gradient[i] / gradient_norm) as f32);
             -f64::from(trainer.predict(&perturbed, rows).unwrap()[0]).ln()
         };
         let slope = (loss(0.02) - loss(-0.02)) / 0.04;
-        assert!((slope - length).abs() < 0.02 * length + 2e-5, "{}: {slope} {length}", tensor.name);
+        assert!(
+            (slope - gradient_norm).abs() < 0.02 * gradient_norm + 2e-5,
+            "{}: {slope} {gradient_norm}",
+            tensor.name
+        );
     }
 }
 
@@ -173,15 +181,19 @@ fn gradients_match_finite_differences() {
 fn head_only_training_caches_one_pooled_row_per_text() {
     let folder = tempfile::tempdir().unwrap();
     let (mut model, assets) = (model(folder.path()), Assets::new(folder.path()));
-    let zero_maps = model.layout(CONTEXT, 1).initial_parameters(2);
-    let mut whole = text_trainer(&model, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap();
+    let initial_parameters = model.layout(CONTEXT, 1).initial_parameters(2);
+    let mut adapter_trainer = text_trainer(&model, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap();
     model.lora.iter_mut().for_each(|lora| lora.layers = Some(0));
-    let mut alone = text_trainer(&model, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap();
+    let mut head_trainer = text_trainer(&model, CONTEXT, 1, &assets, NonZeroUsize::MIN).unwrap();
     let head = parameters(&model);
-    let both = [&zero_maps[..zero_maps.len() - head.len()], &head].concat();
+    let adapters_and_head =
+        [&initial_parameters[..initial_parameters.len() - head.len()], &head].concat();
     let rows = Rows::new(&[5.0, 4.0, 2.0, 1.0, 0.0], CONTEXT).unwrap();
     for _ in 0..2 {
-        assert_eq!(alone.predict(&head, rows).unwrap(), whole.predict(&both, rows).unwrap());
+        assert_eq!(
+            head_trainer.predict(&head, rows).unwrap(),
+            adapter_trainer.predict(&adapters_and_head, rows).unwrap()
+        );
     }
     let path = folder.path().join("base.safetensors");
     let base = Base::load(model.base.as_ref().unwrap(), &path, &model).unwrap();

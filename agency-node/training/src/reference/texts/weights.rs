@@ -1,15 +1,16 @@
-//! Adapters (Hu et al. 2022, "LoRA") and the head, which hold the trainable parameters.
+//! Adapters (Hu et al. 2022, "LoRA") and the classification head, which hold the trainable parameters.
 //!
-//! An adapted map is computed as `W x + B (s A x)`, so all trainers read the one frozen `W` and none has a copy of it.
+//! An adapted layer computes `W x + B (s A x)` with `s = alpha / rank`, so all trainers share the frozen `W` without
+//! copying it.
 
 use tributary_job::family::LoraSpec;
 
-use super::base::{Base, Linear, MAPS};
+use super::base::{Base, LINEAR_LAYERS, Linear};
 use crate::reference::outer::accumulate;
 use crate::reference::panels::Panels;
 use crate::reference::product::{Epilogue, add_product, product};
 
-/// The trained low-rank part of a linear map.
+/// The trainable low-rank part of a linear layer.
 pub(super) struct Adapter {
     /// Index among all adapters.
     index: usize,
@@ -22,10 +23,10 @@ pub(super) struct Adapter {
     scale: f32,
 }
 
-/// The adapters of a block, in the order of [`MAPS`].
+/// The adapters of a block, in the order of [`LINEAR_LAYERS`].
 pub(super) type Adapters = [Option<Adapter>; 6];
 
-/// Everything that is trained, laid out for the passes.
+/// All trainable parameters, laid out for the forward and backward passes.
 pub(super) struct Weights {
     pub(super) blocks: Vec<Adapters>,
     pub(super) head: Linear,
@@ -46,7 +47,7 @@ impl Adapter {
         }
     }
 
-    /// Takes A and B from the beginning of `flat`, and returns what follows.
+    /// Reads A and B from the start of `flat`, and returns the rest of the slice.
     fn fill<'a>(&mut self, flat: &'a [f32]) -> &'a [f32] {
         let (rank, inputs, outputs) = (self.a.rows(), self.a.width(), self.b.width());
         let (a, rest) = flat.split_at(rank * inputs);
@@ -60,42 +61,42 @@ impl Adapter {
         rest
     }
 
-    /// Adds the adapter's term to the outputs of the frozen map. `inner` becomes `s A x`, `[tokens, rank]`.
+    /// Adds the adapter's term to the frozen layer's outputs, and stores `s A x`, `[tokens, rank]`, in `low_rank`.
     pub(super) fn forward(
         &self,
         input: &Panels<f32>,
-        inner: &mut Panels<f32>,
+        low_rank: &mut Panels<f32>,
         out: &mut Panels<f32>,
     ) {
-        inner.resize(input.rows(), self.a.rows());
-        product(input, &self.a_transposed, None, Epilogue::Identity, input.rows(), inner);
-        add_product(inner, &self.b, out);
+        low_rank.resize(input.rows(), self.a.rows());
+        product(input, &self.a_transposed, None, Epilogue::Identity, input.rows(), low_rank);
+        add_product(low_rank, &self.b, out);
     }
 
-    /// Adds the gradients with respect to A, `[rank, inputs]`, and to the transpose of B, `[rank, outputs]`, to their
-    /// places in `out`, and its part to the gradient with respect to the map's input. `input` and `inner` are those of
-    /// [`Adapter::forward`], `output_gradient` is the gradient with respect to the map's output.
+    /// Adds the gradients of A, `[rank, inputs]`, and of the transpose of B, `[rank, outputs]`, to this adapter's
+    /// matrices in `out`. Also adds the adapter's term to `input_gradient`, if given. `input` and `low_rank` come from
+    /// [`Adapter::forward`], and `output_gradient` is the gradient with respect to the layer's output.
     pub(super) fn backward(
         &self,
-        [input, inner, output_gradient]: [&Panels<f32>; 3],
+        [input, low_rank, output_gradient]: [&Panels<f32>; 3],
         input_gradient: Option<&mut Panels<f32>>,
         out: &mut [Panels<f32>],
     ) {
         let Some([a, b]) = out.get_mut(self.index * 2..self.index * 2 + 2) else { return };
         let tokens = input.rows();
-        let mut inner_gradient = Panels::new(tokens, self.a.rows());
+        let mut low_rank_gradient = Panels::new(tokens, self.a.rows());
         product(
             output_gradient,
             &self.b_transposed,
             None,
             Epilogue::Identity,
             tokens,
-            &mut inner_gradient,
+            &mut low_rank_gradient,
         );
-        accumulate(&inner_gradient, input, tokens, a);
-        accumulate(inner, output_gradient, tokens, b);
+        accumulate(&low_rank_gradient, input, tokens, a);
+        accumulate(low_rank, output_gradient, tokens, b);
         if let Some(input_gradient) = input_gradient {
-            add_product(&inner_gradient, &self.a, input_gradient);
+            add_product(&low_rank_gradient, &self.a, input_gradient);
         }
     }
 }
@@ -108,9 +109,15 @@ impl Weights {
         let blocks = base.blocks[frozen_blocks..].iter().map(|block| {
             let mut adapters = [const { None }; 6];
             for target in &lora.targets {
-                let Some(map) = MAPS.iter().position(|map| map == target) else { continue };
-                adapters[map] =
-                    Some(Adapter::new(count, &block.maps[map], lora.rank as usize, scale));
+                let Some(layer) = LINEAR_LAYERS.iter().position(|layer| layer == target) else {
+                    continue;
+                };
+                adapters[layer] = Some(Adapter::new(
+                    count,
+                    &block.linear_layers[layer],
+                    lora.rank as usize,
+                    scale,
+                ));
                 count += 1;
             }
             adapters

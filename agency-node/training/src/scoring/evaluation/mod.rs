@@ -1,19 +1,19 @@
 //! Evaluates a model on local records.
 //!
 //! This module connects trainer, dataset and metrics. Results on an agency's records are sensitive: a caller that sends
-//! them out must treat them as a release.
+//! them out must treat them as a release that needs differential privacy.
 
 use tributary_job::Normalisation;
 
 use crate::batch::{Batch, Rows};
-use crate::scoring::amounts::{self, RegressionErrors};
 use crate::scoring::concordance::concordance;
 use crate::scoring::metrics;
+use crate::scoring::numeric_targets::{self, RegressionErrors};
 use crate::trainer::{EventLosses, TokenLosses, Trainer, TrainerError};
 use tributary_data::PADDING;
 use tributary_data::dataset::Dataset;
 
-/// Quality on a set of records; `None` where it is not defined (see [`crate::scoring::metrics`]).
+/// A model's metrics on a set of records. A metric is `None` where it is undefined (see [`crate::scoring::metrics`]).
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Evaluation {
     /// Number of records.
@@ -25,7 +25,8 @@ pub struct Evaluation {
     /// `None` for regression.
     pub accuracy: Option<f64>,
     /// Mean loss: cross-entropy in nats per record or token, negative log-likelihood for survival (with time in
-    /// intervals), squared error for numbers, or Poisson deviance for counts. The last two use the label's unit.
+    /// intervals), squared error for a continuous target, or Poisson deviance for counts. The last two use the label's
+    /// unit.
     pub log_loss: Option<f64>,
     /// Regression errors, for numeric and count targets.
     pub errors: Option<RegressionErrors>,
@@ -83,16 +84,16 @@ pub fn evaluate(
     parameters: &[f32],
     dataset: &Dataset,
     rows: &[u32],
-    norm: &Normalisation,
+    normalisation: &Normalisation,
 ) -> Result<Evaluation, TrainerError> {
-    evaluate_in_parts(trainer, parameters, (dataset, rows), norm, (CHUNK, &mut |_| {}))
+    evaluate_in_parts(trainer, parameters, (dataset, rows), normalisation, (CHUNK, &mut |_| {}))
 }
 
 /// The maximum number of rows per trainer call, and a callback that receives the number of rows completed.
 pub type EvaluationProgress<'a> = (usize, &'a mut dyn FnMut(usize));
 
 /// As [`evaluate`], with progress reports for slow models. Regression and survival models are evaluated in one part.
-/// Parts of any multiple of [`WINDOW_BATCH_SIZE`](crate::trainer::WINDOW_BATCH_SIZE) rows give the same bits.
+/// Parts of any multiple of [`WINDOW_BATCH_SIZE`](crate::trainer::WINDOW_BATCH_SIZE) rows give bit-identical results.
 ///
 /// # Errors
 /// As [`Trainer::predict`].
@@ -100,34 +101,34 @@ pub fn evaluate_in_parts(
     trainer: &mut dyn Trainer,
     parameters: &[f32],
     (dataset, rows): (&Dataset, &[u32]),
-    norm: &Normalisation,
-    (size, report_progress): EvaluationProgress<'_>,
+    normalisation: &Normalisation,
+    (rows_per_part, report_progress): EvaluationProgress<'_>,
 ) -> Result<Evaluation, TrainerError> {
     if !dataset.has_labels() {
         return evaluate_tokens(
             trainer,
             parameters,
             (dataset, rows),
-            norm,
-            (size, report_progress),
+            normalisation,
+            (rows_per_part, report_progress),
         );
     }
     if dataset.has_numeric_label() {
-        return amounts::evaluate(trainer, parameters, dataset, rows, norm);
+        return numeric_targets::evaluate(trainer, parameters, dataset, rows, normalisation);
     }
     if dataset.has_durations() {
-        return evaluate_events(trainer, parameters, dataset, rows, norm);
+        return evaluate_survival(trainer, parameters, dataset, rows, normalisation);
     }
     let (mut probabilities, mut completed) = (Vec::with_capacity(rows.len()), 0);
-    for part in rows.chunks(size.max(1)) {
-        probabilities.extend(predict(trainer, parameters, dataset, part, norm)?);
+    for part in rows.chunks(rows_per_part.max(1)) {
+        probabilities.extend(predict(trainer, parameters, dataset, part, normalisation)?);
         completed += part.len();
         report_progress(completed);
     }
     Ok(Evaluation::from_probabilities(&probabilities, trainer.outputs(), &dataset.labels(rows)))
 }
 
-/// Predicts the given records: as [`Trainer::predict`], in their order.
+/// Returns the output of [`Trainer::predict`] for the given records, in the order of `rows`.
 ///
 /// # Errors
 /// As [`Trainer::predict`].
@@ -136,7 +137,7 @@ pub fn predict(
     parameters: &[f32],
     dataset: &Dataset,
     rows: &[u32],
-    norm: &Normalisation,
+    normalisation: &Normalisation,
 ) -> Result<Vec<f32>, TrainerError> {
     if let Some(cached) = trainer.predict_table(parameters, dataset, rows)? {
         return Ok(cached);
@@ -144,23 +145,23 @@ pub fn predict(
     let mut probabilities = Vec::with_capacity(rows.len());
     let mut inputs = Vec::new();
     for chunk in rows.chunks(CHUNK) {
-        dataset.features(chunk, norm, &mut inputs);
+        dataset.features(chunk, normalisation, &mut inputs);
         let view = Rows::new(&inputs, dataset.input_width())?;
         probabilities.extend(trainer.predict(parameters, view)?);
     }
     Ok(probabilities)
 }
 
-fn evaluate_events(
+fn evaluate_survival(
     trainer: &mut dyn Trainer,
     parameters: &[f32],
     dataset: &Dataset,
     rows: &[u32],
-    norm: &Normalisation,
+    normalisation: &Normalisation,
 ) -> Result<Evaluation, TrainerError> {
     let (mut total, mut risks, mut inputs) = (EventLosses::default(), Vec::new(), Vec::new());
     for chunk in rows.chunks(CHUNK) {
-        dataset.features(chunk, norm, &mut inputs);
+        dataset.features(chunk, normalisation, &mut inputs);
         let labels = dataset.labels(chunk);
         let batch = Batch::new(Rows::new(&inputs, dataset.input_width())?, &labels)?;
         risks.extend(trainer.predict(parameters, batch.rows())?);
@@ -178,20 +179,20 @@ fn evaluate_tokens(
     trainer: &mut dyn Trainer,
     parameters: &[f32],
     (dataset, rows): (&Dataset, &[u32]),
-    norm: &Normalisation,
-    (size, report_progress): EvaluationProgress<'_>,
+    normalisation: &Normalisation,
+    (rows_per_part, report_progress): EvaluationProgress<'_>,
 ) -> Result<Evaluation, TrainerError> {
     let (mut total, mut windows, mut completed) = (TokenLosses::default(), Vec::new(), 0);
     let mut rows = rows.to_vec();
     if dataset.is_language_model() {
         // Sort by length, because batched windows are padded to the longest.
         rows.sort_by_cached_key(|row| {
-            dataset.features(&[*row], norm, &mut windows);
+            dataset.features(&[*row], normalisation, &mut windows);
             windows.iter().filter(|value| **value != PADDING).count()
         });
     }
-    for part in rows.chunks(size.clamp(1, CHUNK)) {
-        dataset.features(part, norm, &mut windows);
+    for part in rows.chunks(rows_per_part.clamp(1, CHUNK)) {
+        dataset.features(part, normalisation, &mut windows);
         let view = Rows::new(&windows, dataset.input_width())?;
         for TokenLosses { nats, tokens, correct } in
             trainer.batched_window_losses(parameters, view)?

@@ -7,7 +7,8 @@ use tributary_job::ParameterLayout;
 use tributary_job::family;
 use tributary_job::spec::{DataSpec, FeatureSpec, LabelSpec, ModelSpec};
 
-/// Ten classes of noisy bars in 28 x 28 pixels, in columns as a table of digits has them.
+/// Generates a CSV table of 28 x 28 images with one column per pixel, like MNIST. Each of the ten classes is a pattern
+/// of noisy bars.
 fn digits(count: usize) -> (String, DataSpec) {
     let mut text: String = (0..784).map(|i| format!("p{i},")).collect();
     text.push_str("label\n");
@@ -36,17 +37,18 @@ fn ten_class_logistic_model_learns_a_pixel_table() {
     assert!(!skipped.any());
     assert_eq!((data.len(), data.input_width(), data.numeric_count()), (1500, 784, 0));
     assert!(data.statistics_contribution(&[0, 1]).is_empty());
-    let norm = Normalisation::identity(0);
+    let normalisation = Normalisation::identity(0);
     let mut inputs = Vec::new();
-    data.features(&[0, 7], &norm, &mut inputs);
+    data.features(&[0, 7], &normalisation, &mut inputs);
     assert!(inputs.len() == 2 * 784 && inputs.iter().all(|v| (0.0..=1.0).contains(v)));
     assert_eq!(data.labels(&[0, 7, 19]), [0.0, 7.0, 9.0]);
     let model = ModelSpec::Mlp(family::Mlp { hidden: vec![] });
     let mut trainer = ReferenceTrainer::new(&model, 784, 10);
     let initial = ParameterLayout::from_model(&model, 784, 10).initial_parameters(1);
     let rows: Vec<u32> = (0..1500).collect();
-    let (fit, held_out) = rows.split_at(1000);
-    let mut measure = |p: &[f32]| evaluate(&mut trainer, p, &data, held_out, &norm).unwrap();
+    let (training_rows, held_out) = rows.split_at(1000);
+    let mut measure =
+        |p: &[f32]| evaluate(&mut trainer, p, &data, held_out, &normalisation).unwrap();
     let before = measure(&initial);
     assert!(before.accuracy.unwrap() < 0.5 && before.auc.is_none());
     let settings = LocalTraining {
@@ -56,10 +58,10 @@ fn ten_class_logistic_model_learns_a_pixel_table() {
         seed: 1,
         proximal: 0.0,
     };
-    let source = [Source { dataset: &data, rows: fit }];
+    let source = [Source { dataset: &data, rows: training_rows }];
     let mut trainer = ReferenceTrainer::new(&model, 784, 10);
-    let trained = train(&mut trainer, &source, &norm, initial, &settings).unwrap();
-    let after = evaluate(&mut trainer, &trained, &data, held_out, &norm).unwrap();
+    let trained = train(&mut trainer, &source, &normalisation, initial, &settings).unwrap();
+    let after = evaluate(&mut trainer, &trained, &data, held_out, &normalisation).unwrap();
     assert!(after.accuracy.unwrap() > 0.95, "{after:?}");
     assert!(after.log_loss.unwrap() < before.log_loss.unwrap() / 2.0);
 }

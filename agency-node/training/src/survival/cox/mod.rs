@@ -10,7 +10,7 @@
 //!
 //! With x the features, beta the coefficients, alpha_j the log of the baseline's cumulative hazard over interval j, e_j
 //! the share of interval j for which the record was followed, and d_j 1 if its event fell into j:
-//! `loss = sum_j e_j exp(alpha_j + beta x) - d_j (alpha_j + beta x)`. Everything is f64; a unit's gradient is
+//! `loss = sum_j e_j exp(alpha_j + beta x) - d_j (alpha_j + beta x)`. Everything is f64; a privacy unit's gradient is
 //! materialised, clipped, and added. The trainer must not depend on data sources, noise or peers.
 
 use tributary_data::Dataset;
@@ -24,7 +24,7 @@ use crate::trainer::{ClippedSum, EventLosses, Trainer, TrainerError, check_call}
 
 const NAME: &str = "cox";
 
-/// The trainer of family `cox`; the same with and without libtorch.
+/// The trainer for the model family `cox`. It does not use libtorch.
 #[derive(Debug, Clone)]
 pub struct CoxTrainer {
     intervals: Intervals,
@@ -32,10 +32,10 @@ pub struct CoxTrainer {
 }
 
 impl CoxTrainer {
-    /// A trainer for a model of `inputs` features.
+    /// Creates a trainer for a model with `inputs` features.
     ///
     /// # Errors
-    /// [`TrainerError::Unsupported`] for intervals that no job may have.
+    /// [`TrainerError::Unsupported`] unless the interval ends are positive and strictly increasing.
     pub fn new(model: &Cox, inputs: usize) -> Result<Self, TrainerError> {
         match Intervals::new(&model.intervals) {
             Some(intervals) => Ok(Self { intervals, inputs }),
@@ -53,7 +53,7 @@ impl CoxTrainer {
         baseline.iter().map(|alpha| f64::from(*alpha) + score).collect()
     }
 
-    /// Adds one record's gradient; NaN where its label is NaN.
+    /// Adds one record's gradient to `out`, or fills `out` with NaN if the label is not finite.
     fn add_gradient(&self, parameters: &[f32], row: &[f32], label: f32, out: &mut [f64]) {
         let Some(follow_up) = self.intervals.follow_up(label) else {
             out.fill(f64::NAN);
@@ -62,15 +62,15 @@ impl CoxTrainer {
         let expected = follow_up.expected_events(&self.log_hazards(parameters, row));
         let events = if follow_up.event.is_some() { 1.0 } else { 0.0 };
         let residual = expected.iter().sum::<f64>() - events;
-        let (by_coefficient, by_interval) = out.split_at_mut(self.inputs);
-        by_coefficient.iter_mut().zip(row).for_each(|(g, x)| *g += residual * f64::from(*x));
-        by_interval.iter_mut().zip(&expected).for_each(|(g, m)| *g += m);
-        if let Some(g) = follow_up.event.and_then(|j| by_interval.get_mut(j)) {
+        let (coefficient_gradient, baseline_gradient) = out.split_at_mut(self.inputs);
+        coefficient_gradient.iter_mut().zip(row).for_each(|(g, x)| *g += residual * f64::from(*x));
+        baseline_gradient.iter_mut().zip(&expected).for_each(|(g, m)| *g += m);
+        if let Some(g) = follow_up.event.and_then(|j| baseline_gradient.get_mut(j)) {
             *g -= 1.0;
         }
     }
 
-    fn sum(
+    fn sum_gradients(
         &self,
         parameters: &[f32],
         batch: &Batch<'_>,
@@ -79,33 +79,36 @@ impl CoxTrainer {
         let dimension = self.dimension();
         check_call(dimension, self.inputs, parameters, batch.rows())?;
         // Allow for the rounding error of summing `dimension` squares in f64.
-        let rounding = 1.0 + (dimension + 64) as f64 * f64::EPSILON;
+        let rounding_margin = 1.0 + (dimension + 64) as f64 * f64::EPSILON;
         let mut total = ClippedSum::zeros(dimension);
-        let (mut unit_gradient, mut block) = (vec![0.0; dimension], vec![0.0; dimension]);
+        let (mut unit_gradient, mut microbatch_sum) = (vec![0.0; dimension], vec![0.0; dimension]);
         let rows: Vec<&[f32]> = batch.rows().values().chunks_exact(self.inputs).collect();
         let units: Vec<_> = batch.unit_ranges().collect();
         for group in units.chunks(MICROBATCH) {
-            block.fill(0.0);
+            microbatch_sum.fill(0.0);
             for unit in group {
                 unit_gradient.fill(0.0);
                 for (row, label) in rows[unit.clone()].iter().zip(&batch.labels()[unit.clone()]) {
                     self.add_gradient(parameters, row, *label, &mut unit_gradient);
                 }
-                let squared: f64 = unit_gradient.iter().map(|v| v * v).sum();
-                let Some(factor) = weighting.factor(squared * rounding) else {
+                let squared_norm: f64 = unit_gradient.iter().map(|v| v * v).sum();
+                let Some(factor) = weighting.factor(squared_norm * rounding_margin) else {
                     total.non_finite += 1;
                     continue;
                 };
                 total.unclipped += usize::from(factor == 1.0);
-                block.iter_mut().zip(&unit_gradient).for_each(|(sum, v)| *sum += factor * v);
+                microbatch_sum
+                    .iter_mut()
+                    .zip(&unit_gradient)
+                    .for_each(|(sum, v)| *sum += factor * v);
             }
-            total.sum.iter_mut().zip(&block).for_each(|(sum, v)| *sum += v);
+            total.sum.iter_mut().zip(&microbatch_sum).for_each(|(sum, v)| *sum += v);
         }
         Ok(total)
     }
 }
 
-/// `beta x` in f64, in the order of the features.
+/// Returns the linear predictor `beta x`, summed in f64 in feature order.
 fn score(coefficients: &[f32], row: &[f32]) -> f64 {
     coefficients.iter().zip(row).map(|(b, x)| f64::from(*b) * f64::from(*x)).sum()
 }
@@ -151,7 +154,7 @@ impl Trainer for CoxTrainer {
         batch: &Batch<'_>,
         clip_norm: f64,
     ) -> Result<ClippedSum, TrainerError> {
-        self.sum(parameters, batch, Weighting::Clip(ClipNorm::new(clip_norm)?))
+        self.sum_gradients(parameters, batch, Weighting::Clip(ClipNorm::new(clip_norm)?))
     }
 
     fn gradient_sum(
@@ -159,7 +162,7 @@ impl Trainer for CoxTrainer {
         parameters: &[f32],
         batch: &Batch<'_>,
     ) -> Result<Vec<f64>, TrainerError> {
-        let total = self.sum(parameters, batch, Weighting::Plain)?;
+        let total = self.sum_gradients(parameters, batch, Weighting::Plain)?;
         match total.non_finite {
             0 => Ok(total.sum),
             _ => Err(TrainerError::NonFinite),

@@ -29,8 +29,8 @@ fn cox_trainer_passes_the_conformance_suite() {
 
 #[test]
 fn gradient_and_loss_match_a_worked_example() {
-    // beta = ln 2, x = 1; alpha = (0, ln 3): followed through interval 1 and half of interval 2, then
-    // the event. Expected: 2 and 0.5 * 6 = 3, so the residual is 4.
+    // With beta = ln 2, x = 1 and alpha = (0, ln 3), the record has its event halfway through interval 2. The expected
+    // events per interval are 2 and 0.5 * 6 = 3, so the residual is 5 - 1 = 4.
     let mut trainer = CoxTrainer::new(&model(&[1.0, 3.0]), 1).unwrap();
     let parameters = [2f32.ln(), 0.0, 3f32.ln()];
     let batch = Batch::new(Rows::new(&[1.0], 1).unwrap(), &[2.0]).unwrap();
@@ -41,7 +41,7 @@ fn gradient_and_loss_match_a_worked_example() {
     let losses = trainer.event_losses(&parameters, &batch).unwrap();
     assert!((losses.nats - (5.0 - 6f64.ln())).abs() < 1e-6);
     assert_eq!((losses.known_outcomes, losses.correct), (1, 1));
-    // 2 + 6 expected by the end.
+    // The cumulative hazard over both intervals is 2 + 6.
     let p = trainer.predict(&parameters, batch.rows()).unwrap();
     assert!((f64::from(p[0]) - (1.0 - (-8f64).exp())).abs() < 1e-6);
     let clipped = trainer.clipped_gradient_sum(&parameters, &batch, 0.5).unwrap();
@@ -50,7 +50,7 @@ fn gradient_and_loss_match_a_worked_example() {
 }
 
 #[test]
-fn intervals_that_do_not_rise_are_refused() {
+fn non_increasing_interval_ends_are_rejected() {
     for wrong in [model(&[]), model(&[2.0, 1.0]), model(&[0.0])] {
         assert!(CoxTrainer::new(&wrong, 2).is_err());
     }
@@ -59,35 +59,35 @@ fn intervals_that_do_not_rise_are_refused() {
 /// Log hazard ratios of the synthetic records.
 const TRUE_COEFFICIENTS: [f64; 3] = [0.7, -0.5, 0.3];
 
-/// Uniform draws.
-struct Draws(ChaCha20Rng);
+/// A generator of uniform random numbers between 0 and 1.
+struct UniformRng(ChaCha20Rng);
 
-impl Draws {
-    fn unit(&mut self) -> f64 {
+impl UniformRng {
+    fn sample(&mut self) -> f64 {
         (f64::from(self.0.next_u32()) + 0.5) / 4_294_967_296.0
     }
 }
 
-/// A record: features within +-1, time, whether the event came.
+/// A record's features (between -1 and 1), follow-up time and event indicator.
 type SurvivalRecord = ([f64; 3], f64, bool);
 
 /// Generates records with a Weibull baseline, whose hazard rises within every interval, and independent censoring.
 fn survival_records(count: usize) -> Vec<SurvivalRecord> {
-    let mut draws = Draws(ChaCha20Rng::seed_from_u64(8));
+    let mut rng = UniformRng(ChaCha20Rng::seed_from_u64(8));
     (0..count)
         .map(|_| {
-            let x = [0; 3].map(|_| draws.unit() * 2.0 - 1.0);
+            let x = [0; 3].map(|_| rng.sample() * 2.0 - 1.0);
             let score: f64 = x.iter().zip(TRUE_COEFFICIENTS).map(|(x, b)| x * b).sum();
-            let time = (-draws.unit().ln() / (0.05 * score.exp())).powf(1.0 / 1.5);
-            let censoring_time = draws.unit() * 16.0;
+            let time = (-rng.sample().ln() / (0.05 * score.exp())).powf(1.0 / 1.5);
+            let censoring_time = rng.sample() * 16.0;
             (x, time.min(censoring_time), time <= censoring_time)
         })
         .collect()
 }
 
-/// Cox's partial likelihood by Newton's method, with Breslow's sums over the risk set.
+/// Maximises Cox's partial likelihood by Newton's method, with Breslow's sums over the risk set.
 #[allow(clippy::needless_range_loop, reason = "matrices are read by index")]
-fn newton(records: &[SurvivalRecord]) -> [f64; 3] {
+fn fit_partial_likelihood(records: &[SurvivalRecord]) -> [f64; 3] {
     let mut order: Vec<&SurvivalRecord> = records.iter().collect();
     order.sort_by(|a, b| b.1.total_cmp(&a.1));
     let mut beta = [0.0; 3];
@@ -158,7 +158,7 @@ fn coefficients_are_those_of_the_partial_likelihood() {
     let records = survival_records(4000);
     let events = records.iter().filter(|record| record.2).count();
     assert!((1500..3500).contains(&events), "{events}");
-    let cox = newton(&records);
+    let cox = fit_partial_likelihood(&records);
     let data = table(&records);
     let ends: Vec<f64> = (1..=12).map(|i| f64::from(i) * 16.0 / 12.0).collect();
     let mut trainer = CoxTrainer::new(&model(&ends), 3).unwrap();
@@ -175,13 +175,16 @@ fn coefficients_are_those_of_the_partial_likelihood() {
     }
     for ((found, cox), truth) in parameters.iter().zip(cox).zip(TRUE_COEFFICIENTS) {
         let found = f64::from(*found);
-        assert!((found - cox).abs() < 0.02, "{parameters:?} but Cox says {cox}");
-        assert!((found - truth).abs() < 0.1, "{parameters:?} but the truth is {truth}");
+        assert!(
+            (found - cox).abs() < 0.02,
+            "{parameters:?}, but the partial likelihood estimate is {cox}"
+        );
+        assert!((found - truth).abs() < 0.1, "{parameters:?}, but the true coefficient is {truth}");
     }
-    // A rising hazard shows in the baseline.
+    // The fitted baseline hazard increases over time, like the true Weibull hazard.
     assert!(parameters[3] < parameters[7] && parameters[7] < parameters[11], "{parameters:?}");
     let after = evaluate(&mut trainer, &parameters, &data, &rows, &norm).unwrap();
-    assert_eq!(before.auc, Some(0.5), "nobody's hazard differs at first");
+    assert_eq!(before.auc, Some(0.5), "the initial model gives all records the same hazard");
     assert!(after.auc.unwrap() > 0.6 && after.auc.unwrap() < 0.75, "{after:?}");
     assert!(after.log_loss.unwrap() < before.log_loss.unwrap() - 0.03, "{after:?}");
     assert!(after.accuracy.unwrap() > 0.5);

@@ -1,4 +1,4 @@
-//! Zip archives: which member is the table, and its bytes as a stream.
+//! Zip archives: selects the member that holds the table, and streams its bytes.
 
 use std::fs::File;
 use std::io::{self, BufReader, Cursor, Read};
@@ -15,7 +15,7 @@ use crate::source::part::choice_needed;
 /// Bytes that the unpacking thread passes on at a time.
 const CHUNK_BYTES: u64 = 1 << 18;
 
-/// Extensions of files that accompany a table and never are one: documentation, import programs, catalogs.
+/// Extensions of companion files, which are never the table itself: documentation, import scripts and catalogs.
 const COMPANIONS: [&str; 16] = [
     "pdf", "doc", "docx", "rtf", "md", "htm", "html", "xml", "sas", "sas7bcat", "do", "dct", "sps",
     "r", "db", "ini",
@@ -46,12 +46,12 @@ pub(in crate::source) fn members(archive: &Archive) -> Vec<(String, u64)> {
     (0..archive.len()).map(|index| member(index).unwrap_or_default()).collect()
 }
 
-/// Whether an archive is a workbook or holds files.
+/// Determines whether a zip file is an Excel workbook or an ordinary archive.
 pub(super) fn kind(path: &Path) -> Result<Container, DataError> {
     let is_workbook = crate::source::Format::from_path(path) == crate::source::Format::Xlsx;
     let members = members(&open(path, if is_workbook { "workbook" } else { "zip archive" })?);
     let has = |wanted: &str| members.iter().any(|(name, _)| name.eq_ignore_ascii_case(wanted));
-    let other = match () {
+    let unsupported_format = match () {
         () if has("xl/workbook.bin") => "a binary Excel workbook (.xlsb)",
         () if has("mimetype") && has("content.xml") => "an OpenDocument file (.ods)",
         () if has("word/document.xml") => "a Word document",
@@ -60,7 +60,9 @@ pub(super) fn kind(path: &Path) -> Result<Container, DataError> {
         }
         () => return Ok(Container::Zip),
     };
-    Err(DataError::Unsupported(format!("it is {other}: save the table as .xlsx or CSV")))
+    Err(DataError::Unsupported(format!(
+        "it is {unsupported_format}: save the table as .xlsx or CSV"
+    )))
 }
 
 /// Unpacks a member into `consume`, which returns whether it wants more. The member's checksum and declared size are verified.
@@ -167,7 +169,7 @@ fn base_name(name: &str) -> &str {
     name.rsplit('/').next().unwrap_or(name)
 }
 
-/// Whether a member is a file that was packed on purpose: no folder, no hidden file, no resource fork of macOS.
+/// Returns whether a member is a regular file: not a folder, a hidden file or a macOS resource fork.
 fn is_file(name: &str) -> bool {
     let base = base_name(name);
     !base.is_empty() && !base.starts_with('.') && !name.split('/').any(|part| part == "__MACOSX")

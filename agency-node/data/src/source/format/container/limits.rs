@@ -36,12 +36,12 @@ pub(in crate::source) fn check_workbook(
     check(packed, unpacked, MAX_WORKBOOK_BYTES).map_err(refusal)?;
     for (name, size) in parts {
         let name = name.to_lowercase();
-        let is_metadata = ["styles.xml", "workbook.xml", "theme1.xml", ".rels"];
+        let metadata_suffixes = ["styles.xml", "workbook.xml", "theme1.xml", ".rels"];
         let (what, limit) = match name {
             _ if name.ends_with("sharedstrings.xml") => {
                 ("distinct texts", MAX_SHARED_STRINGS_BYTES)
             }
-            _ if is_metadata.iter().any(|end| name.ends_with(end)) => {
+            _ if metadata_suffixes.iter().any(|end| name.ends_with(end)) => {
                 ("styles or other metadata", MAX_METADATA_BYTES)
             }
             _ => continue,
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_limit_admits_its_own_value_and_no_more() {
+    fn limits_are_inclusive() {
         for (packed, limit, expected) in [
             (1, 32 * MIB, "200 times"),
             (MIB, 200 * MIB, "200 times"),

@@ -1,4 +1,7 @@
-//! Collects evidence from a file's rows to choose the best rule for distinguishing new rows from continuation lines.
+//! Collects evidence from a CSV file's rows to choose the best rule for distinguishing new rows from the continuation
+//! lines of a quoted cell.
+//!
+//! A rule *loses* a row if the row is valid under RFC 4180 but would be rejected or split under that rule.
 
 use super::multiline::{LineShape, TextRule};
 
@@ -21,7 +24,7 @@ pub(super) struct Evidence {
     pub(super) backslashes: bool,
     /// Whether some cell is quoted needlessly. A writer that does so quotes every text.
     quotes_all: bool,
-    /// The rows that each rule would lose, excluding rows without a quoted cell.
+    /// The rows that each of the 15 candidate rules would lose, excluding rows without a quoted cell.
     lost: [LostRows; 15],
     /// The rows without a quoted cell.
     unquoted: LostRows,
@@ -30,8 +33,8 @@ pub(super) struct Evidence {
 impl Evidence {
     /// Records a row that consists of these lines and starts at `line_number`.
     pub(super) fn add(&mut self, row: &[LineShape], line_number: u64) {
-        let [first, others @ ..] = row else { return };
-        let [within @ .., _] = others else {
+        let [first, later_lines @ ..] = row else { return };
+        let [middle_lines @ .., _] = later_lines else {
             // A line that is not a row is reported elsewhere.
             if first.is_row {
                 self.add_line(first, line_number);
@@ -39,10 +42,11 @@ impl Evidence {
             return;
         };
         self.max_text_lines = self.max_text_lines.max(row.len() as u64);
-        self.max_row_like_lines =
-            self.max_row_like_lines.max(within.iter().filter(|line| line.is_row).count() as u64);
+        self.max_row_like_lines = self
+            .max_row_like_lines
+            .max(middle_lines.iter().filter(|line| line.is_row).count() as u64);
         for (rule, lost) in TextRule::all().zip(&mut self.lost) {
-            if !rule.may_begin(first) || others.iter().any(|line| rule.begins_row(line)) {
+            if !rule.may_begin(first) || later_lines.iter().any(|line| rule.begins_row(line)) {
                 count_lost_row(lost, line_number);
             }
         }
@@ -109,7 +113,9 @@ impl Evidence {
         match (rule.quoted, lost, self.unquoted) {
             (false, ..) | (_, _, (0, _)) => lost,
             (true, (0, _), unquoted) => unquoted,
-            (true, (rows, first), (more, other)) => (rows + more, first.min(other)),
+            (true, (rows, first), (unquoted_rows, first_unquoted)) => {
+                (rows + unquoted_rows, first.min(first_unquoted))
+            }
         }
     }
 }

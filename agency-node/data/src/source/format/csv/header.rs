@@ -27,7 +27,8 @@ pub(super) struct HeaderPosition {
     pub(super) above: usize,
     /// Number of lines that the header spans.
     pub(super) lines: usize,
-    /// The lines above the header that would be detected without one of the rows, if that gives another header.
+    /// An alternative number of lines above the header, if removing a single row would make detection choose a
+    /// different header.
     pub(super) other_above: Option<usize>,
 }
 
@@ -79,14 +80,15 @@ pub(super) fn read<R: Read>(
     }
 }
 
-/// The number of lines above the header, and the separator, judged by the first lines.
+/// Detects the number of lines above the header, and the delimiter, from the file's first lines.
 fn detect(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
     let lines = lines.get(..2 * MAX_TITLE_LINES).unwrap_or(lines);
     let found = find(lines, fixed);
     title::header_below(lines, found, fixed).unwrap_or(found)
 }
 
-/// The number of lines above another header that [`detect`] finds if one row below the `found` header is removed.
+/// Repeats [`detect`] with each single row below the `found` header removed. If the result changes, returns its number
+/// of lines above the header.
 fn detect_without_a_row(lines: &[&[u8]], found: (usize, u8), fixed: Option<u8>) -> Option<usize> {
     // A row ends with the line on which all of its quotation marks are closed.
     let mut is_in_text = false;
@@ -95,7 +97,7 @@ fn detect_without_a_row(lines: &[&[u8]], found: (usize, u8), fixed: Option<u8>) 
         (!is_in_text && !line.is_empty()).then_some(at + 1)
     });
     let ends: Vec<usize> = ends.collect();
-    // A table without its only row is never registered.
+    // Skip a table with a single row: without that row it would be empty, and could not be registered.
     let mut rows = ends.iter().zip(ends.iter().skip(1)).filter(|_| ends.len() > 2);
     rows.find_map(|(start, end)| {
         let blank = lines.get(*start..*end)?.iter().take_while(|line| line.is_empty()).count();
@@ -116,8 +118,8 @@ pub(super) fn declared_delimiter(line: &[u8]) -> Option<u8> {
 /// Returns the number of lines above the header, and the delimiter.
 fn find(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
     let (mut declared, mut title): (_, Option<(usize, u8, bool)>) = (fixed, None);
-    // `gap`: an empty line has occurred. `long`: the title has more than one line.
-    let (mut gap, mut long) = (false, false);
+    // These flags record whether an empty line has occurred, and whether the title has more than one line.
+    let (mut seen_empty_line, mut has_multiline_title) = (false, false);
     for (above, line) in lines.iter().copied().enumerate().take(MAX_TITLE_LINES) {
         let text = line.trim_ascii();
         if let (0, Some(separator)) = (above, declared_delimiter(line)) {
@@ -130,35 +132,40 @@ fn find(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
         let detect_delimiter = || separator_of_header(lines.get(above..).unwrap_or_default());
         let delimiter = declared.unwrap_or_else(detect_delimiter);
         let names = split_cells(line, delimiter);
-        let filled = names.iter().filter(|name| !name.is_empty()).count();
-        if filled == 1 && matches!(text.first(), Some(b'#' | b'%')) {
+        let non_empty_names = names.iter().filter(|name| !name.is_empty()).count();
+        if non_empty_names == 1 && matches!(text.first(), Some(b'#' | b'%')) {
             continue;
         }
         match title {
-            _ if filled == 0 => gap = true,
-            None if filled > 1 => return (above, delimiter),
+            _ if non_empty_names == 0 => seen_empty_line = true,
+            None if non_empty_names > 1 => return (above, delimiter),
             // A single name is a one-column table or a title. A title is padded with delimiters or followed by an
             // empty line.
             None => title = Some((above, delimiter, names.len() > 1)),
             // A quoted cell that continues on the next line is not part of a title.
             Some((first, delimiter, padded))
-                if has_open_quote(line) && (long || !(padded || gap)) =>
+                if has_open_quote(line)
+                    && (has_multiline_title || !(padded || seen_empty_line)) =>
             {
                 return (first, delimiter);
             }
-            Some((.., padded)) if filled > 1 && (padded || gap) && are_names(&names) => {
+            Some((.., padded))
+                if non_empty_names > 1 && (padded || seen_empty_line) && are_names(&names) =>
+            {
                 let below = lines.iter().skip(above + 1).find(|line| !line.trim_ascii().is_empty());
                 // Consecutive lines may also be a column of texts, in which case no row matches these names.
-                if !long
+                if !has_multiline_title
                     || below.is_some_and(|row| split_cells(row, delimiter).len() == names.len())
                 {
                     return (above, delimiter);
                 }
             }
-            Some((first, delimiter, padded)) if !(padded || gap) && filled > 1 => {
+            Some((first, delimiter, padded))
+                if !(padded || seen_empty_line) && non_empty_names > 1 =>
+            {
                 return (first, delimiter);
             }
-            Some((.., padded)) => long |= !(padded || gap),
+            Some((.., padded)) => has_multiline_title |= !(padded || seen_empty_line),
         }
     }
     title.map_or((0, declared.unwrap_or(b',')), |(above, delimiter, _)| (above, delimiter))
@@ -168,13 +175,15 @@ fn find(lines: &[&[u8]], fixed: Option<u8>) -> (usize, u8) {
 /// delimiter is sought after them.
 pub(super) fn separator_of_header(lines: &[&[u8]]) -> u8 {
     let first = lines.first().copied().unwrap_or_default();
-    let alone = separator(first);
-    let closed = lines.iter().skip(1).position(|line| has_open_quote(line));
-    match closed.and_then(|at| lines.get(..at + 2)) {
-        Some(all) if has_open_quote(first) && split_cells(first, alone).len() == 1 => {
+    let first_line_delimiter = separator(first);
+    let closing_line = lines.iter().skip(1).position(|line| has_open_quote(line));
+    match closing_line.and_then(|at| lines.get(..at + 2)) {
+        Some(all)
+            if has_open_quote(first) && split_cells(first, first_line_delimiter).len() == 1 =>
+        {
             separator(&all.join(&b'\n'))
         }
-        _ => alone,
+        _ => first_line_delimiter,
     }
 }
 
@@ -203,11 +212,11 @@ pub(super) fn has_open_quote(line: &[u8]) -> bool {
 /// Returns whether cells look like column names: short, distinct and not numeric.
 pub(super) fn are_names(cells: &[&[u8]]) -> bool {
     let mut names: Vec<_> = cells.iter().filter(|name| !name.is_empty()).collect();
-    let all = names.len();
+    let name_count = names.len();
     names.sort_unstable();
     names.dedup();
     let is_name = |name: &&&[u8]| name.len() <= MAX_NAME_BYTES && !name[0].is_ascii_digit();
-    names.len() == all && names.iter().all(is_name)
+    names.len() == name_count && names.iter().all(is_name)
 }
 
 #[cfg(test)]
@@ -219,9 +228,12 @@ mod tests {
         let (header, HeaderPosition { above, lines, .. }) =
             read(&mut records, false, None, None).unwrap();
         // The stored format gives the same result without detection.
-        let mut again = RecordReader::new(text.as_bytes(), b',').unwrap();
-        let (known, _) = read(&mut again, false, Some(above), Some(lines)).unwrap();
-        assert!(known.iter().eq(header.iter()) && again.delimiter == records.delimiter, "{text:?}");
+        let mut second_reader = RecordReader::new(text.as_bytes(), b',').unwrap();
+        let (known, _) = read(&mut second_reader, false, Some(above), Some(lines)).unwrap();
+        assert!(
+            known.iter().eq(header.iter()) && second_reader.delimiter == records.delimiter,
+            "{text:?}"
+        );
         let names = header.iter().map(|name| String::from_utf8_lossy(name).into_owned());
         (records.line(), records.delimiter, names.collect())
     }

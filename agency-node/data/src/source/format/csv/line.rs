@@ -59,12 +59,12 @@ pub(super) fn parse_first_line(
     if (doubled.is_proper && (fits || width == 0)) || memmem::find(line, b"\\\"").is_none() {
         return (doubled, Escape::Doubled);
     }
-    let mut other = Record::default();
-    let escaped = parse_cells(line, delimiter, Escape::Backslash, None, &mut other);
-    let is_row = escaped.open.is_none() && other.fits(width);
+    let mut backslash_record = Record::default();
+    let escaped = parse_cells(line, delimiter, Escape::Backslash, None, &mut backslash_record);
+    let is_row = escaped.open.is_none() && backslash_record.fits(width);
     let is_better = is_row || (escaped.open.is_some() && !doubled.is_proper);
     if escaped.is_proper && is_better {
-        *record = other;
+        *record = backslash_record;
         return (escaped, Escape::Backslash);
     }
     (doubled, Escape::Doubled)

@@ -59,10 +59,10 @@ pub struct CsvDialect {
     pub header_lines: Option<usize>,
     /// Whether quoted cells may span lines. They may if this is unset.
     pub multiline: Option<bool>,
-    /// The rule that distinguishes new rows from continuation lines. If it is unset, only quotation marks decide, or a
-    /// default rule if `multiline` is true.
+    /// The rule that distinguishes new rows from the continuation lines of a quoted cell. If it is unset, a default
+    /// rule applies when `multiline` is true, and otherwise only the quotation marks decide.
     pub text_rule: Option<TextRule>,
-    /// How texts are quoted. Takes precedence over `multiline` and `text_rule`.
+    /// The quoting convention. Takes precedence over `multiline` and `text_rule`.
     pub quoting: Option<Quoting>,
 }
 
@@ -74,8 +74,8 @@ pub struct CsvTable<R> {
     header_position: HeaderPosition,
     positions: Vec<usize>,
     record: Record,
-    /// The count and first line of all-empty rows between other rows. `blank_since` has those since the last non-empty
-    /// row.
+    /// The count and first line of all-empty rows between other rows. `blank_since` holds the same for the empty rows
+    /// since the last non-empty row.
     blank: (u64, u64),
     blank_since: (u64, u64),
     keeps_blank_rows: bool,
@@ -272,7 +272,8 @@ impl<R: Read> Table for CsvTable<R> {
 
     fn notes(&self) -> Notes {
         let (rule, lost) = self.records.evidence.best_rule();
-        // A `quoted` rule permits multi-line cells even if none has occurred yet.
+        // A rule that requires a quoted cell in every row (`quoted`) permits multi-line cells even if none has
+        // occurred yet.
         let multiline = self.records.seen_multiline || rule.quoted;
         let dialect = CsvDialect {
             delimiter: Some(self.records.delimiter),

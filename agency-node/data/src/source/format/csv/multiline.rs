@@ -1,8 +1,9 @@
 //! Rules that decide which lines start a row when quoted cells span several lines.
 //!
 //! Under RFC 4180 a row starts where the previous one ends, so one stray quotation mark turns all rows up to the next
-//! mark into a single cell. Noise that is calibrated to one row does not hide that. Under these rules, each line alone
-//! determines whether it starts a row, and such a line terminates any quoted cell that is still open:
+//! mark into a single cell. One row could then change a result by far more than the sensitivity to which the noise is
+//! calibrated. Under these rules, each line alone determines whether it starts a row, and such a line terminates any
+//! quoted cell that is still open:
 //!
 //! - With `whole_rows`, a line that has all cells of a row is a row. A row is then read identically whichever rows are
 //!   added, changed or removed around it, so its author can affect only that row.
@@ -14,9 +15,9 @@
 //!   absorb the rows between them. They absorb at most `rows` rows, the largest number of row-like lines that any cell
 //!   had at registration.
 //!
-//! In that last case no rule can do better than a bound. Take k lines that are valid rows, between a line that opens a
-//! quoted cell and one that closes it. If such cells are supported at all, that is one row, and without the two lines
-//! it is k rows. So one of the two lines changes the count by at least (k - 1) / 2.
+//! In that last case a rule can only bound the effect of a row, not eliminate it. Take k lines that are valid rows,
+//! between a line that opens a quoted cell and one that closes it. If such cells are supported at all, that is one row,
+//! and without the two lines it is k rows. So one of the two lines changes the count by at least (k - 1) / 2.
 //!
 //! A cell whose lines contradict the rule invalidates only its own row. Registration stores the `quoted` rule if it
 //! fits the file (`evidence.rs`), and otherwise a [`super::Quoting`]. The other rules remain for datasets that were
@@ -43,7 +44,8 @@ pub struct TextRule {
     pub rows: Option<u64>,
     /// Whether unquoted cells may contain quotation marks, as in `6"`.
     pub loose_marks: bool,
-    /// The cells in which a quotation mark at the end of a line opens a quoted text. In other cells it closes one.
+    /// The cells in which a quotation mark at the end of a line opens a quoted text. In all other cells, such a mark is
+    /// read as a closing mark.
     pub open_ends: OpenEnds,
     /// Whether quotation marks in multi-line cells are escaped with a backslash, as in Spark and MySQL.
     pub backslashes: bool,
@@ -97,7 +99,8 @@ impl TextRule {
 
     /// Returns the default rule for a file that is only known to have multi-line cells.
     pub(super) fn default_for_width(width: usize) -> Self {
-        // Sentences often have one comma, and rarely as many as a row of several cells.
+        // In a table of one or two columns, a line of prose easily has as many commas as a row, so `whole_rows` is set
+        // only for wider tables.
         Self {
             whole_rows: width > 2,
             quoted: false,

@@ -1,8 +1,10 @@
-//! How a CSV file quotes its texts, and the evidence from which a registration infers that.
+//! The quoting convention of a CSV file, and the evidence from which registration infers it. A *text* is a quoted cell,
+//! and a *mark* is a quotation mark.
 //!
-//! A line that opens a text, k lines that look like rows, and a line that closes the text are either one row or k + 2 rows,
-//! and the bytes do not say which. The standard reading makes them one row, so no valid row ever changes how another is read.
-//! Its weakness is a pair of stray marks, which is why a file with a stray closing mark is not registered without a setting.
+//! A line that opens a text, k lines that look like rows, and a line that closes the text are either one row or k + 2
+//! rows; the bytes alone are ambiguous. RFC 4180 reads them as one row, so no valid row ever changes how another is
+//! read. However, a pair of stray marks then absorbs the rows between them, so a file with a stray closing mark can be
+//! registered only with an explicit `quoting` setting.
 
 use memchr::{memchr_iter, memmem};
 use schemars::JsonSchema;
@@ -11,13 +13,13 @@ use serde::Deserialize;
 use super::line::{AfterQuote, Escape, Line, parse_cells};
 use super::record::Record;
 
-/// How texts are quoted.
+/// The quoting convention of a CSV file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Quoting {
     /// As in RFC 4180: a quoted text may span lines, and a quotation mark in it is doubled.
     Standard,
-    /// The same, but a backslash escapes a quotation mark, as Spark and MySQL write it.
+    /// Like `standard`, but a backslash escapes a quotation mark, as in exports from Spark and MySQL.
     Backslash,
     /// Every line is a row, for programs that do not escape quotation marks.
     SingleLine,
@@ -72,7 +74,8 @@ impl QuoteEvidence {
         }
     }
 
-    /// Records a valid row of several lines in a table of `width` columns, to tell the operator if it may hide other rows.
+    /// Records a valid multi-line row of a table with `width` columns, so that the operator can be warned if it may
+    /// have absorbed other rows.
     pub(super) fn add_valid_text(
         &mut self,
         row: &[u8],

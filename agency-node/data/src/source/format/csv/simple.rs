@@ -1,4 +1,4 @@
-//! A zero-copy fast path for *simple* lines, which are a row under every rule. Nearly all lines are simple.
+//! A zero-copy fast path for *simple* lines, which are a row under every quoting rule. Nearly all lines are simple.
 //!
 //! A simple line has as many cells as the header, not all of them empty, and quotation marks only around whole cells.
 //! All other lines are left to [`super::records`].
@@ -27,13 +27,13 @@ pub(super) type Span = (usize, usize);
 #[inline]
 pub(super) fn read(
     bytes: &[u8],
-    form: RowFormat,
+    row_format: RowFormat,
     max_rows: usize,
     cells: &mut Vec<Span>,
     mut row: impl FnMut(&[Span]),
 ) -> (usize, usize) {
-    cells.resize(form.width, (0, 0));
-    let mut scanner = StructuralScanner { bytes, form, next: 0, found: 0 };
+    cells.resize(row_format.width, (0, 0));
+    let mut scanner = StructuralScanner { bytes, row_format, next: 0, found: 0 };
     let (mut lines, mut start) = (0, 0);
     while lines < max_rows
         && let Some(end) = split_line(&mut scanner, start, cells)
@@ -51,7 +51,7 @@ fn split_line(
     mut start: usize,
     cells: &mut [Span],
 ) -> Option<usize> {
-    let StructuralScanner { bytes, form, .. } = *scanner;
+    let StructuralScanner { bytes, row_format, .. } = *scanner;
     let (mut has_quoted_cell, last) = (false, cells.len().checked_sub(1)?);
     for (column, cell) in cells.iter_mut().enumerate() {
         let (mut at, mut byte) = scanner.next()?;
@@ -63,19 +63,20 @@ fn split_line(
             *cell = (start, end(at));
         } else {
             // The general parser skips spaces before a quotation mark, even if space is the delimiter.
-            if at != start || form.delimiter == b' ' {
+            if at != start || row_format.delimiter == b' ' {
                 return None;
             }
-            let closing = scanner.closing()?;
+            let closing = scanner.find_closing_quote()?;
             (at, byte) = scanner.next()?;
             if end(at) != closing + 1 {
                 return None;
             }
             *cell = (start + 1, closing);
             let text = bytes.get(start + 1..closing)?;
-            has_quoted_cell |= !text.is_empty() && !is_gap_between_texts(text, form.delimiter);
+            has_quoted_cell |=
+                !text.is_empty() && !is_gap_between_texts(text, row_format.delimiter);
         }
-        if byte != if column == last { form.line_end } else { form.delimiter } {
+        if byte != if column == last { row_format.line_end } else { row_format.delimiter } {
             return None;
         }
         start = at + 1;
@@ -83,13 +84,13 @@ fn split_line(
     let is_filled = |(from, to): &Span| {
         bytes.get(*from..*to).is_some_and(|cell| !cell.trim_ascii_start().is_empty())
     };
-    ((has_quoted_cell || !form.quoted) && cells.iter().any(is_filled)).then_some(start)
+    ((has_quoted_cell || !row_format.quoted) && cells.iter().any(is_filled)).then_some(start)
 }
 
 /// A scanner for structural bytes: delimiters, line terminators and quotation marks.
 struct StructuralScanner<'a> {
     bytes: &'a [u8],
-    form: RowFormat,
+    row_format: RowFormat,
     /// The offset of the next block. `found` has a bit for each remaining structural byte of the current block.
     next: usize,
     found: u64,
@@ -102,10 +103,10 @@ impl StructuralScanner<'_> {
         while self.found == 0 {
             let rest = self.bytes.get(self.next..)?;
             self.found = match rest.first_chunk() {
-                Some(block) => structural_mask(block, self.form),
+                Some(block) => structural_mask(block, self.row_format),
                 None => structural_mask(
                     &std::array::from_fn(|at| *rest.get(at).unwrap_or(&0)),
-                    self.form,
+                    self.row_format,
                 ),
             };
             self.next += BLOCK;
@@ -117,11 +118,11 @@ impl StructuralScanner<'_> {
 
     /// Returns the offset of the next quotation mark, if it is on this line.
     #[inline(always)]
-    fn closing(&mut self) -> Option<usize> {
+    fn find_closing_quote(&mut self) -> Option<usize> {
         loop {
             match self.next()? {
                 (at, QUOTE) => return Some(at),
-                (_, byte) if byte == self.form.line_end => return None,
+                (_, byte) if byte == self.row_format.line_end => return None,
                 _ => {}
             }
         }
@@ -146,9 +147,9 @@ mod tests {
     use super::*;
 
     fn rows(text: &str, quoted: bool) -> Vec<String> {
-        let (form, mut rows) =
+        let (row_format, mut rows) =
             (RowFormat { delimiter: b',', line_end: b'\n', width: 2, quoted }, vec![]);
-        read(text.as_bytes(), form, 9, &mut Vec::new(), |cells| {
+        read(text.as_bytes(), row_format, 9, &mut Vec::new(), |cells| {
             rows.push(cells.iter().map(|(a, b)| &text[*a..*b]).collect::<Vec<_>>().join("|"));
         });
         rows
@@ -162,7 +163,11 @@ mod tests {
         for other in ["a", "a,1,", " ,\"\"", "\"a\"\"b\",1", " \"a\",1", "\"a\"b,1", "1,\"a\nb\""] {
             assert_eq!(rows(&format!("a,1\n{other}\nb,2\n"), false), ["a|1"], "{other}");
         }
-        assert_eq!(rows("a,1\nb,2", false), ["a|1"], "the line may go on");
+        assert_eq!(
+            rows("a,1\nb,2", false),
+            ["a|1"],
+            "an unterminated line may continue in the next buffer"
+        );
         assert_eq!(rows("\"a\",1\n\"\",2\n", true), ["a|1"]);
     }
 }

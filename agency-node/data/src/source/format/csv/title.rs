@@ -66,12 +66,12 @@ pub(super) fn line_with<'a>(
         .position(|line| has(line, delimiter) || has(line, separator_of_header(&[line])))
 }
 
-/// Returns whether these are names with a mostly numeric column below. The first line below, and most others, must be
-/// rows.
+/// Returns whether `names` look like column names and at least one column below them is mostly numeric. The first line
+/// below, and most other lines, must have the same width.
 fn is_header(names: &[&[u8]], separator: u8, below: &[&[u8]]) -> bool {
     let width = names.len();
-    let filled = names.iter().filter(|name| !name.is_empty()).count();
-    if filled < 2 || !are_names(names) || names.iter().copied().any(is_number) {
+    let non_empty_names = names.iter().filter(|name| !name.is_empty()).count();
+    if non_empty_names < 2 || !are_names(names) || names.iter().copied().any(is_number) {
         return false;
     }
     let below: Vec<&[u8]> = below.iter().copied().filter(|line| !line.is_empty()).collect();
@@ -88,8 +88,9 @@ fn is_header(names: &[&[u8]], separator: u8, below: &[&[u8]]) -> bool {
 /// Returns whether a line is a row of `width` cells. With a white-space delimiter, trailing empty cells may be absent.
 fn fits(line: &[u8], delimiter: u8, width: usize) -> bool {
     let cells = split_cells(line, delimiter);
-    let is_whole = cells.len() >= width || (delimiter.is_ascii_whitespace() && cells.len() > 1);
-    is_whole && cells.iter().skip(width).all(|cell| cell.is_empty())
+    let has_all_cells =
+        cells.len() >= width || (delimiter.is_ascii_whitespace() && cells.len() > 1);
+    has_all_cells && cells.iter().skip(width).all(|cell| cell.is_empty())
 }
 
 /// Returns whether a line looks like prose: it has a space after a delimiter, or a number. Any other line stays the
@@ -99,7 +100,7 @@ fn looks_like_prose(line: &[u8], delimiter: u8) -> bool {
         || split_cells(line, delimiter).into_iter().any(is_number)
 }
 
-/// Whether a cell begins as numbers and dates do.
+/// Returns whether a cell starts with a digit, ignoring quotes, signs and points, as numbers and dates do.
 fn is_number(cell: &[u8]) -> bool {
     let first = cell.iter().find(|byte| !b"\"+-.".contains(byte));
     first.is_some_and(u8::is_ascii_digit)
@@ -110,17 +111,18 @@ mod tests {
     use super::super::{CsvDialect, CsvTable};
     use crate::source::{Row, Table};
 
-    /// The names that a file has, and how many rows can be read.
-    fn read(text: &str, form: CsvDialect) -> (Vec<String>, usize) {
-        let mut table = CsvTable::with_dialect(text.as_bytes(), form, None).unwrap();
+    /// Returns a file's column names and its number of readable rows.
+    fn read(text: &str, dialect: CsvDialect) -> (Vec<String>, usize) {
+        let mut table = CsvTable::with_dialect(text.as_bytes(), dialect, None).unwrap();
         let (mut row, mut rows) = (Row::default(), 0);
         while table.next(&mut row).unwrap() {
             rows += usize::from(row.defect().is_none());
         }
         // The stored format gives the same result without detection.
-        let known = CsvDialect { delimiter: form.delimiter, ..table.notes().dialect.unwrap() };
-        let again = CsvTable::with_dialect(text.as_bytes(), known, None).unwrap();
-        assert_eq!(again.names(), table.names(), "{text:?}");
+        let stored_dialect =
+            CsvDialect { delimiter: dialect.delimiter, ..table.notes().dialect.unwrap() };
+        let reopened = CsvTable::with_dialect(text.as_bytes(), stored_dialect, None).unwrap();
+        assert_eq!(reopened.names(), table.names(), "{text:?}");
         (table.names().unwrap(), rows)
     }
 
@@ -170,7 +172,7 @@ mod tests {
         let mut table =
             CsvTable::with_dialect(text.as_bytes(), CsvDialect::default(), None).unwrap();
         let error = table.select(&["age".to_owned()]).unwrap_err().to_string();
-        assert!(error.contains("no column \"age\", and line 2 has one"), "{error}");
+        assert!(error.contains("no column \"age\", but line 2 has one"), "{error}");
         let error = table.select(&["sex".to_owned()]).unwrap_err().to_string();
         assert!(!error.contains("line"), "{error}");
     }

@@ -20,13 +20,13 @@ const MAX_DECIMALS: usize = 15;
 pub struct Field {
     /// The name of the column.
     name: String,
-    /// The position of its first character, from 1. Left out, it follows the previous field.
+    /// The 1-based position of the field's first character. By default, the field follows the previous one.
     #[serde(skip_serializing_if = "Option::is_none")]
     start: Option<usize>,
-    /// The position of its last character. Give this or `width`.
+    /// The position of the field's last character. Set either this or `width`.
     #[serde(skip_serializing_if = "Option::is_none")]
     end: Option<usize>,
-    /// Its number of characters.
+    /// The number of characters in the field.
     #[serde(skip_serializing_if = "Option::is_none")]
     width: Option<usize>,
     /// Implied decimal places: with 2, `01250` is 12.5. A number with a decimal point is read as it is written.
@@ -49,8 +49,8 @@ pub(super) struct Span {
 pub struct Layout(pub(super) Vec<Span>);
 
 impl Layout {
-    /// Reads a layout from a table with a row for each field, whose columns are the keys of [`Field`]. Others are
-    /// ignored.
+    /// Reads a layout from a table with a row for each field, whose columns are the keys of [`Field`]. Other columns
+    /// are ignored.
     ///
     /// # Errors
     /// A description of the problem with the file or a field.
@@ -101,7 +101,7 @@ impl Layout {
 }
 
 impl Field {
-    /// `previous_end` is the last position of the field before it.
+    /// Validates the field and resolves its range. `previous_end` is the last position of the preceding field.
     fn check(self, previous_end: usize) -> Result<Span, String> {
         let Self { name, start, end, width, decimals } = self;
         let problem = |text: &str| format!("field {name:?} of the layout: {text}");

@@ -34,8 +34,8 @@ pub(crate) struct FixedWidthTable<R> {
     line: u64,
     lines_above: u64,
     keeps_blank_rows: bool,
-    /// Whether a short last line is a defect. It is not in a registered dataset, where a row must be read identically
-    /// at any position.
+    /// Whether a short, unterminated last line is a defect. This is false for a registered dataset, where a row must be
+    /// read identically at any position.
     checks_last_line: bool,
 }
 
@@ -89,7 +89,7 @@ impl<R: Read> FixedWidthTable<R> {
         }))
     }
 
-    /// Characters of the current line.
+    /// Returns the number of characters in the current line.
     fn length(&self) -> usize {
         self.offsets.len().checked_sub(1).unwrap_or(self.text.len())
     }

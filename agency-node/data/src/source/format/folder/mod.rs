@@ -70,8 +70,8 @@ impl Folder {
             (name, Content::Images(shape)) => {
                 let digits = name.strip_prefix('p')?;
                 let index: usize = digits.parse().ok()?;
-                let plain = index.to_string() == digits && index < shape.value_count();
-                plain.then_some(Column::Pixel(index))
+                let is_canonical_index = index.to_string() == digits && index < shape.value_count();
+                is_canonical_index.then_some(Column::Pixel(index))
             }
             _ => None,
         }
@@ -97,16 +97,16 @@ impl Folder {
     /// # Errors
     /// The problem, as a phrase that follows the file name: `is ...`, `cannot ...`.
     fn fill(&self, file: &Path, row: &mut Row) -> Result<(), &'static str> {
-        let needs = |column: &Column| matches!(column, Column::Text | Column::Pixel(_));
-        let (mut bytes, needed) = (Vec::new(), self.columns.iter().any(needs));
-        if needed {
+        let is_content_column = |column: &Column| matches!(column, Column::Text | Column::Pixel(_));
+        let (mut bytes, needs_content) = (Vec::new(), self.columns.iter().any(is_content_column));
+        if needs_content {
             bytes = read(&self.root.join(file))?;
         }
         if self.columns.iter().any(|column| matches!(column, Column::Text)) {
             bytes = decode::normalise_text(bytes);
         }
         let pixels = match self.content {
-            Content::Images(shape) if needed => shape.pixels(&bytes)?,
+            Content::Images(shape) if needs_content => shape.pixels(&bytes)?,
             _ => Vec::new(),
         };
         for (at, column) in self.columns.iter().enumerate() {
@@ -182,11 +182,11 @@ fn read(path: &Path) -> Result<Vec<u8>, &'static str> {
 
 fn list(
     root: &Path,
-    below: &Path,
+    relative_dir: &Path,
     depth: usize,
     files: &mut Vec<PathBuf>,
 ) -> Result<(), DataError> {
-    let dir = root.join(below);
+    let dir = root.join(relative_dir);
     let io = |source| DataError::Io { path: dir.clone(), source };
     for entry in fs::read_dir(&dir).map_err(io)? {
         let entry = entry.map_err(io)?;
@@ -197,7 +197,7 @@ fn list(
         if lower.starts_with('.') || hidden.contains(&lower.as_str()) {
             continue;
         }
-        let path = below.join(name);
+        let path = relative_dir.join(name);
         if kind.is_dir() && depth < MAX_DEPTH {
             list(root, &path, depth + 1, files)?;
         } else if kind.is_file() {

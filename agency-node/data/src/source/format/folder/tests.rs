@@ -65,8 +65,8 @@ fn unusable_text_files_are_reported_by_name() {
     write(dir.path(), "spam/old.txt", b"gr\xfc\xdfe");
     write(dir.path(), "spam/vast.txt", b"");
     // A sparse file, which uses no disk space.
-    let vast = fs::File::options().write(true).open(dir.path().join("spam/vast.txt")).unwrap();
-    vast.set_len(MAX_FILE_BYTES + 1).unwrap();
+    let oversized = fs::File::options().write(true).open(dir.path().join("spam/vast.txt")).unwrap();
+    oversized.set_len(MAX_FILE_BYTES + 1).unwrap();
     let bad = bad_files(&mut Folder::new(dir.path(), Content::Texts).unwrap()).unwrap();
     let reported: Vec<String> =
         bad.iter().map(|(name, problem)| format!("{name} {problem}")).collect();
@@ -115,11 +115,12 @@ fn images_are_resized_and_invalid_files_are_skipped() {
         LabelSpec::binary("label", "top", "left"),
         vec![FeatureSpec::Block { prefix: "p".into(), count: 4, min: 0.0, max: 255.0 }],
     );
-    let none = Assets::none();
-    let (data, skipped) = Dataset::read_table_tolerant(&mut table(), &spec, &none).unwrap();
+    let no_assets = Assets::none();
+    let (data, skipped) = Dataset::read_table_tolerant(&mut table(), &spec, &no_assets).unwrap();
     assert_eq!((data.len(), skipped.malformed), (2, 4));
     // Strict reading reports the unusable files and the reasons.
-    let strict = Dataset::read_table(&mut table(), &spec, &none).unwrap_err().with_file(dir.path());
+    let strict =
+        Dataset::read_table(&mut table(), &spec, &no_assets).unwrap_err().with_file(dir.path());
     let reported = strict.to_string();
     assert!(reported.starts_with("\"top/c.png\": is damaged or truncated"), "{reported}");
     let bad = bad_files(&mut table()).unwrap();
@@ -173,22 +174,23 @@ fn colour_channels_are_interleaved() {
 #[test]
 fn every_kind_of_png_is_read() {
     use ColorType::{Grayscale, GrayscaleAlpha, Rgb, Rgba};
-    let one = |channels| Shape { width: 1, height: 1, channels };
-    let wide = |value: u16| value.to_be_bytes();
+    let single_pixel_shape = |channels| Shape { width: 1, height: 1, channels };
+    let to_big_endian = |value: u16| value.to_be_bytes();
     // 0x8081 is just above the middle between the levels 128 and 129.
-    let deep: Vec<u8> = [0xffff, 0x8081, 0].iter().flat_map(|v| wide(*v)).collect();
+    let sixteen_bit_values: Vec<u8> =
+        [0xffff, 0x8081, 0].iter().flat_map(|v| to_big_endian(*v)).collect();
     for (colours, depth, values, grey, coloured) in [
         (Grayscale, BitDepth::One, &[0x80][..], 255, [255; 3]),
         (Grayscale, BitDepth::Eight, &[7], 7, [7; 3]),
         (GrayscaleAlpha, BitDepth::Eight, &[7, 0], 7, [7; 3]),
         (Rgb, BitDepth::Eight, &[255, 0, 0], 76, [255, 0, 0]),
         (Rgba, BitDepth::Eight, &[0, 255, 0, 9], 150, [0, 255, 0]),
-        (Grayscale, BitDepth::Sixteen, &deep[2..4], 128, [128; 3]),
-        (Rgb, BitDepth::Sixteen, &deep, 151, [255, 128, 0]),
+        (Grayscale, BitDepth::Sixteen, &sixteen_bit_values[2..4], 128, [128; 3]),
+        (Rgb, BitDepth::Sixteen, &sixteen_bit_values, 151, [255, 128, 0]),
     ] {
         let file = png((1, 1), colours, depth, values);
-        assert_eq!(one(1).pixels(&file).unwrap(), [grey], "{colours:?} {depth:?}");
-        assert_eq!(one(3).pixels(&file).unwrap(), coloured, "{colours:?} {depth:?}");
+        assert_eq!(single_pixel_shape(1).pixels(&file).unwrap(), [grey], "{colours:?} {depth:?}");
+        assert_eq!(single_pixel_shape(3).pixels(&file).unwrap(), coloured, "{colours:?} {depth:?}");
     }
 }
 

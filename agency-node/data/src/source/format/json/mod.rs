@@ -22,7 +22,7 @@ use tributary_value::matching::fold;
 /// Maximum line length in bytes.
 const MAX_LINE_BYTES: u64 = 64 << 20;
 
-/// Longest line whose arrays are kept, bytes. Parsing one takes many times its length in memory.
+/// Maximum length in bytes of a line whose arrays are kept. Parsing an array takes many times its length in memory.
 const MAX_LINE_WITH_LISTS: usize = 4 << 20;
 
 /// Deepest nesting of objects.
@@ -32,8 +32,8 @@ const MAX_DEPTH: usize = 16;
 const I64_LIMIT: f64 = 9_223_372_036_854_775_808.0;
 
 /// The message for column-oriented JSON, which pandas writes by default.
-const BY_COLUMNS: &str = "one object with whole columns: JSON lines have an object per record, as pandas' \
-                          `to_json(orient=\"records\", lines=True)` writes them";
+const BY_COLUMNS: &str = "column-oriented JSON (one object with whole columns): JSON lines have an object per record, as pandas' \
+ `to_json(orient=\"records\", lines=True)` writes them";
 
 /// A table of JSON lines.
 pub struct JsonLines<R> {
@@ -41,7 +41,7 @@ pub struct JsonLines<R> {
     columns: Columns,
     text: Vec<u8>,
     line: u64,
-    /// Whether the only line so far holds whole columns.
+    /// Whether exactly one line has been read and it is column-oriented JSON; `None` before the first line.
     by_columns: Option<bool>,
 }
 
@@ -98,8 +98,8 @@ impl<R: Read> JsonLines<R> {
         Self { source, columns, text, line: 0, by_columns: None }
     }
 
-    /// Reads the file in the encoding that it had at registration, if one is given. Otherwise the first bytes decide, and
-    /// these belong to a row.
+    /// Forces the encoding that the file had at registration, if one is given. Otherwise the encoding is detected from
+    /// the first bytes, which would let the first row affect all others.
     #[must_use]
     pub fn fixed_encoding(mut self, encoding: Option<&'static encoding_rs::Encoding>) -> Self {
         encoding.into_iter().for_each(|encoding| self.source.get_mut().fix_encoding(encoding));
@@ -156,13 +156,13 @@ impl<R: Read> Table for JsonLines<R> {
     }
 
     fn next(&mut self, row: &mut Row) -> Result<bool, DataError> {
-        let Some(fits) = self.next_line()? else { return Ok(false) };
+        let Some(is_within_limit) = self.next_line()? else { return Ok(false) };
         let text = self.text.trim_ascii();
-        let read = fits
+        let is_parsed = is_within_limit
             && (parse(text, self.line, &self.columns, row)
                 || replace_non_finite(text)
                     .is_some_and(|text| parse(&text, self.line, &self.columns, row)));
-        if !read {
+        if !is_parsed {
             row.start(self.line, self.columns.width);
             row.set_defect(Defect::Malformed(match text {
                 [b'['] | [b'[', b' ' | b'{', ..] | [b'{'] => {
@@ -178,9 +178,9 @@ impl<R: Read> Table for JsonLines<R> {
 
     fn next_texts(
         &mut self,
-        found: &mut dyn FnMut(&str, &[u8]),
+        on_text: &mut dyn FnMut(&str, &[u8]),
     ) -> Result<Option<bool>, DataError> {
-        let Some(fits) = self.next_line()? else {
+        let Some(is_within_limit) = self.next_line()? else {
             return match self.by_columns {
                 Some(true) => Err(DataError::Malformed(BY_COLUMNS.to_owned())),
                 _ => Ok(None),
@@ -189,10 +189,10 @@ impl<R: Read> Table for JsonLines<R> {
         let text = self.text.trim_ascii();
         self.by_columns = Some(self.by_columns.is_none() && texts::is_column_oriented(text));
         // The retry for `NaN` and `Infinity` reports some texts twice, but a survey counts each key once per row.
-        let read = fits
-            && (texts::visit(text, found)
-                || replace_non_finite(text).is_some_and(|text| texts::visit(&text, found)));
-        Ok(Some(read))
+        let is_parsed = is_within_limit
+            && (texts::visit(text, on_text)
+                || replace_non_finite(text).is_some_and(|text| texts::visit(&text, on_text)));
+        Ok(Some(is_parsed))
     }
 
     fn names(&self) -> Option<Vec<String>> {
@@ -213,7 +213,8 @@ fn parse(text: &[u8], line: u64, columns: &Columns, row: &mut Row) -> bool {
         let object = Object { columns, row: &mut *row, prefix: "", depth: 0 };
         object.deserialize(&mut reader).and_then(|()| reader.end()).is_ok()
     };
-    // An array that cannot be kept, such as one with half of a surrogate pair, must not cost the row's other cells.
+    // An array that cannot be parsed, such as one with an unpaired surrogate, must not invalidate the row's other
+    // cells.
     (text.len() <= MAX_LINE_WITH_LISTS && attempt(true)) || attempt(false)
 }
 
@@ -222,7 +223,7 @@ fn replace_non_finite(text: &[u8]) -> Option<Vec<u8>> {
     const WORDS: [(&[u8], &[u8]); 3] =
         [(b"-Infinity", b"\"-inf\""), (b"Infinity", b"\"inf\""), (b"NaN", b"null")];
     let (mut out, mut rest, mut in_text, mut found) = (Vec::new(), text, false, false);
-    while let [first, behind @ ..] = rest {
+    while let [first, tail @ ..] = rest {
         let word = WORDS.iter().find(|(word, _)| !in_text && rest.starts_with(word));
         if let Some((word, json)) = word {
             out.extend_from_slice(json);
@@ -230,7 +231,7 @@ fn replace_non_finite(text: &[u8]) -> Option<Vec<u8>> {
             continue;
         }
         out.push(*first);
-        rest = behind;
+        rest = tail;
         match first {
             b'"' => in_text = !in_text,
             // An escaped character does not end the string.
@@ -281,12 +282,12 @@ impl<'de> Visitor<'de> for Object<'_> {
                 }
             };
             let found = self.columns.find(name);
-            let same = |(other, _): &&mut (&Vec<usize>, bool)| {
+            let is_same_column = |(other, _): &&mut (&Vec<usize>, bool)| {
                 found.is_some_and(|(positions, _)| std::ptr::eq(*other, positions))
             };
             let exact = found.is_some_and(|(_, exact)| exact);
             let mut positions = found.map(|(positions, _)| positions);
-            match seen.iter_mut().find(same) {
+            match seen.iter_mut().find(is_same_column) {
                 // Two keys for one column are ambiguous unless exactly one of them is the exact name.
                 Some((_, true)) if exact => return Err(de::Error::custom("duplicate key")),
                 Some((_, false)) if !exact => return Err(de::Error::custom("duplicate key")),

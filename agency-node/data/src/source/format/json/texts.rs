@@ -10,8 +10,8 @@ use super::MAX_DEPTH;
 /// Calls `found` with each column name and trimmed text. Returns `false` if the line is not a valid JSON object.
 pub(super) fn visit(line: &[u8], found: &mut dyn FnMut(&str, &[u8])) -> bool {
     let mut reader = serde_json::Deserializer::from_slice(line);
-    let whole = TextVisitor { column: "", depth: 0, found };
-    whole.deserialize(&mut reader).and_then(|()| reader.end()).is_ok()
+    let root_visitor = TextVisitor { column: "", depth: 0, found };
+    root_visitor.deserialize(&mut reader).and_then(|()| reader.end()).is_ok()
 }
 
 /// Returns whether a line is an object whose values are all objects or arrays. A single record would have at least one
@@ -19,21 +19,21 @@ pub(super) fn visit(line: &[u8], found: &mut dyn FnMut(&str, &[u8])) -> bool {
 pub(super) fn is_column_oriented(line: &[u8]) -> bool {
     let (mut depth, mut in_text, mut columns) = (0_u32, false, 0_u32);
     // Whether a value of the outer object comes next.
-    let mut value = false;
+    let mut expects_value = false;
     let mut bytes = line.iter();
     while let Some(byte) = bytes.next() {
         match byte {
             b'\\' if in_text => _ = bytes.next(),
-            b'"' if value => return false,
+            b'"' if expects_value => return false,
             b'"' => in_text = !in_text,
             _ if in_text || byte.is_ascii_whitespace() => {}
             b'{' | b'[' => {
-                columns += u32::from(std::mem::take(&mut value));
+                columns += u32::from(std::mem::take(&mut expects_value));
                 depth += 1;
             }
             b'}' | b']' => depth = depth.saturating_sub(1),
-            b':' => value = depth == 1,
-            _ if value => return false,
+            b':' => expects_value = depth == 1,
+            _ if expects_value => return false,
             _ => {}
         }
     }
@@ -143,10 +143,10 @@ mod tests {
     fn visitor_yields_strings_by_column_and_rejects_non_objects() {
         let examine = |line: &str| {
             let mut all = Vec::new();
-            let whole = visit(line.as_bytes(), &mut |column, text| {
+            let is_valid = visit(line.as_bytes(), &mut |column, text| {
                 all.push(format!("{column}={}", String::from_utf8_lossy(text)));
             });
-            (whole, all.join(" "))
+            (is_valid, all.join(" "))
         };
         let line = r#"{"a": " x ", "b": {"c ": "1", "d": [1, "no"]}, "n": 5, "t": true, "e": "", "f": null}"#;
         assert_eq!(examine(line), (true, "a=x b.c=1".to_owned()));

@@ -22,8 +22,8 @@ use crate::source::row::Row;
 pub(super) struct Chunk {
     pages: Box<dyn PageReader>,
     column: ColumnDescPtr,
-    /// The undecoded rows of the current page. `index_page` holds that page if it is dictionary-encoded.
-    left: usize,
+    /// The number of undecoded rows of the current page. `index_page` holds that page if it is dictionary-encoded.
+    remaining_rows: usize,
     index_page: Option<IndexPage>,
     decoder: Decoder,
     /// The values of the file's dictionary. `dictionary_codes` has the code of each value used so far, and [`MISSING`]
@@ -50,7 +50,7 @@ impl Chunk {
     pub(super) fn new(column: ColumnDescPtr, pages: Box<dyn PageReader>) -> Self {
         Self {
             pages,
-            left: 0,
+            remaining_rows: 0,
             index_page: None,
             decoder: Decoder::new(&column, column.max_def_level()),
             dictionary_values: Values::new(column.physical_type()),
@@ -72,8 +72,8 @@ impl Chunk {
             self.dictionary_codes.fill(MISSING);
         }
         let EncodedColumn { codes, new_cells, .. } = column;
-        while codes.len() < wanted && (self.left > 0 || self.next_page()?) {
-            let rows = self.left.min(wanted - codes.len());
+        while codes.len() < wanted && (self.remaining_rows > 0 || self.next_page()?) {
+            let rows = self.remaining_rows.min(wanted - codes.len());
             if let Some(page) = &mut self.index_page {
                 let (dictionary_values, dictionary_codes) =
                     (&self.dictionary_values, self.dictionary_codes.as_mut_slice());
@@ -100,7 +100,7 @@ impl Chunk {
             } else {
                 break;
             }
-            self.left -= rows;
+            self.remaining_rows -= rows;
             if self.present.len() == rows {
                 codes.extend_from_slice(&self.present);
             } else {
@@ -123,13 +123,13 @@ impl Chunk {
                 self.read_dictionary(page)?;
                 continue;
             }
-            self.left = page.num_values() as usize;
+            self.remaining_rows = page.num_values() as usize;
             self.index_page = IndexPage::from_page(&page, self.column.max_def_level())
                 .filter(|_| !self.dictionary_codes.is_empty());
             if self.index_page.is_none() {
                 self.decoder.push_page(page);
             }
-            return Ok(self.left > 0);
+            return Ok(self.remaining_rows > 0);
         }
         Ok(false)
     }

@@ -37,9 +37,9 @@ pub struct ParquetTable {
     chunks: Vec<ColumnReader>,
     batch_chunks: Vec<Chunk>,
     dictionaries: Vec<Dictionary>,
-    /// The index of the next row group. `left` counts the undecoded rows of the open one.
+    /// The index of the next row group. `remaining_rows` counts the undecoded rows of the open one.
     group: usize,
-    left: usize,
+    remaining_rows: usize,
     /// The number of decoded rows. `at` is the index of the next one.
     decoded_rows: usize,
     at: usize,
@@ -64,11 +64,11 @@ struct Column {
 enum Conversion {
     /// Floating point to whole numbers: pandas changes the type when one value is missing.
     ToWhole,
-    /// Whole numbers to dates, by this format.
+    /// Integers to dates, parsed with this format.
     ToDates(ColumnFormat),
 }
 
-/// 2^63, from which on a floating-point number does not fit an `i64`.
+/// 2^63, the smallest positive floating-point number that does not fit in an `i64`.
 const MAX_WHOLE: f64 = 9_223_372_036_854_775_808.0;
 
 impl Column {
@@ -77,7 +77,7 @@ impl Column {
         matches!(self.kind, Kind::Instant(_)) || matches!(self.values, Values::Int96(_))
     }
 
-    /// Writes one of its values into a cell.
+    /// Writes one of this column's values to a cell, and applies the column's type conversion.
     #[inline]
     fn put(&self, (values, at): (&Values, usize), (row, cell): (&mut Row, usize), zone: &Zone) {
         values.put(at, self.kind, (&mut *row, cell), zone);
@@ -103,18 +103,18 @@ impl ParquetTable {
     /// [`DataError::Malformed`] if the file is not Parquet.
     pub fn new(file: File) -> Result<Self, DataError> {
         let reader = catch_decoder_panic(|| SerializedFileReader::new(file))?;
-        let (columns, chunks, coded, dictionaries) = Default::default();
+        let (columns, chunks, batch_chunks, dictionaries) = Default::default();
         let (zone, stored_types) = (Zone::default(), ColumnTypes::default());
-        let (group, left, batch, at, row) = (0, 0, 0, 0, 0);
+        let (group, remaining_rows, decoded_rows, at, row) = (0, 0, 0, 0, 0);
         Ok(Self {
             reader,
             columns,
             chunks,
-            batch_chunks: coded,
+            batch_chunks: batch_chunks,
             dictionaries,
             group,
-            left,
-            decoded_rows: batch,
+            remaining_rows,
+            decoded_rows: decoded_rows,
             at,
             row,
             zone,
@@ -192,8 +192,8 @@ impl ParquetTable {
         open: impl Fn(&dyn RowGroupReader, usize) -> Result<T, ParquetError>,
     ) -> Result<Option<Vec<T>>, DataError> {
         let mut chunks = None;
-        while self.left == 0 && self.group < self.reader.num_row_groups() {
-            (self.left, chunks) = catch_decoder_panic(|| {
+        while self.remaining_rows == 0 && self.group < self.reader.num_row_groups() {
+            (self.remaining_rows, chunks) = catch_decoder_panic(|| {
                 let group = self.reader.get_row_group(self.group)?;
                 let open = |column: &Column| open(group.as_ref(), column.leaf);
                 let chunks = self.columns.iter().map(open).collect::<Result<_, _>>()?;
@@ -209,18 +209,21 @@ impl ParquetTable {
         if let Some(chunks) = self.next_group(|group, leaf| group.get_column_reader(leaf))? {
             self.chunks = chunks;
         }
-        let wanted = self.left.min(MAX_BATCH_ROWS);
-        if wanted == 0 {
+        let requested_rows = self.remaining_rows.min(MAX_BATCH_ROWS);
+        if requested_rows == 0 {
             return Ok(false);
         }
         for (column, chunk) in self.columns.iter_mut().zip(&mut self.chunks) {
             column.levels.clear();
             column.next_value = 0;
             let Column { values, levels, .. } = column;
-            check_length(catch_decoder_panic(|| values.read(chunk, wanted, levels))?, wanted)?;
+            check_length(
+                catch_decoder_panic(|| values.read(chunk, requested_rows, levels))?,
+                requested_rows,
+            )?;
         }
-        (self.decoded_rows, self.at) = (wanted, 0);
-        self.left -= wanted;
+        (self.decoded_rows, self.at) = (requested_rows, 0);
+        self.remaining_rows -= requested_rows;
         Ok(true)
     }
 }
@@ -264,25 +267,25 @@ impl Table for ParquetTable {
         if let Some(chunks) = self.next_group(open)? {
             self.batch_chunks = chunks;
         }
-        let (wanted, width) = (self.left.min(MAX_BATCH_ROWS), self.columns.len());
-        if wanted == 0 {
+        let (requested_rows, width) = (self.remaining_rows.min(MAX_BATCH_ROWS), self.columns.len());
+        if requested_rows == 0 {
             return Ok(false);
         }
         batch.start(width);
         self.dictionaries.resize_with(width, || Dictionary::new(width));
-        let coded = self.dictionaries.iter_mut().zip(&mut batch.columns);
-        for ((column, chunk), (dictionary, coded)) in
-            self.columns.iter().zip(&mut self.batch_chunks).zip(coded)
+        let encoded = self.dictionaries.iter_mut().zip(&mut batch.columns);
+        for ((column, chunk), (dictionary, encoded)) in
+            self.columns.iter().zip(&mut self.batch_chunks).zip(encoded)
         {
-            dictionary.start(coded, false);
+            dictionary.start(encoded, false);
             let put = |values: &Values, at, cell: (&mut Row, usize)| {
                 column.put((values, at), cell, &self.zone)
             };
-            catch_decoder_panic(|| chunk.read(wanted, (dictionary, coded), put))?;
-            check_length(coded.codes.len(), wanted)?;
+            catch_decoder_panic(|| chunk.read(requested_rows, (dictionary, encoded), put))?;
+            check_length(encoded.codes.len(), requested_rows)?;
         }
-        batch.rows = wanted;
-        self.left -= wanted;
+        batch.rows = requested_rows;
+        self.remaining_rows -= requested_rows;
         Ok(true)
     }
 
@@ -308,8 +311,8 @@ impl Table for ParquetTable {
 }
 
 /// Checks that a column has as many rows as its row group declares.
-fn check_length(read: usize, wanted: usize) -> Result<(), DataError> {
-    if read == wanted {
+fn check_length(read: usize, requested_rows: usize) -> Result<(), DataError> {
+    if read == requested_rows {
         return Ok(());
     }
     let problem = "columns of different lengths; was it written completely?";

@@ -26,7 +26,7 @@ const MAX_DEPTH: usize = 16;
 /// The partition name for a null value.
 const NULL_PARTITION: &str = "__HIVE_DEFAULT_PARTITION__";
 
-/// The defect of the row that stands for a damaged file, or for the rest of one.
+/// The defect message of the placeholder row that replaces a damaged file, or the unread remainder of one.
 const DAMAGED: &str = "a Parquet file of the folder cannot be read, so its rows are skipped";
 
 /// One file and its partition values.
@@ -80,7 +80,7 @@ pub fn parquet_parts(folder: &Path) -> Vec<PathBuf> {
 
 fn list_parts(
     folder: &Path,
-    named: &[(String, String)],
+    partitions: &[(String, String)],
     found: &mut FolderListing,
 ) -> Result<(), DataError> {
     let to_io_error = |source| DataError::Io { path: folder.to_owned(), source };
@@ -89,20 +89,22 @@ fn list_parts(
     entries.sort_by_key(std::fs::DirEntry::file_name);
     for entry in entries {
         let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
-        // Symbolic links may form cycles, and the dataset's version does not follow them either.
+        // Symbolic links may form cycles, and the computation of the dataset's version skips them too.
         let kind = entry.file_type().map_err(to_io_error)?;
         if name.starts_with(['_', '.']) || kind.is_symlink() {
             continue;
         }
         match name.split_once('=').filter(|_| kind.is_dir()) {
-            Some((column, value)) if named.len() < MAX_DEPTH => {
+            Some((column, value)) if partitions.len() < MAX_DEPTH => {
                 let value = if value == NULL_PARTITION { String::new() } else { unescaped(value) };
-                let mut named = named.to_vec();
-                named.push((unescaped(column), value));
-                list_parts(&path, &named, found)?;
+                let mut partitions = partitions.to_vec();
+                partitions.push((unescaped(column), value));
+                list_parts(&path, &partitions, found)?;
             }
             _ if kind.is_dir() => found.other_folders.push(path),
-            _ if is_parquet(&path) => found.parts.push(Part { path, partitions: named.to_vec() }),
+            _ if is_parquet(&path) => {
+                found.parts.push(Part { path, partitions: partitions.to_vec() })
+            }
             _ => {}
         }
     }
@@ -117,12 +119,12 @@ fn is_parquet(path: &Path) -> bool {
 /// Decodes the percent escapes of a folder name: `%3A` is a colon.
 fn unescaped(name: &str) -> String {
     let (mut bytes, mut rest) = (Vec::new(), name.as_bytes());
-    while let [first, behind @ ..] = rest {
-        let digits = behind.get(..2).and_then(|digits| std::str::from_utf8(digits).ok());
+    while let [first, tail @ ..] = rest {
+        let digits = tail.get(..2).and_then(|digits| std::str::from_utf8(digits).ok());
         let byte = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
         let escaped = byte.filter(|_| *first == b'%');
         bytes.push(escaped.unwrap_or(*first));
-        rest = if escaped.is_some() { behind.get(2..).unwrap_or_default() } else { behind };
+        rest = if escaped.is_some() { tail.get(2..).unwrap_or_default() } else { tail };
     }
     String::from_utf8_lossy(&bytes).into_owned()
 }
@@ -171,15 +173,15 @@ impl ParquetFolder {
     /// Opens a file with the selected columns that it has, and returns which those are.
     fn open_file(&self, part: &Part) -> Result<(ParquetTable, Vec<bool>), DataError> {
         let table = open_part(&part.path)?.in_zone(self.zone.clone());
-        let (mut table, mut own) =
+        let (mut table, mut file_columns) =
             (table.with_stored_types(self.stored_types.clone()), self.selected.clone());
-        let available = table.retain_available(&mut own);
-        table.select(&own).map_err(|error| with_part_path(error, &part.path))?;
+        let available = table.retain_available(&mut file_columns);
+        table.select(&file_columns).map_err(|error| with_part_path(error, &part.path))?;
         Ok((table, available))
     }
 
-    /// Calls `read` on the open file, and on the next ones until it finds rows; `false` after the last file. If no file is
-    /// open afterwards, a damaged one was skipped.
+    /// Calls `read` on the open file, and then on the following files until one yields rows. Returns `false` after the
+    /// last file. If it returns `true` with no file open, a damaged file was skipped.
     fn advance(
         &mut self,
         read: impl Fn(&mut ParquetTable, &mut Row, &mut Batch) -> Result<bool, DataError>,
@@ -294,7 +296,10 @@ impl Table for ParquetFolder {
             batch.columns.iter_mut().zip(self.selected.iter().zip(&self.available))
         {
             if *is_available {
-                in_file.next().into_iter().for_each(|own| std::mem::swap(column, own));
+                in_file
+                    .next()
+                    .into_iter()
+                    .for_each(|file_column| std::mem::swap(column, file_column));
             } else {
                 column.fill(batch.rows);
                 part.write_partition_value(name, 0, &mut column.new_cells);
@@ -334,10 +339,16 @@ impl Part {
 
     /// Writes a partition value to a cell. `2024` is a number, as it would be in the files, and `007` is a text.
     fn write_partition_value(&self, name: &str, at: usize, row: &mut Row) {
-        let named =
-            |is_match: &dyn Fn(&str) -> bool| self.partitions.iter().find(|(own, _)| is_match(own));
-        let alike = || named(&|own| own.eq_ignore_ascii_case(name));
-        let Some((_, value)) = named(&|own| own == name).or_else(alike) else { return };
+        let find_partition = |is_match: &dyn Fn(&str) -> bool| {
+            self.partitions.iter().find(|(partition_name, _)| is_match(partition_name))
+        };
+        let find_ignoring_case =
+            || find_partition(&|partition_name| partition_name.eq_ignore_ascii_case(name));
+        let Some((_, value)) =
+            find_partition(&|partition_name| partition_name == name).or_else(find_ignoring_case)
+        else {
+            return;
+        };
         match value.parse::<i64>() {
             Ok(number) if number.to_string() == *value => row.set_integer(at, number),
             _ => row.set_text(at, value.as_bytes()),
@@ -363,8 +374,8 @@ mod tests {
         path
     }
 
-    /// A file without rows that has these columns.
-    fn empty(path: &Path, columns: &str) {
+    /// Writes a Parquet file with these columns and no rows.
+    fn write_empty_file(path: &Path, columns: &str) {
         let schema = Arc::new(parse_message_type(&format!("message t {{ {columns} }}")).unwrap());
         let file = File::create(path).unwrap();
         SerializedFileWriter::new(file, schema, Default::default()).unwrap().close().unwrap();
@@ -380,8 +391,8 @@ mod tests {
             let rows: Vec<_> = (0..who).map(|who| (who, Some(1.5), None, None, 1)).collect();
             parquet(&path(&root, name), &rows);
         }
-        let none = "year=__HIVE_DEFAULT_PARTITION__/ward=c/part-2.parquet";
-        parquet(&path(&root, none), &[(9, None, None, None, 0)]);
+        let null_partition_file = "year=__HIVE_DEFAULT_PARTITION__/ward=c/part-2.parquet";
+        parquet(&path(&root, null_partition_file), &[(9, None, None, None, 0)]);
         for note in
             ["_SUCCESS", "year=2024/ward=c/.part-1.parquet.crc", "_temporary/0/part-9.parquet"]
         {
@@ -432,8 +443,8 @@ mod tests {
             ),
             ("required int64 a;", "ab", Some("no column \"ab\"")),
         ] {
-            empty(&path(dir.path(), "1.parquet"), first);
-            empty(&path(dir.path(), "2.parquet"), columns);
+            write_empty_file(&path(dir.path(), "1.parquet"), first);
+            write_empty_file(&path(dir.path(), "2.parquet"), columns);
             let mut table = open(dir.path(), ReadOptions::from_path(dir.path())).unwrap();
             let error = table.select(&[requested.to_owned()]).err().map(|error| error.to_string());
             match expected_message {
@@ -451,18 +462,18 @@ mod tests {
         let refusal =
             || open(dir.path(), ReadOptions::from_path(dir.path())).err().unwrap().to_string();
         let first = "required int64 a; optional binary b (UTF8);";
-        empty(&path(dir.path(), "1.parquet"), first);
-        empty(&path(dir.path(), "2.parquet"), "required int32 c;");
+        write_empty_file(&path(dir.path(), "1.parquet"), first);
+        write_empty_file(&path(dir.path(), "2.parquet"), "required int32 c;");
         let error = refusal();
         assert!(error.contains("2.parquet lacks the column \"a\" of 1.parquet"), "{error}");
-        empty(&path(dir.path(), "2.parquet"), first);
-        empty(&path(dir.path(), "old/1.parquet"), first);
+        write_empty_file(&path(dir.path(), "2.parquet"), first);
+        write_empty_file(&path(dir.path(), "old/1.parquet"), first);
         assert!(refusal().contains("old also contains Parquet files"), "{}", refusal());
         std::fs::remove_dir_all(dir.path().join("old")).unwrap();
         std::fs::write(dir.path().join("2.parquet"), "x").unwrap();
         assert!(refusal().contains("2.parquet"), "{}", refusal());
         std::fs::remove_file(dir.path().join("2.parquet")).unwrap();
-        empty(&path(dir.path(), "year=2024/1.parquet"), first);
+        write_empty_file(&path(dir.path(), "year=2024/1.parquet"), first);
         assert!(refusal().contains("partitioned by different columns"), "{}", refusal());
     }
 }

@@ -21,9 +21,9 @@ struct Runs {
     /// The encoded bytes, padded with a word of zeros so that a whole word can be read at any offset.
     bytes: Vec<u8>,
     width: usize,
-    /// The current run. `left` counts its remaining values, and `next` is the byte offset of the next run.
+    /// The current run. `remaining_values` counts its undecoded values, and `next` is the byte offset of the next run.
     run: Run,
-    left: usize,
+    remaining_values: usize,
     next: usize,
 }
 
@@ -88,7 +88,13 @@ impl IndexPage {
 
 impl Runs {
     fn new(bytes: &[u8], width: usize) -> Self {
-        Self { bytes: [bytes, &[0; WORD]].concat(), width, run: Run::Repeated(0), left: 0, next: 0 }
+        Self {
+            bytes: [bytes, &[0; WORD]].concat(),
+            width,
+            run: Run::Repeated(0),
+            remaining_values: 0,
+            next: 0,
+        }
     }
 
     /// Fills `out` with the next values, mapped through `convert`.
@@ -100,16 +106,16 @@ impl Runs {
     ) -> Option<()> {
         let (width, mask) = (self.width, (1_u64 << self.width) - 1);
         while !out.is_empty() {
-            while self.left == 0 {
+            while self.remaining_values == 0 {
                 self.next_run()?;
             }
-            let own = out.split_off_mut(..self.left.min(out.len()))?;
-            self.left -= own.len();
+            let run_output = out.split_off_mut(..self.remaining_values.min(out.len()))?;
+            self.remaining_values -= run_output.len();
             match &mut self.run {
-                Run::Repeated(number) => own.fill(convert(*number)?),
+                Run::Repeated(number) => run_output.fill(convert(*number)?),
                 // Unpack as many values at a time as fit in a word at any bit offset within the first byte.
                 Run::Packed(bit) => {
-                    for chunk in own.chunks_mut((u64::BITS as usize - 7) / width) {
+                    for chunk in run_output.chunks_mut((u64::BITS as usize - 7) / width) {
                         let mut bits = word(&self.bytes, *bit / 8)? >> (*bit % 8);
                         *bit += chunk.len() * width;
                         for slot in chunk {
@@ -135,7 +141,7 @@ impl Runs {
         let count = count.ok().filter(|_| header > 0)? as usize;
         let size =
             if is_packed { (count / 8).checked_mul(self.width)? } else { self.width.div_ceil(8) };
-        (self.run, self.left) = if is_packed && self.width > 0 {
+        (self.run, self.remaining_values) = if is_packed && self.width > 0 {
             // Some writers cut the last run short.
             (Run::Packed(start * 8), count.min(rest.len() * 8 / self.width))
         } else {
@@ -171,7 +177,9 @@ mod tests {
             let packed: Vec<u32> =
                 (0..24_u32).map(|at| at.wrapping_mul(0x9e37_79b9) & max_value).collect();
             let bit = |at: usize| (packed[at / width] >> (at % width)) as u8 & 1;
-            let byte = |at: usize| (0..8).map(|own| bit(8 * at + own) << own).sum::<u8>();
+            let byte = |at: usize| {
+                (0..8).map(|bit_index| bit(8 * at + bit_index) << bit_index).sum::<u8>()
+            };
             // Three groups of eight bit-packed values, then the maximum value repeated 200 times.
             let mut bytes = vec![7];
             bytes.extend((0..3 * width).map(byte).chain([0x90, 3]));

@@ -23,7 +23,8 @@ pub(super) struct MergedSchema {
     pub(super) columns: Vec<String>,
     /// The types of the columns whose type is compatible across all files.
     pub(super) types: BTreeMap<String, ColumnType>,
-    /// Columns that are not in `columns` or are unusable, but would be with one row more or another row in place of one.
+    /// The columns that are readable in just short of a majority of rows, so that adding or replacing one row could
+    /// make them usable.
     pub(super) tied: Vec<String>,
     /// The excluded columns, each with a file that lacks it and one that has it.
     partial: BTreeMap<String, [PathBuf; 2]>,
@@ -34,16 +35,17 @@ pub(super) struct MergedSchema {
 /// Statistics of one column across the files.
 #[derive(Debug, Default)]
 struct ColumnStats {
-    /// The rows in files that have the column. `with_cells` counts those in which its type is supported.
+    /// The number of rows in files that have the column. `readable_rows` counts those in files where its type is
+    /// supported.
     rows: u64,
-    with_cells: u64,
+    readable_rows: u64,
     /// The column's common type in all files that declare one.
     kind: Option<Option<ColumnType>>,
     /// The first file that has the column. The next fields are the first that lacks it, and the first with an
     /// unsupported type.
-    has: PathBuf,
-    lacks: Option<PathBuf>,
-    without_cells: Option<PathBuf>,
+    first_file_with: PathBuf,
+    first_file_without: Option<PathBuf>,
+    first_unsupported_file: Option<PathBuf>,
 }
 
 impl MergedSchema {
@@ -52,7 +54,7 @@ impl MergedSchema {
     /// # Errors
     /// [`DataError::Malformed`] if a file is not Parquet, or an error if the files have no column in common.
     pub(super) fn from_files(folder: &Path, files: &[&Path]) -> Result<Self, DataError> {
-        let (mut names, mut all) = (Vec::new(), HashMap::<String, ColumnStats>::new());
+        let (mut names, mut stats_by_column) = (Vec::new(), HashMap::<String, ColumnStats>::new());
         let mut total = 0_u64;
         for file in files {
             let table = open_part(file)?;
@@ -63,37 +65,50 @@ impl MergedSchema {
             for column in metadata.schema_descr().columns() {
                 let name = column.path().string();
                 let found = ColumnClass::from_descriptor(column);
-                let stats = all.entry(name.clone()).or_insert_with(|| {
+                let stats = stats_by_column.entry(name.clone()).or_insert_with(|| {
                     names.push(name.clone());
                     let lacks = files.first().filter(|first| *first != file);
                     let lacks = lacks.map(|first| first.to_path_buf());
-                    ColumnStats { has: file.to_path_buf(), lacks, ..ColumnStats::default() }
+                    ColumnStats {
+                        first_file_with: file.to_path_buf(),
+                        first_file_without: lacks,
+                        ..ColumnStats::default()
+                    }
                 });
                 stats.add(found, rows, file);
                 file_columns.insert(name);
             }
-            for (_, stats) in all.iter_mut().filter(|(name, _)| !file_columns.contains(*name)) {
-                stats.lacks.get_or_insert_with(|| file.to_path_buf());
+            for (_, stats) in
+                stats_by_column.iter_mut().filter(|(name, _)| !file_columns.contains(*name))
+            {
+                stats.first_file_without.get_or_insert_with(|| file.to_path_buf());
             }
             total = total.saturating_add(rows);
         }
         let mut merged = Self::default();
         for name in names {
-            let Some(ColumnStats { rows, with_cells, kind, has, lacks, without_cells }) =
-                all.remove(&name)
+            let Some(ColumnStats {
+                rows,
+                readable_rows,
+                kind,
+                first_file_with: has,
+                first_file_without: lacks,
+                first_unsupported_file,
+            }) = stats_by_column.remove(&name)
             else {
                 continue;
             };
             let is_majority = |rows: u64| rows > total.saturating_sub(rows);
-            let is_tied = !is_majority(with_cells) && is_majority(with_cells.saturating_add(1));
-            if is_tied && with_cells > 0 {
+            let is_tied =
+                !is_majority(readable_rows) && is_majority(readable_rows.saturating_add(1));
+            if is_tied && readable_rows > 0 {
                 merged.tied.push(name.clone());
             }
             if let Some(lacks) = lacks.filter(|_| !is_majority(rows)) {
                 merged.partial.insert(name, [lacks, has]);
                 continue;
             }
-            if let Some(file) = without_cells.filter(|_| !is_majority(with_cells)) {
+            if let Some(file) = first_unsupported_file.filter(|_| !is_majority(readable_rows)) {
                 merged.unusable.insert(name.clone(), file);
             }
             merged.types.extend(kind.flatten().map(|kind| (name.clone(), kind)));
@@ -133,13 +148,13 @@ impl ColumnStats {
         self.rows = self.rows.saturating_add(rows);
         match found {
             // An all-null column is compatible with any type.
-            ColumnClass::AllNull => self.with_cells = self.with_cells.saturating_add(rows),
+            ColumnClass::AllNull => self.readable_rows = self.readable_rows.saturating_add(rows),
             ColumnClass::Cells(kind) => {
-                self.with_cells = self.with_cells.saturating_add(rows);
+                self.readable_rows = self.readable_rows.saturating_add(rows);
                 self.kind = Some(self.kind.map_or(kind, |known| known?.unify(kind?)));
             }
             ColumnClass::Unsupported => {
-                self.without_cells.get_or_insert_with(|| file.to_path_buf());
+                self.first_unsupported_file.get_or_insert_with(|| file.to_path_buf());
             }
         }
     }

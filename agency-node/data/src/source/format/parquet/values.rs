@@ -287,29 +287,33 @@ fn widen_f32(value: f32) -> f64 {
 fn decode_f16(bytes: &[u8]) -> Option<f64> {
     let bits = u16::from_le_bytes(<[u8; 2]>::try_from(bytes).ok()?);
     let (exponent, fraction) = (i32::from(bits >> 10 & 0x1f), f64::from(bits & 0x3ff) / 1024.0);
-    let size = match exponent {
+    let magnitude = match exponent {
         0 => fraction * 2f64.powi(-14),
         0x1f if fraction > 0.0 => f64::NAN,
         0x1f => f64::INFINITY,
         _ => (1.0 + fraction) * 2f64.powi(exponent - 15),
     };
-    Some(if bits >> 15 == 1 { -size } else { size })
+    Some(if bits >> 15 == 1 { -magnitude } else { magnitude })
 }
 
 fn put_integer(value: i64, kind: Kind, (row, cell): (&mut Row, usize), zone: &Zone) {
     match kind {
         Kind::Decimal(scale) => put_decimal(i128::from(value), scale, cell, row),
         Kind::Date => put_moment(Moment { days: value, seconds: None }, cell, row),
-        Kind::Time(unit) => {
-            let s = value.div_euclid(unit).rem_euclid(SECONDS_PER_DAY);
+        Kind::Time(ticks_per_second) => {
+            let s = value.div_euclid(ticks_per_second).rem_euclid(SECONDS_PER_DAY);
             let text = format!("{:02}:{:02}:{:02}", s / 3600, s / 60 % 60, s % 60);
             row.set_text(cell, text.as_bytes());
         }
-        Kind::Timestamp(unit) => {
-            put_moment(Moment::from_seconds(value.div_euclid(unit)), cell, row)
+        Kind::Timestamp(ticks_per_second) => {
+            put_moment(Moment::from_seconds(value.div_euclid(ticks_per_second)), cell, row)
         }
-        Kind::Instant(unit) => {
-            put_moment(Moment::from_seconds(zone.local_seconds(value.div_euclid(unit))), cell, row);
+        Kind::Instant(ticks_per_second) => {
+            put_moment(
+                Moment::from_seconds(zone.local_seconds(value.div_euclid(ticks_per_second))),
+                cell,
+                row,
+            );
         }
         Kind::Plain | Kind::Unsigned | Kind::Uuid | Kind::Half => row.set_integer(cell, value),
     }
@@ -332,9 +336,9 @@ fn put_decimal(value: i128, scale: u32, cell: usize, row: &mut Row) {
     }
     let scale = scale.min(38) as usize;
     let digits = format!("{:0>width$}", value.unsigned_abs(), width = scale + 1);
-    let (whole, fraction) = digits.split_at(digits.len() - scale);
+    let (integer_part, fraction) = digits.split_at(digits.len() - scale);
     let sign = if value < 0 { "-" } else { "" };
-    let text = format!("{sign}{whole}.{fraction}");
+    let text = format!("{sign}{integer_part}.{fraction}");
     let text = text.trim_end_matches('0').trim_end_matches('.');
     let Ok(number) = text.parse() else { return };
     if digits.trim_start_matches('0').len() <= EXACT_DIGITS {

@@ -6,7 +6,8 @@ use tributary_value::number::MAX_EXACT_INTEGER;
 
 use crate::source::row::Row;
 
-/// Day 0 of the 1900 date system, 1899-12-30, in days since 1970-01-01. It holds from March 1900 on.
+/// Day 0 of the 1900 date system, 1899-12-30, in days since 1970-01-01. This origin is correct for dates from March
+/// 1900 on.
 const EPOCH_1900: i64 = -25_569;
 
 /// Day 0 of the 1904 date system, 1904-01-01.
@@ -45,7 +46,7 @@ impl Value {
         }
     }
 
-    /// A number with a date or time format. A duration (`[h]:mm`) stays a number of days.
+    /// Converts an Excel serial number that has a date or time format. A duration (`[h]:mm`) stays a number of days.
     fn from_serial(serial: ExcelDateTime, is_1904: bool) -> Self {
         let days = serial.as_f64();
         if serial.is_duration() {

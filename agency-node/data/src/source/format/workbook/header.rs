@@ -1,13 +1,14 @@
 //! Finds the header of a worksheet below its title rows, and recognises a total or footnote below its records.
 //!
-//! The candidate follows from the rows down to the header alone. The rows below it can only cause a refusal and never move the
-//! header, so two sheets that differ in one record get the same header, or one of them is refused.
+//! The header candidate depends only on the rows up to and including itself. Later rows can cause the sheet to be
+//! refused but never move the header, so two sheets that differ in one record get the same header, or one of them is
+//! refused.
 
 use super::cell::Value;
 use super::sheet::SheetRow;
 use crate::error::DataError;
 
-/// Rows, not counting empty ones, in which the header is looked for.
+/// Maximum number of non-empty rows that are searched for the header.
 const MAX_TITLE_ROWS: usize = 20;
 
 /// Rows that are examined: the titles, the header and some records.
@@ -30,19 +31,20 @@ pub(super) fn detect(rows: &[SheetRow]) -> Result<u32, DataError> {
     let Some((titles, [header, records @ ..])) = parts else {
         return Err(unclear_header_error(first));
     };
-    let mostly = |test: &dyn Fn(&SheetRow) -> bool| {
+    let holds_for_most_records = |test: &dyn Fn(&SheetRow) -> bool| {
         2 * records.iter().filter(|row| test(row)).count() > records.len()
     };
-    // pandas writes the index of a frame to the left of the first name.
+    // pandas writes a data frame's index as an unnamed column to the left of the first column name, which is allowed.
     let first_column = header.cells.first().map_or(0, |(column, _)| *column);
     let has_unnamed_cell = |row: &SheetRow| {
         row.cells.iter().any(|(column, _)| *column > first_column && header.get(*column).is_none())
     };
-    // Then the supposed titles may be the header and the first records of a narrow table.
+    // If the supposed titles have the same shape as the rows below, they may really be the header and first records of
+    // a narrow table.
     let resembles_titles = titles.iter().any(|title| title.cells.len() >= header.cells.len())
-        || (!titles.is_empty() && mostly(&|row| row.cells.len() == 1));
+        || (!titles.is_empty() && holds_for_most_records(&|row| row.cells.len() == 1));
     let has_names = header.cells.iter().any(|(_, value)| matches!(value, Value::Text(_)));
-    if !has_names || resembles_titles || mostly(&has_unnamed_cell) {
+    if !has_names || resembles_titles || holds_for_most_records(&has_unnamed_cell) {
         return Err(unclear_header_error(header));
     }
     Ok(header.index)

@@ -33,18 +33,18 @@ pub(crate) struct WorkbookTable {
     columns: Vec<(String, u32)>,
     /// Sheet columns of the selected columns.
     selected: Vec<u32>,
-    /// Rows above the header.
-    above: u32,
+    /// The number of rows above the header.
+    rows_above_header: u32,
     /// Index of the row after the last one that was returned.
     next_index: u32,
     keeps_blank_rows: bool,
-    /// Whether a total or footnote at the end is an error. Not in a registered dataset, where no row may make a job fail, nor
-    /// for predictions, which are made for every row.
+    /// Whether a trailing total or footnote row is an error. This is false for a registered dataset, where no row may
+    /// make a job fail, and for prediction, which covers every row.
     checks_last_row: bool,
     /// The last row that was returned, and whether empty rows came before it.
     last: Option<(SheetRow, bool)>,
-    /// Empty rows between others, and the number of the first.
-    blank: Option<(u64, u64)>,
+    /// The count of empty rows between data rows, and the row number of the first.
+    blank_rows: Option<(u64, u64)>,
 }
 
 impl WorkbookTable {
@@ -55,12 +55,12 @@ impl WorkbookTable {
             pending: VecDeque::new(),
             columns: Vec::new(),
             selected: Vec::new(),
-            above: 0,
+            rows_above_header: 0,
             next_index: 0,
             keeps_blank_rows: options.keeps_blank_rows,
             checks_last_row: options.csv.lines_above.is_none() && !options.keeps_blank_rows,
             last: None,
-            blank: None,
+            blank_rows: None,
         };
         let above = match options.part.lines_above.or(options.csv.lines_above) {
             Some(above) => above,
@@ -76,7 +76,8 @@ impl WorkbookTable {
                 _ => {}
             }
         };
-        (table.above, table.next_index) = (header.index, header.index.saturating_add(1));
+        (table.rows_above_header, table.next_index) =
+            (header.index, header.index.saturating_add(1));
         let names = header.cells.iter().map(|(column, value)| (value.to_name(), *column));
         table.columns = names.collect();
         Ok(table)
@@ -124,7 +125,7 @@ impl Table for WorkbookTable {
                 return Ok(true);
             }
             if gap > 0 {
-                self.blank.get_or_insert((0, u64::from(line) + 1)).0 += u64::from(gap);
+                self.blank_rows.get_or_insert((0, u64::from(line) + 1)).0 += u64::from(gap);
             }
             self.next_index = source.index.saturating_add(1);
             row.start(u64::from(source.index) + 1, self.selected.len());
@@ -149,9 +150,9 @@ impl Table for WorkbookTable {
     }
 
     fn notes(&self) -> Notes {
-        let above = Some(self.above as usize);
-        let form =
+        let above = Some(self.rows_above_header as usize);
+        let dialect =
             CsvDialect { lines_above: above, multiline: Some(false), ..CsvDialect::default() };
-        Notes { dialect: Some(form), blank_rows: self.blank, ..Notes::default() }
+        Notes { dialect: Some(dialect), blank_rows: self.blank_rows, ..Notes::default() }
     }
 }

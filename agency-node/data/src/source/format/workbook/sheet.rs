@@ -38,7 +38,7 @@ type Workbook = Xlsx<BufReader<File>>;
 /// A row with at least one cell that is not empty.
 #[derive(Debug)]
 pub(super) struct SheetRow {
-    /// Zero-based.
+    /// The zero-based row index.
     pub(super) index: u32,
     /// Zero-based column and value, ordered by column.
     pub(super) cells: Vec<(u32, Value)>,
@@ -69,7 +69,8 @@ fn open(path: &Path, wanted: Option<&str>) -> Result<(Workbook, String), DataErr
     verify(path)?;
     let load = || {
         let file = BufReader::new(File::open(path).map_err(io_error(path))?);
-        let mut workbook = Xlsx::new(file).map_err(|error| io_error(path)(corrupt(&error)))?;
+        let mut workbook =
+            Xlsx::new(file).map_err(|error| io_error(path)(corruption_error(&error)))?;
         let name = choose(&mut workbook, wanted)?;
         Ok((workbook, name))
     };
@@ -77,7 +78,8 @@ fn open(path: &Path, wanted: Option<&str>) -> Result<(Workbook, String), DataErr
     std::panic::catch_unwind(load).unwrap_or_else(panicked)
 }
 
-/// Checks the limits, then every part's size and checksum. calamine stops reading a part before its checksum.
+/// Checks the size limits, then every part's size and checksum. The `calamine` parser stops reading a part before its
+/// checksum is verified.
 fn verify(path: &Path) -> Result<(), DataError> {
     let mut archive = archive::open(path, "workbook")?;
     let size = path.metadata().map_err(io_error(path))?.len();
@@ -87,8 +89,8 @@ fn verify(path: &Path) -> Result<(), DataError> {
         .map_err(io_error(path))
 }
 
-fn corrupt(error: &XlsxError) -> io::Error {
-    // Other messages of the parser may quote a cell.
+fn corruption_error(error: &XlsxError) -> io::Error {
+    // The parser's own message is omitted, because it may quote a cell's value.
     let detail = if matches!(error, XlsxError::XmlEof(_)) { "truncated" } else { "corrupt" };
     io::Error::other(format!("the workbook is {detail}: open it in Excel and save it again"))
 }
@@ -99,8 +101,12 @@ fn choose(workbook: &mut Workbook, wanted: Option<&str>) -> Result<String, DataE
     if let Some(wanted) = wanted {
         // Excel does not allow two sheets whose names differ only in case.
         let names: Vec<String> = sheets.into_iter().map(|sheet| sheet.name).collect();
-        let alike = |name: &&String| name.trim().to_lowercase() == wanted.trim().to_lowercase();
-        let found = names.iter().find(|name| *name == wanted).or_else(|| names.iter().find(alike));
+        let matches_ignoring_case =
+            |name: &&String| name.trim().to_lowercase() == wanted.trim().to_lowercase();
+        let found = names
+            .iter()
+            .find(|name| *name == wanted)
+            .or_else(|| names.iter().find(matches_ignoring_case));
         let problem = format!("the workbook has no sheet {wanted:?}");
         return found.cloned().ok_or_else(|| choice_needed(&problem, "sheet", &names));
     }
@@ -134,12 +140,15 @@ fn send_rows(
     queue: &SyncSender<Vec<SheetRow>>,
 ) -> io::Result<()> {
     let is_1904 = workbook.has_1904_epoch();
-    let mut cells = workbook.worksheet_cells_reader(name).map_err(|error| corrupt(&error))?;
+    let mut cells =
+        workbook.worksheet_cells_reader(name).map_err(|error| corruption_error(&error))?;
     let (mut batch, mut bytes, mut last): (Vec<SheetRow>, _, _) = (Vec::new(), 0, None);
-    while let Some(cell) = cells.next_cell_with_formula_metadata().map_err(|e| corrupt(&e))? {
+    while let Some(cell) =
+        cells.next_cell_with_formula_metadata().map_err(|e| corruption_error(&e))?
+    {
         let Some(value) = Value::new(cell.value, cell.formula.is_some(), is_1904) else { continue };
         if last.replace(cell.pos).is_some_and(|last| last >= cell.pos) {
-            return Err(corrupt(&XlsxError::Unexpected("cells out of order")));
+            return Err(corruption_error(&XlsxError::Unexpected("cells out of order")));
         }
         let (index, column) = cell.pos;
         if batch.last().is_none_or(|row| row.index != index) {

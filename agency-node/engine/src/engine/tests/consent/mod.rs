@@ -1,4 +1,5 @@
-//! Tests of the approval checks at the offer, before every round and before every charge.
+//! Tests of the approval checks that run when a job is offered, before every round and before every privacy budget
+//! charge.
 
 mod reload;
 mod sources;
@@ -16,34 +17,34 @@ use crate::audit::Event;
 use crate::budget_ledger::BudgetLedger;
 use crate::consent::{Approval, Consent, Decision};
 use crate::engine::{Engine, Now, StateChange};
-use crate::fixtures::questions::{SHOWN, ask, card};
+use crate::fixtures::queries::{SHOWN, ask, card};
 use crate::fixtures::{Federation, JOB};
 use crate::policy::{Approval as Rules, Hours, Policy, RosterTrust};
 
 /// A federation whose first agency requires a data steward's approval.
-pub(super) struct Scene {
+pub(super) struct ConsentFixture {
     pub(super) federation: Federation,
     pub(super) jane: Identity,
     pub(super) consent: Consent,
 }
 
-fn at(text: &str) -> Now {
+fn time_at(text: &str) -> Now {
     Now(text.to_owned())
 }
 
-impl Scene {
+impl ConsentFixture {
     pub(super) fn new() -> Self {
-        Self::with(|_| {})
+        Self::with_policy_change(|_| {})
     }
 
-    /// The first agency's policy, as it started with it.
+    /// Returns the first agency's default policy, which requires Jane's approval.
     pub(super) fn policy(&self) -> Policy {
         let stewards = [("jane".to_owned(), vec!["d".to_owned()])].into();
         let approval = Rules { stewards, ..Rules::default() };
         Policy { approval, ..crate::fixtures::policy() }
     }
 
-    pub(super) fn with(change: impl FnOnce(&mut Policy)) -> Self {
+    pub(super) fn with_policy_change(change: impl FnOnce(&mut Policy)) -> Self {
         let mut federation = Federation::new(JOB);
         let mut setup = federation.setup(0);
         let stewards = [("jane".to_owned(), vec!["d".to_owned()])].into();
@@ -53,10 +54,10 @@ impl Scene {
             Engine::new(setup, BudgetLedger::replay(&federation.ledger_entries(0)).unwrap());
         let jane = Identity::generate().unwrap();
         let stewards = [("jane".to_owned(), jane.verifying_key())].into();
-        let mut scene =
+        let mut fixture =
             Self { federation, jane, consent: Consent { stewards, ..Consent::default() } };
-        scene.sync_consent();
-        scene
+        fixture.sync_consent();
+        fixture
     }
 
     /// Passes the consent state to the engine, as the daemon does after a decision.
@@ -64,7 +65,7 @@ impl Scene {
         self.federation.engines[0].set_consent(self.consent.clone());
     }
 
-    fn job(&self) -> String {
+    fn job_hash(&self) -> String {
         self.federation.job.hash().to_string()
     }
 
@@ -73,9 +74,9 @@ impl Scene {
     }
 
     pub(super) fn approve_version(&mut self, version: &str, expires: &str) {
-        let job = self.job();
-        let times = ("2026-01-01T00:00:00Z", expires);
-        let approval = Approval::new(("a", &job), ("d", version), "jane", times);
+        let job = self.job_hash();
+        let validity_period = ("2026-01-01T00:00:00Z", expires);
+        let approval = Approval::new(("a", &job), ("d", version), "jane", validity_period);
         let approval = approval.sign(&self.jane).unwrap();
         self.consent.decide(&job, Decision::Approved { approval });
         self.sync_consent();
@@ -85,7 +86,7 @@ impl Scene {
         let (by, at) = ("jane".to_owned(), "2026-01-01T00:00:00Z".to_owned());
         let revoked =
             Decision::Revoked { by, at, reason: "a person withdrew".into(), message: None };
-        self.consent.decide(&self.job(), revoked);
+        self.consent.decide(&self.job_hash(), revoked);
         self.sync_consent();
     }
 
@@ -93,13 +94,13 @@ impl Scene {
         self.federation.answer(0)
     }
 
-    pub(super) fn everybody_accepts(&mut self) {
+    pub(super) fn assert_all_accept(&mut self) {
         for i in 0..5 {
             assert_eq!(self.federation.answer(i), JobDecision::Accepted);
         }
     }
 
-    pub(super) fn kinds(&self) -> Vec<&'static str> {
+    pub(super) fn audit_event_kinds(&self) -> Vec<&'static str> {
         self.federation
             .audits
             .iter()
@@ -109,7 +110,7 @@ impl Scene {
     }
 }
 
-pub(super) fn code(answer: &JobDecision) -> RefusalCode {
+pub(super) fn refusal_code_of(answer: &JobDecision) -> RefusalCode {
     match answer {
         JobDecision::Refused { code, .. } => *code,
         JobDecision::Accepted => panic!("accepted"),
@@ -135,75 +136,85 @@ fn a_job_reads_a_hidden_column_only_if_a_steward_has_approved_it() {
         federation.answer(0)
     };
     // Every spelling that would match the table's column is covered.
-    let hides = "X = { hidden = true }";
-    assert_eq!(code(&answer(hides)), RefusalCode::SchemaMismatch);
-    assert_eq!(code(&answer("y = { hidden = true }")), RefusalCode::SchemaMismatch);
+    let hidden_x = "X = { hidden = true }";
+    assert_eq!(refusal_code_of(&answer(hidden_x)), RefusalCode::SchemaMismatch);
+    assert_eq!(refusal_code_of(&answer("y = { hidden = true }")), RefusalCode::SchemaMismatch);
     assert_eq!(answer("z = { hidden = true }"), JobDecision::Accepted);
-    let mut scene = Scene::new();
-    scene.federation.change(|manifest| manifest.spec = JobSpec::from_toml(&job).unwrap());
-    scene.federation.engines[0].set_cards(card(hides));
-    assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
-    scene.approve("2026-01-31T00:00:00Z");
-    assert_eq!(scene.answer(), JobDecision::Accepted);
+    let mut fixture = ConsentFixture::new();
+    fixture.federation.change(|manifest| manifest.spec = JobSpec::from_toml(&job).unwrap());
+    fixture.federation.engines[0].set_cards(card(hidden_x));
+    assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);
+    fixture.approve("2026-01-31T00:00:00Z");
+    assert_eq!(fixture.answer(), JobDecision::Accepted);
 }
 
 /// The approval predates the decision to hide the column.
 #[test]
 fn a_job_that_a_steward_has_approved_stops_when_the_card_hides_what_it_reads() {
-    let mut scene = Scene::new();
-    assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
-    let approve = |scene: &mut Scene, hidden: &[&str]| {
-        let (job, times) = (scene.job(), ("2026-01-01T00:00:00Z", "2026-01-31T00:00:00Z"));
-        let approval = Approval::new(("a", &job), ("d", "v1"), "jane", times);
+    let mut fixture = ConsentFixture::new();
+    assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);
+    let approve = |fixture: &mut ConsentFixture, hidden: &[&str]| {
+        let (job, validity_period) =
+            (fixture.job_hash(), ("2026-01-01T00:00:00Z", "2026-01-31T00:00:00Z"));
+        let approval = Approval::new(("a", &job), ("d", "v1"), "jane", validity_period);
         let hidden = Some(hidden.iter().map(|name| (*name).to_owned()).collect());
-        let approval = Approval { hidden, ..approval }.sign(&scene.jane).unwrap();
-        scene.consent.decide(&job, Decision::Approved { approval });
-        scene.sync_consent();
+        let approval = Approval { hidden, ..approval }.sign(&fixture.jane).unwrap();
+        fixture.consent.decide(&job, Decision::Approved { approval });
+        fixture.sync_consent();
     };
-    approve(&mut scene, &[]);
-    scene.everybody_accepts();
-    scene.federation.engines[0].set_cards(card("X = { hidden = true }"));
-    let sent = scene.federation.reconsider(0);
-    assert_eq!(code(&only_answer(&sent)), RefusalCode::NotApproved);
-    approve(&mut scene, &["x"]);
-    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobDecision::Accepted);
+    approve(&mut fixture, &[]);
+    fixture.assert_all_accept();
+    fixture.federation.engines[0].set_cards(card("X = { hidden = true }"));
+    let sent = fixture.federation.reconsider(0);
+    assert_eq!(refusal_code_of(&only_answer(&sent)), RefusalCode::NotApproved);
+    approve(&mut fixture, &["x"]);
+    assert_eq!(only_answer(&fixture.federation.reconsider(0)), JobDecision::Accepted);
 }
 
-/// Other parties already know the job, so it waits for a steward's review.
+/// The job is already accepted, so it pauses for a steward's review instead of being refused for a missing column.
 #[test]
 fn a_job_stops_when_the_card_hides_what_it_reads() {
-    let mut scene = Scene::with(|policy| policy.approval = Rules::not_required());
-    scene.everybody_accepts();
-    scene.federation.engines[0].set_cards(card("X = { hidden = true }"));
-    let sent = scene.federation.reconsider(0);
-    assert_eq!(code(&only_answer(&sent)), RefusalCode::NotApproved);
-    scene.federation.engines[0].set_cards(card(SHOWN));
-    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobDecision::Accepted);
+    let mut fixture =
+        ConsentFixture::with_policy_change(|policy| policy.approval = Rules::not_required());
+    fixture.assert_all_accept();
+    fixture.federation.engines[0].set_cards(card("X = { hidden = true }"));
+    let sent = fixture.federation.reconsider(0);
+    assert_eq!(refusal_code_of(&only_answer(&sent)), RefusalCode::NotApproved);
+    fixture.federation.engines[0].set_cards(card(SHOWN));
+    assert_eq!(only_answer(&fixture.federation.reconsider(0)), JobDecision::Accepted);
 }
 
 #[test]
 fn pending_job_is_accepted_in_the_same_session_once_approved() {
-    let mut scene = Scene::new();
-    let before = scene.federation.engines[0].ledger().status("d").unwrap();
-    let JobDecision::Refused { code, text, .. } = scene.answer() else { panic!("accepted") };
-    assert_eq!((code, text.as_str()), (RefusalCode::NotApproved, ""), "a code and no word more");
+    let mut fixture = ConsentFixture::new();
+    let before = fixture.federation.engines[0].ledger().status("d").unwrap();
+    let JobDecision::Refused { code, text, .. } = fixture.answer() else { panic!("accepted") };
+    assert_eq!(
+        (code, text.as_str()),
+        (RefusalCode::NotApproved, ""),
+        "the refusal must have only a code and no text"
+    );
     let [.., StateChange::Requested { job, manifest, .. }] =
-        scene.federation.persisted[0].as_slice()
+        fixture.federation.persisted[0].as_slice()
     else {
         panic!("the request is not durable")
     };
-    assert_eq!(*job, scene.job());
-    assert_eq!(manifest, scene.federation.job.text());
-    assert_eq!(scene.federation.engines[0].ledger().status("d").unwrap(), before, "costs nothing");
+    assert_eq!(*job, fixture.job_hash());
+    assert_eq!(manifest, fixture.federation.job.text());
+    assert_eq!(
+        fixture.federation.engines[0].ledger().status("d").unwrap(),
+        before,
+        "a pending job must not reserve budget"
+    );
     // The node sends nothing while no steward has decided.
-    assert_eq!(scene.federation.reconsider(0), []);
-    scene.approve("2026-01-31T00:00:00Z");
-    let sent = scene.federation.reconsider(0);
+    assert_eq!(fixture.federation.reconsider(0), []);
+    fixture.approve("2026-01-31T00:00:00Z");
+    let sent = fixture.federation.reconsider(0);
     assert_eq!(only_answer(&sent), JobDecision::Accepted);
-    assert_eq!(scene.federation.reconsider(0), []);
-    assert!(matches!(scene.federation.persisted[0].last(), Some(StateChange::Accepted { .. })));
-    assert_eq!(scene.kinds(), ["offer-seen", "request-opened", "job-accepted"]);
-    let grounds = scene.federation.audits.iter().rev().find_map(|(_, event)| match event {
+    assert_eq!(fixture.federation.reconsider(0), []);
+    assert!(matches!(fixture.federation.persisted[0].last(), Some(StateChange::Accepted { .. })));
+    assert_eq!(fixture.audit_event_kinds(), ["offer-seen", "request-opened", "job-accepted"]);
+    let grounds = fixture.federation.audits.iter().rev().find_map(|(_, event)| match event {
         Event::JobAccepted { grounds, dataset_version, .. } => Some((grounds, dataset_version)),
         _ => None,
     });
@@ -214,45 +225,50 @@ fn pending_job_is_accepted_in_the_same_session_once_approved() {
 
 #[test]
 fn query_awaiting_approval_does_not_block_other_queries() {
-    let mut scene = Scene::new();
-    scene.federation.change(ask);
-    let first = scene.federation.job.clone();
-    assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
+    let mut fixture = ConsentFixture::new();
+    fixture.federation.change(ask);
+    let first = fixture.federation.job.clone();
+    assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);
     for i in 1..5 {
-        assert_eq!(scene.federation.answer(i), JobDecision::Accepted);
+        assert_eq!(fixture.federation.answer(i), JobDecision::Accepted);
     }
-    scene.federation.change(|m| m.nonce = "01".into());
-    scene.approve("2026-01-31T00:00:00Z");
-    scene.everybody_accepts();
-    let everybody = NodeSet::full(5);
-    let facts = scene.federation.agree(1);
-    let server = scene.federation.attempt(0, &facts, everybody.clone());
-    assert_eq!(server.survivors(), Some(&everybody));
-    let end = end_of(&scene);
-    scene.federation.job = first;
-    scene.approve("2026-01-31T00:00:00Z");
-    assert_eq!(scene.federation.reconsider(0), [], "one at a time");
+    fixture.federation.change(|manifest| manifest.nonce = "01".into());
+    fixture.approve("2026-01-31T00:00:00Z");
+    fixture.assert_all_accept();
+    let full_cohort = NodeSet::full(5);
+    let epoch_facts = fixture.federation.agree(1);
+    let server = fixture.federation.attempt(0, &epoch_facts, full_cohort.clone());
+    assert_eq!(server.survivors(), Some(&full_cohort));
+    let end = job_end_frame(&fixture);
+    fixture.federation.job = first;
+    fixture.approve("2026-01-31T00:00:00Z");
+    assert_eq!(fixture.federation.reconsider(0), [], "only one query runs at a time");
     for i in 0..5 {
-        scene.federation.give(i, end.clone());
+        fixture.federation.give(i, end.clone());
     }
     // The other agencies still hold the query, so they need no new offer.
-    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobDecision::Accepted);
-    let facts = scene.federation.agree(1);
-    let server = scene.federation.attempt(0, &facts, everybody.clone());
-    assert_eq!(server.survivors(), Some(&everybody));
-    assert_eq!(charges(&scene), 2);
+    assert_eq!(only_answer(&fixture.federation.reconsider(0)), JobDecision::Accepted);
+    let epoch_facts = fixture.federation.agree(1);
+    let server = fixture.federation.attempt(0, &epoch_facts, full_cohort.clone());
+    assert_eq!(server.survivors(), Some(&full_cohort));
+    assert_eq!(charge_count(&fixture), 2);
     let kinds = ["request-opened", "job-accepted"];
-    let said: Vec<_> = scene.kinds().into_iter().filter(|kind| kinds.contains(kind)).collect();
-    assert_eq!(said, ["request-opened", "job-accepted", "job-accepted"], "approved once");
+    let logged_kinds: Vec<_> =
+        fixture.audit_event_kinds().into_iter().filter(|kind| kinds.contains(kind)).collect();
+    assert_eq!(
+        logged_kinds,
+        ["request-opened", "job-accepted", "job-accepted"],
+        "only the first query opens an approval request"
+    );
 }
 
 #[test]
 fn number_of_pending_queries_is_limited() {
-    let mut scene = Scene::new();
-    scene.federation.change(ask);
+    let mut fixture = ConsentFixture::new();
+    fixture.federation.change(ask);
     let mut offer = |i: usize| {
-        scene.federation.change(|m| m.nonce = format!("{i:04x}"));
-        code(&scene.answer())
+        fixture.federation.change(|manifest| manifest.nonce = format!("{i:04x}"));
+        refusal_code_of(&fixture.answer())
     };
     for i in 0..=MAX_WAITING_QUERIES {
         assert_eq!(offer(i), RefusalCode::NotApproved);
@@ -262,137 +278,142 @@ fn number_of_pending_queries_is_limited() {
 
 #[test]
 fn dataset_is_not_read_before_approval() {
-    let mut scene = Scene::new();
-    let mut setup = scene.federation.setup(0);
+    let mut fixture = ConsentFixture::new();
+    let mut setup = fixture.federation.setup(0);
     setup.policy.approval = Rules::default();
     for source in setup.datasets.values_mut() {
         source.load = Box::new(|_| panic!("opened"));
         source.version = Box::new(|| panic!("opened"));
     }
-    let ledger = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
-    scene.federation.engines[0] = Engine::new(setup, ledger);
-    assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
+    let ledger = BudgetLedger::replay(&fixture.federation.ledger_entries(0)).unwrap();
+    fixture.federation.engines[0] = Engine::new(setup, ledger);
+    assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);
 }
 
 #[test]
-fn the_same_job_under_other_parameters_waits_again() {
-    let mut scene = Scene::new();
-    scene.approve("2026-01-31T00:00:00Z");
-    let replays: [fn(&mut Manifest); 4] = [
-        |m| m.nonce = "01".into(),
-        |m| m.spec.training.rounds = 2,
-        |m| m.spec.privacy.clip_norm = 2.0,
-        |m| m.roster[4].signing_key = "ab".repeat(32),
+fn modified_job_needs_a_new_approval() {
+    let mut fixture = ConsentFixture::new();
+    fixture.approve("2026-01-31T00:00:00Z");
+    let modifications: [fn(&mut Manifest); 4] = [
+        |manifest| manifest.nonce = "01".into(),
+        |manifest| manifest.spec.training.rounds = 2,
+        |manifest| manifest.spec.privacy.clip_norm = 2.0,
+        |manifest| manifest.roster[4].signing_key = "ab".repeat(32),
     ];
-    for replay in replays {
-        let approved = scene.federation.job.clone();
-        scene.federation.change(replay);
-        assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
-        scene.federation.job = approved;
+    for modification in modifications {
+        let approved = fixture.federation.job.clone();
+        fixture.federation.change(modification);
+        assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);
+        fixture.federation.job = approved;
     }
-    assert_eq!(scene.answer(), JobDecision::Accepted);
+    assert_eq!(fixture.answer(), JobDecision::Accepted);
 }
 
 #[test]
 fn a_policy_that_is_stricter_than_the_approval_wins() {
-    let mut scene = Scene::with(|policy| policy.max_rounds = 1);
-    scene.approve("2026-01-31T00:00:00Z");
-    assert_eq!(code(&scene.answer()), RefusalCode::PolicyOperation);
-    let mut scene = Scene::with(|policy| policy.max_epsilon_per_year = 0.01);
-    scene.approve("2026-01-31T00:00:00Z");
-    assert_eq!(code(&scene.answer()), RefusalCode::BudgetSpent);
-    let note = scene.federation.notes.iter().find(|n| n.contains("last 365 days")).unwrap();
+    let mut fixture = ConsentFixture::with_policy_change(|policy| policy.max_rounds = 1);
+    fixture.approve("2026-01-31T00:00:00Z");
+    assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::PolicyOperation);
+    let mut fixture =
+        ConsentFixture::with_policy_change(|policy| policy.max_epsilon_per_year = 0.01);
+    fixture.approve("2026-01-31T00:00:00Z");
+    assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::BudgetSpent);
+    let note = fixture.federation.notes.iter().find(|n| n.contains("last 365 days")).unwrap();
     assert!(note.contains("the policy allows 0.01 a year"), "{note}");
 }
 
 #[test]
 fn policy_change_applies_to_the_running_job() {
-    let mut scene = Scene::new();
-    scene.approve("2026-01-31T00:00:00Z");
-    assert_eq!(scene.answer(), JobDecision::Accepted);
-    let save = |scene: &mut Scene, rounds| {
-        let policy = Policy { max_rounds: rounds, ..scene.policy() };
-        scene.federation.engines[0].set_policy(policy);
-        scene.federation.reconsider(0)
+    let mut fixture = ConsentFixture::new();
+    fixture.approve("2026-01-31T00:00:00Z");
+    assert_eq!(fixture.answer(), JobDecision::Accepted);
+    let apply_policy = |fixture: &mut ConsentFixture, rounds| {
+        let policy = Policy { max_rounds: rounds, ..fixture.policy() };
+        fixture.federation.engines[0].set_policy(policy);
+        fixture.federation.reconsider(0)
     };
-    assert_eq!(code(&only_answer(&save(&mut scene, 1))), RefusalCode::NotApproved);
-    assert!(scene.federation.notes.last().unwrap().contains("policy of this node refuses"));
-    assert_eq!(save(&mut scene, 1), []);
-    assert_eq!(only_answer(&save(&mut scene, 1000)), JobDecision::Accepted);
+    assert_eq!(
+        refusal_code_of(&only_answer(&apply_policy(&mut fixture, 1))),
+        RefusalCode::NotApproved
+    );
+    assert!(fixture.federation.notes.last().unwrap().contains("policy of this node refuses"));
+    assert_eq!(apply_policy(&mut fixture, 1), []);
+    assert_eq!(only_answer(&apply_policy(&mut fixture, 1000)), JobDecision::Accepted);
     // The policy now requires pinned keys, so the job waits until they are pinned.
-    let mut trust = |roster| {
-        let policy = Policy { roster, ..scene.policy() };
-        scene.federation.engines[0].set_policy(policy);
-        only_answer(&scene.federation.reconsider(0))
+    let mut apply_roster_trust = |roster| {
+        let policy = Policy { roster, ..fixture.policy() };
+        fixture.federation.engines[0].set_policy(policy);
+        only_answer(&fixture.federation.reconsider(0))
     };
-    assert_eq!(code(&trust(RosterTrust::Pinned)), RefusalCode::NotApproved);
-    assert_eq!(trust(RosterTrust::Aggregator), JobDecision::Accepted);
+    assert_eq!(refusal_code_of(&apply_roster_trust(RosterTrust::Pinned)), RefusalCode::NotApproved);
+    assert_eq!(apply_roster_trust(RosterTrust::Aggregator), JobDecision::Accepted);
 }
 
-/// Runs the key agreement and the first attempt, calling `before_the_turn` just before agency 0's turn to upload.
-/// Returns the number of vectors that it uploaded.
-pub(super) fn up_to_the_charge(
-    scene: &mut Scene,
-    before_the_turn: impl FnOnce(&mut Scene),
+/// Runs the key agreement and the first attempt, calling `before_upload` just before agency 0 is invited to upload,
+/// which is when it charges its budget. Returns the number of vectors that agency 0 uploaded.
+pub(super) fn run_with_upload_hook(
+    fixture: &mut ConsentFixture,
+    before_upload: impl FnOnce(&mut ConsentFixture),
 ) -> usize {
-    let facts = scene.federation.agree(1);
-    attempt_up_to_the_charge(scene, &facts, before_the_turn)
+    let epoch_facts = fixture.federation.agree(1);
+    run_attempt_with_upload_hook(fixture, &epoch_facts, before_upload)
 }
 
-fn attempt_up_to_the_charge(
-    scene: &mut Scene,
-    facts: &EpochFacts,
-    before_the_turn: impl FnOnce(&mut Scene),
+fn run_attempt_with_upload_hook(
+    fixture: &mut ConsentFixture,
+    epoch_facts: &EpochFacts,
+    before_upload: impl FnOnce(&mut ConsentFixture),
 ) -> usize {
-    let config = scene.federation.server();
-    let view = scene.federation.view(0);
-    let (mut server, out) = ServerRound::open(&config, facts, view, NodeSet::full(5)).unwrap();
+    let config = fixture.federation.server();
+    let view = fixture.federation.view(0);
+    let (mut server, out) =
+        ServerRound::open(&config, epoch_facts, view, NodeSet::full(5)).unwrap();
     let mut queue: std::collections::VecDeque<_> = crate::fixtures::sends(out).into();
-    let mut hold = Some(before_the_turn);
+    let mut hook = Some(before_upload);
     let mut uploaded = 0;
     while let Some((node, message)) = queue.pop_front() {
-        let turn = node.0 == 0 && matches!(message, ServerMessage::UploadTurn(_));
-        if let Some(hold) = hold.take_if(|_| turn) {
-            hold(scene);
+        let is_upload_turn = node.0 == 0 && matches!(message, ServerMessage::UploadTurn(_));
+        if let Some(hook) = hook.take_if(|_| is_upload_turn) {
+            hook(fixture);
         }
         let answers = match node.0 {
             // This agency also returns frames other than protocol messages.
             0 => {
                 let frame = tributary_wire::session::Secagg {
-                    job: scene.federation.job.hash().0,
+                    job: fixture.federation.job.hash().0,
                     frame: message.encode().into(),
                 };
-                let sent = scene.federation.give(0, ToNode::Secagg(frame));
-                let limits = scene.federation.limits;
+                let sent = fixture.federation.give(0, ToNode::Secagg(frame));
+                let limits = fixture.federation.limits;
                 let message = |frame| match frame {
                     FromNode::Secagg(s) => Some(NodeMessage::decode(&s.frame, &limits).unwrap()),
                     _ => None,
                 };
                 sent.into_iter().filter_map(message).collect()
             }
-            _ => scene.federation.tell(usize::from(node.0), &message),
+            _ => fixture.federation.tell(usize::from(node.0), &message),
         };
         for answer in answers {
             uploaded += usize::from(node.0 == 0 && matches!(answer, NodeMessage::MaskedDone(_)));
             queue.extend(crate::fixtures::sends(server.handle(node, answer).unwrap()));
         }
     }
-    assert!(hold.is_none(), "no turn to upload came");
+    assert!(hook.is_none(), "agency 0 was never invited to upload");
     uploaded
 }
 
-pub(super) fn charges(scene: &Scene) -> usize {
-    scene.federation.ledger_entries(0).iter().filter(|e| e.kind == "budget-charged").count()
+pub(super) fn charge_count(fixture: &ConsentFixture) -> usize {
+    fixture.federation.ledger_entries(0).iter().filter(|e| e.kind == "budget-charged").count()
 }
 
 #[test]
 fn a_round_of_an_approved_job_is_charged_and_recorded() {
-    let mut scene = Scene::new();
-    scene.approve("2026-01-31T00:00:00Z");
-    scene.everybody_accepts();
-    assert_eq!(up_to_the_charge(&mut scene, |_| {}), 1);
-    assert_eq!(charges(&scene), 1);
-    let release = scene.federation.audits.iter().find_map(|(i, event)| match event {
+    let mut fixture = ConsentFixture::new();
+    fixture.approve("2026-01-31T00:00:00Z");
+    fixture.assert_all_accept();
+    assert_eq!(run_with_upload_hook(&mut fixture, |_| {}), 1);
+    assert_eq!(charge_count(&fixture), 1);
+    let release = fixture.federation.audits.iter().find_map(|(i, event)| match event {
         Event::Release { rdp, epsilon_spent, operation, .. } if *i == 0 => {
             Some((*rdp, *epsilon_spent, operation.clone()))
         }
@@ -401,146 +422,175 @@ fn a_round_of_an_approved_job_is_charged_and_recorded() {
     let (rdp, spent, operation) = release.unwrap();
     assert!(rdp > 0.0);
     assert_eq!(operation, "statistics");
-    let status = scene.federation.engines[0].ledger().status("d").unwrap();
+    let status = fixture.federation.engines[0].ledger().status("d").unwrap();
     assert_eq!(spent, Some(status.spent));
 }
 
 #[test]
 fn only_final_steps_of_a_charged_attempt_skip_reloading_decisions() {
-    let mut scene = Scene::new();
-    scene.approve("2026-01-31T00:00:00Z");
-    scene.everybody_accepts();
-    let needs = |scene: &Scene, message: &ServerMessage| {
-        let (job, frame) = (scene.federation.job.hash().0, message.encode().into());
+    let mut fixture = ConsentFixture::new();
+    fixture.approve("2026-01-31T00:00:00Z");
+    fixture.assert_all_accept();
+    let needs_decisions = |fixture: &ConsentFixture, message: &ServerMessage| {
+        let (job, frame) = (fixture.federation.job.hash().0, message.encode().into());
         let frame = ToNode::Secagg(tributary_wire::session::Secagg { job, frame });
-        scene.federation.engines[0].needs_decisions(&frame)
+        fixture.federation.engines[0].needs_decisions(&frame)
     };
     let zero = Digest::ZERO;
-    let last = RoundResult { context: zero, manifest: zero, sum_root: zero, signature: [0; 64] };
-    let last = ServerMessage::from(last);
-    let facts = scene.federation.agree(1);
-    let unpaid = |scene: &mut Scene| assert!(needs(scene, &last));
-    assert_eq!(attempt_up_to_the_charge(&mut scene, &facts, unpaid), 1);
-    assert!(!needs(&scene, &last));
+    let round_result =
+        RoundResult { context: zero, manifest: zero, sum_root: zero, signature: [0; 64] };
+    let round_result = ServerMessage::from(round_result);
+    let epoch_facts = fixture.federation.agree(1);
+    let check_before_charge =
+        |fixture: &mut ConsentFixture| assert!(needs_decisions(fixture, &round_result));
+    assert_eq!(run_attempt_with_upload_hook(&mut fixture, &epoch_facts, check_before_charge), 1);
+    assert!(!needs_decisions(&fixture, &round_result));
     // The aggregator begins another attempt without having ended this one.
-    let (config, view) = (scene.federation.server(), scene.federation.view(1));
-    let (_, out) = ServerRound::open(&config, &facts, view, NodeSet::full(5)).unwrap();
-    assert!(needs(&scene, &crate::fixtures::sends(out)[0].1));
+    let (config, view) = (fixture.federation.server(), fixture.federation.view(1));
+    let (_, out) = ServerRound::open(&config, &epoch_facts, view, NodeSet::full(5)).unwrap();
+    assert!(needs_decisions(&fixture, &crate::fixtures::sends(out)[0].1));
 }
 
 #[test]
 fn a_revocation_stops_the_job_before_its_next_charge_and_ends_it_here() {
-    let mut scene = Scene::new();
-    scene.approve("2026-01-31T00:00:00Z");
-    scene.everybody_accepts();
-    assert_eq!(up_to_the_charge(&mut scene, Scene::revoke), 0, "it uploaded");
-    assert_eq!(charges(&scene), 0);
-    let engine = &scene.federation.engines[0];
-    assert!(engine.job().is_none() && engine.ledger().is_closed(&scene.job()));
-    assert_eq!(engine.ledger().status("d").unwrap().committed, 0.0, "the rest is free again");
-    assert!(matches!(scene.federation.persisted[0].last(), Some(StateChange::Ended { .. })));
-    let tail = scene.kinds();
-    assert_eq!(tail[tail.len() - 2..], ["job-paused", "job-ended"]);
+    let mut fixture = ConsentFixture::new();
+    fixture.approve("2026-01-31T00:00:00Z");
+    fixture.assert_all_accept();
+    assert_eq!(
+        run_with_upload_hook(&mut fixture, ConsentFixture::revoke),
+        0,
+        "the node uploaded after the revocation"
+    );
+    assert_eq!(charge_count(&fixture), 0);
+    let engine = &fixture.federation.engines[0];
+    assert!(engine.job().is_none() && engine.ledger().is_closed(&fixture.job_hash()));
+    assert_eq!(
+        engine.ledger().status("d").unwrap().committed,
+        0.0,
+        "the unused reservation must be freed"
+    );
+    assert!(matches!(fixture.federation.persisted[0].last(), Some(StateChange::Ended { .. })));
+    let event_kinds = fixture.audit_event_kinds();
+    assert_eq!(event_kinds[event_kinds.len() - 2..], ["job-paused", "job-ended"]);
     // A new approval does not revive the job, because its keys are erased.
-    scene.approve("2026-01-31T00:00:00Z");
-    assert_eq!(code(&scene.answer()), RefusalCode::Unsupported);
+    fixture.approve("2026-01-31T00:00:00Z");
+    assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::Unsupported);
 }
 
 #[test]
 fn expired_approval_pauses_the_job_and_a_new_one_resumes_it() {
-    let mut scene = Scene::new();
-    scene.approve("2026-01-02T00:00:00Z");
-    scene.everybody_accepts();
-    let late = |scene: &mut Scene| scene.federation.time = at("2026-01-02T00:00:00Z");
-    assert_eq!(up_to_the_charge(&mut scene, late), 0, "it uploaded");
-    assert_eq!(charges(&scene), 0);
-    let committed = scene.federation.engines[0].ledger().status("d").unwrap().committed;
-    assert!(committed > 0.0, "the job still waits");
+    let mut fixture = ConsentFixture::new();
+    fixture.approve("2026-01-02T00:00:00Z");
+    fixture.assert_all_accept();
+    let advance_past_expiry =
+        |fixture: &mut ConsentFixture| fixture.federation.time = time_at("2026-01-02T00:00:00Z");
+    assert_eq!(
+        run_with_upload_hook(&mut fixture, advance_past_expiry),
+        0,
+        "the node uploaded after the approval expired"
+    );
+    assert_eq!(charge_count(&fixture), 0);
+    let committed = fixture.federation.engines[0].ledger().status("d").unwrap().committed;
+    assert!(committed > 0.0, "a paused job keeps its reservation");
     let is_request = |record: &StateChange| matches!(record, StateChange::Requested { .. });
-    assert!(scene.federation.persisted[0].iter().any(is_request), "a data steward hears of it");
-    assert_eq!(scene.federation.reconsider(0), [], "it was said once");
-    scene.approve("2026-01-31T00:00:00Z");
-    let sent = scene.federation.reconsider(0);
+    assert!(
+        fixture.federation.persisted[0].iter().any(is_request),
+        "a new approval request must be stored"
+    );
+    assert_eq!(fixture.federation.reconsider(0), [], "the deferral is sent only once");
+    fixture.approve("2026-01-31T00:00:00Z");
+    let sent = fixture.federation.reconsider(0);
     assert_eq!(only_answer(&sent), JobDecision::Accepted);
-    assert_eq!(scene.kinds().last(), Some(&"job-resumed"));
+    assert_eq!(fixture.audit_event_kinds().last(), Some(&"job-resumed"));
 }
 
 #[test]
 fn pause_is_audited_once_despite_repeated_offers() {
-    let mut scene = Scene::new();
-    scene.approve("2026-01-02T00:00:00Z");
-    assert_eq!(scene.answer(), JobDecision::Accepted);
-    scene.federation.time = at("2026-01-02T00:00:00Z");
+    let mut fixture = ConsentFixture::new();
+    fixture.approve("2026-01-02T00:00:00Z");
+    assert_eq!(fixture.answer(), JobDecision::Accepted);
+    fixture.federation.time = time_at("2026-01-02T00:00:00Z");
     for _ in 0..3 {
-        assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
+        assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);
     }
-    assert_eq!(scene.kinds(), ["offer-seen", "job-accepted", "job-paused"]);
-    scene.approve("2026-01-31T00:00:00Z");
-    assert_eq!(scene.answer(), JobDecision::Accepted);
-    assert_eq!(scene.kinds().last(), Some(&"job-resumed"));
+    assert_eq!(fixture.audit_event_kinds(), ["offer-seen", "job-accepted", "job-paused"]);
+    fixture.approve("2026-01-31T00:00:00Z");
+    assert_eq!(fixture.answer(), JobDecision::Accepted);
+    assert_eq!(fixture.audit_event_kinds().last(), Some(&"job-resumed"));
 }
 
 #[test]
-fn an_approval_is_judged_by_the_time_that_the_driver_gives() {
-    let mut scene = Scene::new();
-    scene.approve("2026-01-02T00:00:00Z");
-    scene.federation.time = at("2026-01-02T00:00:01Z");
-    assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
+fn approval_expiry_uses_the_time_supplied_by_the_caller() {
+    let mut fixture = ConsentFixture::new();
+    fixture.approve("2026-01-02T00:00:00Z");
+    fixture.federation.time = time_at("2026-01-02T00:00:01Z");
+    assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);
     // Setting the clock back would revive the approval, which is why the daemon's clock is monotonic.
-    scene.federation.time = at("2026-01-01T12:00:00Z");
-    assert_eq!(scene.answer(), JobDecision::Accepted);
+    fixture.federation.time = time_at("2026-01-01T12:00:00Z");
+    assert_eq!(fixture.answer(), JobDecision::Accepted);
 }
 
 #[test]
 fn a_dataset_that_changes_voids_the_approval_at_the_offer_and_between_rounds() {
-    let mut scene = Scene::new();
-    scene.approve_version("v0", "2026-01-31T00:00:00Z");
-    assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
-    let said = |scene: &Scene| scene.federation.notes.last().unwrap().clone();
-    assert!(said(&scene).contains("has changed since jane approved"), "{}", said(&scene));
-    scene.approve("2026-01-31T00:00:00Z");
-    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobDecision::Accepted);
-    *scene.federation.versions[0].lock().unwrap() = Ok("v2".into());
-    assert_eq!(code(&only_answer(&scene.federation.reconsider(0))), RefusalCode::NotApproved);
-    assert!(said(&scene).contains("it was version v1, and is now version v2"), "{}", said(&scene));
-    // With an approval of the new version it is read again, and the job goes on without a restart.
-    scene.approve_version("v2", "2026-01-31T00:00:00Z");
-    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobDecision::Accepted);
-    let read =
+    let mut fixture = ConsentFixture::new();
+    fixture.approve_version("v0", "2026-01-31T00:00:00Z");
+    assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);
+    let last_note = |fixture: &ConsentFixture| fixture.federation.notes.last().unwrap().clone();
+    assert!(
+        last_note(&fixture).contains("has changed since jane approved"),
+        "{}",
+        last_note(&fixture)
+    );
+    fixture.approve("2026-01-31T00:00:00Z");
+    assert_eq!(only_answer(&fixture.federation.reconsider(0)), JobDecision::Accepted);
+    *fixture.federation.versions[0].lock().unwrap() = Ok("v2".into());
+    assert_eq!(
+        refusal_code_of(&only_answer(&fixture.federation.reconsider(0))),
+        RefusalCode::NotApproved
+    );
+    assert!(
+        last_note(&fixture).contains("it was version v1, and is now version v2"),
+        "{}",
+        last_note(&fixture)
+    );
+    // Once the new version is approved, the dataset is reloaded and the job resumes without a restart.
+    fixture.approve_version("v2", "2026-01-31T00:00:00Z");
+    assert_eq!(only_answer(&fixture.federation.reconsider(0)), JobDecision::Accepted);
+    let is_reload_event =
         |event: &(usize, Event)| matches!(&event.1, Event::DatasetChanged { is, .. } if is == "v2");
-    assert!(scene.federation.audits.iter().any(read));
+    assert!(fixture.federation.audits.iter().any(is_reload_event));
 }
 
-/// No decision is needed, and the other parties are told that the problem is technical.
+/// An unreadable dataset needs no steward's decision, and the other parties are told that the problem is technical.
 #[test]
-fn an_approved_job_waits_for_its_data_at_the_offer_and_in_progress() {
-    let mut scene = Scene::new();
-    scene.approve("2026-01-31T00:00:00Z");
-    let set = |scene: &Scene, version: Result<&str, &str>| {
+fn unreadable_dataset_defers_an_approved_job_when_offered_and_when_running() {
+    let mut fixture = ConsentFixture::new();
+    fixture.approve("2026-01-31T00:00:00Z");
+    let set_version = |fixture: &ConsentFixture, version: Result<&str, &str>| {
         let version = version.map(str::to_owned).map_err(str::to_owned);
-        *scene.federation.versions[0].lock().unwrap() = version;
+        *fixture.federation.versions[0].lock().unwrap() = version;
     };
     let text = |answer: &JobDecision| match answer {
         JobDecision::Refused { code: RefusalCode::NotApproved, text, .. } => text.to_string(),
         other => panic!("{other:?}"),
     };
-    set(&scene, Err("/srv/d.csv: no such file"));
-    assert_eq!(text(&scene.answer()), "the dataset cannot be read now");
-    let note = scene.federation.notes.last().unwrap();
+    set_version(&fixture, Err("/srv/d.csv: no such file"));
+    assert_eq!(text(&fixture.answer()), "the dataset cannot be read now");
+    let note = fixture.federation.notes.last().unwrap();
     assert!(note.starts_with("job toy waits: the dataset d cannot be read now: /srv/d"), "{note}");
-    assert_eq!(scene.federation.reconsider(0), [], "it was said once");
-    set(&scene, Ok("v1"));
-    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobDecision::Accepted);
-    set(&scene, Err("/srv/d.csv: no such file"));
+    assert_eq!(fixture.federation.reconsider(0), [], "the deferral is sent only once");
+    set_version(&fixture, Ok("v1"));
+    assert_eq!(only_answer(&fixture.federation.reconsider(0)), JobDecision::Accepted);
+    set_version(&fixture, Err("/srv/d.csv: no such file"));
     assert_eq!(
-        text(&only_answer(&scene.federation.reconsider(0))),
+        text(&only_answer(&fixture.federation.reconsider(0))),
         "the dataset cannot be read now"
     );
     // A different file appears, so a steward must decide again.
-    set(&scene, Ok("v2"));
-    assert_eq!(text(&only_answer(&scene.federation.reconsider(0))), "");
-    set(&scene, Ok("v1"));
-    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobDecision::Accepted);
+    set_version(&fixture, Ok("v2"));
+    assert_eq!(text(&only_answer(&fixture.federation.reconsider(0))), "");
+    set_version(&fixture, Ok("v1"));
+    assert_eq!(only_answer(&fixture.federation.reconsider(0)), JobDecision::Accepted);
 }
 
 #[test]
@@ -552,32 +602,34 @@ fn rounds_run_within_the_hours_and_the_job_waits_outside_of_them() {
     // 2026-01-01 is a Thursday.
     let text = "hours = [{ days = [\"thu\"], from = \"20:00\", to = \"06:00\" }]";
     let hours = toml::from_str::<File>(text).unwrap().hours;
-    let mut scene = Scene::with(|policy| policy.hours = hours);
-    scene.approve("2026-01-31T00:00:00Z");
-    let JobDecision::Refused { code: why, text, .. } = scene.answer() else { panic!("accepted") };
+    let mut fixture = ConsentFixture::with_policy_change(|policy| policy.hours = hours);
+    fixture.approve("2026-01-31T00:00:00Z");
+    let JobDecision::Refused { code: why, text, .. } = fixture.answer() else { panic!("accepted") };
     assert_eq!(why, RefusalCode::OutsideHours);
     assert_eq!(text.as_str(), "until 2026-01-01T20:00:00Z");
-    scene.federation.time = at("2026-01-01T20:00:00Z");
-    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobDecision::Accepted);
+    fixture.federation.time = time_at("2026-01-01T20:00:00Z");
+    assert_eq!(only_answer(&fixture.federation.reconsider(0)), JobDecision::Accepted);
     for i in 1..5 {
-        assert_eq!(scene.federation.answer(i), JobDecision::Accepted);
+        assert_eq!(fixture.federation.answer(i), JobDecision::Accepted);
     }
-    // A round that began in time ends, and the next one waits.
-    let close = |scene: &mut Scene| scene.federation.time = at("2026-01-02T06:00:00Z");
-    assert_eq!(up_to_the_charge(&mut scene, close), 1);
-    assert_eq!(charges(&scene), 1);
-    scene.federation.engines[0].hello("again");
-    assert_eq!(code(&scene.answer()), RefusalCode::OutsideHours);
-    assert_eq!(scene.federation.reconsider(0), []);
-    scene.federation.time = at("2026-01-08T20:00:00Z");
-    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobDecision::Accepted);
+    // A round that began within the permitted hours finishes, and the next round waits.
+    let advance_past_hours =
+        |fixture: &mut ConsentFixture| fixture.federation.time = time_at("2026-01-02T06:00:00Z");
+    assert_eq!(run_with_upload_hook(&mut fixture, advance_past_hours), 1);
+    assert_eq!(charge_count(&fixture), 1);
+    fixture.federation.engines[0].hello("again");
+    assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::OutsideHours);
+    assert_eq!(fixture.federation.reconsider(0), []);
+    fixture.federation.time = time_at("2026-01-08T20:00:00Z");
+    assert_eq!(only_answer(&fixture.federation.reconsider(0)), JobDecision::Accepted);
 }
 
 #[test]
-fn a_roster_with_an_invented_agency_is_refused_with_a_code_and_named_here() {
-    let mut scene = Scene::with(|policy| policy.roster = RosterTrust::Pinned);
-    scene.approve("2026-01-31T00:00:00Z");
-    let fingerprints: Vec<_> = scene
+fn roster_with_an_unpinned_agency_is_refused_and_details_stay_local() {
+    let mut fixture =
+        ConsentFixture::with_policy_change(|policy| policy.roster = RosterTrust::Pinned);
+    fixture.approve("2026-01-31T00:00:00Z");
+    let fingerprints: Vec<_> = fixture
         .federation
         .job
         .manifest()
@@ -585,35 +637,36 @@ fn a_roster_with_an_invented_agency_is_refused_with_a_code_and_named_here() {
         .iter()
         .map(|entry| (entry.agency.clone(), crate::consent::pins::fingerprint_of(entry)))
         .collect();
-    // All but the invented one.
-    scene.consent.peers = fingerprints[1..4].iter().cloned().collect();
-    scene.sync_consent();
-    let JobDecision::Refused { code: why, text, .. } = scene.answer() else { panic!("accepted") };
+    // Pins all other agencies except the last, which stands for a fake agency added by the aggregator.
+    fixture.consent.peers = fingerprints[1..4].iter().cloned().collect();
+    fixture.sync_consent();
+    let JobDecision::Refused { code: why, text, .. } = fixture.answer() else { panic!("accepted") };
     assert_eq!((why, text.as_str()), (RefusalCode::PolicyRoster, ""));
     let (agency, fingerprint) = &fingerprints[4];
-    let note = scene.federation.notes.iter().find(|n| n.contains(fingerprint)).unwrap();
+    let note = fixture.federation.notes.iter().find(|n| n.contains(fingerprint)).unwrap();
     assert!(note.contains(&format!("{agency} with {fingerprint}")), "{note}");
     assert!(note.contains("peers add"), "{note}");
-    let Some((0, Event::JobRefused { why, .. })) = scene.federation.audits.last() else {
-        panic!("not recorded")
+    let Some((0, Event::JobRefused { why, .. })) = fixture.federation.audits.last() else {
+        panic!("the refusal is not in the audit log")
     };
     assert!(why.contains(fingerprint), "{why}");
-    // Another key for an agency that is pinned.
+    // A key that differs from the agency's pinned key is refused too.
     let other = Identity::generate().unwrap().verifying_key().fingerprint();
-    scene.consent.peers.insert(agency.clone(), other);
-    scene.sync_consent();
-    assert_eq!(code(&scene.answer()), RefusalCode::PolicyRoster);
-    scene.consent.peers.insert(agency.clone(), fingerprint.clone());
-    scene.sync_consent();
-    assert_eq!(scene.answer(), JobDecision::Accepted);
+    fixture.consent.peers.insert(agency.clone(), other);
+    fixture.sync_consent();
+    assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::PolicyRoster);
+    fixture.consent.peers.insert(agency.clone(), fingerprint.clone());
+    fixture.sync_consent();
+    assert_eq!(fixture.answer(), JobDecision::Accepted);
 }
 
 #[test]
 fn first_use_pins_durably_before_the_job_is_accepted_and_refuses_another_key_later() {
-    let mut scene = Scene::with(|policy| policy.roster = RosterTrust::FirstUse);
-    scene.approve("2026-01-31T00:00:00Z");
-    assert_eq!(scene.answer(), JobDecision::Accepted);
-    let records = &scene.federation.persisted[0];
+    let mut fixture =
+        ConsentFixture::with_policy_change(|policy| policy.roster = RosterTrust::FirstUse);
+    fixture.approve("2026-01-31T00:00:00Z");
+    assert_eq!(fixture.answer(), JobDecision::Accepted);
+    let records = &fixture.federation.persisted[0];
     let pinned: Vec<_> = records
         .iter()
         .filter_map(|record| match record {
@@ -621,26 +674,28 @@ fn first_use_pins_durably_before_the_job_is_accepted_and_refuses_another_key_lat
             _ => None,
         })
         .collect();
-    assert_eq!(pinned.len(), 4, "everybody but itself");
+    assert_eq!(pinned.len(), 4, "all agencies except this one are pinned");
     assert!(matches!(records.last(), Some(StateChange::Accepted { .. })));
-    scene.consent.peers = pinned.into_iter().collect();
-    let mut next = Scene::with(|policy| policy.roster = RosterTrust::FirstUse);
-    next.consent.peers = scene.consent.peers.clone();
+    fixture.consent.peers = pinned.into_iter().collect();
+    let mut next =
+        ConsentFixture::with_policy_change(|policy| policy.roster = RosterTrust::FirstUse);
+    next.consent.peers = fixture.consent.peers.clone();
     next.sync_consent();
     let other = Identity::generate().unwrap().verifying_key();
-    next.federation.change(|m| m.roster[2].signing_key = other.to_string());
-    assert_eq!(code(&next.answer()), RefusalCode::PolicyRoster);
+    next.federation.change(|manifest| manifest.roster[2].signing_key = other.to_string());
+    assert_eq!(refusal_code_of(&next.answer()), RefusalCode::PolicyRoster);
     // A pinned key takes precedence even if the policy trusts the aggregator's roster.
-    let mut trusting = Scene::with(|policy| policy.roster = RosterTrust::Aggregator);
-    trusting.consent.peers = scene.consent.peers.clone();
+    let mut trusting =
+        ConsentFixture::with_policy_change(|policy| policy.roster = RosterTrust::Aggregator);
+    trusting.consent.peers = fixture.consent.peers.clone();
     trusting.sync_consent();
-    trusting.federation.change(|m| m.roster[2].signing_key = other.to_string());
-    assert_eq!(code(&trusting.answer()), RefusalCode::PolicyRoster);
+    trusting.federation.change(|manifest| manifest.roster[2].signing_key = other.to_string());
+    assert_eq!(refusal_code_of(&trusting.answer()), RefusalCode::PolicyRoster);
 }
 
-fn end_of(scene: &Scene) -> ToNode {
+fn job_end_frame(fixture: &ConsentFixture) -> ToNode {
     ToNode::JobEnd(JobEnd {
-        job: scene.federation.job.hash().0,
+        job: fixture.federation.job.hash().0,
         outcome: JobOutcome::Stopped,
         text: Text::clipped("not every agency accepted in time"),
         certificate: None,
@@ -648,99 +703,105 @@ fn end_of(scene: &Scene) -> ToNode {
 }
 
 #[test]
-fn a_job_that_ended_while_the_node_was_away_is_asked_about_and_closed() {
-    let mut scene = Scene::new();
-    let (job, end) = (scene.federation.job.hash().0, end_of(&scene));
-    let ask = |scene: &mut Scene| {
-        scene.federation.engines[0].set_earlier_requests([job]);
-        match scene.federation.engines[0].hello("again") {
+fn job_that_ended_while_the_node_was_offline_is_listed_in_hello_and_closed() {
+    let mut fixture = ConsentFixture::new();
+    let (job, end) = (fixture.federation.job.hash().0, job_end_frame(&fixture));
+    let waiting_jobs_in_hello = |fixture: &mut ConsentFixture| {
+        fixture.federation.engines[0].set_earlier_requests([job]);
+        match fixture.federation.engines[0].hello("again") {
             FromNode::Hello(hello) => hello.waiting_jobs,
-            other => panic!("no hello but {other:?}"),
+            other => panic!("expected a hello frame, got {other:?}"),
         }
     };
-    assert_eq!(ask(&mut scene), [job]);
+    assert_eq!(waiting_jobs_in_hello(&mut fixture), [job]);
     for _ in 0..2 {
-        scene.federation.give(0, end.clone());
+        fixture.federation.give(0, end.clone());
         assert!(matches!(
-            scene.federation.persisted[0].pop(),
+            fixture.federation.persisted[0].pop(),
             Some(StateChange::RequestClosed { .. })
         ));
-        assert_eq!(scene.kinds(), ["job-ended"], "recorded once");
+        assert_eq!(fixture.audit_event_kinds(), ["job-ended"], "recorded once");
     }
     // The end of a job that is offered again and accepted is also audited only once.
-    assert_eq!(ask(&mut scene), [job]);
-    scene.approve("2026-01-31T00:00:00Z");
-    assert_eq!(scene.answer(), JobDecision::Accepted);
-    scene.federation.give(0, end);
-    assert_eq!(scene.kinds(), ["job-ended", "offer-seen", "job-accepted", "job-ended"]);
+    assert_eq!(waiting_jobs_in_hello(&mut fixture), [job]);
+    fixture.approve("2026-01-31T00:00:00Z");
+    assert_eq!(fixture.answer(), JobDecision::Accepted);
+    fixture.federation.give(0, end);
+    assert_eq!(
+        fixture.audit_event_kinds(),
+        ["job-ended", "offer-seen", "job-accepted", "job-ended"]
+    );
 }
 
 #[test]
 fn the_end_of_a_job_that_waits_closes_the_request() {
-    let mut scene = Scene::new();
-    assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
-    let end = end_of(&scene);
-    scene.federation.give(0, end.clone());
-    let Some(StateChange::RequestClosed { outcome, .. }) = scene.federation.persisted[0].pop()
+    let mut fixture = ConsentFixture::new();
+    assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);
+    let end = job_end_frame(&fixture);
+    fixture.federation.give(0, end.clone());
+    let Some(StateChange::RequestClosed { outcome, .. }) = fixture.federation.persisted[0].pop()
     else {
-        panic!("still open")
+        panic!("the approval request was not closed")
     };
     assert!(outcome.contains("in time"), "{outcome}");
-    scene.approve("2026-01-31T00:00:00Z");
-    assert_eq!(scene.federation.reconsider(0), [], "nobody asks any more");
+    fixture.approve("2026-01-31T00:00:00Z");
+    assert_eq!(fixture.federation.reconsider(0), [], "approving an ended job has no effect");
     // The job's end was not persisted before the crash, and the aggregator sends it again.
-    scene.federation.restart(0);
-    scene.federation.give(0, end);
+    fixture.federation.restart(0);
+    fixture.federation.give(0, end);
     assert!(matches!(
-        scene.federation.persisted[0].last(),
+        fixture.federation.persisted[0].last(),
         Some(StateChange::RequestClosed { .. })
     ));
 }
 
 #[test]
 fn no_steward_is_asked_without_a_policy_and_a_refusal_closes_the_request() {
-    let mut scene = Scene::new();
-    let requests = |scene: &Scene| {
+    let mut fixture = ConsentFixture::new();
+    let requests = |fixture: &ConsentFixture| {
         let is_request = |record: &&StateChange| matches!(record, StateChange::Requested { .. });
-        scene.federation.persisted[0].iter().filter(is_request).count()
+        fixture.federation.persisted[0].iter().filter(is_request).count()
     };
-    scene.federation.engines[0].suspend("no policy at x");
-    assert_eq!((code(&scene.answer()), requests(&scene)), (RefusalCode::NotApproved, 0));
-    let policy = scene.policy();
-    let save = |scene: &mut Scene, policy: Policy| {
-        scene.federation.engines[0].set_policy(policy);
-        code(&only_answer(&scene.federation.reconsider(0)))
+    fixture.federation.engines[0].suspend("no policy at x");
+    assert_eq!(
+        (refusal_code_of(&fixture.answer()), requests(&fixture)),
+        (RefusalCode::NotApproved, 0)
+    );
+    let policy = fixture.policy();
+    let apply_policy = |fixture: &mut ConsentFixture, policy: Policy| {
+        fixture.federation.engines[0].set_policy(policy);
+        refusal_code_of(&only_answer(&fixture.federation.reconsider(0)))
     };
-    assert_eq!(save(&mut scene, policy.clone()), RefusalCode::NotApproved);
-    assert_eq!(requests(&scene), 1);
-    scene.federation.engines[0].suspend("no policy at x");
-    scene.federation.reconsider(0);
+    assert_eq!(apply_policy(&mut fixture, policy.clone()), RefusalCode::NotApproved);
+    assert_eq!(requests(&fixture), 1);
+    fixture.federation.engines[0].suspend("no policy at x");
+    fixture.federation.reconsider(0);
     let strict = Policy { datasets: Vec::new(), ..policy };
-    assert_eq!(save(&mut scene, strict), RefusalCode::UnknownDataset);
+    assert_eq!(apply_policy(&mut fixture, strict), RefusalCode::UnknownDataset);
     assert!(matches!(
-        scene.federation.persisted[0].last(),
+        fixture.federation.persisted[0].last(),
         Some(StateChange::RequestClosed { .. })
     ));
-    assert_eq!(requests(&scene), 1);
+    assert_eq!(requests(&fixture), 1);
 }
 
 #[test]
 fn audit_events_for_offers_are_rate_limited() {
-    let mut scene = Scene::new();
+    let mut fixture = ConsentFixture::new();
     // More offers than the hourly limit allows, even at one audit event each.
     for i in 0..110 {
-        scene.federation.change(|m| m.nonce = format!("{i:04x}"));
-        assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
-        assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
-        let end = end_of(&scene);
-        scene.federation.give(0, end);
+        fixture.federation.change(|manifest| manifest.nonce = format!("{i:04x}"));
+        assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);
+        assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);
+        let end = job_end_frame(&fixture);
+        fixture.federation.give(0, end);
     }
-    assert_eq!(scene.kinds().len(), 100);
-    scene.federation.time = at("2026-01-01T01:00:00Z");
-    scene.federation.change(|m| m.nonce = "ffff".into());
-    scene.answer();
-    let Some((_, Event::RequestOpened { why, .. })) = scene.federation.audits.last() else {
-        panic!("not recorded")
+    assert_eq!(fixture.audit_event_kinds().len(), 100);
+    fixture.federation.time = time_at("2026-01-01T01:00:00Z");
+    fixture.federation.change(|manifest| manifest.nonce = "ffff".into());
+    fixture.answer();
+    let Some((_, Event::RequestOpened { why, .. })) = fixture.federation.audits.last() else {
+        panic!("the request is not in the audit log")
     };
     assert!(why.contains("entries about offers were left out"), "{why}");
 }
@@ -748,23 +809,25 @@ fn audit_events_for_offers_are_rate_limited() {
 #[test]
 fn rate_limited_request_is_audited_in_the_next_hour() {
     for is_offered_again in [true, false] {
-        let mut scene = Scene::new();
+        let mut fixture = ConsentFixture::new();
         for i in 0..51 {
-            scene.federation.change(|m| m.nonce = format!("{i:04x}"));
-            scene.answer();
+            fixture.federation.change(|manifest| manifest.nonce = format!("{i:04x}"));
+            fixture.answer();
         }
-        scene.federation.reconsider(0);
-        assert_eq!(scene.kinds().len(), 100);
-        scene.federation.time = at("2026-01-01T01:00:00Z");
+        fixture.federation.reconsider(0);
+        assert_eq!(fixture.audit_event_kinds().len(), 100);
+        fixture.federation.time = time_at("2026-01-01T01:00:00Z");
         for _ in 0..2 {
             if is_offered_again {
-                drop(scene.answer())
+                drop(fixture.answer())
             } else {
-                drop(scene.federation.reconsider(0))
+                drop(fixture.federation.reconsider(0))
             }
         }
-        assert_eq!(scene.kinds().len(), 101);
-        let last = scene.federation.audits.last();
-        assert!(matches!(last, Some((_, Event::RequestOpened { job, .. })) if *job == scene.job()));
+        assert_eq!(fixture.audit_event_kinds().len(), 101);
+        let last = fixture.federation.audits.last();
+        assert!(
+            matches!(last, Some((_, Event::RequestOpened { job, .. })) if *job == fixture.job_hash())
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! A dataset that changes during a job and cannot be read just then.
+//! Tests of reloading a dataset that changes during a job, including temporary read failures.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -6,49 +6,54 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use tributary_job::spec::DataSpec;
 use tributary_wire::session::{JobDecision, RefusalCode};
 
-use super::{Scene, at, code, only_answer};
+use super::{ConsentFixture, only_answer, refusal_code_of, time_at};
 use crate::audit::Event;
 use crate::budget_ledger::BudgetLedger;
 use crate::engine::{DatasetProblem, DatasetSource, Engine, StateChange};
 
 #[test]
 fn failed_reload_is_retried_with_backoff_until_the_job_resumes() {
-    let (is_unavailable, tries) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU32::new(0)));
-    let mut scene = Scene::new();
-    let mut setup = scene.federation.setup(0);
-    setup.policy = scene.policy();
+    let (is_unavailable, load_attempts) =
+        (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU32::new(0)));
+    let mut fixture = ConsentFixture::new();
+    let mut setup = fixture.federation.setup(0);
+    setup.policy = fixture.policy();
     let source = setup.datasets.remove("d").unwrap();
-    let (load, away, count) = (source.load, is_unavailable.clone(), tries.clone());
+    let (load, unavailable_flag, count) =
+        (source.load, is_unavailable.clone(), load_attempts.clone());
     let load = Box::new(move |spec: &DataSpec| {
         count.fetch_add(1, Ordering::Relaxed);
-        if away.load(Ordering::Relaxed) {
+        if unavailable_flag.load(Ordering::Relaxed) {
             return Err(DatasetProblem::Unreadable("/mnt/d.csv: no such device".into()));
         }
         load(spec)
     });
     setup.datasets.insert("d".into(), DatasetSource { load, ..source });
-    let ledger = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
-    scene.federation.engines[0] = Engine::new(setup, ledger);
-    scene.approve("2026-01-31T00:00:00Z");
-    assert_eq!(scene.answer(), JobDecision::Accepted);
+    let ledger = BudgetLedger::replay(&fixture.federation.ledger_entries(0)).unwrap();
+    fixture.federation.engines[0] = Engine::new(setup, ledger);
+    fixture.approve("2026-01-31T00:00:00Z");
+    assert_eq!(fixture.answer(), JobDecision::Accepted);
 
-    *scene.federation.versions[0].lock().unwrap() = Ok("v2".into());
-    assert_eq!(code(&only_answer(&scene.federation.reconsider(0))), RefusalCode::NotApproved);
+    *fixture.federation.versions[0].lock().unwrap() = Ok("v2".into());
+    assert_eq!(
+        refusal_code_of(&only_answer(&fixture.federation.reconsider(0))),
+        RefusalCode::NotApproved
+    );
     is_unavailable.store(true, Ordering::Relaxed);
-    scene.approve_version("v2", "2026-01-31T00:00:00Z");
-    let JobDecision::Refused { text, .. } = only_answer(&scene.federation.reconsider(0)) else {
-        panic!("it goes on with the old records")
+    fixture.approve_version("v2", "2026-01-31T00:00:00Z");
+    let JobDecision::Refused { text, .. } = only_answer(&fixture.federation.reconsider(0)) else {
+        panic!("the job continued with the old records")
     };
     assert_eq!(text.as_str(), "the dataset cannot be read now");
-    let Some((0, Event::JobPaused { why, .. })) = scene.federation.audits.last() else {
-        panic!("`status` does not say it")
+    let Some((0, Event::JobPaused { why, .. })) = fixture.federation.audits.last() else {
+        panic!("the pause is not in the audit log")
     };
     assert!(why.contains("no such device. The node retries automatically"), "{why}");
 
     let mut reconsider_at = |time: &str| {
-        scene.federation.time = at(&format!("2026-01-01T{time}Z"));
-        let sent = scene.federation.reconsider(0);
-        (sent, tries.load(Ordering::Relaxed))
+        fixture.federation.time = time_at(&format!("2026-01-01T{time}Z"));
+        let sent = fixture.federation.reconsider(0);
+        (sent, load_attempts.load(Ordering::Relaxed))
     };
     // The backoff starts at the first check after the failure, because the read may have taken longer than the
     // backoff.
@@ -65,30 +70,33 @@ fn failed_reload_is_retried_with_backoff_until_the_job_resumes() {
     }
     is_unavailable.store(false, Ordering::Relaxed);
     assert_eq!(reconsider_at("00:43:59"), (Vec::new(), 4));
-    let (sent, tries) = reconsider_at("00:44:00");
-    assert_eq!((only_answer(&sent), tries), (JobDecision::Accepted, 5));
+    let (sent, load_attempts) = reconsider_at("00:44:00");
+    assert_eq!((only_answer(&sent), load_attempts), (JobDecision::Accepted, 5));
 }
 
 /// The approval covers only the earlier version.
 #[test]
 fn dataset_replaced_during_loading_needs_a_new_approval() {
-    let mut scene = Scene::new();
-    let mut setup = scene.federation.setup(0);
-    setup.policy = scene.policy();
+    let mut fixture = ConsentFixture::new();
+    let mut setup = fixture.federation.setup(0);
+    setup.policy = fixture.policy();
     let source = setup.datasets.remove("d").unwrap();
-    let (load, version) = (source.load, scene.federation.versions[0].clone());
+    let (load, version) = (source.load, fixture.federation.versions[0].clone());
     let load = Box::new(move |spec: &DataSpec| {
         *version.lock().unwrap() = Ok("v2".into());
         load(spec)
     });
     setup.datasets.insert("d".into(), DatasetSource { load, ..source });
-    let ledger = BudgetLedger::replay(&scene.federation.ledger_entries(0)).unwrap();
-    scene.federation.engines[0] = Engine::new(setup, ledger);
-    scene.approve("2026-01-31T00:00:00Z");
-    assert_eq!(code(&scene.answer()), RefusalCode::NotApproved);
+    let ledger = BudgetLedger::replay(&fixture.federation.ledger_entries(0)).unwrap();
+    fixture.federation.engines[0] = Engine::new(setup, ledger);
+    fixture.approve("2026-01-31T00:00:00Z");
+    assert_eq!(refusal_code_of(&fixture.answer()), RefusalCode::NotApproved);
     let is_closed = |record: &StateChange| matches!(record, StateChange::RequestClosed { .. });
-    assert!(!scene.federation.persisted[0].iter().any(is_closed), "nobody could approve it");
-    assert_eq!(scene.federation.reconsider(0), []);
-    scene.approve_version("v2", "2026-01-31T00:00:00Z");
-    assert_eq!(only_answer(&scene.federation.reconsider(0)), JobDecision::Accepted);
+    assert!(
+        !fixture.federation.persisted[0].iter().any(is_closed),
+        "the request must stay open for a new approval"
+    );
+    assert_eq!(fixture.federation.reconsider(0), []);
+    fixture.approve_version("v2", "2026-01-31T00:00:00Z");
+    assert_eq!(only_answer(&fixture.federation.reconsider(0)), JobDecision::Accepted);
 }

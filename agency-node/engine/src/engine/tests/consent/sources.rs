@@ -1,14 +1,15 @@
-//! Tests of the source statement that accompanies each acceptance.
+//! Tests of the source statement, an agency's signed declaration of its dataset and approval, which accompanies each
+//! acceptance of a job.
 
 use tributary_job::catalogue::card_digest;
 use tributary_job::source::{ApprovalKind, SourceStatement};
 use tributary_secagg::VerifyingKey;
 use tributary_wire::session::{FromNode, JobDecision};
 
-use super::Scene;
+use super::ConsentFixture;
 use crate::audit::Event;
 use crate::engine::Output;
-use crate::fixtures::questions::{ask, card};
+use crate::fixtures::queries::{ask, card};
 use crate::fixtures::{Federation, JOB, now};
 
 fn key(federation: &Federation, i: usize) -> &VerifyingKey {
@@ -31,7 +32,7 @@ fn offer(federation: &mut Federation, i: usize) -> SourceStatement {
 }
 
 /// Returns the statements in the first agency's audit log, in order.
-fn recorded(federation: &Federation) -> Vec<SourceStatement> {
+fn audited_statements(federation: &Federation) -> Vec<SourceStatement> {
     let source = |(i, event): &(usize, Event)| match event {
         Event::JobAccepted { source, .. } | Event::JobResumed { source, .. } if *i == 0 => {
             source.as_ref().map(|source| source.verify(key(federation, 0)).unwrap())
@@ -62,7 +63,7 @@ fn every_acceptance_carries_a_signed_source_statement() {
         assert_eq!(offer(federation, i), expected);
     };
     (0..5).for_each(|i| check(&mut federation, i));
-    assert_eq!(recorded(&federation).len(), 1);
+    assert_eq!(audited_statements(&federation).len(), 1);
     federation.change(ask);
     (1..5).for_each(|i| check(&mut federation, i));
 }
@@ -72,29 +73,33 @@ fn source_statement_is_audited_before_it_is_sent() {
     let mut federation = Federation::new(JOB);
     let offer = federation.offer();
     let outputs = federation.engines[0].handle(&now(), offer);
-    let at = |is_it: fn(&Output) -> bool| outputs.iter().position(is_it).unwrap();
-    let noted =
-        at(|output| matches!(output, Output::Audit(Event::JobAccepted { source: Some(_), .. })));
-    assert!(noted < at(|output| matches!(output, Output::Send(FromNode::JobReply(_)))));
+    let position_of = |predicate: fn(&Output) -> bool| outputs.iter().position(predicate).unwrap();
+    let audit_position = position_of(|output| {
+        matches!(output, Output::Audit(Event::JobAccepted { source: Some(_), .. }))
+    });
+    assert!(
+        audit_position
+            < position_of(|output| matches!(output, Output::Send(FromNode::JobReply(_))))
+    );
 }
 
 #[test]
 fn a_dataset_that_has_changed_is_named_by_its_new_version_once_that_is_approved() {
-    let mut scene = Scene::new();
-    scene.approve("2026-01-31T00:00:00Z");
-    let first = offer(&mut scene.federation, 0);
+    let mut fixture = ConsentFixture::new();
+    fixture.approve("2026-01-31T00:00:00Z");
+    let first = offer(&mut fixture.federation, 0);
     assert_eq!((first.dataset_version.as_str(), first.approval), ("v1", ApprovalKind::Steward));
     assert_eq!(first.until.as_deref(), Some("2026-01-31T00:00:00Z"));
-    *scene.federation.versions[0].lock().unwrap() = Ok("v2".into());
-    let sent = scene.federation.reconsider(0);
+    *fixture.federation.versions[0].lock().unwrap() = Ok("v2".into());
+    let sent = fixture.federation.reconsider(0);
     let [FromNode::JobReply(refused)] = &sent[..] else { panic!("{sent:?}") };
     assert_eq!(refused.source, None);
-    scene.approve_version("v2", "2026-01-20T00:00:00Z");
-    let sent = scene.federation.reconsider(0);
-    let second = sent_statement(&scene.federation, 0, &sent);
+    fixture.approve_version("v2", "2026-01-20T00:00:00Z");
+    let sent = fixture.federation.reconsider(0);
+    let second = sent_statement(&fixture.federation, 0, &sent);
     assert_eq!(second.dataset_version, "v2");
     assert_eq!(second.until.as_deref(), Some("2026-01-20T00:00:00Z"));
-    assert_eq!(recorded(&scene.federation), [first, second]);
+    assert_eq!(audited_statements(&fixture.federation), [first, second]);
 }
 
 #[test]
@@ -103,12 +108,12 @@ fn statement_is_sent_every_session_but_audited_only_on_change() {
     let first = offer(&mut federation, 0);
     federation.engines[0].hello("again");
     assert_eq!(offer(&mut federation, 0), first);
-    assert_eq!(recorded(&federation).len(), 1);
+    assert_eq!(audited_statements(&federation).len(), 1);
     federation.engines[0].set_cards(card(""));
     federation.engines[0].hello("again");
     let second = offer(&mut federation, 0);
     assert!(second.card.is_some());
-    assert_eq!(recorded(&federation), [first, second]);
+    assert_eq!(audited_statements(&federation), [first, second]);
 }
 
 #[test]

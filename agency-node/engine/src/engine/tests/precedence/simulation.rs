@@ -1,6 +1,7 @@
-//! A seeded simulation of competing jobs with real engines and coordinators. Budgets, slots, the order of approvals and
-//! of frames, and restarts of nodes and of the aggregator are random. No deadline for approvals ever passes, so a job
-//! that ends has advanced, or was refused for a budget that another one has spent.
+//! A seeded simulation which tests that jobs competing for privacy budget do not deadlock. It uses the real node
+//! engines and the aggregator's job coordinators. Budgets, slots, the order of approvals and of frames, and restarts of
+//! nodes and of the aggregator are random. Approvals never time out, so each job must either certify a round or be
+//! refused because another job has spent the budget.
 //!
 //! `TRIBUTARY_TEST_SEEDS` sets the number of seeds.
 
@@ -22,20 +23,20 @@ use crate::policy::Approval as Rules;
 const AGENCIES: usize = 5;
 const JOBS: usize = 3;
 
-/// Random events of a run before everything that is left is approved and delivered.
-const EVENTS: usize = 150;
+/// Number of random events in a run. All remaining approvals and frames are delivered afterwards.
+const RANDOM_EVENTS: usize = 150;
 
-/// Only the short pauses between attempts ever pass.
+/// All timeouts are effectively infinite, except for the short pause between attempts.
 const TIMEOUTS: Timeouts =
     Timeouts { gather: 1 << 40, step: 1000, train: 1 << 40, rejoin: 1 << 40 };
 
-/// What became of a job.
+/// The outcome of a job.
 #[derive(Debug, Clone, PartialEq)]
 enum Outcome {
-    /// It has certified a round. It is cancelled then, to save time.
+    /// The job certified a round, after which it is cancelled to save time.
     Advanced,
     /// The aggregator ended it to break a deadlock.
-    GaveWay,
+    EndedByDeadlock,
     Ended(EndReason),
 }
 
@@ -48,8 +49,8 @@ struct SimulatedJob {
 }
 
 struct Agency {
-    /// Whether its node ignores ranks, as those of earlier releases do.
-    is_old: bool,
+    /// Whether the node ignores the jobs' precedence ranks, as nodes of earlier releases do.
+    ignores_ranks: bool,
     policy: Policy,
     consent: Consent,
     hello: Option<Hello>,
@@ -57,72 +58,86 @@ struct Agency {
     from_node: VecDeque<FromNode>,
 }
 
-struct World {
+struct Simulation {
     federation: Federation,
     agencies: Vec<Agency>,
-    /// The oldest first.
+    /// The jobs, oldest first.
     jobs: Vec<SimulatedJob>,
-    /// Agency and job of the approvals that are still to come.
+    /// The outstanding approvals, as pairs of agency index and job index.
     approvals: Vec<(usize, usize)>,
     now: Now,
     /// State of splitmix64 (Steele et al. 2014).
-    random: u64,
+    rng_state: u64,
 }
 
 /// Expensive fixtures that all seeds share.
-struct Prepared {
+struct SharedFixtures {
     jobs: Vec<Job>,
-    /// For one, two and three jobs.
+    /// The budget limits that fit one, two and three jobs.
     limits: Vec<BudgetLimit>,
 }
 
-impl Prepared {
+impl SharedFixtures {
     fn new() -> Self {
         let jobs = jobs(&mut Federation::new(JOB), JOBS);
         Self { limits: (1..=JOBS).map(|count| limit_for(&jobs[0], count)).collect(), jobs }
     }
 }
 
-impl World {
+impl Simulation {
     /// On average, `old_nodes` of the five nodes ignore ranks.
-    fn new(prepared: &Prepared, seed: u64, old_nodes: usize) -> Self {
+    fn new(shared: &SharedFixtures, seed: u64, old_nodes: usize) -> Self {
         let approvals = (0..AGENCIES).flat_map(|agency| (0..JOBS).map(move |job| (agency, job)));
-        let mut world = Self {
+        let mut simulation = Self {
             federation: Federation::new(JOB),
             agencies: Vec::new(),
             jobs: Vec::new(),
             approvals: approvals.collect(),
             now: Now { millis: 0, unix: 0 },
-            random: seed,
+            rng_state: seed,
         };
         for agency in 0..AGENCIES {
-            let is_old = world.below(AGENCIES) < old_nodes;
-            // The aggregator never offers a node more jobs than it takes, unless the policy was changed since.
-            let slots = if is_old { JOBS } else { 1 + world.below(JOBS) };
+            let ignores_ranks = simulation.random_below(AGENCIES) < old_nodes;
+            // The aggregator offers a node no more jobs than it has slots, unless the node's policy has changed since
+            // its hello.
+            let slots = if ignores_ranks { JOBS } else { 1 + simulation.random_below(JOBS) };
             let stewards = [("jane".to_owned(), vec!["d".to_owned()])].into();
             let approval = Rules { stewards, ..Rules::default() };
             let policy = Policy { max_training_jobs: slots as u32, approval, ..policy() };
-            let limit = prepared.limits[world.below(JOBS).min(world.below(JOBS))];
-            renew(&mut world.federation, agency, limit, policy.clone());
+            let limit =
+                shared.limits[simulation.random_below(JOBS).min(simulation.random_below(JOBS))];
+            reset_agency(&mut simulation.federation, agency, limit, policy.clone());
             let stewards = [("jane".to_owned(), identity(50).verifying_key())].into();
             let consent = Consent { stewards, ..Consent::default() };
             let (hello, to_node, from_node) = Default::default();
-            world.agencies.push(Agency { is_old, policy, consent, hello, to_node, from_node });
+            simulation.agencies.push(Agency {
+                ignores_ranks,
+                policy,
+                consent,
+                hello,
+                to_node,
+                from_node,
+            });
         }
-        for (index, job) in prepared.jobs.iter().enumerate() {
+        for (index, job) in shared.jobs.iter().enumerate() {
             let (coordinator, effects) =
-                Coordinator::begin(job.clone(), None, world.setup(), world.now).unwrap();
-            let bridge = Bridge::new(job, &world.federation.aggregator);
-            world.jobs.push(SimulatedJob { coordinator, bridge, snapshot: None, outcome: None });
-            world.carry_out(index, effects);
+                Coordinator::begin(job.clone(), None, simulation.setup(), simulation.now).unwrap();
+            let bridge = Bridge::new(job, &simulation.federation.aggregator);
+            simulation.jobs.push(SimulatedJob {
+                coordinator,
+                bridge,
+                snapshot: None,
+                outcome: None,
+            });
+            simulation.apply_effects(index, effects);
         }
-        (0..AGENCIES).for_each(|agency| world.connect(agency));
-        world
+        (0..AGENCIES).for_each(|agency| simulation.connect(agency));
+        simulation
     }
 
-    fn below(&mut self, end: usize) -> usize {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let z = (self.random ^ (self.random >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    fn random_below(&mut self, end: usize) -> usize {
+        self.rng_state = self.rng_state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let z = (self.rng_state ^ (self.rng_state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         ((z ^ (z >> 31)) % end as u64) as usize
     }
@@ -139,7 +154,7 @@ impl World {
     fn handle(&mut self, job: usize, event: Event) {
         if self.jobs[job].outcome.is_none() {
             let effects = self.jobs[job].coordinator.handle(self.now, event);
-            self.carry_out(job, effects);
+            self.apply_effects(job, effects);
         }
         if self.jobs[job].outcome.is_none() && self.jobs[job].coordinator.state().completed > 0 {
             self.end(job, Outcome::Advanced);
@@ -148,18 +163,19 @@ impl World {
 
     fn end(&mut self, job: usize, outcome: Outcome) {
         let effects = self.jobs[job].coordinator.handle(self.now, Event::Cancelled(String::new()));
-        self.carry_out(job, effects);
+        self.apply_effects(job, effects);
         self.jobs[job].outcome = Some(outcome);
     }
 
-    fn carry_out(&mut self, job: usize, effects: Vec<Effect>) {
-        let driven = &mut self.jobs[job];
+    fn apply_effects(&mut self, job: usize, effects: Vec<Effect>) {
+        let simulated_job = &mut self.jobs[job];
         for effect in effects {
-            if let Some((node, frames)) = driven.bridge.frames(&effect) {
+            if let Some((node, frames)) = simulated_job.bridge.frames(&effect) {
                 self.agencies[usize::from(node.0)].to_node.extend(frames);
             } else if let Effect::Persist(update) = effect {
-                driven.snapshot = Some(serde_json::from_slice(&update.snapshot.unwrap()).unwrap());
-                driven.outcome = update.end_reason.map(Outcome::Ended);
+                simulated_job.snapshot =
+                    Some(serde_json::from_slice(&update.snapshot.unwrap()).unwrap());
+                simulated_job.outcome = update.end_reason.map(Outcome::Ended);
             }
         }
     }
@@ -167,8 +183,8 @@ impl World {
     /// Notifies a job's coordinator that an agency has connected, which triggers an offer.
     fn offer(&mut self, job: usize, agency: usize) {
         let SimulatedJob { coordinator, bridge, .. } = &mut self.jobs[job];
-        let is_old = self.agencies[agency].is_old;
-        bridge.set_rank(coordinator.offer_rank(rank(0, job as i64)).filter(|_| !is_old));
+        let ignores_ranks = self.agencies[agency].ignores_ranks;
+        bridge.set_rank(coordinator.offer_rank(rank(0, job as i64)).filter(|_| !ignores_ranks));
         let resume = bridge.resume(self.agencies[agency].hello.as_ref().unwrap());
         self.handle(job, Event::Connected(NodeIndex(agency as u16), resume));
     }
@@ -176,17 +192,24 @@ impl World {
     /// Replaces an agency's session; the frames of the earlier one are lost.
     fn connect(&mut self, agency: usize) {
         (0..JOBS).for_each(|job| self.handle(job, Event::Disconnected(NodeIndex(agency as u16))));
-        let (engine, own) = (&mut self.federation.engines[agency], &mut self.agencies[agency]);
-        engine.set_policy(own.policy.clone());
-        engine.set_consent(own.consent.clone());
+        let (engine, agency_state) =
+            (&mut self.federation.engines[agency], &mut self.agencies[agency]);
+        engine.set_policy(agency_state.policy.clone());
+        engine.set_consent(agency_state.consent.clone());
         let FromNode::Hello(hello) = engine.hello("test") else { panic!("no hello") };
-        (own.hello, own.to_node, own.from_node) = (Some(hello), VecDeque::new(), VecDeque::new());
+        (agency_state.hello, agency_state.to_node, agency_state.from_node) =
+            (Some(hello), VecDeque::new(), VecDeque::new());
         for ended_job in self.jobs.iter().filter(|job| job.outcome.is_some()) {
             let (job, outcome, text) =
                 (ended_job.bridge.job(), JobOutcome::Stopped, Text::clipped(""));
-            own.to_node.push_back(ToNode::JobEnd(JobEnd { job, outcome, text, certificate: None }));
+            agency_state.to_node.push_back(ToNode::JobEnd(JobEnd {
+                job,
+                outcome,
+                text,
+                certificate: None,
+            }));
         }
-        let first = self.below(JOBS);
+        let first = self.random_below(JOBS);
         (0..JOBS).for_each(|job| self.offer((first + job) % JOBS, agency));
     }
 
@@ -205,16 +228,17 @@ impl World {
         if self.approvals.is_empty() {
             return;
         }
-        let next = self.below(self.approvals.len());
+        let next = self.random_below(self.approvals.len());
         let (agency, job) = self.approvals.swap_remove(next);
         let job = self.jobs[job].coordinator.job();
         let (name, hash) = (&job.spec().agencies[agency], job.hash().to_string());
-        let times = ("2026-01-01T00:00:00Z", "2026-02-01T00:00:00Z");
-        let approval = Approval::new((name, &hash), ("d", "v1"), "jane", times);
-        let (approval, own) = (approval.sign(&identity(50)).unwrap(), &mut self.agencies[agency]);
-        own.consent.decide(&hash, Decision::Approved { approval });
-        self.federation.engines[agency].set_consent(own.consent.clone());
-        own.from_node.extend(self.federation.reconsider(agency));
+        let validity_period = ("2026-01-01T00:00:00Z", "2026-02-01T00:00:00Z");
+        let approval = Approval::new((name, &hash), ("d", "v1"), "jane", validity_period);
+        let (approval, agency_state) =
+            (approval.sign(&identity(50)).unwrap(), &mut self.agencies[agency]);
+        agency_state.consent.decide(&hash, Decision::Approved { approval });
+        self.federation.engines[agency].set_consent(agency_state.consent.clone());
+        agency_state.from_node.extend(self.federation.reconsider(agency));
     }
 
     fn deliver_to_node(&mut self, agency: usize) -> Option<()> {
@@ -233,9 +257,11 @@ impl World {
     }
 
     fn deliver_all(&mut self) {
-        let has_frames = |own: &Agency| !own.to_node.is_empty() || !own.from_node.is_empty();
+        let has_frames = |agency_state: &Agency| {
+            !agency_state.to_node.is_empty() || !agency_state.from_node.is_empty()
+        };
         while self.agencies.iter().any(has_frames) {
-            let agency = self.below(AGENCIES);
+            let agency = self.random_below(AGENCIES);
             self.deliver_to_node(agency);
             self.deliver_from_node(agency);
         }
@@ -245,25 +271,25 @@ impl World {
         jobs.iter().map(|job| self.jobs[*job].coordinator.claim(rank(0, *job as i64))).collect()
     }
 
-    fn ask_busy(&mut self) {
+    fn repeat_offers_to_busy_agencies(&mut self) {
         let open = self.open_jobs();
         for (job, claim) in open.iter().zip(self.claims(&open)) {
-            let busy = (0..AGENCIES).filter(|at| claim.busy.contains(&claim.agencies[*at]));
+            let busy = (0..AGENCIES).filter(|index| claim.busy.contains(&claim.agencies[*index]));
             busy.for_each(|agency| self.offer(*job, agency));
         }
     }
 
-    /// Plays a run; returns what became of each job, `None` for one that is stuck.
+    /// Runs the simulation and returns each job's outcome, which is `None` for a deadlocked job.
     fn run(mut self, breaks_deadlocks: bool) -> Vec<Option<Outcome>> {
-        for _ in 0..EVENTS {
-            let agency = self.below(AGENCIES);
-            match self.below(100) {
+        for _ in 0..RANDOM_EVENTS {
+            let agency = self.random_below(AGENCIES);
+            match self.random_below(100) {
                 0 => self.restart_aggregator(),
                 1..3 => {
                     self.federation.restart(agency);
                     self.connect(agency);
                 }
-                3..6 => self.ask_busy(),
+                3..6 => self.repeat_offers_to_busy_agencies(),
                 6..16 => self.approve_one(),
                 16..58 => _ = self.deliver_to_node(agency),
                 _ => _ = self.deliver_from_node(agency),
@@ -273,24 +299,27 @@ impl World {
             self.approve_one();
             self.deliver_all();
         }
-        // Each pass is the time after which the aggregator asks busy agencies again.
+        // Each iteration simulates one interval after which the aggregator repeats its offers to busy agencies.
         for _ in 0..3 * JOBS {
             self.deliver_all();
             self.now.millis += 2 * TIMEOUTS.step;
             (0..JOBS).for_each(|job| self.handle(job, Event::Tick));
-            self.ask_busy();
+            self.repeat_offers_to_busy_agencies();
             self.deliver_all();
             let open = self.open_jobs();
             if let Some(deadlock) = find_deadlock(&self.claims(&open)).filter(|_| breaks_deadlocks)
             {
-                self.end(open[deadlock.younger], Outcome::GaveWay);
+                self.end(open[deadlock.younger], Outcome::EndedByDeadlock);
             }
         }
         for agency in 0..AGENCIES {
             // Replaying checks every reservation and charge against the limit.
             let ledger = BudgetLedger::replay(&self.federation.ledger_entries(agency)).unwrap();
-            let is_free = ledger.account("d").unwrap().open.is_empty();
-            assert!(is_free || !self.open_jobs().is_empty(), "a reservation is left");
+            let has_no_reservation = ledger.account("d").unwrap().open.is_empty();
+            assert!(
+                has_no_reservation || !self.open_jobs().is_empty(),
+                "a reservation remains after all jobs ended"
+            );
         }
         self.jobs.into_iter().map(|job| job.outcome).collect()
     }
@@ -301,34 +330,37 @@ fn seeds() -> std::ops::Range<u64> {
 }
 
 /// Panics unless some job has advanced and all others were refused for the budget or, if that is allowed, ended in a deadlock.
-fn expect_progress(seed: u64, outcomes: &[Option<Outcome>], may_give_way: bool) {
-    let is_right = |outcome: &Option<Outcome>| match outcome {
+fn expect_progress(seed: u64, outcomes: &[Option<Outcome>], allows_deadlock_breaking: bool) {
+    let is_expected = |outcome: &Option<Outcome>| match outcome {
         Some(Outcome::Advanced) => true,
-        Some(Outcome::GaveWay) => may_give_way,
+        Some(Outcome::EndedByDeadlock) => allows_deadlock_breaking,
         Some(Outcome::Ended(EndReason::Refused(refusal))) => {
             refusal.reason.code == Some(RefusalCode::BudgetSpent)
         }
         _ => false,
     };
     let has_advanced = outcomes.contains(&Some(Outcome::Advanced));
-    assert!(has_advanced && outcomes.iter().all(is_right), "seed {seed}: {outcomes:?}");
+    assert!(has_advanced && outcomes.iter().all(is_expected), "seed {seed}: {outcomes:?}");
 }
 
 #[test]
 fn some_job_always_advances_and_none_is_ended_for_another() {
-    let prepared = Prepared::new();
+    let shared = SharedFixtures::new();
     for seed in seeds() {
-        expect_progress(seed, &World::new(&prepared, seed, 0).run(false), false);
+        expect_progress(seed, &Simulation::new(&shared, seed, 0).run(false), false);
     }
 }
 
 #[test]
 fn with_nodes_of_earlier_releases_the_aggregator_breaks_the_deadlock() {
-    let prepared = Prepared::new();
+    let shared = SharedFixtures::new();
     for seed in seeds() {
         let old_nodes = if seed % 2 == 0 { AGENCIES } else { 2 };
-        expect_progress(seed, &World::new(&prepared, seed, old_nodes).run(true), true);
+        expect_progress(seed, &Simulation::new(&shared, seed, old_nodes).run(true), true);
     }
-    let is_stuck = |seed| World::new(&prepared, seed, AGENCIES).run(false).contains(&None);
-    assert!((0..8).any(is_stuck), "without either remedy the simulation must find a deadlock");
+    let is_stuck = |seed| Simulation::new(&shared, seed, AGENCIES).run(false).contains(&None);
+    assert!(
+        (0..8).any(is_stuck),
+        "without preemption or deadlock breaking, the simulation must reach a deadlock"
+    );
 }

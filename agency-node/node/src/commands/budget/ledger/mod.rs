@@ -1,6 +1,8 @@
-//! The `agency-node budget` operations that show, verify and repair the budget ledger.
+//! The `agency-node budget` operations that show, verify and repair the privacy budget ledger.
 //!
-//! Most open the state without the rollback check, so that an outdated ledger can be inspected.
+//! The ledger's *head* is its length and last hash. The *head file* stores the head outside the database, so that a
+//! rollback is detected. Most operations skip that check, so that an outdated ledger can be inspected. A node is
+//! *halted*, and refuses to connect, when the aggregator has seen a different or longer ledger from the same agency.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -18,8 +20,9 @@ use crate::state::halt;
 use crate::state::ledger_head::contains;
 use crate::state::storage::{Durable as _, Storage};
 
-/// The reason why jobs end when the ledger is repaired.
-const OLDER_STATE: (&str, &str) =
+/// Why jobs end when the ledger is repaired: the cause that is stored with each job, and the explanation that is
+/// printed.
+const ROLLBACK_END_REASONS: (&str, &str) =
     ("an older state was put back", "its keys belong to the lost state");
 
 /// Prints each dataset's spent, reserved and remaining budget, and the ledger's head.
@@ -42,34 +45,34 @@ pub(crate) async fn show(dir: &DataDir, json: bool) -> anyhow::Result<()> {
 /// Returns the status by dataset. The ledger's own data is under a key that is not a valid dataset name.
 fn as_json(ledger: &BudgetLedger, head: &str) -> anyhow::Result<serde_json::Value> {
     let shared = ledger.shared().keys();
-    let all: BTreeMap<&String, BudgetStatus> = ledger
+    let statuses: BTreeMap<&String, BudgetStatus> = ledger
         .accounts()
         .keys()
         .chain(shared)
         .filter_map(|name| Some((name, ledger.status(name)?)))
         .collect();
-    let mut all = serde_json::to_value(all)?;
-    if let Some(map) = all.as_object_mut() {
+    let mut statuses = serde_json::to_value(statuses)?;
+    if let Some(map) = statuses.as_object_mut() {
         for (name, status) in map.iter_mut() {
             status["account"] = ledger.account_name(name).unwrap_or(name).into();
         }
         let ledger_info = serde_json::json!({ "entries": ledger.head().length, "head": head });
         map.insert("_book".to_owned(), ledger_info);
     }
-    Ok(all)
+    Ok(statuses)
 }
 
 pub(crate) fn print_accounts(ledger: &BudgetLedger) {
     for (name, account) in ledger.accounts() {
-        let s = account.status();
+        let status = account.status();
         println!(
             "{name}: epsilon {:.3} spent, {:.3} with reservations, of {} (delta {:e}, unit: one \
              {}, add/remove; {} open jobs)",
-            s.spent,
-            s.committed,
-            s.limit,
-            s.delta,
-            s.unit,
+            status.spent,
+            status.committed,
+            status.limit,
+            status.delta,
+            status.unit,
             account.open.len()
         );
         account_notes(ledger, name).iter().for_each(|line| println!("{line}"));
@@ -78,28 +81,28 @@ pub(crate) fn print_accounts(ledger: &BudgetLedger) {
 
 /// Returns additional notes about an account, one per line.
 pub(crate) fn account_notes(ledger: &BudgetLedger, name: &str) -> Vec<String> {
-    let Some(s) = ledger.status(name) else { return Vec::new() };
+    let Some(status) = ledger.status(name) else { return Vec::new() };
     let mut lines = Vec::new();
-    if s.share > 0.0 {
+    if status.share > 0.0 {
         lines.push(format!(
             "{name}: {:.0} % of its privacy budget is used up; the first release adds the most epsilon, and each \
              later one adds less",
-            (s.share * 100.0).max(1.0)
+            (status.share * 100.0).max(1.0)
         ));
     }
-    if s.delta_share > 0.1 {
+    if status.delta_share > 0.1 {
         lines.push(format!(
             "{name}: {:.0} % of the delta that is reserved for masking, sampling and cryptography is used up; a \
-             lower limit makes room (`budget tighten`)",
-            s.delta_share * 100.0
+             lower epsilon limit allows more jobs (`budget tighten`)",
+            status.delta_share * 100.0
         ));
     }
     let sharing = ledger.shared().iter().filter(|(_, account)| *account == name);
     lines.extend(sharing.map(|(other, _)| format!("{other}: shares the budget of {name}")));
-    if s.unprotected {
+    if status.unprotected {
         lines.push(format!("{name}: no bound: exact sums were released (mode none)"));
     }
-    if s.written_off {
+    if status.written_off {
         let lost = "entries of the budget ledger were lost; all of the budget counts as spent";
         lines.push(format!("{name}: {lost}"));
     }
@@ -119,7 +122,7 @@ pub(crate) async fn tighten(dir: &DataDir, dataset: &str, epsilon: f64) -> anyho
 /// Adds the spending of another budget ledger of this agency.
 pub(crate) async fn absorb(dir: &DataDir, file: &Path, key: Option<&str>) -> anyhow::Result<()> {
     let storage = dir.storage().await?;
-    let (own, lines) = (storage.ledger_entries().await?, read_lines(file)?);
+    let (local_entries, lines) = (storage.ledger_entries().await?, read_lines(file)?);
     let identity = dir.identity()?;
     let key = key.map(VerifyingKey::from_hex).transpose()?;
     check_lines(&lines, &key.unwrap_or_else(|| identity.verifying_key())).with_context(|| {
@@ -128,8 +131,9 @@ pub(crate) async fn absorb(dir: &DataDir, file: &Path, key: Option<&str>) -> any
             file.display()
         )
     })?;
-    let (mut ledger, other_entries) = (BudgetLedger::replay(&own)?, parse_entries(&lines)?);
-    let entries = ledger.absorb(&own, &other_entries, &timestamp(), &identity)?;
+    let (mut ledger, other_entries) =
+        (BudgetLedger::replay(&local_entries)?, parse_entries(&lines)?);
+    let entries = ledger.absorb(&local_entries, &other_entries, &timestamp(), &identity)?;
     storage.append_all(&entries).await?;
     match entries.len() {
         0 => println!("all of its charges are already counted here"),
@@ -178,7 +182,7 @@ pub(crate) async fn verify(
 ) -> anyhow::Result<()> {
     let storage = dir.storage_unchecked().await?;
     let lines = storage.ledger_lines().await?;
-    let found = check_lines(&lines, &dir.identity()?.verifying_key())?;
+    let actual_head = check_lines(&lines, &dir.identity()?.verifying_key())?;
     BudgetLedger::replay(&storage.ledger_entries().await?)?;
     storage.check_ledger_head().await?;
     if let Some(head) = head {
@@ -196,7 +200,10 @@ pub(crate) async fn verify(
         }
         println!("{} holds the first {} entries of the budget ledger", path.display(), saved.len());
     }
-    println!("the budget ledger is valid: {} entries, head {}", found.length, found.hash);
+    println!(
+        "the budget ledger is valid: {} entries, head {}",
+        actual_head.length, actual_head.hash
+    );
     Ok(())
 }
 
@@ -234,7 +241,7 @@ pub(crate) async fn recover_from(dir: &DataDir, path: &Path) -> anyhow::Result<(
     let mut ledger = BudgetLedger::replay(&entries)?;
     let missing = entries.get(lines.len()..).unwrap_or_default();
     storage.append_all(missing).await?;
-    end_jobs(dir, &storage, Some(&mut ledger), OLDER_STATE).await?;
+    end_jobs(dir, &storage, Some(&mut ledger), ROLLBACK_END_REASONS).await?;
     if has_head {
         // Close the jobs that began after this state was written, since it lacks the data to resume them.
         let open = ledger.accounts().values().flat_map(|account| account.open.keys());
@@ -254,7 +261,7 @@ pub(crate) async fn recover_from(dir: &DataDir, path: &Path) -> anyhow::Result<(
     for name in ledger.accounts().keys().chain(ledger.shared().keys()) {
         if !storage.datasets().await?.iter().any(|row| row.name == *name) {
             println!(
-                "{name} is in the budget ledger but not registered here: add it again, on its old terms"
+                "{name} is in the budget ledger but not registered here: add it again, with the same budget settings"
             );
         }
     }
@@ -265,21 +272,22 @@ pub(crate) async fn recover_from(dir: &DataDir, path: &Path) -> anyhow::Result<(
 pub(crate) async fn write_off(dir: &DataDir) -> anyhow::Result<()> {
     let storage = dir.storage_unchecked().await?;
     let mut ledger = BudgetLedger::replay(&storage.ledger_entries().await?)?;
-    let own = ledger.head().clone();
-    let lost = storage.ledger_head().read()?.filter(|lost| lost.length > own.length);
-    let Some(lost) = lost.or(is_halted(&storage).await?.then_some(own)) else {
+    let local_head = ledger.head().clone();
+    let lost_head =
+        storage.ledger_head().read()?.filter(|lost_head| lost_head.length > local_head.length);
+    let Some(lost_head) = lost_head.or(is_halted(&storage).await?.then_some(local_head)) else {
         bail!(
             "the budget ledger is not behind its head file, and the aggregator has seen no other: there is nothing to write off"
         );
     };
-    let entry = ledger.write_off(&lost, &timestamp(), &dir.identity()?)?;
+    let entry = ledger.write_off(&lost_head, &timestamp(), &dir.identity()?)?;
     storage.append_all(&[entry]).await?;
-    end_jobs(dir, &storage, Some(&mut ledger), OLDER_STATE).await?;
+    end_jobs(dir, &storage, Some(&mut ledger), ROLLBACK_END_REASONS).await?;
     halt::resolve(&storage, None).await?;
     println!(
         "entries up to {} are written off; every budget in this ledger counts as spent. New records can be \
          registered under new names",
-        head_text(&lost)
+        head_text(&lost_head)
     );
     Ok(())
 }
@@ -300,8 +308,8 @@ pub(crate) async fn accept_head(dir: &DataDir, head: &str) -> anyhow::Result<()>
         "{} exists: a head can be accepted only if this file is missing",
         storage.ledger_head().path().display()
     );
-    let found = head_text(ledger.head());
-    ensure!(found == head, "the budget ledger's head is {found}; nothing was changed");
+    let actual_head = head_text(ledger.head());
+    ensure!(actual_head == head, "the budget ledger's head is {actual_head}; nothing was changed");
     if is_missing {
         storage.ledger_head().set(ledger.head())?;
         println!("{} was written again", storage.ledger_head().path().display());

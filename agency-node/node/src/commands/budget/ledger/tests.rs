@@ -19,8 +19,8 @@ async fn with_charges(dir: &DataDir, charges: u32) -> Vec<String> {
         .await
         .unwrap();
     let cost = cost(&[(Operation::Training, 20.0, charges)]);
-    let granted = ledger.reserve("d", "j", &cost, AT, &identity).unwrap().unwrap();
-    storage.append_ledger_entry(&granted).await.unwrap();
+    let reservation = ledger.reserve("d", "j", &cost, AT, &identity).unwrap().unwrap();
+    storage.append_ledger_entry(&reservation).await.unwrap();
     let curve = &cost.releases[&Operation::Training].curve;
     for round in 0..charges {
         let entry = ledger.charge("d", charge("j", round), Some(curve), AT, &identity).unwrap();
@@ -30,14 +30,14 @@ async fn with_charges(dir: &DataDir, charges: u32) -> Vec<String> {
 }
 
 /// Truncates the ledger, as restoring an older database would.
-async fn truncate_ledger(dir: &DataDir, retain: usize) {
+async fn truncate_ledger(dir: &DataDir, length: usize) {
     let storage = dir.storage_unchecked().await.unwrap();
     storage.close().await;
     let file = dir.path().join(crate::state::storage::FILE);
     let options = sqlx::sqlite::SqliteConnectOptions::new().filename(&file);
     let pool = sqlx::SqlitePool::connect_with(options).await.unwrap();
     sqlx::query("DELETE FROM book WHERE sequence >= ?")
-        .bind(i64::try_from(retain).unwrap())
+        .bind(i64::try_from(length).unwrap())
         .execute(&pool)
         .await
         .unwrap();
@@ -57,21 +57,21 @@ async fn rolled_back_database_is_refused_and_recovered_from_an_export() {
     verify(&dir, None, None).await.unwrap_err();
     show(&dir, true).await.unwrap();
     let file = root.path().join("book.jsonl");
-    let retain = |lines: &[String]| std::fs::write(&file, lines.join("\n")).unwrap();
+    let write_export = |lines: &[String]| std::fs::write(&file, lines.join("\n")).unwrap();
     // An outdated export is rejected, and so is another agency's.
-    retain(&lines[..4]);
-    let old = recover_from(&dir, &file).await.unwrap_err().to_string();
-    assert!(old.contains("a newer export is needed"), "{old}");
+    write_export(&lines[..4]);
+    let outdated_error = recover_from(&dir, &file).await.unwrap_err().to_string();
+    assert!(outdated_error.contains("a newer export is needed"), "{outdated_error}");
     let (_other_root, other) = enrolled_data_dir();
-    retain(&with_charges(&other, 4).await);
+    write_export(&with_charges(&other, 4).await);
     recover_from(&dir, &file).await.unwrap_err();
-    retain(&lines);
+    write_export(&lines);
     recover_from(&dir, &file).await.unwrap();
     let storage = dir.storage().await.unwrap();
     assert_eq!(spent(&storage.ledger_entries().await.unwrap()), before);
     let head = head_after(storage.ledger_entries().await.unwrap().last().unwrap());
     verify(&dir, Some(&file), Some(&head_text(&head))).await.unwrap();
-    retain(&[lines.clone(), lines[..1].to_vec()].concat());
+    write_export(&[lines.clone(), lines[..1].to_vec()].concat());
     verify(&dir, Some(&file), None).await.unwrap_err();
     verify(&dir, None, Some(&format!("5:{}", "0".repeat(64)))).await.unwrap_err();
 }
@@ -88,9 +88,9 @@ async fn write_off_counts_the_whole_budget_as_spent() {
     let status = ledger.status("d").unwrap();
     assert!(status.written_off && status.left == 0.0 && status.share == 1.0, "{status:?}");
     let identity = dir.identity().unwrap();
-    let small = cost(&[(Operation::Evaluation, 1000.0, 1)]);
-    ledger.reserve("d", "k", &small, AT, &identity).unwrap_err();
-    let curve = small.releases[&Operation::Evaluation].curve.clone();
+    let small_cost = cost(&[(Operation::Evaluation, 1000.0, 1)]);
+    ledger.reserve("d", "k", &small_cost, AT, &identity).unwrap_err();
+    let curve = small_cost.releases[&Operation::Evaluation].curve.clone();
     ledger.charge("d", charge("j", 7), Some(&curve), AT, &identity).unwrap_err();
     verify(&dir, None, None).await.unwrap();
 }

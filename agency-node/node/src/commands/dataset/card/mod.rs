@@ -49,7 +49,7 @@ pub(super) async fn run_card_action(
     name: &str,
     action: &CardAction,
 ) -> anyhow::Result<()> {
-    // Skip the head check, because a running daemon may be writing the ledger.
+    // Skip the budget ledger's rollback check, because a running daemon may be writing the ledger.
     let storage = dir.storage_unchecked().await?;
     let datasets = storage.datasets().await?;
     let row = context::find_dataset(&datasets, name)?;
@@ -94,14 +94,14 @@ pub(crate) async fn publish(
     let facts = card_facts(dir, storage, row, &now).await?;
     let text = std::fs::read_to_string(file)
         .with_context(|| format!("reading the card {}", file.display()))?;
-    let refused = || format!("{}: nothing was published", file.display());
-    let Draft { card, warnings } = draft_card(&text, facts, row).with_context(refused)?;
+    let failure_context = || format!("{}: nothing was published", file.display());
+    let Draft { card, warnings } = draft_card(&text, facts, row).with_context(failure_context)?;
     warnings.iter().for_each(|warning| eprintln_hint!("warning: {warning}"));
     let before = storage.cards().await?.remove(name).unwrap_or_default();
     println!("{}", publish_card(storage, &card, &now).await?);
     warn_of_unhidden_columns(&before, Some(&card));
-    let by_studies = study_exposure_warning(storage, &before, &card).await?;
-    by_studies.iter().for_each(|warning| eprintln_hint!("warning: {warning}"));
+    let study_warning = study_exposure_warning(storage, &before, &card).await?;
+    study_warning.iter().for_each(|warning| eprintln_hint!("warning: {warning}"));
     println!("The aggregator gets it from the running daemon and shows it to its users");
     if storage.retired().await?.contains_key(name) {
         println_hint!(
@@ -119,7 +119,8 @@ pub(crate) struct Draft {
     pub(crate) warnings: Vec<String>,
 }
 
-/// Returns the registration facts for a dataset's next card. Fails if the dataset is withdrawn.
+/// Returns the fields of a dataset's next card that the node fills in, such as the declared record count and the card's
+/// version. Fails if the dataset is withdrawn.
 pub(crate) async fn card_facts(
     dir: &DataDir,
     storage: &Storage,
@@ -137,7 +138,7 @@ pub(crate) async fn card_facts(
         dataset: name.clone(),
         records: row.declared_records,
         unit: ledger.status(name).context("the dataset has no budget")?.unit.to_string(),
-        version: storage.newest_card(name).await?.saturating_add(1),
+        version: storage.newest_card_version(name).await?.saturating_add(1),
         date: now.0.chars().take("YYYY-MM-DD".len()).collect(),
     })
 }
@@ -185,8 +186,8 @@ pub(crate) fn card_template(row: &DatasetRow) -> anyhow::Result<String> {
 }
 
 /// Warns about columns that the previous card (canonical text) hid and that jobs may now read.
-fn warn_of_unhidden_columns(before: &str, now: Option<&DatasetCard>) {
-    let shown = unhidden_columns(before, now);
+fn warn_of_unhidden_columns(before: &str, new_card: Option<&DatasetCard>) {
+    let shown = unhidden_columns(before, new_card);
     if !shown.is_empty() {
         eprintln!(
             "warning: nothing hides these columns any more, and jobs may read them: {}. A card with `hidden = true` \
@@ -197,13 +198,13 @@ fn warn_of_unhidden_columns(before: &str, now: Option<&DatasetCard>) {
 }
 
 /// Returns the columns that the previous card (canonical text) hid and the new one does not.
-pub(crate) fn unhidden_columns(before: &str, now: Option<&DatasetCard>) -> Vec<String> {
+pub(crate) fn unhidden_columns(before: &str, new_card: Option<&DatasetCard>) -> Vec<String> {
     let hides = |card: &DatasetCard, name: &String| {
         card.columns.get(name).is_some_and(|column| column.hidden)
     };
     let Ok(before) = DatasetCard::from_canonical(before) else { return Vec::new() };
     let names = before.columns.keys().filter(|name| hides(&before, name));
-    names.filter(|name| now.is_none_or(|now| !hides(now, name))).cloned().collect()
+    names.filter(|name| new_card.is_none_or(|new_card| !hides(new_card, name))).cloned().collect()
 }
 
 /// Returns a warning about newly shown columns if there are approved studies without a column list, whose jobs may read
@@ -218,21 +219,21 @@ pub(crate) async fn study_exposure_warning(
         shown.map(|(name, _)| name.clone()).collect()
     };
     let before = DatasetCard::from_canonical(before).map(|card| shown(&card)).unwrap_or_default();
-    let new: Vec<String> = shown(card).difference(&before).cloned().collect();
+    let newly_shown: Vec<String> = shown(card).difference(&before).cloned().collect();
     let consent = storage.consent().await?;
-    let is_open = |(hash, study): &(&String, &Study)| {
+    let covers_all_columns = |(hash, study): &(&String, &Study)| {
         study.dataset == card.facts.dataset
             && study.columns.is_empty()
             && consent.approvals_of(hash).next().is_some()
     };
-    let studies = consent.studies.iter().filter(is_open);
+    let studies = consent.studies.iter().filter(covers_all_columns);
     let studies: Vec<&str> =
         studies.map(|(hash, _)| hash.get(..12).unwrap_or(hash.as_str())).collect();
-    Ok((!new.is_empty() && !studies.is_empty()).then(|| {
+    Ok((!newly_shown.is_empty() && !studies.is_empty()).then(|| {
         format!(
             "jobs of studies that are approved may read these columns from now on, without further approval: {}. The \
              studies name no columns of their own: {}. `agency-node study revoke` ends one",
-            new.join(", "),
+            newly_shown.join(", "),
             studies.join(", ")
         )
     }))
@@ -244,25 +245,33 @@ fn check_against_table(card: &DatasetCard, records: &Records) -> anyhow::Result<
     if card.columns.is_empty() {
         return Ok(Vec::new());
     }
-    let is_read = |column: &ColumnCard| column.number.is_some() || column.date.is_some();
-    let read = card.columns.values().any(is_read);
+    let needs_cell_scan = |column: &ColumnCard| column.number.is_some() || column.date.is_some();
+    let read = card.columns.values().any(needs_cell_scan);
     let records = if read { &records.snapshot()? } else { records };
-    let known = records.columns()?;
+    let header_columns = records.columns()?;
     // Without a header, a column can be detected only by reading its cells.
-    let read = card.columns.iter().filter(|(_, column)| known.is_none() || is_read(column));
+    let read = card
+        .columns
+        .iter()
+        .filter(|(_, column)| header_columns.is_none() || needs_cell_scan(column));
     let read: Vec<String> = read.map(|(name, _)| name.clone()).collect();
-    let has = |name: &String| known.as_ref().is_none_or(|known| known.contains(name));
-    let present: Vec<String> = read.into_iter().filter(has).collect();
+    let has_column = |name: &String| {
+        header_columns.as_ref().is_none_or(|header_columns| header_columns.contains(name))
+    };
+    let present: Vec<String> = read.into_iter().filter(has_column).collect();
     let content =
         if present.is_empty() { Vec::new() } else { records.column_contents(&present)? };
     let content: Vec<(&String, ColumnContent)> = present.iter().zip(content).collect();
 
-    let empty = |name: &String| {
+    let is_empty_column = |name: &String| {
         content.iter().any(|(other, content)| *other == name && !content.has_values)
     };
-    let missing = card.columns.keys().filter(|name| !has(name) || (known.is_none() && empty(name)));
+    let missing = card
+        .columns
+        .keys()
+        .filter(|name| !has_column(name) || (header_columns.is_none() && is_empty_column(name)));
     let mistakes: Vec<Mistake> =
-        missing.map(|name| missing_column(name, known.as_deref())).collect();
+        missing.map(|name| missing_column(name, header_columns.as_deref())).collect();
     if !mistakes.is_empty() {
         return Err(CardError::from_card_mistakes(mistakes).into());
     }
@@ -278,9 +287,9 @@ fn check_against_table(card: &DatasetCard, records: &Records) -> anyhow::Result<
         {
             if card_bound == extreme {
                 warnings.push(format!(
-                    "columns.{name}.number: {bound} = {card_bound} is also an extreme of your records. If it was \
-                     taken from there, others now learn it: publish a bound that is public knowledge \
-                     instead"
+                    "columns.{name}.number: {bound} = {card_bound} equals the smallest or largest value in your \
+                     records. If it was taken from them, others now learn it: publish a bound that is public \
+                     knowledge instead"
                 ));
             }
         }
@@ -294,15 +303,15 @@ fn unparsed_cells_warning(
     column: &ColumnCard,
     content: ColumnContent,
 ) -> Option<String> {
-    let (what, read, remedy) = match (&column.number, &column.date) {
+    let (type_name, parsed, remedy) = match (&column.number, &column.date) {
         (Some(_), _) => ("number", content.numbers, "decimal = \",\" or \".\""),
         (_, Some(_)) => ("date", content.dates, "date = \"DD.MM.YYYY\""),
         _ => return None,
     };
     let ColumnContent { cells, .. } = content;
-    (2 * read < cells).then(|| {
+    (2 * parsed < cells).then(|| {
         format!(
-            "columns.{name}.{what}: of {cells} cells {read} are read as a {what}, and all others count as missing. \
+            "columns.{name}.{type_name}: of {cells} cells {parsed} are read as a {type_name}, and all others count as missing. \
              Specify their format, as in {remedy} under [written.{}] of the mapping",
             toml_key(name)
         )
@@ -316,7 +325,7 @@ pub(super) fn exposure_warnings(
     records: &Records,
 ) -> anyhow::Result<Vec<String>> {
     // A format without a header has no known columns.
-    let known = records.columns()?;
+    let header_columns = records.columns()?;
     let hidden = card.columns.iter().filter(|(_, column)| column.hidden);
     let hidden: BTreeSet<String> = hidden.map(|(name, _)| column_key(name)).collect();
     let exposed_sources = |(name, column): (&String, &ColumnCard)| {
@@ -329,8 +338,8 @@ pub(super) fn exposure_warnings(
     let inputs: BTreeSet<String> =
         exposed_sources.iter().flat_map(|(_, inputs)| inputs).cloned().collect();
     let inputs: Vec<String> = inputs.into_iter().collect();
-    let present: BTreeSet<String> = match known {
-        Some(known) => known.iter().map(|name| column_key(name)).collect(),
+    let present: BTreeSet<String> = match header_columns {
+        Some(header_columns) => header_columns.iter().map(|name| column_key(name)).collect(),
         None if inputs.is_empty() => BTreeSet::new(),
         None => {
             let contents = inputs.iter().zip(records.column_contents(&inputs)?);
@@ -342,7 +351,7 @@ pub(super) fn exposure_warnings(
     };
     exposed_sources
         .iter_mut()
-        .for_each(|(_, all)| all.retain(|one| present.contains(&column_key(one))));
+        .for_each(|(_, sources)| sources.retain(|source| present.contains(&column_key(source))));
     exposed_sources.retain(|(_, inputs)| !inputs.is_empty());
     let warning = |(name, inputs): (String, Vec<String>)| {
         format!(
@@ -367,8 +376,8 @@ pub(super) fn exposure_warnings(
     Ok(exposed_sources.into_iter().map(warning).chain(derived_from_hidden).collect())
 }
 
-fn missing_column(name: &str, known: Option<&[String]>) -> Mistake {
-    let nearest = nearest(name, known.unwrap_or_default().iter().map(String::as_str));
+fn missing_column(name: &str, header_columns: Option<&[String]>) -> Mistake {
+    let nearest = nearest(name, header_columns.unwrap_or_default().iter().map(String::as_str));
     let problem = match nearest {
         Some(suggestion) => format!("the table has no such column; did you mean {suggestion:?}?"),
         None => "the table has no such column".to_owned(),

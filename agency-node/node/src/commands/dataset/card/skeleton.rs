@@ -9,7 +9,7 @@ use tributary_job::spec::is_printable;
 const TEMPLATE: &str = r#"title = ""
 description = ""
 keywords = []
-# period = ["2013-01-01", "2013-12-31"]   # what the records are about; only the first day if records are still added
+# period = ["2013-01-01", "2013-12-31"]   # the period that the records cover; only the first day if records are still added
 # collected = ""                          # where they come from, and how they were collected
 # changed = ""                            # what was done to them since
 # limits = ""                             # what they lack, and what they cannot be used for
@@ -32,9 +32,9 @@ modifiers = []                            # such as "NCU" (no commercial use), "
 /// Returns the comment above a template that is printed to the terminal.
 pub(super) fn introduction(name: &str) -> String {
     format!(
-        "# The public description of {name}. All of it is published as it is, names of columns too: take out what is \
-         not\n\
-         # for others. Then: agency-node dataset card {name} --set FILE\n"
+        "# The public description of {name}. All of it is published, including column names: remove anything that \
+         is\n\
+         # confidential. Then: agency-node dataset card {name} --set FILE\n"
     )
 }
 
@@ -62,11 +62,11 @@ pub(super) fn template_toml(columns: Option<&[String]>) -> String {
 
 /// Formats a name as a TOML key.
 pub(crate) fn toml_key(name: &str) -> String {
-    let bare = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
-    if !name.is_empty() && name.chars().all(bare) {
+    let is_bare_key_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
+    if !name.is_empty() && name.chars().all(is_bare_key_char) {
         name.to_owned()
     } else {
-        // JSON's escapes are TOML's, too.
+        // JSON string escapes are also valid in TOML.
         serde_json::Value::from(name).to_string()
     }
 }
@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn filled_in_template_is_a_card_with_every_column() {
         let columns = ["age", "größe in \"cm\"", "a\\b", "age", "", "\u{1b}[2J"].map(str::to_owned);
-        let form = introduction("flights") + &template_toml(Some(&columns));
+        let template = introduction("flights") + &template_toml(Some(&columns));
         let facts = || RegistrationFacts {
             agency: "nih".into(),
             dataset: "flights".into(),
@@ -89,12 +89,13 @@ mod tests {
             version: 1,
             date: "2026-01-01".into(),
         };
-        let empty = DatasetCard::from_toml(&form, facts()).unwrap_err();
-        let fields: Vec<&str> = empty.mistakes.iter().map(|one| one.field.as_str()).collect();
+        let empty = DatasetCard::from_toml(&template, facts()).unwrap_err();
+        let fields: Vec<&str> =
+            empty.mistakes.iter().map(|mistake| mistake.field.as_str()).collect();
         let expected =
             ["title", "description", "contact.name", "contact.email", "terms.permission"];
         assert_eq!(fields, expected);
-        let filled = form
+        let filled = template
             .replace("title = \"\"", "title = \"t\"")
             .replace("description = \"\"", "description = \"d\"")
             .replace("name = \"\"", "name = \"n\"")
@@ -112,16 +113,17 @@ mod tests {
             (toml_key("age"), toml_key(name)),
             ("age".to_owned(), "\"weight\\n(kg)\"".to_owned())
         );
-        let read: toml::Table = toml::from_str(&format!("[written.{}]\n", toml_key(name))).unwrap();
-        assert!(read["written"].get(name).is_some());
+        let parsed: toml::Table =
+            toml::from_str(&format!("[written.{}]\n", toml_key(name))).unwrap();
+        assert!(parsed["written"].get(name).is_some());
     }
 
     #[test]
     fn template_handles_no_header_and_too_many_columns() {
         assert!(template_toml(None).contains("has no header"));
         let many: Vec<String> = (0..MAX_COLUMNS + 7).map(|i| format!("c{i}")).collect();
-        let form = template_toml(Some(&many));
-        assert!(form.ends_with("# and 7 more, for which a card has no room\n"));
-        assert_eq!(form.matches("[columns.c").count(), MAX_COLUMNS);
+        let template = template_toml(Some(&many));
+        assert!(template.ends_with("# and 7 more, for which a card has no room\n"));
+        assert_eq!(template.matches("[columns.c").count(), MAX_COLUMNS);
     }
 }

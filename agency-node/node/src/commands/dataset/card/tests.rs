@@ -1,4 +1,5 @@
-//! Cards are checked against the table, numbered, published and withdrawn, and nothing of them comes from records.
+//! Tests that dataset cards are checked against the table, versioned, published and withdrawn, and that their content
+//! is not derived from the records.
 
 use super::*;
 use crate::budget_ledger::BudgetLimit;
@@ -13,7 +14,7 @@ const CARD: &str = "title = \"Visits\"\ndescription = \"Visits of patients\"\n\
                     terms = { permission = \"GRU\" }\n";
 
 /// A node with a registered table `d`.
-async fn registered(table: &str) -> (tempfile::TempDir, DataDir) {
+async fn node_with_table(table: &str) -> (tempfile::TempDir, DataDir) {
     let (root, dir) = crate::fixtures::enrolled_data_dir();
     let path = root.path().join("t.csv");
     std::fs::write(&path, table).unwrap();
@@ -32,27 +33,27 @@ async fn registered(table: &str) -> (tempfile::TempDir, DataDir) {
     (root, dir)
 }
 
-async fn set(root: &tempfile::TempDir, dir: &DataDir, text: &str) -> Result<(), String> {
+async fn publish_text(root: &tempfile::TempDir, dir: &DataDir, text: &str) -> Result<(), String> {
     let file = root.path().join("card.toml");
     std::fs::write(&file, text).unwrap();
     let action = CardAction { set: Some(file), ..CardAction::default() };
     run_card_action(dir, "d", &action).await.map_err(|error| format!("{error:#}"))
 }
 
-async fn published(dir: &DataDir) -> Option<DatasetCard> {
+async fn published_card(dir: &DataDir) -> Option<DatasetCard> {
     let cards = dir.storage().await.unwrap().cards().await.unwrap();
     cards.get("d").map(|text| DatasetCard::from_canonical(text).unwrap())
 }
 
 #[tokio::test]
 async fn card_gets_registration_facts_and_an_increasing_version() {
-    let (root, dir) = registered("age,sex\n31,f\n").await;
-    set(&root, &dir, CARD).await.unwrap();
-    let facts = published(&dir).await.unwrap().facts;
+    let (root, dir) = node_with_table("age,sex\n31,f\n").await;
+    publish_text(&root, &dir, CARD).await.unwrap();
+    let facts = published_card(&dir).await.unwrap().facts;
     let actual = (facts.agency.as_str(), facts.dataset.as_str(), facts.unit.as_str());
     assert_eq!((actual, facts.records, facts.version), (("a", "d", "record"), 300, 1));
-    set(&root, &dir, &format!("{CARD}[columns.age]\nabout = \"Years\"\n")).await.unwrap();
-    assert_eq!(published(&dir).await.unwrap().facts.version, 2);
+    publish_text(&root, &dir, &format!("{CARD}[columns.age]\nabout = \"Years\"\n")).await.unwrap();
+    assert_eq!(published_card(&dir).await.unwrap().facts.version, 2);
     for show in [false, true] {
         run_card_action(&dir, "d", &CardAction { show, ..CardAction::default() }).await.unwrap();
     }
@@ -60,12 +61,12 @@ async fn card_gets_registration_facts_and_an_increasing_version() {
         run_card_action(&dir, "d", &CardAction { withdraw: true, ..CardAction::default() })
             .await
             .unwrap();
-        assert!(published(&dir).await.is_none());
+        assert!(published_card(&dir).await.is_none());
     }
-    set(&root, &dir, CARD).await.unwrap();
-    assert_eq!(published(&dir).await.unwrap().facts.version, 3);
+    publish_text(&root, &dir, CARD).await.unwrap();
+    assert_eq!(published_card(&dir).await.unwrap().facts.version, 3);
     let recorded = dir.storage().await.unwrap().audit_lines().await.unwrap();
-    assert_eq!(recorded.len(), 4, "once for each change");
+    assert_eq!(recorded.len(), 4, "expected one audit event per change");
     assert!(
         run_card_action(&dir, "e", &CardAction::default())
             .await
@@ -77,31 +78,31 @@ async fn card_gets_registration_facts_and_an_increasing_version() {
 
 #[tokio::test]
 async fn a_card_that_does_not_fit_the_table_changes_nothing() {
-    let (root, dir) = registered("age,sex\n31,f\n").await;
-    set(&root, &dir, CARD).await.unwrap();
+    let (root, dir) = node_with_table("age,sex\n31,f\n").await;
+    publish_text(&root, &dir, CARD).await.unwrap();
     let columns = "[columns.ages]\nnumber = { min = 0, max = 120 }\n[columns.city]\n";
-    let error = set(&root, &dir, &format!("{CARD}{columns}")).await.unwrap_err();
+    let error = publish_text(&root, &dir, &format!("{CARD}{columns}")).await.unwrap_err();
     for part in ["nothing was published", "columns.ages", "did you mean \"age\"?", "columns.city"] {
         assert!(error.contains(part), "{part}: {error}");
     }
-    let error = set(&root, &dir, &CARD.replace("title", "titel")).await.unwrap_err();
+    let error = publish_text(&root, &dir, &CARD.replace("title", "titel")).await.unwrap_err();
     assert!(error.contains("did you mean `title`?"), "{error}");
-    assert_eq!(published(&dir).await.unwrap().facts.version, 1);
+    assert_eq!(published_card(&dir).await.unwrap().facts.version, 1);
 }
 
 #[tokio::test]
 async fn newly_unhidden_columns_are_listed() {
-    let (root, dir) = registered("age,sex\n31,f\n").await;
+    let (root, dir) = node_with_table("age,sex\n31,f\n").await;
     let both = format!("{CARD}[columns.age]\nhidden = true\n[columns.sex]\nhidden = true\n");
-    set(&root, &dir, &both).await.unwrap();
-    let before = published(&dir).await.unwrap().to_canonical().unwrap();
-    set(&root, &dir, &format!("{CARD}[columns.age]\nhidden = true\n[columns.sex]\n"))
+    publish_text(&root, &dir, &both).await.unwrap();
+    let before = published_card(&dir).await.unwrap().to_canonical().unwrap();
+    publish_text(&root, &dir, &format!("{CARD}[columns.age]\nhidden = true\n[columns.sex]\n"))
         .await
         .unwrap();
-    let now = published(&dir).await.unwrap();
-    assert_eq!(unhidden_columns(&before, Some(&now)), ["sex"]);
+    let new_card = published_card(&dir).await.unwrap();
+    assert_eq!(unhidden_columns(&before, Some(&new_card)), ["sex"]);
     assert_eq!(unhidden_columns(&before, None), ["age", "sex"]);
-    assert_eq!(unhidden_columns("", Some(&now)), [""; 0]);
+    assert_eq!(unhidden_columns("", Some(&new_card)), [""; 0]);
 }
 
 #[test]
@@ -153,18 +154,18 @@ fn column_derived_from_a_hidden_one_gives_a_warning() {
     assert!(
         actual.contains("columns.pay: your mapping derives it from salary, which the card hides")
     );
-    assert_eq!(warnings_for(rule, hides), "", "then it is hidden, too");
+    assert_eq!(warnings_for(rule, hides), "", "a derived column that the card omits is hidden too");
     assert!(warnings_for("[columns.salary]\nfrom = \"rent\"\n", hides).contains("from rent"));
 }
 
-/// An earlier approval covers the new columns.
+/// An approved study without a column list may read every column on the card, including those added later.
 #[tokio::test]
 async fn exposing_new_columns_to_approved_studies_gives_a_warning() {
     let (_root, dir, _) = waiting().await;
     let context = CommandContext::from_dir(dir.clone()).await.unwrap();
     let jane = register(&context, "jane").await;
     let study = offer(&dir, |_| {}).await;
-    let named = offer(&dir, |study| study.columns = vec!["x".into()]).await;
+    let study_with_columns = offer(&dir, |study| study.columns = vec!["x".into()]).await;
     let storage = dir.storage().await.unwrap();
     let card = |columns: &str| {
         let text = format!("{CARD}{columns}");
@@ -174,7 +175,7 @@ async fn exposing_new_columns_to_approved_studies_gives_a_warning() {
     let (before, after) = (card("[columns.x]\n"), card("[columns.x]\n[columns.y]\n"));
     let before = before.to_canonical().unwrap();
     assert_eq!(study_exposure_warning(&storage, &before, &after).await.unwrap(), None);
-    for hash in [&study, &named] {
+    for hash in [&study, &study_with_columns] {
         let times = ("2026-01-01T00:00:00Z", "2026-01-31T00:00:00Z");
         let approval = Approval::new(("a", hash), ("d", "any"), "jane", times);
         let approval = approval.sign(&jane.identity).unwrap();
@@ -191,7 +192,7 @@ async fn exposing_new_columns_to_approved_studies_gives_a_warning() {
         actual.contains("without further approval: y. ") && actual.contains(&study[..12]),
         "{actual}"
     );
-    assert!(!actual.contains(&named[..12]), "{actual}");
+    assert!(!actual.contains(&study_with_columns[..12]), "{actual}");
     let same = after.to_canonical().unwrap();
     assert_eq!(study_exposure_warning(&storage, &same, &after).await.unwrap(), None);
 }

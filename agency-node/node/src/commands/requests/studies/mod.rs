@@ -1,4 +1,6 @@
 //! Study requests, with which a researcher asks for access to a dataset and a data steward decides once for many jobs.
+//!
+//! A project's *charter* is represented as a study too. Approving it joins the project but authorises no job.
 
 use anyhow::{Context, bail, ensure};
 use tributary_job::catalogue::Study;
@@ -34,7 +36,8 @@ impl OfferedStudy {
         self.with_case(context, |case| study_status(&context.policy.approval, consent, case))
     }
 
-    /// Calls `evaluate` with the study's current facts.
+    /// Calls `evaluate` with the inputs on which the study's status depends: the dataset's terms of use and version,
+    /// and the current time.
     fn with_case<T>(
         &self,
         context: &CommandContext,
@@ -73,7 +76,7 @@ impl OfferedStudy {
             decision,
             (approvals, policy.people),
         );
-        // The name in the study is signed, so details of another person are not shown beside it.
+        // Show the requester's details only if they belong to the person whom the signed study names.
         let requester =
             context.requesters.get(&self.hash).filter(|one| one.member == self.study.asked.by);
         StudyBrief { requester: requester.cloned(), ..brief }
@@ -120,11 +123,11 @@ impl OfferedStudy {
 /// All studies that can be read, the oldest first.
 pub async fn load_all(context: &CommandContext) -> anyhow::Result<Vec<OfferedStudy>> {
     let rows = context.storage.studies().await?.into_iter();
-    let read = rows.filter_map(|row| {
+    let parsed = rows.filter_map(|row| {
         let study = row.read()?;
         Some(OfferedStudy { hash: row.hash, first_seen: row.first_seen, study })
     });
-    Ok(read.collect())
+    Ok(parsed.collect())
 }
 
 /// Finds the unique study with this hash prefix. Returns `None` if there is none, in which case the prefix may name a
@@ -219,20 +222,20 @@ pub(super) async fn submit_for_study(
         submission.approval.clone();
     let (study, any_version) = (&offered.study, dataset_version == ANY_VERSION);
     let note = store(context, submission, true, |signed, consent| {
-        let (policy, before) = (&context.policy.approval, &context.consent);
+        let (policy, prior_consent) = (&context.policy.approval, &context.consent);
         let validity =
-            offered.with_case(context, |case| case.check_approval(policy, before, signed));
+            offered.with_case(context, |case| case.check_approval(policy, prior_consent, signed));
         let validity = validity.map_err(|error| error.to_string());
         Ok(match offered.status(context, consent) {
             StudyStatus::Approved { grounds: ApprovalBasis::Study { .. }, .. } => Effect::Decisive,
             StudyStatus::Approved { grounds, .. } => {
-                Effect::Needless(format!("it needs no approval: {grounds}"))
+                Effect::Unnecessary(format!("it needs no approval: {grounds}"))
             }
             StudyStatus::Excluded(why) => {
-                bail!("{why}. No approval changes that, but another card does")
+                bail!("{why}. No approval changes that; only a dataset card with other terms does")
             }
             StudyStatus::Expired(why) => bail!("the {} is over: {why}", study.noun()),
-            StudyStatus::Pending(why) if validity.is_ok() => Effect::TooFew(why),
+            StudyStatus::Pending(why) if validity.is_ok() => Effect::NeedsMoreApprovals(why),
             StudyStatus::Pending(why)
             | StudyStatus::Unreadable { why, .. }
             | StudyStatus::Refused(why) => Effect::Void(validity.err().unwrap_or(why)),

@@ -43,7 +43,10 @@ async fn study_approval_expires_with_the_study_and_can_be_revoked() {
         StudyStatus::Approved { until, .. } => assert_eq!(Some(until), study_end(&study.study)),
         other => panic!("{other:?}"),
     }
-    assert!(record_refusal(&after, &hash, "no", false).await.is_err(), "it is revoked, not denied");
+    assert!(
+        record_refusal(&after, &hash, "no", false).await.is_err(),
+        "an approved study can be revoked but not denied"
+    );
     record_refusal(&after, &hash, "another purpose", true).await.unwrap();
     let after = context(&dir).await;
     assert_eq!(study.state(&after).state, "denied");
@@ -80,16 +83,17 @@ async fn invalid_study_approval_is_not_stored() {
     let jane = register(&context(&dir).await, "jane").await;
     let joe = register(&context(&dir).await, "joe").await;
     let hash = offer(&dir, |study| study.commercial = true).await;
-    let refused = async |key: &StewardKey, terms: ApprovalTerms<'_>, words: &str| {
+    let assert_refused = async |key: &StewardKey, terms: ApprovalTerms<'_>, expected_text: &str| {
         let before = context(&dir).await;
         let study = find_study(&before, &hash).await;
         let error = approve(&before, &study, key, terms).await.unwrap_err().to_string();
-        assert!(error.contains(words), "{error}");
-        assert!(context(&dir).await.consent.decisions.is_empty(), "{words}");
+        assert!(error.contains(expected_text), "{error}");
+        assert!(context(&dir).await.consent.decisions.is_empty(), "{expected_text}");
     };
-    refused(&joe, thirty_days(true), "may not approve").await;
-    refused(&jane, ApprovalTerms { expires: days(41), ..thirty_days(true) }, "40 days").await;
-    refused(
+    assert_refused(&joe, thirty_days(true), "may not approve").await;
+    assert_refused(&jane, ApprovalTerms { expires: days(41), ..thirty_days(true) }, "40 days")
+        .await;
+    assert_refused(
         &jane,
         ApprovalTerms { expected_version: Some("v0"), ..thirty_days(false) },
         "review the request again",
@@ -100,11 +104,11 @@ async fn invalid_study_approval_is_not_stored() {
     let restricted = published.replace(terms.0, terms.1);
     let storage = dir.storage().await.unwrap();
     storage.publish_card("d", 1, &restricted).await.unwrap();
-    refused(&jane, thirty_days(true), "NCU: no commercial use").await;
+    assert_refused(&jane, thirty_days(true), "NCU: no commercial use").await;
     storage.withdraw_card("d").await.unwrap();
     // An approval for all versions does not depend on the file.
     std::fs::remove_file(root.path().join("t.csv")).unwrap();
-    refused(&jane, thirty_days(false), "t.csv").await;
+    assert_refused(&jane, thirty_days(false), "t.csv").await;
     let before = context(&dir).await;
     approve(&before, &find_study(&before, &hash).await, &jane, thirty_days(true)).await.unwrap();
 }
@@ -113,17 +117,17 @@ async fn invalid_study_approval_is_not_stored() {
 async fn study_brief_is_complete_and_job_brief_names_the_study() {
     let (hash, _) = canonical(&study("Delays by hour of day"));
     let (_root, dir, job) = waiting_for(&format!("study = \"{hash}\"\n{JOB}")).await;
-    let page = async |dir: &DataDir| {
+    let brief_and_status = async |dir: &DataDir| {
         let context = context(dir).await;
         let request = context.request(&job).await.unwrap();
         let brief = render_job(&context.brief(&context.parse_job(&request).unwrap()));
         (brief, request_status(&context, &request))
     };
-    let (brief, state) = page(&dir).await;
+    let (brief, state) = brief_and_status(&dir).await;
     assert!(brief.contains("It names a study that is not known here"), "{brief}");
     assert_eq!(state.state, "refused", "{}", state.why);
     assert_eq!(offer(&dir, |_| {}).await, hash);
-    let (brief, state) = page(&dir).await;
+    let (brief, state) = brief_and_status(&dir).await;
     assert!(brief.contains("Delays by hour of day"), "{brief}");
     assert_eq!(state.state, "waits", "{}", state.why);
 
@@ -131,11 +135,11 @@ async fn study_brief_is_complete_and_job_brief_names_the_study() {
     let context = context(&dir).await;
     let study = find_study(&context, &hash).await;
     let text = render(&study.brief(&context));
-    for words in [
+    for expected_text in [
         "person                       researcher/ada",
         "research of any kind",
         "commercial  no",
-        "there is no document of an ethics committee",
+        "no ethics committee approval is cited",
         "answers to queries",
         "all its jobs together, at most  20",
         "left for all jobs               20.000 of 20",
@@ -143,7 +147,7 @@ async fn study_brief_is_complete_and_job_brief_names_the_study() {
         "general research use  fits",
         "none: neither the study nor a card of the dataset names any",
     ] {
-        assert!(text.contains(words), "{words:?} is not in\n{text}");
+        assert!(text.contains(expected_text), "{expected_text:?} is not in\n{text}");
     }
     let json = serde_json::to_value(study.brief(&context)).unwrap();
     assert_eq!((&json["kind"], &json["title"]), (&"study".into(), &"Delays by hour of day".into()));
@@ -155,8 +159,8 @@ async fn study_brief_is_complete_and_job_brief_names_the_study() {
     dir.storage().await.unwrap().publish_card("d", 2, &card(columns)["d"]).await.unwrap();
     let after = self::context(&dir).await;
     let text = render(&find_study(&after, &hash).await.brief(&after));
-    let wanted = "  x, Y\n  ATTENTION: your card hides Y, which the study does not change\n";
-    assert!(text.contains(wanted), "{text}");
+    let expected = "  x, Y\n  ATTENTION: your dataset card hides Y; approving the study does not change that\n";
+    assert!(text.contains(expected), "{text}");
     // An unknown hash is not an error, because it may belong to a job.
     assert!(find(&context, "00000000").await.unwrap().is_none());
 }

@@ -8,23 +8,23 @@ use tributary_transport::pki::certificate::utc;
 use tributary_transport::roster::RosterError;
 use tributary_transport::{TransportError, TrustDomain};
 
-use super::{Examination, edit};
+use super::{Examination, edit_command};
 use crate::commands::peers::roster::{self, CheckedRoster, PinState};
 use crate::consent::Consent;
 use crate::policy::RosterTrust;
 
-/// Starts the time service of systemd.
+/// The suggested command for a wrong clock, which enables systemd's time synchronisation.
 pub(super) const SET_CLOCK: &str = "sudo timedatectl set-ntp true";
 
-/// The most agencies that one message names.
-const MAX_NAMED: usize = 10;
+/// Maximum number of agencies that one message lists.
+const MAX_LISTED_AGENCIES: usize = 10;
 
 impl Examination<'_> {
     pub(super) async fn check_federation(&self, report: &mut Report, consent: &Consent) {
         let fetched = if self.check_certificate(report) {
             roster::fetch(self.dir, self.config)
                 .await
-                .inspect_err(|error| self.explain(report, error))
+                .inspect_err(|error| self.report_fetch_error(report, error))
                 .ok()
         } else {
             None
@@ -52,42 +52,43 @@ impl Examination<'_> {
         let now = SystemTime::now();
         let problem = match read() {
             Err(error) => format!("{error:#}"),
-            Ok((_, ends)) if ends <= now => {
-                format!("the node's certificate expired at {}", utc(ends))
+            Ok((_, expiry)) if expiry <= now => {
+                format!("the node's certificate expired at {}", utc(expiry))
             }
-            Ok((due, ends)) => {
+            Ok((due, expiry)) => {
                 if due <= now {
                     let message = format!(
                         "the node's certificate expires at {}, and is due for renewal",
-                        utc(ends)
+                        utc(expiry)
                     );
-                    report.note("certificate", message).fix(self.command("renew"));
+                    report.note("certificate", message).with_fix(self.command("renew"));
                 }
                 return true;
             }
         };
-        let key = self.config.tls.as_ref().map_or(Path::new("key.pem"), |own| own.key.as_path());
+        let key =
+            self.config.tls.as_ref().map_or(Path::new("key.pem"), |own_tls| own_tls.key.as_path());
         report.key_problem(
             "certificate",
             problem,
             &self.dir.path().join(key),
-            self.replace_certificate(),
+            self.certificate_fix_command(),
         );
         false
     }
 
-    fn replace_certificate(&self) -> String {
+    fn certificate_fix_command(&self) -> String {
         match &self.config.tls {
-            Some(own) => format!(
+            Some(own_tls) => format!(
                 "cp NEW-CERTIFICATE {}",
-                tributary_process::shell::quoted(self.dir.path().join(&own.certificate))
+                tributary_process::shell::quoted(self.dir.path().join(&own_tls.certificate))
             ),
             None => self.command("renew --token-file NEW-INVITATION"),
         }
     }
 
-    /// Reports why the aggregator gave no roster.
-    fn explain(&self, report: &mut Report, error: &anyhow::Error) {
+    /// Reports why the roster (the list of agencies and their keys) could not be fetched, with a suitable fix.
+    fn report_fetch_error(&self, report: &mut Report, error: &anyhow::Error) {
         let transport = match error.downcast_ref() {
             Some(RosterError::Unsupported) => {
                 report.note("roster", error);
@@ -102,12 +103,12 @@ impl Examination<'_> {
                 | TransportError::OwnCertificateExpired { .. }
                 | TransportError::OwnCertificateForeign { .. }
                 | TransportError::OwnCertificateNotAnAgency { .. },
-            ) => report.problem("certificate", error, self.replace_certificate()),
+            ) => report.problem("certificate", error, self.certificate_fix_command()),
             Some(
                 TransportError::ServerCertificateExpired { .. }
                 | TransportError::ServerCertificateNotYetValid { .. },
             ) => report.problem("clock", error, SET_CLOCK),
-            _ => report.problem("connection", error, edit(&self.dir.config_file())),
+            _ => report.problem("connection", error, edit_command(&self.dir.config_file())),
         };
     }
 
@@ -116,7 +117,7 @@ impl Examination<'_> {
         let in_state = |state| {
             lines.iter().filter(move |line| line.state == state).map(|line| line.agency.as_str())
         };
-        let pin = format!(
+        let pin_command = format!(
             "{} && {}",
             self.command("peers roster"),
             self.command("peers pin CONFIRMED-FINGERPRINT")
@@ -126,18 +127,24 @@ impl Examination<'_> {
                 "the roster's key for {agency} differs from the pinned one, so jobs with it are refused. Continue \
                  only if {agency} itself confirms that it has replaced its key"
             );
-            let fix = format!("{} && {pin}", self.command(&format!("peers remove {agency}")));
-            report.problem("changed-key", message, fix).about(agency);
+            let fix =
+                format!("{} && {pin_command}", self.command(&format!("peers remove {agency}")));
+            report.problem("changed-key", message, fix).with_subject(agency);
         }
         let unpinned: Vec<&str> = in_state(PinState::Unpinned).collect();
         if self.needs_pins() && !unpinned.is_empty() {
-            let message =
-                format!("no key is pinned for {}, so jobs with them are refused", names(&unpinned));
-            report.problem("unpinned-keys", message, pin);
+            let message = format!(
+                "no key is pinned for {}, so jobs with them are refused",
+                format_names(&unpinned)
+            );
+            report.problem("unpinned-keys", message, pin_command);
         }
         let invited = roster.invited();
         if !invited.is_empty() {
-            report.note("invited", format!("invited and not enrolled yet: {}", names(&invited)));
+            report.note(
+                "invited",
+                format!("invited and not enrolled yet: {}", format_names(&invited)),
+            );
         }
         let Some(needed) = self.policy.map(|policy| usize::from(policy.min_survivors)) else {
             return;
@@ -178,8 +185,8 @@ impl Examination<'_> {
     }
 }
 
-fn names(agencies: &[&str]) -> String {
-    match agencies.split_at_checked(MAX_NAMED) {
+fn format_names(agencies: &[&str]) -> String {
+    match agencies.split_at_checked(MAX_LISTED_AGENCIES) {
         Some((first, rest)) if !rest.is_empty() => {
             format!("{} and {} more", first.join(", "), rest.len())
         }

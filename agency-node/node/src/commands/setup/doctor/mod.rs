@@ -33,7 +33,7 @@ pub(crate) struct Doctor {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Scope {
     All,
-    /// Without the daemon, and without the slow checks of trainers and sign-in.
+    /// Skips the check of the daemon, and the slow checks of the trainers and of single sign-on.
     BeforeStart,
 }
 
@@ -64,13 +64,14 @@ pub(super) async fn examine(path: &Path, scope: Scope) -> Report {
     let config = match dir.config() {
         Ok(config) => config,
         Err(error) => {
-            report.problem("settings", error, edit(&dir.config_file()));
+            report.problem("settings", error, edit_command(&dir.config_file()));
             return report;
         }
     };
     let policy = dir.policy(&config).inspect_err(|error| {
         let file = path.join(&config.policy);
-        let fix = if file.exists() { edit(&file) } else { command(path, "setup --no-serve") };
+        let fix =
+            if file.exists() { edit_command(&file) } else { command(path, "setup --no-serve") };
         report.problem("policy", error, fix);
     });
     let node = Examination { dir: &dir, config: &config, policy: policy.as_ref().ok() };
@@ -78,7 +79,8 @@ pub(super) async fn examine(path: &Path, scope: Scope) -> Report {
         let restore = node.command("backup restore BACKUP");
         report.key_problem("signing-key", error, &dir.signing_key_file(), restore);
     } else if let Err(error) = node.check_state(&mut report).await {
-        // A backup may have an older budget ledger, so it is not advised for a disk that is full or read-only.
+        // Restoring a backup may roll back the budget ledger, so do not suggest it if the disk is only full or
+        // read-only.
         match crate::state::disk::problem(path) {
             Some(problem) => report.problem("disk", problem, format!("df -h {}", quoted(path))),
             None => report.problem("state", error, node.command("backup restore BACKUP")),
@@ -92,27 +94,27 @@ pub(super) async fn examine(path: &Path, scope: Scope) -> Report {
 }
 
 /// Formats an `agency-node` command line for this data directory.
-fn command(data_dir: &Path, words: &str) -> String {
-    format!("agency-node {words} --data-dir {}", quoted(data_dir))
+fn command(data_dir: &Path, arguments: &str) -> String {
+    format!("agency-node {arguments} --data-dir {}", quoted(data_dir))
 }
 
-fn edit(file: &Path) -> String {
+fn edit_command(file: &Path) -> String {
     format!("${{EDITOR:-vi}} {}", quoted(file))
 }
 
 impl Examination<'_> {
-    fn command(&self, words: &str) -> String {
-        command(self.dir.path(), words)
+    fn command(&self, arguments: &str) -> String {
+        command(self.dir.path(), arguments)
     }
 
     fn edit_policy(&self) -> String {
-        edit(&self.dir.path().join(&self.config.policy))
+        edit_command(&self.dir.path().join(&self.config.policy))
     }
 
     /// The checks that need the signing key and the database.
     async fn check_state(&self, report: &mut Report) -> anyhow::Result<()> {
         let storage = self.dir.storage_unchecked().await?;
-        // A running daemon has checked both at its start, and may be writing them now.
+        // A running daemon checked the budget ledger and the audit log when it started, and may be writing them now.
         if matches!(Daemon::probe(self.dir)?, Daemon::Down(_)) {
             if let Err(error) = self.dir.storage().await {
                 report.problem("budget-book", error, self.command("budget absorb BOOK"));
@@ -122,7 +124,8 @@ impl Examination<'_> {
             }
         }
         if let (_, Some(problem)) = context::read_clock(&storage).await? {
-            // `clock accept` would revive expired approvals if the clock is wrong now. The message says when to use it.
+            // Suggest time synchronisation as the fix: `clock accept` would revive expired approvals if the system
+            // clock is wrong now. The message explains when to use that command.
             report.problem("clock", problem, federation::SET_CLOCK);
         }
         let (ledger, consent) =
@@ -138,14 +141,14 @@ impl Examination<'_> {
             report.note("file-mode", warning);
         }
         for problem in crate::desk::service::check(self.dir, self.config).await {
-            report.problem("desk", problem, edit(&self.dir.config_file()));
+            report.problem("desk", problem, edit_command(&self.dir.config_file()));
         }
         let Some(policy) = self.policy else { return };
         let trainers = self.dir.trainers(self.config, self.config.trainer, policy);
         match trainers.probe_devices(policy) {
             Ok(_) => {}
             Err(problem) if trainers.required_at_start() => {
-                report.problem("trainer", problem, edit(&self.dir.config_file()));
+                report.problem("trainer", problem, edit_command(&self.dir.config_file()));
             }
             Err(problem) => {
                 report.note("trainer", format!("larger models cannot be trained here: {problem}"));

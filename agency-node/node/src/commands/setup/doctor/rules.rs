@@ -6,7 +6,7 @@ use tributary_job::catalogue::DatasetCard;
 use tributary_job::spec::PrivacyMode;
 use tributary_process::shell::quoted;
 
-use super::{Examination, edit};
+use super::{Examination, edit_command};
 use crate::budget_ledger::{BudgetLedger, BudgetStatus, ProtectedUnit};
 use crate::commands::setup::card::draft_path;
 use crate::commands::status::DatasetState;
@@ -33,10 +33,12 @@ impl Examination<'_> {
             let name = &row.name;
             if let Some(problem) = problem {
                 let fix = self.command(&format!("dataset map {name} --redetect"));
-                report.problem("table", format!("dataset {name}: {problem}"), fix).about(name);
+                report
+                    .problem("table", format!("dataset {name}: {problem}"), fix)
+                    .with_subject(name);
             }
             if let Some(excess_warning) = excess_warning {
-                report.note("declared-records", excess_warning).about(name);
+                report.note("declared-records", excess_warning).with_subject(name);
             }
             if let Some(budget) = budget {
                 self.check_budget(report, name, budget);
@@ -47,7 +49,7 @@ impl Examination<'_> {
                 let message =
                     format!("the policy omits the dataset {name}, so every job on it is refused");
                 let fix = self.command(&format!("policy allow --dataset {name}"));
-                report.problem("policy-dataset", message, fix).about(name);
+                report.problem("policy-dataset", message, fix).with_subject(name);
             }
             if policy.approval.required {
                 self.check_stewards(report, policy, consent, name);
@@ -61,17 +63,17 @@ impl Examination<'_> {
             let message = format!("the privacy budget of {name} is spent, and cannot be raised");
             report
                 .problem("budget", message, self.command(&format!("dataset retire {name}")))
-                .about(name);
+                .with_subject(name);
         }
-        let lacks_persons = |policy: &Policy| {
+        let lacks_person_column = |policy: &Policy| {
             !policy.person_columns.contains_key(name) && !policy.modes.contains(&PrivacyMode::Silo)
         };
-        if budget.unit == ProtectedUnit::Person && self.policy.is_some_and(lacks_persons) {
+        if budget.unit == ProtectedUnit::Person && self.policy.is_some_and(lacks_person_column) {
             let message = format!(
                 "the budget of {name} protects persons, and `person_columns` in the policy does not say which column \
                  identifies them"
             );
-            report.problem("person-column", message, self.edit_policy()).about(name);
+            report.problem("person-column", message, self.edit_policy()).with_subject(name);
         }
     }
 
@@ -88,12 +90,12 @@ impl Examination<'_> {
                 ("--new", format!("{name} has no card, so researchers cannot query its columns"))
             }
         };
-        let mut fix = format!("{} && {publish}", edit(&draft));
+        let mut fix = format!("{} && {publish}", edit_command(&draft));
         if !draft.exists() {
             let print = self.command(&format!("dataset card {name} {option}"));
             fix = format!("{print} > {} && {fix}", quoted(&draft));
         }
-        report.problem("card", message, fix).about(name);
+        report.problem("card", message, fix).with_subject(name);
     }
 
     fn check_stewards(
@@ -109,39 +111,41 @@ impl Examination<'_> {
         if registered.len() >= needed {
             return;
         }
-        let add = |name: &str| self.command(&format!("steward add {} --public HEX", quoted(name)));
-        let allow = |name: &str| {
+        let add_command =
+            |name: &str| self.command(&format!("steward add {} --public HEX", quoted(name)));
+        let allow_command = |name: &str| {
             self.command(&format!("policy allow --dataset {dataset} --steward {}", quoted(name)))
         };
         let mut known = consent.stewards.keys().chain(consent.passkeys.keys());
-        let unnamed = known.find(|name| !policy.approval.may_approve(name, dataset));
-        let (cause, fix) = match (unregistered.first(), unnamed) {
+        let unauthorised_steward = known.find(|name| !policy.approval.may_approve(name, dataset));
+        let (cause, fix) = match (unregistered.first(), unauthorised_steward) {
             (Some(name), _) => {
-                (format!("the policy names {name}, who has no registered key"), add(name))
+                (format!("the policy names {name}, who has no registered key"), add_command(name))
             }
-            (None, Some(name)) => {
-                (format!("{name} is registered, but not named for it in the policy"), allow(name))
-            }
+            (None, Some(name)) => (
+                format!("{name} is registered, but not named for it in the policy"),
+                allow_command(name),
+            ),
             (None, None) => (
-                "no other is registered or named".to_owned(),
-                format!("{} && {}", add("NAME"), allow("NAME")),
+                "no other steward is registered or named in the policy".to_owned(),
+                format!("{} && {}", add_command("NAME"), allow_command("NAME")),
             ),
         };
         let message = format!(
             "jobs on {dataset} need {needed} of its data stewards, and it has {}: {cause}",
             registered.len()
         );
-        report.problem("steward", message, fix).about(dataset);
+        report.problem("steward", message, fix).with_subject(dataset);
     }
 
     /// Checks that the policy allows queries, and any other operation that its other settings rely on.
     pub(super) fn check_operations(&self, report: &mut Report) {
         let Some(policy) = self.policy else { return };
-        let automatic = policy.approval.auto.as_ref().and_then(|auto| auto.operations.as_ref());
+        let auto_approved = policy.approval.auto.as_ref().and_then(|auto| auto.operations.as_ref());
         for operation in Operation::ALL.into_iter().filter(|one| !policy.operations.contains(one)) {
             let consequence = if operation.is_query() {
                 "no query or statistical analysis is answered"
-            } else if automatic.is_some_and(|all| all.contains(&operation)) {
+            } else if auto_approved.is_some_and(|all| all.contains(&operation)) {
                 "its entry in [approval.auto] has no effect"
             } else if !operation.compares_groups() && !policy.model_families.is_empty() {
                 "the usual jobs for its `model_families` are refused"
@@ -151,7 +155,7 @@ impl Examination<'_> {
             let name = operation.name();
             let message = format!("the policy omits the operation {name}, so {consequence}");
             let fix = self.command(&format!("policy allow --operation {name}"));
-            report.problem("operation", message, fix).about(name);
+            report.problem("operation", message, fix).with_subject(name);
         }
         if policy.modes.is_empty() {
             report.problem(

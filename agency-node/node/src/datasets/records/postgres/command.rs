@@ -18,19 +18,19 @@ pub(super) fn without_terminator(query: &str) -> &str {
 /// Strips a query's trailing `ORDER BY`, unless `LIMIT`, `OFFSET`, `FETCH` or `DISTINCT` may make the result set depend
 /// on it.
 pub(super) fn without_order(query: &str) -> &str {
-    let (mut at, mut depth, mut end, mut last) = (0, 0_i64, query.len(), ("", 0));
+    let (mut at, mut depth, mut end, mut previous_token) = (0, 0_i64, query.len(), ("", 0));
     while let Some(rest) = query.get(at..).filter(|rest| !rest.is_empty()) {
         let word = rest.get(..token_len(rest)).unwrap_or(rest);
-        let is_keyword = |known: &&str| word.eq_ignore_ascii_case(known);
+        let is_keyword = |keyword: &&str| word.eq_ignore_ascii_case(keyword);
         if ["limit", "offset", "fetch", "distinct"].iter().any(is_keyword) {
             return query;
         }
         depth += i64::from(word == "(") - i64::from(word == ")");
-        if depth == 0 && is_keyword(&"by") && last.0.eq_ignore_ascii_case("order") {
-            end = last.1;
+        if depth == 0 && is_keyword(&"by") && previous_token.0.eq_ignore_ascii_case("order") {
+            end = previous_token.1;
         }
         if !word.trim().is_empty() {
-            last = (word, at);
+            previous_token = (word, at);
         }
         at += word.len();
     }
@@ -39,23 +39,23 @@ pub(super) fn without_order(query: &str) -> &str {
 
 /// Returns the byte length of the leading comment, string, word or character. An unterminated token extends to the end.
 fn token_len(text: &str) -> usize {
-    let until = |from: usize, end: &str| {
+    let end_of_next = |from: usize, end: &str| {
         let found = text.get(from..).and_then(|rest| rest.find(end));
         found.map_or(text.len(), |at| from + at + end.len())
     };
     let is_word = |c: char| c.is_alphanumeric() || c == '_';
     match text.as_bytes() {
-        [b'-', b'-', ..] => until(2, "\n"),
+        [b'-', b'-', ..] => end_of_next(2, "\n"),
         [b'/', b'*', ..] => comment_len(text),
         // An embedded quote is doubled, which scans as two adjacent strings.
-        [b'\'', ..] => until(1, "'"),
-        [b'"', ..] => until(1, "\""),
+        [b'\'', ..] => end_of_next(1, "'"),
+        [b'"', ..] => end_of_next(1, "\""),
         [b'e' | b'E', b'\'', ..] => escape_string_len(text),
         [b'$', ..] => {
-            let tag = until(1, "$");
+            let tag = end_of_next(1, "$");
             let is_tag = |tag: &str| tag.chars().all(is_word) && !tag.starts_with(char::is_numeric);
             match text.get(1..tag.saturating_sub(1)).filter(|name| is_tag(name)) {
-                Some(_) => until(tag, text.get(..tag).unwrap_or("$")),
+                Some(_) => end_of_next(tag, text.get(..tag).unwrap_or("$")),
                 None => 1,
             }
         }
@@ -111,20 +111,20 @@ mod tests {
             assert_eq!(without_order(rest), rest);
             assert_eq!(without_order(&format!("{rest}order\n BY a, f(b) DESC")), rest);
         }
-        for whole in [
+        for query in [
             "SELECT a FROM t ORDER BY a LIMIT 5",
             "SELECT a FROM t ORDER BY a OFFSET 5",
             "SELECT a FROM t ORDER BY a FETCH FIRST ROW ONLY",
             "(SELECT DISTINCT ON (a) a, b FROM t) ORDER BY a, b",
             "SELECT 'ORDER BY a', \"order\" by FROM t -- ORDER BY a",
         ] {
-            assert_eq!(without_order(whole), whole);
+            assert_eq!(without_order(query), query);
         }
     }
 
     #[test]
     fn semicolons_in_strings_identifiers_and_comments_are_ignored() {
-        for whole in [
+        for query in [
             "SELECT 1",
             "SELECT ';', 'it''s;' -- all; of it",
             "SELECT \";\" /* a; /* b; */ c; */ FROM t",
@@ -133,12 +133,12 @@ mod tests {
             "SELECT 'never closed;",
             "",
         ] {
-            assert_eq!(without_terminator(whole), whole);
-            assert_eq!(without_terminator(&format!("{whole}\n")), format!("{whole}\n"));
-            if !whole.contains("never") {
+            assert_eq!(without_terminator(query), query);
+            assert_eq!(without_terminator(&format!("{query}\n")), format!("{query}\n"));
+            if !query.contains("never") {
                 assert_eq!(
-                    without_terminator(&format!("{whole}\n; -- it's all")),
-                    format!("{whole}\n")
+                    without_terminator(&format!("{query}\n; -- it's all")),
+                    format!("{query}\n")
                 );
             }
         }

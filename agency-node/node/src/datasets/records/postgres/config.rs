@@ -28,8 +28,8 @@ pub struct Config {
     pub password_env: Option<String>,
     /// Whether the connection is encrypted and the server checked; `off` for a socket if left out.
     pub tls: Option<Tls>,
-    /// Certificates of the database's authority, PEM, relative to this file; else the system's. Public authorities are
-    /// built in.
+    /// The CA certificates that issue the server's certificate, in PEM format and relative to this file. The default is
+    /// the system's trust store. Public certificate authorities are built in.
     pub ca: Option<PathBuf>,
     /// Certificate of this client, PEM, relative to this file, with its key.
     pub client_cert: Option<PathBuf>,
@@ -51,13 +51,13 @@ pub struct Config {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Questions {
-    /// Sends every row.
+    /// The database sends every row, and the node computes the query.
     Rows,
-    /// Groups and sums all rows. The duration shows other parties roughly how many groups there are, and thus something
-    /// about which rows match.
+    /// The database groups and sums all rows. The response time shows other parties roughly how many groups there are,
+    /// and thus something about which rows match.
     Sums,
-    /// Groups and sums only the candidate rows that indexes find. The duration shows other parties roughly how many
-    /// there are.
+    /// The database groups and sums only the candidate rows that its indexes find. The response time shows other
+    /// parties roughly how many such rows there are.
     Indexed,
 }
 
@@ -85,7 +85,7 @@ impl Config {
     /// Reads and checks a file.
     ///
     /// # Errors
-    /// What is wrong and what to do.
+    /// Describes the invalid setting and its remedy.
     pub fn load(path: &Path) -> Result<Self, String> {
         let text = std::fs::read_to_string(path).map_err(|e| e.to_string())?;
         let mut config: Self = toml::from_str(&text).map_err(|e| {
@@ -131,7 +131,8 @@ impl Config {
         Ok(())
     }
 
-    /// How the connection is protected. A socket has no network to listen on, and servers offer no TLS there.
+    /// Returns the effective TLS mode. It defaults to off for a Unix socket, which cannot be intercepted on the network
+    /// and on which PostgreSQL offers no TLS.
     pub fn tls(&self) -> Tls {
         self.tls.unwrap_or(if self.socket.is_some() { Tls::Off } else { Tls::Verify })
     }
@@ -175,7 +176,7 @@ mod tests {
         assert_eq!(load(socket).unwrap().tls(), Tls::Off);
         assert_eq!(load(&socket.replace("socket", "host")).unwrap().tls(), Tls::Verify);
         assert!(config.password_file.unwrap().is_absolute());
-        for (text, words) in [
+        for (text, expected_text) in [
             ("database = \"d\"\nuser = \"u\"\nquery = \"select 1\"", "either host or socket"),
             (&sample.replace("user =", "usr ="), "unknown field"),
             (&sample.replace("tls = \"verify\"", "tls = \"off\""), "in the clear"),
@@ -184,7 +185,7 @@ mod tests {
             (&format!("{sample}\nclient_cert = \"x\""), "must be set together"),
         ] {
             let error = load(text).unwrap_err();
-            assert!(error.contains(words), "{error}");
+            assert!(error.contains(expected_text), "{error}");
         }
         let error = load(&format!("{sample}\npassword = \"hunter2\"")).unwrap_err();
         assert!(error.contains("password") && !error.contains("hunter2"), "{error}");

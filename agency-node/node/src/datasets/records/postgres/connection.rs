@@ -1,6 +1,6 @@
 //! Opens the configured PostgreSQL connection and a read-only transaction.
 //!
-//! Nothing in it outlasts its transaction, so that PgBouncer can lend the server's connection to others: no prepared
+//! No session state outlasts the transaction, so that PgBouncer can lend the server's connection to others: no prepared
 //! statement has a name, and settings are local.
 
 use std::sync::OnceLock;
@@ -18,7 +18,7 @@ use super::types::Type;
 /// The connection timeout.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Settings without a value from the environment.
+/// Default connection options, created while the libpq environment variables were unset.
 static BASE_OPTIONS: OnceLock<PgConnectOptions> = OnceLock::new();
 
 /// Environment variables that sqlx turns into settings that cannot be unset.
@@ -30,13 +30,14 @@ const STICKY_VARIABLES: [&str; 4] = ["PGOPTIONS", "PGSSLROOTCERT", "PGSSLCERT", 
 /// Call this first, while the program has only one thread.
 #[expect(unsafe_code, reason = "sqlx reads the environment, and has no other way to make settings")]
 pub fn ignore_environment() {
-    let found = STICKY_VARIABLES.map(|name| (name, std::env::var_os(name)));
-    let found = found.iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
+    let saved_variables = STICKY_VARIABLES.map(|name| (name, std::env::var_os(name)));
+    let saved_variables =
+        saved_variables.iter().filter_map(|(name, value)| Some((name, value.as_ref()?)));
     // SAFETY: no other thread reads or changes the environment, since there is none yet.
-    found.clone().for_each(|(name, _)| unsafe { std::env::remove_var(name) });
+    saved_variables.clone().for_each(|(name, _)| unsafe { std::env::remove_var(name) });
     BASE_OPTIONS.get_or_init(PgConnectOptions::new_without_pgpass);
     // SAFETY: as above.
-    found.for_each(|(name, value)| unsafe { std::env::set_var(name, value) });
+    saved_variables.for_each(|(name, value)| unsafe { std::env::set_var(name, value) });
 }
 
 /// Connects, starts a read-only transaction, and declares the cursor `records` for the query without executing it. Also

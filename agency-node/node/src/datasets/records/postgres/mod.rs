@@ -49,10 +49,10 @@ pub struct Query {
 }
 
 impl Query {
-    /// Connects and asks which columns the query of a file has.
+    /// Connects to the database of a configuration file, and fetches the columns of its query.
     ///
     /// # Errors
-    /// If the file is wrong, the database cannot be reached or does not take the query.
+    /// Fails if the file is invalid, or the database is unreachable or rejects the query.
     pub fn open(path: &Path) -> Result<Self, DataError> {
         Self::connect(Config::load(path).map_err(DataError::Database)?)
     }
@@ -77,9 +77,9 @@ impl Query {
     }
 
     /// Requests the next set of rows from the reader thread.
-    fn request(&mut self, ask: RowRequest) -> Result<(), DataError> {
+    fn request(&mut self, row_request: RowRequest) -> Result<(), DataError> {
         self.statement_failed = false;
-        self.requests.try_send(ask).map_err(|_| DataError::Database(READER_ENDED.into()))
+        self.requests.try_send(row_request).map_err(|_| DataError::Database(READER_ENDED.into()))
     }
 }
 
@@ -115,7 +115,7 @@ impl Table for Query {
     }
 }
 
-/// The database that a file describes.
+/// The dataset origin that reads from the PostgreSQL database of a configuration file.
 #[derive(Debug)]
 pub struct Database;
 

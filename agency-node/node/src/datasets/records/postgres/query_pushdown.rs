@@ -17,7 +17,7 @@ const MAX_DISTINCT_VALUES: usize = 10_000;
 /// Maximum length of such a value, in bytes.
 const MAX_VALUE_BYTES: usize = 256;
 
-/// Steps of a plan that do not read a whole table to find a first row.
+/// The `EXPLAIN` plan nodes that return their first row without reading a whole table.
 const STREAMING_PLAN_NODES: [&str; 11] = [
     "Index",
     "Limit",
@@ -36,7 +36,7 @@ const STREAMING_PLAN_NODES: [&str; 11] = [
 pub(super) struct PushdownSession {
     query: Query,
     /// The agency's query as one command.
-    text: String,
+    agency_sql: String,
     uses_indexes: bool,
 }
 
@@ -44,7 +44,7 @@ impl PushdownSession {
     pub(super) fn open(config: Config) -> Result<Self, DataError> {
         let text = without_terminator(config.query.trim()).to_owned();
         let uses_indexes = config.questions == Some(Questions::Indexed);
-        let mut session = Self { query: Query::connect(config)?, text, uses_indexes };
+        let mut session = Self { query: Query::connect(config)?, agency_sql: text, uses_indexes };
         // In other encodings a cell may not convert to UTF-8, and the error would reveal that its row matched.
         let encoding_check = "SELECT current_setting('server_encoding') IN ('UTF8', 'LATIN1')";
         session.uses_indexes = uses_indexes && session.is_true(encoding_check.to_owned())?;
@@ -52,7 +52,7 @@ impl PushdownSession {
     }
 
     fn source(&self) -> Source<'_> {
-        Source { query: &self.text, types: &self.query.types }
+        Source { query: &self.agency_sql, types: &self.query.types }
     }
 
     /// Returns the first cell of each row of a statement, or `None` if the statement fails recoverably.
@@ -73,7 +73,7 @@ impl PushdownSession {
         Ok(self.first_column(statement)?.is_some_and(|texts| texts == ["true"]))
     }
 
-    /// Whether an index tells all texts of a column apart: under some collations `a` equals `A`.
+    /// Returns whether equal values of a column always have the same text. Under some collations, `a` equals `A`.
     fn has_exact_equality(&mut self, column: usize) -> Result<bool, DataError> {
         match self.query.types.get(column) {
             Some(Type::Integer | Type::Date | Type::Plain) => Ok(true),
@@ -100,13 +100,13 @@ impl Database for PushdownSession {
         self.uses_indexes
     }
 
-    /// A loose index scan: from each value to the next larger one, until there is none.
+    /// Lists a column's distinct values with a loose index scan, which repeatedly seeks the next larger value.
     fn distinct_values(&mut self, column: usize) -> Result<Option<Vec<String>>, DataError> {
         if !self.has_exact_equality(column)? {
             return Ok(None);
         }
         let table = self.source().table();
-        let first = |predicate| {
+        let smallest_value_where = |predicate| {
             format!(
                 "(SELECT c{column} FROM {table} WHERE c{column} {predicate} ORDER BY 1 LIMIT 1)"
             )
@@ -117,8 +117,8 @@ impl Database for PushdownSession {
             "WITH RECURSIVE values_so_far (latest) AS (SELECT {} UNION ALL SELECT larger.* \
              FROM values_so_far AS so_far LEFT JOIN LATERAL {} AS larger ON true WHERE so_far.latest IS NOT NULL) \
              SELECT '=' || left(latest::text, {MAX_VALUE_BYTES}) FROM values_so_far LIMIT {}",
-            first("IS NOT NULL"),
-            first("> so_far.latest"),
+            smallest_value_where("IS NOT NULL"),
+            smallest_value_where("> so_far.latest"),
             MAX_DISTINCT_VALUES + 1
         );
         let plan = self.first_column(format!("EXPLAIN (COSTS OFF) {statement}"))?;
@@ -135,9 +135,9 @@ impl Database for PushdownSession {
         Ok(texts.iter().map(untruncated).collect())
     }
 
-    fn begin(&mut self, selection: &Selection, wanted: &ResultShape) -> Result<(), DataError> {
-        let statement = self.source().statement(selection, wanted);
-        self.query.request(match wanted {
+    fn begin(&mut self, selection: &Selection, shape: &ResultShape) -> Result<(), DataError> {
+        let statement = self.source().statement(selection, shape);
+        self.query.request(match shape {
             ResultShape::Rows(_) => RowRequest::Cursor(statement),
             ResultShape::Groups { .. } => RowRequest::Statement(statement),
         })
@@ -156,7 +156,7 @@ impl Database for PushdownSession {
     }
 }
 
-/// Whether a plan finds each next value in an index, among rows that are the same each time.
+/// Returns whether a plan finds each next value by an index lookup, and does not select rows with `random()`.
 fn descends_an_index(plan: &[String]) -> bool {
     let mut lines = plan.iter().map(|line| line.trim_start());
     let mut steps = lines.clone().filter_map(|line| line.strip_prefix("->"));

@@ -21,7 +21,7 @@ const MAX_BATCH_CELLS: usize = 1 << 18;
 
 /// Planner settings. The planner estimates one group per distinct number instead of per bucket, and would sort all
 /// rows. JIT-compiling a thousand sums takes longer than computing them, and no timeout interrupts it.
-const PLANNING: &str = "SAVEPOINT asked; SET LOCAL enable_sort = off; SET LOCAL jit = off";
+const PLANNER_SETTINGS: &str = "SAVEPOINT asked; SET LOCAL enable_sort = off; SET LOCAL jit = off";
 
 type Columns = SyncSender<Result<Vec<(String, Type)>, String>>;
 type Batches = SyncSender<Result<Vec<Row>, Failure>>;
@@ -59,20 +59,20 @@ pub(super) fn run(
             return;
         }
     };
-    let (connection, found) = match runtime.block_on(open(config)) {
+    let (connection, column_types) = match runtime.block_on(open(config)) {
         Ok(opened) => opened,
         Err(text) => {
             _ = columns.send(Err(text));
             return;
         }
     };
-    _ = columns.send(Ok(found));
+    _ = columns.send(Ok(column_types));
     let mut reader = Reader { connection, config, rows };
-    let last = loop {
+    let final_result = loop {
         match requests.recv() {
             Ok(RowRequest::Statement(statement)) => {
-                let done = runtime.block_on(reader.statement(statement));
-                _ = rows.send(done.map(|()| Vec::new()));
+                let result = runtime.block_on(reader.statement(statement));
+                _ = rows.send(result.map(|()| Vec::new()));
             }
             Ok(RowRequest::Cursor(statement)) => {
                 break Some(runtime.block_on(reader.cursor(&statement)));
@@ -85,8 +85,8 @@ pub(super) fn run(
     };
     // Disconnect before the final batch, because the next reader may need a pool's only connection.
     runtime.block_on(disconnect(reader.connection));
-    if let Some(done) = last {
-        _ = rows.send(done.map(|()| Vec::new()));
+    if let Some(result) = final_result {
+        _ = rows.send(result.map(|()| Vec::new()));
     }
 }
 
@@ -112,15 +112,15 @@ impl Reader<'_> {
         self.fetch("asked", None).await
     }
 
-    /// Leaves the transaction as it was, whether the statement fails or not.
+    /// Runs a statement within a savepoint, so that the transaction is unchanged whether it fails or not.
     async fn statement(&mut self, statement: String) -> Result<(), Failure> {
-        self.send(PLANNING.to_owned(), None, &mut 0).await?;
-        let done = self.send(statement, None, &mut 0).await;
+        self.send(PLANNER_SETTINGS.to_owned(), None, &mut 0).await?;
+        let result = self.send(statement, None, &mut 0).await;
         let rollback = sqlx::raw_sql("ROLLBACK TO SAVEPOINT asked").execute(&mut self.connection);
         let rollback = tokio::time::timeout(CLOSE_TIMEOUT, rollback)
             .await
             .is_ok_and(|rollback| rollback.is_ok());
-        done.map(drop).map_err(|failure| Failure {
+        result.map(drop).map_err(|failure| Failure {
             is_recoverable: failure.is_recoverable && rollback,
             ..failure
         })
@@ -134,10 +134,10 @@ impl Reader<'_> {
         column_indices: Option<&[usize]>,
         count: &mut u64,
     ) -> Result<bool, Failure> {
-        let (begun, before, mut batch) = (Instant::now(), *count, Vec::<Row>::new());
+        let (started, initial_count, mut batch) = (Instant::now(), *count, Vec::<Row>::new());
         let limit = Duration::from_secs(self.config.statement_timeout_seconds.into());
-        let failure = |error| Failure::from_error(&error, begun.elapsed() >= limit);
-        // The simple protocol: every value comes as text, whatever its type.
+        let failure = |error| Failure::from_error(&error, started.elapsed() >= limit);
+        // Use PostgreSQL's simple query protocol, which returns every value as text.
         let mut fetched = sqlx::raw_sql(AssertSqlSafe(commands)).fetch(&mut self.connection);
         while let Some(row) = fetched.next().await {
             // Flush only once a further row has arrived, so that a fetch's timeout does not run while its batch waits.
@@ -148,9 +148,11 @@ impl Reader<'_> {
                 return Ok(false);
             }
             *count += 1;
-            batch.push(row.and_then(|row| cells(&row, column_indices, *count)).map_err(failure)?);
+            batch.push(
+                row.and_then(|row| convert_row(&row, column_indices, *count)).map_err(failure)?,
+            );
         }
-        Ok(*count > before && self.rows.send(Ok(batch)).is_ok())
+        Ok(*count > initial_count && self.rows.send(Ok(batch)).is_ok())
     }
 }
 
@@ -169,14 +171,18 @@ impl Failure {
 
 /// Rolls back and closes cleanly, so that a pool can reuse the server connection.
 async fn disconnect(mut connection: PgConnection) {
-    let leaving = async {
+    let closing = async {
         _ = sqlx::raw_sql("ROLLBACK").execute(&mut connection).await;
         _ = connection.close().await;
     };
-    _ = tokio::time::timeout(CLOSE_TIMEOUT, leaving).await;
+    _ = tokio::time::timeout(CLOSE_TIMEOUT, closing).await;
 }
 
-fn cells(row: &PgRow, column_indices: Option<&[usize]>, number: u64) -> Result<Row, sqlx::Error> {
+fn convert_row(
+    row: &PgRow,
+    column_indices: Option<&[usize]>,
+    number: u64,
+) -> Result<Row, sqlx::Error> {
     let (mut out, width) = (Row::default(), column_indices.map_or(row.len(), <[usize]>::len));
     out.start(number, width);
     for at in 0..width {

@@ -43,10 +43,10 @@ impl fmt::Debug for Snapshot {
 }
 
 impl SnapshotOrigin {
-    /// Reads the query that a file describes to its end.
+    /// Runs the query of a configuration file and stores all of its rows.
     ///
     /// # Errors
-    /// As reading the query itself, and if there is no room for its rows.
+    /// Fails if the query fails or the temporary file cannot be written.
     pub fn take(path: &Path) -> Result<Self, DataError> {
         let mut query = Query::open(path)?;
         let width = query.names.len();
@@ -55,7 +55,9 @@ impl SnapshotOrigin {
         let mut secret = Zeroizing::new([0; 32]);
         let key = aws_lc_rs::rand::fill(&mut *secret)
             .and_then(|()| RandomizedNonceKey::new(&AES_256_GCM, &*secret));
-        let key = key.map_err(|_| DataError::Database("no key for a temporary file".into()))?;
+        let key = key.map_err(|_| {
+            DataError::Database("cannot generate an encryption key for a temporary file".into())
+        })?;
         let names = std::mem::take(&mut query.names);
         let mut snapshot = Snapshot { names, file: Mutex::new(file), bytes: 0, key };
         let (mut row, mut chunk, mut rows) = (Row::default(), Vec::new(), 0u64);
@@ -104,7 +106,7 @@ impl Origin for SnapshotOrigin {
 }
 
 impl Snapshot {
-    /// Adds a chunk, and empties it.
+    /// Encrypts a chunk, appends it to the file and clears the buffer.
     fn write(&mut self, chunk: &mut Vec<u8>, rows: u64) -> io::Result<()> {
         let nonce = self.key.seal_in_place_append_tag(Aad::empty(), chunk);
         let nonce = nonce.map_err(|_| io::Error::other("a chunk is too long"))?;
@@ -130,9 +132,9 @@ impl Snapshot {
         let length = u64::from_le_bytes(length);
         chunk.clear();
         (&mut *file).take(length).read_to_end(chunk)?;
-        let opened = self.key.open_in_place(Nonce::from(&nonce), Aad::empty(), chunk);
-        let plain = opened.map_err(|_| io::Error::other("it has been modified"))?.len();
-        chunk.truncate(plain);
+        let decrypted = self.key.open_in_place(Nonce::from(&nonce), Aad::empty(), chunk);
+        let plaintext_len = decrypted.map_err(|_| io::Error::other("it has been modified"))?.len();
+        chunk.truncate(plaintext_len);
         Ok((u64::from_le_bytes(rows), at + 8 + 8 + NONCE_LEN as u64 + length))
     }
 }
@@ -181,8 +183,11 @@ impl Table for Rows {
             }
             let text = rest.get(..length as usize).unwrap_or_default();
             self.bytes_read += text.len();
-            let wanted =
-                self.column_indices.iter().enumerate().filter(|(_, place)| **place == column);
+            let wanted = self
+                .column_indices
+                .iter()
+                .enumerate()
+                .filter(|(_, source_index)| **source_index == column);
             wanted.for_each(|(at, _)| row.set_text(at, text));
         }
         Ok(true)

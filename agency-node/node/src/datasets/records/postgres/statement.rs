@@ -11,7 +11,7 @@ use tributary_data::query::pushdown::{
 use tributary_job::query::TimeUnit;
 
 use super::command::without_order;
-use super::types::{Type, float, moment, text};
+use super::types::{Type, float_literal, string_literal, timestamp_literal};
 
 /// The agency's query as one command, and the types of its columns.
 pub(super) struct Source<'a> {
@@ -20,10 +20,10 @@ pub(super) struct Source<'a> {
 }
 
 impl Source<'_> {
-    /// The statement for a request.
-    pub(super) fn statement(&self, selection: &Selection, wanted: &ResultShape) -> String {
+    /// Builds the statement that returns the selected rows, either individually or grouped and summed.
+    pub(super) fn statement(&self, selection: &Selection, shape: &ResultShape) -> String {
         let condition = self.condition(selection);
-        let (columns, products) = match wanted {
+        let (columns, products) = match shape {
             ResultShape::Groups { columns, products } => (columns, products),
             ResultShape::Rows(columns) => {
                 let cells = list(columns.iter().map(|at| format!("c{at}")));
@@ -51,7 +51,11 @@ impl Source<'_> {
         let sums = products.iter().map(|factors| sum(factors));
         let values: Vec<String> = ["count(*)".to_owned()].into_iter().chain(sums).collect();
         outputs.extend((keys.len()..).take(values.len()).map(|at| format!("v{at}")));
-        let values = keys.iter().chain(&values).zip(0..).map(|(of, at)| format!("{of} AS v{at}"));
+        let values = keys
+            .iter()
+            .chain(&values)
+            .zip(0..)
+            .map(|(expression, at)| format!("{expression} AS v{at}"));
         format!(
             "SELECT {} FROM (SELECT {} FROM (SELECT {} FROM {} WHERE {condition}) AS r GROUP BY {group_by}) AS g",
             list(outputs),
@@ -61,7 +65,8 @@ impl Source<'_> {
         )
     }
 
-    /// The query as a table `q`, in any order: a sort would read every row first.
+    /// Returns the agency's query as a subquery `q`. Its `ORDER BY` is removed, because a sort would read every row
+    /// first.
     pub(super) fn table(&self) -> String {
         self.with_positional_columns(without_order(self.query))
     }
@@ -90,38 +95,43 @@ impl Source<'_> {
         let (cell, of) = (format!("c{at}"), self.type_of(at));
         match classes {
             Classes::Texts => key(of.text_key(&cell)),
-            Classes::Numbers { cuts, exact_values: apart } => {
+            Classes::Numbers { cuts, exact_values: exact_values } => {
                 // PostgreSQL sorts NaN above all numbers.
                 let cuts = list(cuts.iter().map(|cut| format!("{cut:e}")));
                 let cuts = format!("('{{-Infinity, {cuts}, Infinity, NaN}}'::float8[])");
                 let cut = format!("{cuts}[{}]", key(format!("width_bucket(x{at}, {cuts})")));
-                if apart.is_empty() {
+                if exact_values.is_empty() {
                     return cut;
                 }
-                let apart = list(apart.iter().copied().map(float));
-                let exact_key =
-                    format!("CASE WHEN x{at} IN ({apart}) THEN concat({cell}) END COLLATE \"C\"");
+                let exact_values = list(exact_values.iter().copied().map(float_literal));
+                let exact_key = format!(
+                    "CASE WHEN x{at} IN ({exact_values}) THEN concat({cell}) END COLLATE \"C\""
+                );
                 format!("coalesce({}, {cut}::text)", key(exact_key))
             }
             Classes::Moments { offsets, periods } => {
-                let clock = of.timestamp_type();
-                let [from, before] = [Classes::YEARS.start, Classes::YEARS.end].map(moment);
-                let within =
-                    format!("{cell} >= '{from}'::{clock} AND {cell} < '{before}'::{clock}");
+                let timestamp_type = of.timestamp_type();
+                let [from, before] =
+                    [Classes::YEARS.start, Classes::YEARS.end].map(timestamp_literal);
+                let in_supported_years = format!(
+                    "{cell} >= '{from}'::{timestamp_type} AND {cell} < '{before}'::{timestamp_type}"
+                );
                 let array = |seconds: &mut dyn Iterator<Item = i64>| {
-                    format!("('{{{}}}'::{clock}[])", list(seconds.map(moment)))
+                    format!("('{{{}}}'::{timestamp_type}[])", list(seconds.map(timestamp_literal)))
                 };
                 // Use the node's time zone table, not the database's. The session's time zone is UTC.
-                let mut local_time = format!("{cell}::{clock}");
+                let mut local_time = format!("{cell}::{timestamp_type}");
                 if !offsets.is_empty() {
                     let changes = array(&mut offsets.iter().map(|(from, _)| *from));
-                    let ahead = list(offsets.iter().map(|(_, ahead)| format!("{ahead} seconds")));
+                    let utc_offset =
+                        list(offsets.iter().map(|(_, utc_offset)| format!("{utc_offset} seconds")));
                     local_time = format!(
-                        "{cell} + ('{{{ahead}}}'::interval[])[width_bucket({cell}, {changes})]"
+                        "{cell} + ('{{{utc_offset}}}'::interval[])[width_bucket({cell}, {changes})]"
                     );
                 }
-                let mut period = |of: String| key(format!("CASE WHEN {within} THEN {of} END"));
-                let beginning = match periods {
+                let mut period =
+                    |of: String| key(format!("CASE WHEN {in_supported_years} THEN {of} END"));
+                let period_start = match periods {
                     Periods::From(seconds) => {
                         let cuts = array(&mut seconds.iter().copied());
                         format!("{cuts}[{}]", period(format!("width_bucket({local_time}, {cuts})")))
@@ -130,43 +140,49 @@ impl Source<'_> {
                         period(format!("date_trunc('{}', {local_time})", unit_name(*unit)))
                     }
                 };
-                let exact_key = key(format!("CASE WHEN NOT ({within}) THEN {cell} END"));
-                format!("coalesce({exact_key}::text, {beginning}::timestamp::text)")
+                let exact_key =
+                    key(format!("CASE WHEN NOT ({in_supported_years}) THEN {cell} END"));
+                format!("coalesce({exact_key}::text, {period_start}::timestamp::text)")
             }
         }
     }
 
     /// Builds a condition that compares bare columns with constants of their own types, so that indexes apply.
     fn condition(&self, selection: &Selection) -> String {
-        let joined = |parts: Vec<String>, word: &str, if_empty: &str| match parts.len() {
+        let joined = |parts: Vec<String>, separator: &str, if_empty: &str| match parts.len() {
             0 => if_empty.to_owned(),
-            _ => format!("({})", parts.join(word)),
+            _ => format!("({})", parts.join(separator)),
         };
-        let each = |parts: &[Selection]| parts.iter().map(|part| self.condition(part)).collect();
+        let conditions_of =
+            |parts: &[Selection]| parts.iter().map(|part| self.condition(part)).collect();
         let range = |ends: [Option<String>; 2]| {
             joined(ends.into_iter().flatten().collect(), " AND ", "true")
         };
         match selection {
-            Selection::All(parts) => joined(each(parts), " AND ", "true"),
-            Selection::Any(parts) => joined(each(parts), " OR ", "false"),
+            Selection::All(parts) => joined(conditions_of(parts), " AND ", "true"),
+            Selection::Any(parts) => joined(conditions_of(parts), " OR ", "false"),
             Selection::Null(at) => format!("c{at} IS NULL"),
             Selection::Among(at, values) => {
-                format!("c{at} IN ({})", list(values.iter().map(|value| text(value))))
+                format!("c{at} IN ({})", list(values.iter().map(|value| string_literal(value))))
             }
             Selection::Numbers(at, low, high) => {
-                let of = self.type_of(*at);
-                // Every numeric type is symmetric around zero.
-                let high =
-                    of.lower_bound(-high).map(|bound| format!("c{at} <= {}", of.constant(-bound)));
+                let column_type = self.type_of(*at);
+                // Every numeric type is symmetric around zero, so the upper bound is the negated lower bound of
+                // `-high`.
+                let high = column_type
+                    .lower_bound(-high)
+                    .map(|bound| format!("c{at} <= {}", column_type.constant(-bound)));
                 range([
-                    of.lower_bound(*low).map(|bound| format!("c{at} >= {}", of.constant(bound))),
+                    column_type
+                        .lower_bound(*low)
+                        .map(|bound| format!("c{at} >= {}", column_type.constant(bound))),
                     high,
                 ])
             }
             Selection::Moments(at, from, before) => {
-                let clock = self.type_of(*at).timestamp_type();
+                let timestamp_type = self.type_of(*at).timestamp_type();
                 let end = |operator: &str, end: i64| {
-                    format!("c{at} {operator} '{}'::{clock}", moment(end))
+                    format!("c{at} {operator} '{}'::{timestamp_type}", timestamp_literal(end))
                 };
                 range([from.map(|from| end(">=", from)), before.map(|before| end("<", before))])
             }
@@ -174,26 +190,39 @@ impl Source<'_> {
     }
 }
 
-/// The sum of a product, exact: `sum` of `int8` is a `numeric`.
+/// Returns the SQL for the fixed-point sum of a product. The sum is exact, because PostgreSQL sums `int8` values as
+/// `numeric`.
 fn sum(factors: &[Factor]) -> String {
-    let powers = factors.iter().flat_map(|of| vec![scaled(of); usize::from(of.power)]);
+    let powers = factors.iter().flat_map(|factor| vec![scaled(factor); usize::from(factor.power)]);
     let product = powers.collect::<Vec<_>>().join(" * ");
-    format!("sum(ceil({product} * {} - {})::int8)", float(FIXED_POINT_SCALE as f64), float(0.5))
+    format!(
+        "sum(ceil({product} * {} - {})::int8)",
+        float_literal(FIXED_POINT_SCALE as f64),
+        float_literal(0.5)
+    )
 }
 
-/// Scales a number from its bounds to `[-1, 1]`. `min_distance` and `greatest` also turn NULL and NaN into numbers.
-fn scaled(Factor { column, middle, half_range: half, .. }: &Factor) -> String {
-    let clamped = |of: String, limit: f64| {
-        format!("least(greatest({of}, {}), {})", float(-limit), float(limit))
+/// Returns the SQL that scales a number from its bounds to `[-1, 1]`. SQL's `LEAST` and `GREATEST` also turn NULL and
+/// NaN into numbers.
+fn scaled(Factor { column, middle, half_range: half_range, .. }: &Factor) -> String {
+    let clamped = |expression: String, limit: f64| {
+        format!(
+            "least(greatest({expression}, {}), {})",
+            float_literal(-limit),
+            float_literal(limit)
+        )
     };
     let bounded = clamped(format!("x{column}"), 4.0 * Factor::MAX_BOUND);
-    let distance = format!("({bounded} - {})", float(*middle));
-    let scaled = clamped(format!("{distance} / {}", float(*half)), 1.0);
+    let distance = format!("({bounded} - {})", float_literal(*middle));
+    let scaled = clamped(format!("{distance} / {}", float_literal(*half_range)), 1.0);
     // A smaller distance adds 0 to every sum, and its square may underflow. It can occur only if the midpoint is
     // near 0.
-    let min_distance = half * 1e-30;
+    let min_distance = half_range * 1e-30;
     if middle.abs() < min_distance {
-        format!("CASE WHEN abs({distance}) < {} THEN 0 ELSE {scaled} END", float(min_distance))
+        format!(
+            "CASE WHEN abs({distance}) < {} THEN 0 ELSE {scaled} END",
+            float_literal(min_distance)
+        )
     } else {
         scaled
     }

@@ -7,7 +7,7 @@ use tributary_data::query::pushdown::CellType;
 use tributary_value::calendar::Moment;
 use tributary_value::number::MAX_EXACT_INTEGER;
 
-/// The type of a column. For a domain, this is its base type.
+/// The type of a column. For a domain, this is its base type. `Single` is `float4`, and `Instant` is `timestamptz`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Type {
     Integer,
@@ -19,9 +19,9 @@ pub(super) enum Type {
     Instant,
     /// A text type, which has a collation.
     Text,
-    /// Equal values have equal texts: `boolean`, `uuid`.
+    /// A type whose equal values have equal texts: `boolean` or `uuid`.
     Plain,
-    /// Any other, by its OID.
+    /// Any other type, identified by its OID.
     Other(u32),
 }
 
@@ -66,7 +66,7 @@ impl Type {
         }
     }
 
-    /// The `float8` that the text of a number is read as.
+    /// Returns an expression for the `float8` value that the node would parse from the cell's text.
     pub(super) fn number(self, cell: &str) -> String {
         match self {
             // Cast through text, so that the value is 0.1 and not 0.100000001490116.
@@ -74,11 +74,11 @@ impl Type {
             // The cast fails for numbers that would round to 0 or infinity, so those are handled separately, starting
             // at the rounding midpoints.
             Self::Numeric => {
-                let tiny = format!("{:.1074} * 0.5", f64::from_bits(1));
-                let huge =
+                let underflow_limit = format!("{:.1074} * 0.5", f64::from_bits(1));
+                let overflow_limit =
                     format!("{:.0} + {:.0}", f64::MAX, (f64::MAX - f64::MAX.next_down()) / 2.0);
                 format!(
-                    "CASE WHEN abs({cell}) <= {tiny} THEN 0 WHEN abs({cell}) < {huge} OR {cell} = 'NaN' \
+                    "CASE WHEN abs({cell}) <= {underflow_limit} THEN 0 WHEN abs({cell}) < {overflow_limit} OR {cell} = 'NaN' \
                      THEN {cell}::float8 WHEN {cell} IS NOT NULL THEN 'Infinity' END"
                 )
             }
@@ -92,7 +92,8 @@ impl Type {
             Self::Integer => {
                 (low > -MAX_EXACT_INTEGER).then(|| low.ceil().min(MAX_EXACT_INTEGER - 1.0))
             }
-            // Below every rounding between a cell, its text and a number, and within the range of each type.
+            // Step down by one `f32` unit. That covers any rounding between a cell, its text and the parsed number,
+            // and stays within each type's range.
             _ => Some(f64::from((low as f32).next_down())).filter(|bound| bound.is_finite()),
         }
     }
@@ -112,16 +113,16 @@ impl Type {
 }
 
 /// Formats a finite number as a bit-exact `float8` constant.
-pub(super) fn float(number: f64) -> String {
+pub(super) fn float_literal(number: f64) -> String {
     format!("'{number:e}'::float8")
 }
 
 /// Formats Unix seconds as a timestamp.
-pub(super) fn moment(seconds: i64) -> String {
+pub(super) fn timestamp_literal(seconds: i64) -> String {
     Moment::from_seconds(seconds).to_string()
 }
 
-/// A text as a constant of whatever type it is compared with. Reads the same under every setting.
-pub(super) fn text(text: &str) -> String {
+/// Formats a text as an untyped SQL string literal. The `E` syntax is independent of `standard_conforming_strings`.
+pub(super) fn string_literal(text: &str) -> String {
     format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
 }

@@ -3,7 +3,7 @@
 //! Whether quoted cells may span lines is a property of the file, which no single record can change: see
 //! [`super::quoting`] and [`super::multiline`]. An unclosed quotation mark invalidates only its own row.
 
-mod standard;
+mod rfc4180;
 
 use std::io::{self, Read};
 
@@ -142,8 +142,8 @@ impl<R: Read> RecordReader<R> {
             MultilineMode::Rule(rule) => rule.quoted,
         };
         let (delimiter, line_end, width) = (self.delimiter, self.lines.line_end(), self.width);
-        let is_usual = !matches!(delimiter, QUOTE | b'\r' | b'\n');
-        is_usual.then_some(RowFormat { delimiter, line_end, width, quoted })
+        let is_supported_delimiter = !matches!(delimiter, QUOTE | b'\r' | b'\n');
+        is_supported_delimiter.then_some(RowFormat { delimiter, line_end, width, quoted })
     }
 
     /// Advances past `bytes` bytes of whole lines that the fast path has read.
@@ -213,8 +213,8 @@ impl<R: Read> RecordReader<R> {
         };
         let Some(open) = first.open else {
             if let MultilineMode::Detect(_) = self.multiline {
-                let (line, number) = (self.lines.slice(0, end), self.lines.number());
-                self.quotes.add_line(line, (first, escape), self.delimiter, number);
+                let (line, line_number) = (self.lines.slice(0, end), self.lines.number());
+                self.quotes.add_line(line, (first, escape), self.delimiter, line_number);
             }
             self.evidence.add(&[shape], self.lines.number());
             return Ok(match (is_accepted, self.multiline) {
@@ -267,10 +267,10 @@ impl<R: Read> RecordReader<R> {
                 return Ok(None);
             }
             let line = self.lines.slice(last + 1, end);
-            let (alone, _) = parse_first_line(line, delimiter, width, &mut scratch);
-            let shape = LineShape::new(alone, &scratch, width);
+            let (isolated_line, _) = parse_first_line(line, delimiter, width, &mut scratch);
+            let shape = LineShape::new(isolated_line, &scratch, width);
             lines += 1;
-            let is_over = match mode {
+            let must_abort = match mode {
                 MultilineMode::Rule(rule) => rule.ends_text(&shape, lines),
                 MultilineMode::Detect(max_lines) => {
                     let is_row =
@@ -281,7 +281,7 @@ impl<R: Read> RecordReader<R> {
                 }
                 MultilineMode::SingleLine | MultilineMode::Standard(_) => true,
             };
-            if is_over {
+            if must_abort {
                 return Ok(None);
             }
             // The original line terminator is part of the cell.

@@ -40,8 +40,8 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Pixels, &'static str> {
 
 fn check_size(width: usize, height: usize, bytes: usize) -> Result<(), &'static str> {
     let size = width.checked_mul(height).and_then(|pixels| pixels.checked_mul(bytes));
-    let small = size.is_some_and(|size| size <= MAX_MEMORY);
-    if width <= MAX_SIDE && height <= MAX_SIDE && small { Ok(()) } else { Err(TOO_LARGE) }
+    let fits_in_memory = size.is_some_and(|size| size <= MAX_MEMORY);
+    if width <= MAX_SIDE && height <= MAX_SIDE && fits_in_memory { Ok(()) } else { Err(TOO_LARGE) }
 }
 
 fn png(bytes: &[u8]) -> Result<Pixels, &'static str> {
@@ -59,7 +59,7 @@ fn png(bytes: &[u8]) -> Result<Pixels, &'static str> {
     let mut values = vec![0; reader.output_buffer_size().ok_or(TOO_LARGE)?];
     reader.next_frame(&mut values).map_err(problem)?;
     if depth == BitDepth::Sixteen {
-        // The nearest of 256 levels.
+        // Round each 16-bit value to the nearest 8-bit level (65,535 / 255 = 257).
         let level = |pair: &[u8]| {
             let value = u32::from(pair[0]) << 8 | u32::from(pair[1]);
             ((value + 128) / 257) as u8

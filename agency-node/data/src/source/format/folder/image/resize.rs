@@ -8,7 +8,8 @@ struct Window {
     weights: Vec<f32>,
 }
 
-/// For each of `new` pixels the window over `old` ones; the weights of a window sum to 1.
+/// Returns the filter window of each of `new` output pixels along an axis of `old` source pixels. The weights of a
+/// window sum to 1.
 fn windows(old: usize, new: usize) -> Vec<Window> {
     let ratio = old as f32 / new as f32;
     let radius = ratio.max(1.0);

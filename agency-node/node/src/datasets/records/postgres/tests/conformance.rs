@@ -1,13 +1,13 @@
-//! Tests that the database's sums equal the node's bit for bit on the finest grid, for random queries over a random
-//! table.
+//! Tests that sums computed in the database (pushdown) equal the node's own bit for bit, on the finest fixed-point
+//! grid, for random queries over a random table.
 
 use tributary_job::query::{Grid, Person, Tally};
 
-use super::drawn::{CaseGenerator, MidpointRng};
+use super::randomised::{CaseGenerator, MidpointRng};
 use super::server::Server;
 
 /// Number of queries per mapping and pushdown mode. `TRIBUTARY_DRAWN_QUESTIONS` raises it.
-const QUESTIONS: usize = 40;
+const QUERIES_PER_CASE: usize = 40;
 
 /// Mappings, with the columns that they add.
 const MAPPINGS: [(&str, &[&str]); 4] = [
@@ -37,10 +37,11 @@ fn database_sums_equal_node_sums_for_random_queries() {
     let Some(server) = Server::start() else { return };
     let mut generator = CaseGenerator::new(1);
     generator.table(800).iter().for_each(|statement| server.sql(None, statement));
-    let more = std::env::var("TRIBUTARY_DRAWN_QUESTIONS").ok();
-    let questions = more.map_or(QUESTIONS, |more| more.parse().unwrap());
+    let count_override = std::env::var("TRIBUTARY_DRAWN_QUESTIONS").ok();
+    let query_count =
+        count_override.map_or(QUERIES_PER_CASE, |count_override| count_override.parse().unwrap());
     let (grid, query) = (Grid::finest(800), "SELECT * FROM t ORDER BY id");
-    let (mut mismatches, mut with_rows, mut selected) = (Vec::new(), 0, 0);
+    let (mut mismatches, mut nonempty_results, mut filtered_by_index) = (Vec::new(), 0, 0);
     for (mapping, mapped) in MAPPINGS {
         let local_snapshot = server.records_with(None, query, mapping, "").snapshot().unwrap();
         for pushdown_mode in ["sums", "indexed"] {
@@ -50,9 +51,9 @@ fn database_sums_equal_node_sums_for_random_queries() {
                 mapping,
                 &format!("questions = '{pushdown_mode}'"),
             );
-            for _ in 0..questions {
-                let mut spec = generator.question(mapped);
-                if generator.below(6) == 0 {
+            for _ in 0..query_count {
+                let mut spec = generator.random_query(mapped);
+                if generator.random_below(6) == 0 {
                     // Row sampling depends on each row's position among the transferred rows.
                     let records = if pushdown_mode == "sums" { 2 } else { 256 };
                     spec.person = Some(Person { column: "who".into(), records });
@@ -60,29 +61,34 @@ fn database_sums_equal_node_sums_for_random_queries() {
                 }
                 let expected =
                     local_snapshot.compute_sums(&spec, &[], grid, &mut MidpointRng).unwrap();
-                let found =
+                let actual =
                     records.compute_sums_at_source(&spec, &[], grid, &mut MidpointRng).unwrap();
                 let case = format!("{pushdown_mode}\n{mapping}\n{spec:?}");
-                assert!(found.received.is_some(), "{case}\n{}", server.errors());
-                let pairs = found.sums.sums.iter().zip(&expected.sums).enumerate();
+                assert!(actual.received.is_some(), "{case}\n{}", server.errors());
+                let pairs = actual.sums.sums.iter().zip(&expected.sums).enumerate();
                 let differing: Vec<_> = pairs.filter(|(_, (a, b))| a != b).take(5).collect();
-                assert!(found.covers_all_rows || pushdown_mode == "indexed", "{case}");
+                assert!(actual.covers_all_rows || pushdown_mode == "indexed", "{case}");
                 // If the whole table was read, the counts for the log match too.
-                if !differing.is_empty() || (found.covers_all_rows && found.sums != expected) {
+                if !differing.is_empty() || (actual.covers_all_rows && actual.sums != expected) {
                     mismatches.push(format!("{differing:?} {case}"));
                 }
-                with_rows += usize::from(expected.sums.iter().any(|sum| *sum != 0));
-                selected += usize::from(found.sums.rows < expected.rows);
+                nonempty_results += usize::from(expected.sums.iter().any(|sum| *sum != 0));
+                filtered_by_index += usize::from(actual.sums.rows < expected.rows);
             }
         }
     }
-    let summed =
+    let summed_in_sql =
         server.log().split("statement: ").filter(|said| said.contains("sum(ceil(")).count();
     println!(
-        "of {}: {with_rows} with rows, {selected} selected, {summed} with values summed in SQL",
-        8 * questions
+        "of {} queries: {nonempty_results} non-empty, {filtered_by_index} filtered by an index, {summed_in_sql} with \
+         values summed in SQL",
+        8 * query_count
     );
     assert!(mismatches.is_empty(), "{}", mismatches.join("\n\n"));
     assert_eq!(server.errors(), "", "no cell makes a statement fail");
-    assert!(with_rows > 4 * questions && selected > questions && summed > questions);
+    assert!(
+        nonempty_results > 4 * query_count
+            && filtered_by_index > query_count
+            && summed_in_sql > query_count
+    );
 }

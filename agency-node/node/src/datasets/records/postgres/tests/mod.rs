@@ -3,8 +3,8 @@
 #![cfg(unix)]
 
 mod conformance;
-mod drawn;
-mod questions;
+mod query_pushdown;
+mod randomised;
 mod server;
 
 use tributary_data::Assets;
@@ -21,19 +21,25 @@ impl Server {
         self.records_via_pool(None, query, mapping)
     }
 
-    /// As [`Server::records`], through a pool.
+    /// Like [`Server::records`], but connects through the PgBouncer pool of this mode, if one is given.
     fn records_via_pool(&self, pool: Option<&str>, query: &str, mapping: &str) -> Records {
         self.records_with(pool, query, mapping, "fetch_rows = 3")
     }
 
     /// Like `records_via_pool`, with additional lines in the configuration.
-    fn records_with(&self, pool: Option<&str>, query: &str, mapping: &str, more: &str) -> Records {
+    fn records_with(
+        &self,
+        pool: Option<&str>,
+        query: &str,
+        mapping: &str,
+        extra_settings: &str,
+    ) -> Records {
         let path = self.path("query.toml");
         let (socket, port) =
             (self.path(pool.unwrap_or_default()), pool.map_or(5432, |_| POOL_PORT));
         let text = format!(
             "socket = {socket:?}\nport = {port}\ntls = \"off\"\ndatabase = \"postgres\"\nuser = \"owner\"\n\
-             query = {query:?}\n{more}\n"
+             query = {query:?}\n{extra_settings}\n"
         );
         std::fs::write(&path, text).unwrap();
         Records::new(path, Kind::parse("postgres").unwrap(), Some(mapping)).unwrap()
@@ -90,9 +96,9 @@ fn query_is_read_as_a_table_and_cannot_modify_data() {
     let error = |query: &str| server.records(query, MAPPING).check().unwrap_err().to_string();
     let missing = error("SELECT id, ill FROM t");
     assert!(missing.contains("columns.x"), "{missing}");
-    let twice = error("SELECT x, x, ill FROM t");
-    assert!(twice.contains("two columns \"x\""), "{twice}");
-    for (query, words) in [
+    let duplicate_error = error("SELECT x, x, ill FROM t");
+    assert!(duplicate_error.contains("two columns \"x\""), "{duplicate_error}");
+    for (query, expected_text) in [
         ("SELECT x, ill FROM t; DROP TABLE t", "42601"),
         ("DELETE FROM t RETURNING x, ill", "SQLSTATE"),
         ("SELECT x, ill FROM nowhere", "nowhere"),
@@ -100,11 +106,18 @@ fn query_is_read_as_a_table_and_cannot_modify_data() {
         ("SELECT 'secret'::text::int AS x, 1 AS ill", "SQLSTATE 22P02"),
     ] {
         let error = error(query);
-        assert!(error.starts_with("PostgreSQL: ") && error.contains(words), "{query}: {error}");
+        assert!(
+            error.starts_with("PostgreSQL: ") && error.contains(expected_text),
+            "{query}: {error}"
+        );
         assert!(!error.contains("secret"), "{error}");
     }
     let commented = "SELECT x, ill FROM t; -- it's all\n";
-    assert_eq!(server.records(commented, MAPPING).check().unwrap(), 11, "nothing is gone");
+    assert_eq!(
+        server.records(commented, MAPPING).check().unwrap(),
+        11,
+        "the rejected statements must not delete rows"
+    );
     // A query that returns no rows still has known columns.
     let empty = server.records("SELECT x, ill FROM t WHERE false", MAPPING);
     assert!(matches!(empty.check(), Err(DataError::Empty)));
@@ -155,7 +168,11 @@ fn one_connection_of_a_pool_is_enough_and_the_query_runs_once() {
         );
         assert_eq!(snapshot.check().unwrap(), 11);
         assert_eq!(snapshot.load(&spec(), &Assets::none()).unwrap().0.len(), 10);
-        assert_eq!(server.query_count(), before, "{mode}: all from the rows that were fetched");
+        assert_eq!(
+            server.query_count(),
+            before,
+            "{mode}: reading the snapshot must not query the database"
+        );
         assert_eq!(records.load(&spec(), &Assets::none()).unwrap().0.len(), 10);
     }
 }

@@ -26,21 +26,21 @@ impl Server {
     pub fn start() -> Option<Self> {
         // Debian installs it in `/usr/sbin`, which is not on every user's PATH.
         let path = std::env::var_os("PATH").unwrap_or_default();
-        let places = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
+        let directories = std::env::split_paths(&path).chain(["/usr/sbin".into()]);
         let Some(pgbouncer) =
-            places.map(|place| place.join("pgbouncer")).find(|file| file.is_file())
+            directories.map(|directory| directory.join("pgbouncer")).find(|file| file.is_file())
         else {
             return Postgres::skip_test("no PgBouncer on this machine").unwrap();
         };
         Some(Self { postgres: Postgres::start_with("log_statement = all").unwrap()?, pgbouncer })
     }
 
-    /// A path in the server's folder, where its socket is, too.
+    /// Returns a path in the server's folder, which also holds its socket.
     pub fn path(&self, name: &str) -> PathBuf {
         self.postgres.path(name)
     }
 
-    /// Runs statements, through a pool in this folder if one is named.
+    /// Runs SQL statements, through the PgBouncer pool of this mode if one is given.
     pub fn sql(&self, pool: Option<&str>, sql: &str) {
         let (socket, port) =
             (self.path(pool.unwrap_or_default()), pool.map_or(5432, |_| POOL_PORT));
@@ -49,20 +49,20 @@ impl Server {
         assert!(status.success(), "{sql}: {status}");
     }
 
-    /// How many queries of datasets were begun so far.
+    /// Returns how many times a dataset's query has been started, according to the server's log.
     pub fn query_count(&self) -> usize {
         let log = std::fs::read_to_string(self.path("log")).unwrap();
         log.matches("DECLARE records").count()
     }
 
-    /// Starts PgBouncer in a mode, which is also the folder of its socket.
+    /// Starts PgBouncer in a pooling mode (`session` or `transaction`). Its socket is in a folder of that name.
     pub fn pool(&self, mode: &str) -> Pool {
         let (folder, file) = (self.path(mode), self.path(&format!("{mode}.ini")));
         std::fs::create_dir(&folder).unwrap();
-        let (server, at) = (folder.parent().unwrap().display(), folder.display());
+        let (server, socket_dir) = (folder.parent().unwrap().display(), folder.display());
         let settings = format!(
             "[databases]\npostgres = host={server} user=owner pool_size=1\n[pgbouncer]\nlisten_addr =\n\
-             listen_port = {POOL_PORT}\nunix_socket_dir = {at}\nauth_type = any\npool_mode = {mode}\n\
+             listen_port = {POOL_PORT}\nunix_socket_dir = {socket_dir}\nauth_type = any\npool_mode = {mode}\n\
              query_wait_timeout = 30\n"
         );
         std::fs::write(&file, settings).unwrap();

@@ -9,7 +9,7 @@ use tributary_job::query::{
     Tally, TimePart, TimeUnit,
 };
 
-use super::drawn::{MidpointRng, question};
+use super::randomised::{MidpointRng, question};
 use super::server::Server;
 use crate::datasets::records::Records;
 
@@ -20,10 +20,10 @@ const STAYS: &str = "CREATE TABLE stays AS SELECT i AS id, i % 1000 AS age, i / 
 const QUERY: &str = "SELECT * FROM stays ORDER BY id";
 const SUMS: &str = "questions = 'sums'";
 const INDEXED: &str = "questions = 'indexed'";
-const HOSTILE: &str = "x'); DROP TABLE stays; --";
+const SQL_INJECTION: &str = "x'); DROP TABLE stays; --";
 
 /// Builds a query for the row count and the sum of the column `cost`.
-fn cost(filter: Option<Filter>) -> QuerySpec {
+fn cost_query(filter: Option<Filter>) -> QuerySpec {
     let number = |max| Column::Number { min: 0.0, max };
     let day = TimePart::Unit(TimeUnit::Day);
     let columns = BTreeMap::from([
@@ -31,25 +31,25 @@ fn cost(filter: Option<Filter>) -> QuerySpec {
         ("cost".to_owned(), number(2000.0)),
         ("dose".to_owned(), number(1000.0)),
         ("day".to_owned(), Column::Time { column: "at".into(), part: day, min: 0.0, max: 1e5 }),
-        ("ward".to_owned(), Column::Text { values: vec!["heart".into(), HOSTILE.into()] }),
+        ("ward".to_owned(), Column::Text { values: vec!["heart".into(), SQL_INJECTION.into()] }),
     ]);
     let moments = vec![Moments { columns: vec!["cost".into()], products: vec![[1, 0]] }];
     question(columns, filter, Vec::new(), vec![Tally { rows: true, moments, ..Tally::default() }])
 }
 
-fn heart() -> Filter {
-    Filter::In { column: "ward".into(), values: vec!["heart".into(), HOSTILE.into()] }
+fn heart_ward_filter() -> Filter {
+    Filter::In { column: "ward".into(), values: vec!["heart".into(), SQL_INJECTION.into()] }
 }
 
 /// Computes a query's sums in the database, and asserts that they equal the node's.
-fn count(records: &Records, local_snapshot: &Records, spec: &QuerySpec) -> QueryOutcome {
+fn checked_sums(records: &Records, local_snapshot: &Records, spec: &QuerySpec) -> QueryOutcome {
     let grid = Grid::finest(10_000);
-    let counted = records.compute_sums_at_source(spec, &[], grid, &mut MidpointRng).unwrap();
+    let outcome = records.compute_sums_at_source(spec, &[], grid, &mut MidpointRng).unwrap();
     assert_eq!(
-        counted.sums.sums,
+        outcome.sums.sums,
         local_snapshot.compute_sums(spec, &[], grid, &mut MidpointRng).unwrap().sums
     );
-    counted
+    outcome
 }
 
 #[test]
@@ -57,34 +57,43 @@ fn indexed_mode_uses_indexes_and_query_strings_never_reach_sql() {
     let Some(server) = Server::start() else { return };
     server.sql(None, STAYS);
     let local_snapshot = server.records_with(None, QUERY, "", "").snapshot().unwrap();
-    let all =
-        count(&server.records_with(None, QUERY, "", SUMS), &local_snapshot, &cost(Some(heart())));
-    assert_eq!((all.sums.rows, all.covers_all_rows, all.received), (10_000, true, Some(52)));
-    for unchosen in ["", "questions = 'rows'"] {
-        let rows = server.records_with(None, QUERY, "", unchosen);
-        assert_eq!(count(&rows, &local_snapshot, &cost(None)).received, None);
+    let full_scan = checked_sums(
+        &server.records_with(None, QUERY, "", SUMS),
+        &local_snapshot,
+        &cost_query(Some(heart_ward_filter())),
+    );
+    assert_eq!(
+        (full_scan.sums.rows, full_scan.covers_all_rows, full_scan.received),
+        (10_000, true, Some(52))
+    );
+    for no_pushdown in ["", "questions = 'rows'"] {
+        let rows = server.records_with(None, QUERY, "", no_pushdown);
+        assert_eq!(checked_sums(&rows, &local_snapshot, &cost_query(None)).received, None);
     }
     let _pool = server.pool("transaction");
     let records = server.records_with(Some("transaction"), QUERY, "", INDEXED);
-    // Without an index each value would take a pass over the table.
-    assert!(count(&records, &local_snapshot, &cost(Some(heart()))).covers_all_rows);
+    // Without an index, listing each distinct value would scan the table, so the database sums all rows instead.
+    assert!(
+        checked_sums(&records, &local_snapshot, &cost_query(Some(heart_ward_filter())))
+            .covers_all_rows
+    );
     let indexes = ["age", "cost", "dose", "at", "ward"]
         .map(|on| format!("CREATE INDEX {on} ON stays ({on});"));
     server.sql(None, &format!("{} ANALYZE stays", indexes.concat()));
     let compare = |column: &str, is, to| Filter::Compare { column: column.into(), is, to };
     for (index, filter, rows) in [
-        ("ward", heart(), 2),
+        ("ward", heart_ward_filter(), 2),
         ("age", Filter::Not(Box::new(compare("age", Comparison::Less, 998.5))), 10),
         ("cost", compare("cost", Comparison::Less, 0.5), 3),
         ("dose", compare("dose", Comparison::Equal, 5.0), 10),
         ("at", compare("day", Comparison::Equal, 18_263.0), 24),
     ] {
-        let mut spec = cost(Some(filter));
-        assert_eq!(count(&records, &local_snapshot, &spec).sums.rows, rows, "{index}");
+        let mut spec = cost_query(Some(filter));
+        assert_eq!(checked_sums(&records, &local_snapshot, &spec).sums.rows, rows, "{index}");
         let log = server.log();
         let last = log.rsplit("statement: ").find(|logged| logged.contains("GROUP BY")).unwrap();
         let statement = last.split_inclusive(" AS g").next().unwrap();
-        // Fails unless the plan has the index.
+        // This statement fails unless the query plan uses the index.
         server.sql(
             None,
             &format!(
@@ -93,7 +102,7 @@ fn indexed_mode_uses_indexes_and_query_strings_never_reach_sql() {
             ),
         );
         spec.person = Some(Person { column: "id".into(), records: 1 });
-        assert_eq!(count(&records, &local_snapshot, &spec).received, Some(rows), "{index}");
+        assert_eq!(checked_sums(&records, &local_snapshot, &spec).received, Some(rows), "{index}");
     }
     assert!(!server.log().contains("DROP TABLE"));
 }
@@ -102,9 +111,10 @@ fn indexed_mode_uses_indexes_and_query_strings_never_reach_sql() {
 fn coarse_grid_keeps_counts_exact_and_rounds_sums_to_a_neighbour() {
     let Some(server) = Server::start() else { return };
     server.sql(None, STAYS);
-    let (records, spec) = (server.records_with(None, QUERY, "", SUMS), cost(None));
+    let (records, spec) = (server.records_with(None, QUERY, "", SUMS), cost_query(None));
     let (grid, mut rng) = (Grid::finest(1 << 61), SecretRng::danger_deterministic([1; 32]));
-    // Two steps for each 1000 from the middle: 2 * (50,005,000 / 7000 - 10,000) = -5712.86.
+    // Costs are scaled from 0..2000 to -1..1, and this grid has two steps per unit. The exact sum in steps is
+    // therefore 2 * (50,005,000 / 7000 - 10,000) = -5712.86.
     let mut sums =
         |_| records.compute_sums_at_source(&spec, &[], grid, &mut rng).unwrap().sums.sums;
     let found: std::collections::BTreeSet<_> = (0..30).map(&mut sums).collect();
@@ -117,15 +127,15 @@ fn coarse_grid_keeps_counts_exact_and_rounds_sums_to_a_neighbour() {
 fn pushed_down_weighted_mean_matches_plain_sql() {
     let Some(server) = Server::start() else { return };
     server.sql(None, STAYS);
-    let (mut spec, column, weight) = (cost(None), "cost".to_owned(), "dose".to_owned());
+    let (mut spec, column, weight) = (cost_query(None), "cost".to_owned(), "dose".to_owned());
     let products = vec![[1, 0], [0, 1], [1, 1]];
     spec.tables[0].moments =
         vec![Moments { columns: vec![column.clone(), weight.clone()], products }];
     spec.answer.columns[0].formula = Formula::WeightedMean { table: 0, column, weight };
     let local_snapshot = server.records_with(None, QUERY, "", "").snapshot().unwrap();
-    let counted = count(&server.records_with(None, QUERY, "", SUMS), &local_snapshot, &spec);
-    assert_eq!(counted.received, Some(52), "sums by ward arrive, not 10,000 rows");
-    let answer = spec.answer(&counted.sums.sums, Accuracy::exact(Grid::finest(10_000))).unwrap();
+    let outcome = checked_sums(&server.records_with(None, QUERY, "", SUMS), &local_snapshot, &spec);
+    assert_eq!(outcome.received, Some(52), "sums by ward arrive, not 10,000 rows");
+    let answer = spec.answer(&outcome.sums.sums, Accuracy::exact(Grid::finest(10_000))).unwrap();
     let AnswerValue::Figure(figure) = answer.rows[0][0] else { panic!("{answer:?}") };
     let error =
         format!("(SELECT SUM(dose * cost) / SUM(dose) - {} FROM stays)", figure.value.unwrap());
@@ -146,7 +156,7 @@ fn query_with_too_many_products_is_summed_at_the_node() {
         let moments = names[..summed].iter().map(moments_of).collect();
         let tables = vec![Tally { rows: true, moments, ..Tally::default() }];
         let spec = question(names.iter().map(number).collect(), None, Vec::new(), tables);
-        assert_eq!(count(&records, &records, &spec).received, Some(received));
+        assert_eq!(checked_sums(&records, &records, &spec).received, Some(received));
     }
 }
 
@@ -155,7 +165,7 @@ fn failed_pushdown_falls_back_to_rows_unless_cancelled() {
     let Some(server) = Server::start() else { return };
     server.sql(None, &STAYS.replace("10000", "12"));
     let local_snapshot = server.records_with(None, QUERY, "", "").snapshot().unwrap();
-    // Aborts aggregating statements, but not row fetches.
+    // This SQL function aborts aggregating statements, but not row fetches.
     server.sql(
         None,
         "CREATE FUNCTION ends(how text) RETURNS boolean LANGUAGE plpgsql AS $$ BEGIN \
@@ -165,15 +175,21 @@ fn failed_pushdown_falls_back_to_rows_unless_cancelled() {
          PERFORM pg_sleep(600); END IF; RETURN true; END $$",
     );
     let _pool = server.pool("transaction");
-    let records = |how: &str, seconds: u32| {
-        let query = format!("SELECT * FROM stays WHERE ends('{how}')");
+    let records = |failure_kind: &str, seconds: u32| {
+        let query = format!("SELECT * FROM stays WHERE ends('{failure_kind}')");
         let limit = format!("{SUMS}\nstatement_timeout_seconds = {seconds}");
         server.records_with(Some("transaction"), &query, "", &limit)
     };
-    assert_eq!(count(&records("room", 600), &local_snapshot, &cost(None)).received, None);
-    assert_eq!(count(&records("time", 2), &local_snapshot, &cost(None)).received, None);
+    assert_eq!(
+        checked_sums(&records("room", 600), &local_snapshot, &cost_query(None)).received,
+        None
+    );
+    assert_eq!(
+        checked_sums(&records("time", 2), &local_snapshot, &cost_query(None)).received,
+        None
+    );
     let cancelled = records("cancel", 600).compute_sums_at_source(
-        &cost(None),
+        &cost_query(None),
         &[],
         Grid::finest(12),
         &mut MidpointRng,

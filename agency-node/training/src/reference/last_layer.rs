@@ -1,4 +1,5 @@
-//! The inputs of a binary model's last layer. The logit is linear in them, so influences on it can be estimated.
+//! The inputs of a binary model's last layer. The logit is linear in them, which lets influence functions estimate how
+//! training records affect it.
 //!
 //! This is a pure function of layout, parameters and features. It is not part of [`Trainer`](crate::Trainer), because
 //! only fully connected networks support it. Its probabilities are bit-identical to predictions.
@@ -23,7 +24,7 @@ pub struct LastLayer {
 }
 
 impl LastLayer {
-    /// The layer's inputs of one record; empty if there are none.
+    /// Returns one record's last-layer inputs, or an empty slice if `record` is out of range.
     pub fn inputs_of(&self, record: usize) -> &[f32] {
         self.inputs.get(record * self.width..(record + 1) * self.width).unwrap_or_default()
     }

@@ -6,31 +6,31 @@ use tributary_wire::session::{FromNode, JobDecision, RefusalCode, Report, Report
 use crate::engine::Output;
 use crate::fixtures::{Federation, JOB, policy, sends};
 
-fn not_approved(sent: &[FromNode]) -> bool {
+fn is_deferral(sent: &[FromNode]) -> bool {
     let [FromNode::JobReply(reply)] = sent else { return false };
     matches!(&reply.answer, JobDecision::Refused { code: RefusalCode::NotApproved, .. })
 }
 
-fn accepted(sent: &[FromNode]) -> bool {
+fn is_acceptance(sent: &[FromNode]) -> bool {
     matches!(sent, [FromNode::JobReply(reply)] if reply.answer == JobDecision::Accepted)
 }
 
 #[test]
 fn job_pauses_without_a_policy_and_resumes_with_one() {
     let mut federation = Federation::new(JOB).accepted();
-    let facts = federation.agree(1);
+    let epoch_facts = federation.agree(1);
     federation.engines[0].suspend("no policy at x");
-    assert!(not_approved(&federation.reconsider(0)), "said once");
+    assert!(is_deferral(&federation.reconsider(0)), "the deferral must be sent");
     assert_eq!(federation.reconsider(0), []);
-    let everybody = NodeSet::full(5);
-    federation.attempt(0, &facts, everybody.clone());
+    let full_cohort = NodeSet::full(5);
+    federation.attempt(0, &epoch_facts, full_cohort.clone());
     let charges =
         |federation: &Federation| crate::fixtures::wire::charges(&federation.ledger_entries(0));
-    assert_eq!(charges(&federation), [], "nothing leaves");
+    assert_eq!(charges(&federation), [], "nothing is charged or sent without a policy");
     assert!(federation.notes.iter().any(|note| note.contains("no policy at x")));
     federation.engines[0].set_policy(policy());
-    assert!(accepted(&federation.reconsider(0)));
-    federation.attempt(1, &facts, everybody);
+    assert!(is_acceptance(&federation.reconsider(0)));
+    federation.attempt(1, &epoch_facts, full_cohort);
     assert_eq!(charges(&federation).len(), 1);
 }
 
@@ -45,16 +45,16 @@ fn an_offer_without_a_policy_waits_for_one_and_is_not_refused() {
     assert_eq!((code, text.as_str()), (RefusalCode::NotApproved, ""));
     assert_eq!(federation.reconsider(0), []);
     federation.engines[0].set_policy(policy());
-    assert!(accepted(&federation.reconsider(0)));
+    assert!(is_acceptance(&federation.reconsider(0)));
 }
 
 #[test]
 fn write_failure_abandons_the_attempt_with_a_disk_error() {
     let mut federation = Federation::new(JOB).accepted();
-    let facts = federation.agree(1);
+    let epoch_facts = federation.agree(1);
     assert!(federation.engines[0].handle_write_failure().is_empty(), "no attempt runs");
     let (config, view) = (federation.server(), federation.view(0));
-    let (_, out) = ServerRound::open(&config, &facts, view, NodeSet::full(5)).unwrap();
+    let (_, out) = ServerRound::open(&config, &epoch_facts, view, NodeSet::full(5)).unwrap();
     let start = sends(out).into_iter().find(|(node, _)| node.0 == 0).unwrap().1;
     assert!(matches!(start, ServerMessage::RoundStart(_)));
     federation.tell(0, &start);

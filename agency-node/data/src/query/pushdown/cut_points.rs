@@ -14,7 +14,7 @@ use crate::source::zone::first_where;
 pub(super) const CALENDAR: Range<i64> = -62_135_596_800..253_402_300_800;
 
 /// Returns a column's cut points, unordered. Values from one cut point up to but excluding the next are equivalent for
-/// every condition, key and bound.
+/// every condition, grouping key and bound.
 pub(super) fn for_column(name: &str, spec: &QuerySpec) -> Vec<f64> {
     let mut cuts = vec![f64::MIN];
     if let Some((min, max)) = spec.columns.get(name).and_then(Column::bounds) {
@@ -31,15 +31,16 @@ pub(super) fn for_column(name: &str, spec: &QuerySpec) -> Vec<f64> {
             Key::Values { .. } => {}
             Key::Numbers { values, .. } => cuts.extend(values.iter().copied().flat_map(around)),
             Key::Bands { count, .. } => {
-                let from = |band| first_number(|number| key.cell_for_number(number) >= Some(band));
-                cuts.extend((1..*count as usize).map(from));
+                let band_start =
+                    |band| first_number(|number| key.cell_for_number(number) >= Some(band));
+                cuts.extend((1..*count as usize).map(band_start));
             }
         }
     }
     cuts
 }
 
-/// Returns the cut points that put a number into a class of its own.
+/// Returns the two cut points that isolate `number` in its own equivalence class.
 pub(super) fn around(number: f64) -> [f64; 2] {
     [number, number.next_up()]
 }
@@ -74,9 +75,11 @@ fn collect_filter_cuts(filter: &Filter, name: &str, cuts: &mut Vec<f64>) {
             parts.iter().for_each(|part| collect_filter_cuts(part, name, cuts));
         }
         Filter::Not(part) => collect_filter_cuts(part, name, cuts),
-        Filter::Compare { column, is, to } if column == name => {
-            let changes = |cut: &f64| is.holds(cut.next_down(), *to) != is.holds(*cut, *to);
-            cuts.extend(around(*to).into_iter().filter(changes));
+        Filter::Compare { column, is: comparison, to: operand } if column == name => {
+            let changes = |cut: &f64| {
+                comparison.holds(cut.next_down(), *operand) != comparison.holds(*cut, *operand)
+            };
+            cuts.extend(around(*operand).into_iter().filter(changes));
         }
         Filter::Compare { .. } | Filter::In { .. } | Filter::Missing { .. } => {}
     }
@@ -100,9 +103,12 @@ mod tests {
     #[test]
     fn band_boundary_matches_floating_point_division_exactly() {
         let key = Key::Bands { column: "x".into(), width: 0.1, first: 0, count: 9, times: 0.1 };
-        let third = first_number(|number| key.cell_for_number(number) >= Some(3));
-        assert_eq!([third.next_down(), third].map(|x| key.cell_for_number(x)), [Some(2), Some(3)]);
-        assert!(third > 0.3);
+        let band_3_start = first_number(|number| key.cell_for_number(number) >= Some(3));
+        assert_eq!(
+            [band_3_start.next_down(), band_3_start].map(|x| key.cell_for_number(x)),
+            [Some(2), Some(3)]
+        );
+        assert!(band_3_start > 0.3);
         assert_eq!([true, false].map(|holds| first_number(|_| holds)), [f64::MIN, f64::INFINITY]);
     }
 

@@ -14,8 +14,8 @@ use tributary_data::dataset::Dataset;
 pub struct RegressionErrors {
     /// Mean absolute error.
     pub absolute: f64,
-    /// Fraction of a constant model's loss that the model explains: R squared for numbers, or the explained deviance
-    /// relative to a constant rate for counts. `None` if the constant model's loss is zero.
+    /// Fraction of a constant model's loss that the model explains: R squared for a continuous target, or the explained
+    /// deviance relative to a constant rate for counts. `None` if the constant model's loss is zero.
     pub explained: Option<f64>,
     /// Mean loss of the constant model.
     pub constant_loss: f64,
@@ -35,29 +35,33 @@ impl Predictions {
         parameters: &[f32],
         dataset: &Dataset,
         rows: &[u32],
-        norm: &Normalisation,
+        normalisation: &Normalisation,
     ) -> Result<Option<Self>, TrainerError> {
-        let Some(scale) = dataset.label_scale(norm) else { return Ok(None) };
-        let outputs = predict(trainer, parameters, dataset, rows, norm)?;
+        let Some(scale) = dataset.label_scale(normalisation) else { return Ok(None) };
+        let outputs = predict(trainer, parameters, dataset, rows, normalisation)?;
         let exposures = dataset.exposures(rows);
         let predicted = to_label_units(&scale, &outputs, exposures.as_deref());
         let labels = dataset.labels(rows).into_iter().map(f64::from).collect();
         Ok(Some(Self { scale, exposures, labels, predicted }))
     }
 
-    fn exposure(&self, at: usize) -> Option<f64> {
-        self.exposures.as_ref()?.get(at).copied()
+    fn exposure(&self, index: usize) -> Option<f64> {
+        self.exposures.as_ref()?.get(index).copied()
     }
 }
 
 /// Converts model outputs to the label's original unit. With exposures, the results are expected counts.
 #[must_use]
 pub fn to_label_units(scale: &LabelScale, outputs: &[f32], exposures: Option<&[f64]>) -> Vec<f64> {
-    let exposure = |at: usize| exposures.and_then(|all| all.get(at)).copied();
-    outputs.iter().enumerate().map(|(at, output)| scale.prediction(*output, exposure(at))).collect()
+    let exposure = |index: usize| exposures.and_then(|all| all.get(index)).copied();
+    outputs
+        .iter()
+        .enumerate()
+        .map(|(index, output)| scale.prediction(*output, exposure(index)))
+        .collect()
 }
 
-/// Measures a model on records whose label is a number or a count: the mean loss and the [`RegressionErrors`].
+/// Returns a model's mean loss and [`RegressionErrors`] on records with a continuous or count target.
 ///
 /// # Errors
 /// As [`Trainer::predict`].
@@ -66,9 +70,9 @@ pub(crate) fn evaluate(
     parameters: &[f32],
     dataset: &Dataset,
     rows: &[u32],
-    norm: &Normalisation,
+    normalisation: &Normalisation,
 ) -> Result<Evaluation, TrainerError> {
-    let predictions = Predictions::compute(trainer, parameters, dataset, rows, norm)?;
+    let predictions = Predictions::compute(trainer, parameters, dataset, rows, normalisation)?;
     Ok(predictions.map_or_else(Evaluation::default, |predictions| compute_metrics(&predictions)))
 }
 
@@ -92,17 +96,17 @@ fn compute_metrics(predictions: &Predictions) -> Evaluation {
         return evaluation;
     }
     // Fit the best constant to the evaluated records.
-    let exposure = |at: usize| predictions.exposure(at).unwrap_or(1.0);
+    let exposure = |index: usize| predictions.exposure(index).unwrap_or(1.0);
     let total_exposure: f64 = (0..count).map(exposure).sum();
     let constant = predictions.labels.iter().sum::<f64>() / total_exposure;
     let (mut absolute, mut loss, mut constant_loss) = (0.0, 0.0, 0.0);
-    for (at, (label, predicted)) in
+    for (index, (label, predicted)) in
         predictions.labels.iter().zip(&predictions.predicted).enumerate()
     {
         let error = predictions.scale.error(*predicted, *label);
         absolute += error.absolute;
         loss += error.loss;
-        constant_loss += predictions.scale.error(constant * exposure(at), *label).loss;
+        constant_loss += predictions.scale.error(constant * exposure(index), *label).loss;
     }
     let records = count as f64;
     evaluation.log_loss = Some(loss / records);
@@ -124,16 +128,19 @@ pub(crate) fn contributions(
     parameters: &[f32],
     dataset: &Dataset,
     rows: &[u32],
-    norm: &Normalisation,
+    normalisation: &Normalisation,
 ) -> Result<Vec<[f64; REGRESSION_LEN]>, TrainerError> {
-    let Some(predictions) = Predictions::compute(trainer, parameters, dataset, rows, norm)? else {
+    let Some(predictions) =
+        Predictions::compute(trainer, parameters, dataset, rows, normalisation)?
+    else {
         return Ok(Vec::new());
     };
     let (scale, loss_normaliser) = (predictions.scale, predictions.scale.loss_normaliser());
     let records = predictions.labels.iter().zip(&predictions.predicted).enumerate();
-    let record_contribution = |(at, (label, predicted)): (usize, (&f64, &f64))| {
+    let record_contribution = |(index, (label, predicted)): (usize, (&f64, &f64))| {
         let error = scale.error(*predicted, *label);
-        let constant_error = scale.error(scale.constant(predictions.exposure(at)), *label);
+        let constant_error =
+            scale.error(scale.constant_prediction(predictions.exposure(index)), *label);
         regression_contribution(
             error.absolute / scale.deviation,
             error.loss / loss_normaliser,

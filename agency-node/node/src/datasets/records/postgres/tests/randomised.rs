@@ -10,10 +10,10 @@ use tributary_job::query::{
 };
 use tributary_value::calendar::Moment;
 
-use super::super::types::text;
+use super::super::types::string_literal;
 
-/// Half a step of the finest grid.
-const TIE: f64 = 1.0 / (1_u64 << 49) as f64;
+/// Half a step of the finest fixed-point grid. Its odd multiples are rounding ties.
+const HALF_STEP: f64 = 1.0 / (1_u64 << 49) as f64;
 
 const NUMBERS: &str = "0 -0 1 -1 0.1 0.3 0.30000000000000004 0.7 2.5 7 9 -99 65 16777217 9007199254740992 \
                        -9007199254740992 1e-30 1e-45 3.4028235e38";
@@ -25,12 +25,12 @@ const INTEGERS: &str = "0 1 -1 7 9 -99 65 9007199254740991 9007199254740993 -900
                      9223372036854775807 -9223372036854775808";
 const TEXTS: &str = "heart|Heart| HEART |ｈｅａｒｔ|heart\u{a0}|lung|lung\t|São|Sa\u{303}o|it's|a\\|'); --|| |NA|n/a|1|1.0|01|\
                      yes|t|-99|9|1,5|$7|2020-03-08|8.3.2020|2020-03-08T07:00:00Z";
-const LISTED: &str = "heart|lung|São|it's|a\\|'); --|NA|1|9|0.1|true|false|2020-03-08|x";
-const MOMENTS: &str = "2020-03-08 06:59:59.999999|2020-03-08 07:00|2020-11-01 05:59:59|2020-11-01 06:00|2020-01-01|\
+const CATEGORY_VALUES: &str = "heart|lung|São|it's|a\\|'); --|NA|1|9|0.1|true|false|2020-03-08|x";
+const TIMESTAMPS: &str = "2020-03-08 06:59:59.999999|2020-03-08 07:00|2020-11-01 05:59:59|2020-11-01 06:00|2020-01-01|\
                        2019-12-31 23:59:59.999999|2020-01-01 04:59:59|2010-11-07 02:30:59|2010-11-07 02:31|\
                        1969-12-31 23:59:59.5|1900-01-01|1900-12-31 23:59:59|1901-01-01|2099-12-31 23:59:59|2100-01-01|\
                        2071-07-01 03:30|0001-01-01|9999-12-31 23:59:59|9999-12-31";
-const INVALID_MOMENTS: &str =
+const INVALID_TIMESTAMPS: &str =
     "infinity|-infinity|0044-03-15 BC|4713-01-01 BC|10000-01-01|294276-12-31 23:59:59";
 
 /// Columns with their types.
@@ -61,21 +61,22 @@ impl CaseGenerator {
         Self(SecretRng::danger_deterministic([seed; 32]))
     }
 
-    pub fn below(&mut self, end: usize) -> usize {
+    pub fn random_below(&mut self, end: usize) -> usize {
         self.0.next_u32() as usize % end
     }
 
-    fn pick<T: Clone>(&mut self, of: &[T]) -> T {
-        of[self.below(of.len())].clone()
+    fn pick<T: Clone>(&mut self, choices: &[T]) -> T {
+        choices[self.random_below(choices.len())].clone()
     }
 
-    fn one_of(&mut self, lists: &[&str], between: char) -> String {
-        self.pick(&lists.iter().flat_map(|list| list.split(between)).collect::<Vec<_>>()).to_owned()
+    fn one_of(&mut self, lists: &[&str], separator: char) -> String {
+        self.pick(&lists.iter().flat_map(|list| list.split(separator)).collect::<Vec<_>>())
+            .to_owned()
     }
 
-    /// Statements that make a table `t`, with an index on each column.
+    /// Returns the statements that create and fill a random table `t`, with an index on each column.
     pub fn table(&mut self, rows: usize) -> Vec<String> {
-        let columns = COLUMNS.map(|(name, of)| format!("{name} {of}")).join(", ");
+        let columns = COLUMNS.map(|(name, sql_type)| format!("{name} {sql_type}")).join(", ");
         let indexes = COLUMNS.map(|(name, _)| format!("CREATE INDEX ON t ({name});")).concat();
         let mut statements = vec![format!(
             "CREATE DOMAIN years AS int; CREATE TYPE organ AS ENUM ('lung', 'Heart', 'heart', 'NA'); \
@@ -94,17 +95,17 @@ impl CaseGenerator {
 
     fn cell(&mut self, column: &str) -> String {
         let fraction = f64::from(self.0.next_u32()) / 2f64.powi(31) - 1.0;
-        let cell = match (column, self.below(10)) {
+        let cell = match (column, self.random_below(10)) {
             (_, 0) => return "NULL".to_owned(),
             ("who", 1) => self.one_of(&["NA| p1 |P1|-99"], '|'),
-            ("who", _) => format!("p{}", self.below(60)),
+            ("who", _) => format!("p{}", self.random_below(60)),
             ("b", 1..6) => self.one_of(&[INTEGERS], ' '),
-            ("i" | "b", _) => (self.below(110) as i64 - 10).to_string(),
+            ("i" | "b", _) => (self.random_below(110) as i64 - 10).to_string(),
             ("f" | "r" | "n", 1) => self.one_of(&["NaN Infinity -Infinity"], ' '),
             ("f" | "r" | "n", 2..4) => self.one_of(&[NUMBERS], ' '),
             ("f" | "n", 4) => self.one_of(&[EXTREME], ' '),
             ("f" | "n", 5) => {
-                let tie = TIE * (2.0 * self.below(6) as f64 - 5.0);
+                let tie = HALF_STEP * (2.0 * self.random_below(6) as f64 - 5.0);
                 format!("{:e}", self.pick(&[tie.next_down(), tie, tie, tie.next_up()]))
             }
             ("n", 6..8) => self.one_of(&[DECIMALS], ' '),
@@ -112,25 +113,25 @@ impl CaseGenerator {
             ("e", _) => self.one_of(&["lung Heart heart NA"], ' '),
             ("ok", _) => self.one_of(&["t f"], ' '),
             ("span", _) => self.one_of(&["1 day|24 hours|9:00"], '|'),
-            ("d" | "ts" | "tz", 1) => self.one_of(&[INVALID_MOMENTS], '|'),
-            ("d" | "ts" | "tz", 2..6) => self.one_of(&[MOMENTS], '|'),
+            ("d" | "ts" | "tz", 1) => self.one_of(&[INVALID_TIMESTAMPS], '|'),
+            ("d" | "ts" | "tz", 2..6) => self.one_of(&[TIMESTAMPS], '|'),
             ("d" | "ts" | "tz", _) => {
                 Moment::from_seconds(1_580_000_000 + (fraction * 3e7) as i64).to_string()
             }
             _ => self.one_of(&[TEXTS], '|'),
         };
-        text(&cell)
+        string_literal(&cell)
     }
 
-    /// A valid query about that table, and about these columns that a mapping adds.
-    pub fn question(&mut self, mapped: &[&str]) -> QuerySpec {
+    /// Returns a random valid query over the table `t` and the `mapped` columns that a mapping adds.
+    pub fn random_query(&mut self, mapped: &[&str]) -> QuerySpec {
         loop {
             let columns: BTreeMap<_, _> =
-                (0..=self.below(4)).map(|_| self.column(mapped)).collect();
-            let all: Vec<_> = columns.clone().into_iter().collect();
-            let filter = (self.below(4) > 0).then(|| self.filter(&all, 2));
-            let groups = (0..self.below(3)).map(|_| self.key(&all)).collect();
-            let tables = (0..=self.below(2)).map(|_| self.tally(&all)).collect();
+                (0..=self.random_below(4)).map(|_| self.column(mapped)).collect();
+            let all_columns: Vec<_> = columns.clone().into_iter().collect();
+            let filter = (self.random_below(4) > 0).then(|| self.filter(&all_columns, 2));
+            let groups = (0..self.random_below(3)).map(|_| self.key(&all_columns)).collect();
+            let tables = (0..=self.random_below(2)).map(|_| self.tally(&all_columns)).collect();
             let spec = question(columns, filter, groups, tables);
             if spec.validate().is_ok() {
                 return spec;
@@ -139,9 +140,9 @@ impl CaseGenerator {
     }
 
     fn column(&mut self, mapped: &[&str]) -> (String, Column) {
-        let (kind, any) = (self.below(10), COLUMNS.map(|(name, _)| name));
-        let name = match (self.below(6), kind) {
-            (0, _) => self.pick(&any),
+        let (kind, column_names) = (self.random_below(10), COLUMNS.map(|(name, _)| name));
+        let name = match (self.random_below(6), kind) {
+            (0, _) => self.pick(&column_names),
             (1 | 2, _) if !mapped.is_empty() => self.pick(mapped),
             (_, 0..5) => self.pick(&["i", "b", "f", "f", "F", "r", "n", "n"]),
             (_, 5..7) => self.pick(&["s", "u", "ci", "ch", "e", "ok"]),
@@ -163,7 +164,7 @@ impl CaseGenerator {
                 Column::Number { min, max }
             }
             5..7 => {
-                let listed = LISTED.split('|').filter(|_| self.below(3) > 0);
+                let listed = CATEGORY_VALUES.split('|').filter(|_| self.random_below(3) > 0);
                 Column::Text { values: listed.map(str::to_owned).collect() }
             }
             _ => {
@@ -192,42 +193,44 @@ impl CaseGenerator {
 
     fn constant(&mut self, column: &Column) -> f64 {
         let number = match column {
-            Column::Time { part, .. } if self.below(8) > 0 => {
-                part.extract(Moment::parse(&self.one_of(&[MOMENTS], '|')).unwrap()) as f64
+            Column::Time { part, .. } if self.random_below(8) > 0 => {
+                part.extract(Moment::parse(&self.one_of(&[TIMESTAMPS], '|')).unwrap()) as f64
             }
             _ => self.one_of(&[NUMBERS, NUMBERS, EXTREME], ' ').parse().unwrap(),
         };
         self.pick(&[number, number, number, number.next_up(), number.next_down()])
     }
 
-    fn filter(&mut self, all: &[(String, Column)], depth: usize) -> Filter {
+    fn filter(&mut self, all_columns: &[(String, Column)], depth: usize) -> Filter {
         use Comparison::{Equal, Greater, GreaterOrEqual, Less, LessOrEqual};
-        let (column, of) = self.pick(all);
-        match (self.below(12), &of) {
-            (0..2, _) if depth > 0 => {
-                Filter::All(vec![self.filter(all, depth - 1), self.filter(all, depth - 1)])
-            }
-            (2..4, _) if depth > 0 => {
-                Filter::Any(vec![self.filter(all, depth - 1), self.filter(all, depth - 1)])
-            }
-            (4..6, _) if depth > 0 => Filter::Not(Box::new(self.filter(all, depth - 1))),
+        let (column, column_spec) = self.pick(all_columns);
+        match (self.random_below(12), &column_spec) {
+            (0..2, _) if depth > 0 => Filter::All(vec![
+                self.filter(all_columns, depth - 1),
+                self.filter(all_columns, depth - 1),
+            ]),
+            (2..4, _) if depth > 0 => Filter::Any(vec![
+                self.filter(all_columns, depth - 1),
+                self.filter(all_columns, depth - 1),
+            ]),
+            (4..6, _) if depth > 0 => Filter::Not(Box::new(self.filter(all_columns, depth - 1))),
             (6, _) => Filter::Missing { column },
             (_, Column::Text { values }) => Filter::In {
                 column,
-                values: values.iter().filter(|_| self.below(2) > 0).cloned().collect(),
+                values: values.iter().filter(|_| self.random_below(2) > 0).cloned().collect(),
             },
             _ => {
                 let is = self.pick(&[Less, LessOrEqual, Equal, GreaterOrEqual, Greater]);
-                Filter::Compare { column, is, to: self.constant(&of) }
+                Filter::Compare { column, is, to: self.constant(&column_spec) }
             }
         }
     }
 
-    fn key(&mut self, all: &[(String, Column)]) -> Key {
-        let (column, of) = self.pick(all);
-        let Some((min, max)) = of.bounds() else { return Key::Values { column } };
-        if self.below(3) == 0 {
-            let mut values: Vec<f64> = (0..4).map(|_| self.constant(&of)).collect();
+    fn key(&mut self, all_columns: &[(String, Column)]) -> Key {
+        let (column, column_spec) = self.pick(all_columns);
+        let Some((min, max)) = column_spec.bounds() else { return Key::Values { column } };
+        if self.random_below(3) == 0 {
+            let mut values: Vec<f64> = (0..4).map(|_| self.constant(&column_spec)).collect();
             values.sort_by(f64::total_cmp);
             values.dedup();
             return Key::Numbers { column, values };
@@ -236,19 +239,21 @@ impl CaseGenerator {
         Key::Bands { column, width, first: (min / width).floor() as i64, count: 21, times: width }
     }
 
-    fn tally(&mut self, all: &[(String, Column)]) -> Tally {
-        let filter = (self.below(3) == 0).then(|| self.filter(all, 1));
+    fn tally(&mut self, all_columns: &[(String, Column)]) -> Tally {
+        let filter = (self.random_below(3) == 0).then(|| self.filter(all_columns, 1));
         let tally = Tally { filter, rows: true, ..Tally::default() };
-        if self.below(5) == 0 {
-            return Tally { bands: Some(self.key(all)), ..tally };
+        if self.random_below(5) == 0 {
+            return Tally { bands: Some(self.key(all_columns)), ..tally };
         }
-        let chosen = BTreeMap::from([self.pick(all), self.pick(all)]);
-        let products = match (chosen.values().all(|of| of.bounds().is_some()), chosen.len()) {
-            (false, _) => vec![[0, 0]],
-            (true, 1) => vec![[0, 0], [1, 0], [2, 0]],
-            (true, _) => vec![[0, 0], [1, 0], [0, 1], [2, 0], [0, 2], [1, 1]],
-        };
-        let products = products.into_iter().filter(|_| self.below(4) > 0).collect();
+        let chosen = BTreeMap::from([self.pick(all_columns), self.pick(all_columns)]);
+        let products =
+            match (chosen.values().all(|column_spec| column_spec.bounds().is_some()), chosen.len())
+            {
+                (false, _) => vec![[0, 0]],
+                (true, 1) => vec![[0, 0], [1, 0], [2, 0]],
+                (true, _) => vec![[0, 0], [1, 0], [0, 1], [2, 0], [0, 2], [1, 1]],
+            };
+        let products = products.into_iter().filter(|_| self.random_below(4) > 0).collect();
         Tally {
             moments: vec![Moments { columns: chosen.into_keys().collect(), products }],
             ..tally
@@ -263,9 +268,9 @@ pub fn question(
     groups: Vec<Key>,
     tables: Vec<Tally>,
 ) -> QuerySpec {
-    let shown = vec![Output { name: "n".into(), formula: Formula::Rows { table: 0 } }];
+    let outputs = vec![Output { name: "n".into(), formula: Formula::Rows { table: 0 } }];
     let answer =
-        Selection { columns: shown, having: None, order: Vec::new(), limit: None, offset: 0 };
+        Selection { columns: outputs, having: None, order: Vec::new(), limit: None, offset: 0 };
     QuerySpec {
         analysis: None,
         columns,

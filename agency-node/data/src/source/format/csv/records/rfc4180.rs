@@ -1,6 +1,7 @@
-//! Reads quoted records as RFC 4180 defines them, so that a valid row is one row whatever its texts contain.
+//! Reads quoted records as RFC 4180 defines them, so that a valid row is one row whatever its quoted cells contain.
 //!
-//! A text that does not end properly, or whose record has the wrong number of cells, costs only the line that opens it.
+//! If a quoted cell is not closed properly, or its record has the wrong number of cells, only the line that opens the
+//! cell is rejected.
 
 use std::io::{self, Read};
 use std::ops::Range;
@@ -10,36 +11,37 @@ use super::super::record::Record;
 use super::{MAX_QUOTED_BYTES, RecordReader, RecordStatus, next_line_start};
 
 impl<R: Read> RecordReader<R> {
-    /// Reads the record whose first line ends at `end`, and returns where the next one begins. `record` holds the cells of
-    /// that line by itself, which `alone` describes.
+    /// Reads the record whose first line ends at `end`, and returns the offset of the next record. On entry, `record`
+    /// and `first_line` hold the cells and the quoting state of that line, parsed in isolation.
     pub(super) fn read_standard(
         &mut self,
         end: Option<usize>,
-        alone: Line,
+        first_line: Line,
         escape: Escape,
         record: &mut Record,
     ) -> io::Result<Result<usize, RecordStatus>> {
-        // With a backslash in it, the line by itself may have been parsed with the other escape.
-        let may_continue = alone.open.is_some() || self.lines.slice(0, end).contains(&b'\\');
-        let mut whole = Record::default();
+        // If the line contains a backslash, parsing it in isolation may have used the wrong escape style.
+        let may_continue = first_line.open.is_some() || self.lines.slice(0, end).contains(&b'\\');
+        let mut full_record = Record::default();
         if let Some(end) = end.filter(|_| may_continue)
-            && let Some(last) = self.multiline_record(0..end, escape, &mut whole)?
+            && let Some(last) = self.multiline_record(0..end, escape, &mut full_record)?
             && !self.begins_own_record(last.clone(), escape)?
         {
-            *record = whole;
+            *record = full_record;
             self.seen_multiline = true;
             let (bytes, number) = (self.lines.slice(0, Some(last.end)), self.lines.number());
             self.quotes.add_valid_text(bytes, (self.delimiter, self.width), number);
             return Ok(Ok(last.end + 1));
         }
-        Ok(if alone.open.is_none() {
+        Ok(if first_line.open.is_none() {
             Ok(next_line_start(end))
         } else {
             Err(RecordStatus::Unclosed)
         })
     }
 
-    /// Parses a valid record of several lines that begins with the line at `first`, and returns the bytes of its last line.
+    /// Parses a valid record of several lines that begins with the line at `first`, and returns the byte range of its
+    /// last line.
     fn multiline_record(
         &mut self,
         first: Range<usize>,
@@ -66,9 +68,9 @@ impl<R: Read> RecordReader<R> {
         }
     }
 
-    /// Whether the line that seems to close a text in fact opens one that begins with a line break, so that the mark above it
-    /// is a stray one. That is so if a valid record begins here whose last line could not begin a row, which never happens
-    /// after a text of a valid file.
+    /// Returns whether the quotation mark that seems to close a cell on this line in fact opens a cell that begins with
+    /// a line break, which means that the earlier opening mark is stray. This is the case if a valid multi-line record
+    /// starts at this line and its last line could not start a row. That never happens in a valid file.
     fn begins_own_record(&mut self, line: Range<usize>, escape: Escape) -> io::Result<bool> {
         let mut scratch = Record::default();
         let Some(last) = self.multiline_record(line, escape, &mut scratch)? else {
